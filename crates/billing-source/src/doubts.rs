@@ -6,7 +6,7 @@ use crate::database::{Database, IdType, Sql};
 use crate::error::Error;
 use crate::row::{Row, take};
 use crate::schema::TableSchema;
-use crate::signs::Sign;
+use crate::signs::ColumnSign;
 
 /// Values of a flag or a time that mean "no".
 const UNSET: [&str; 6] = ["", "0", "f", "false", "n", "no"];
@@ -16,27 +16,30 @@ pub struct DoubtColumns {
     /// All of the query before its list of ids.
     select: String,
     id_type: IdType,
-    columns: Vec<(String, Sign)>,
+    columns: Vec<(String, ColumnSign)>,
 }
 
 impl DoubtColumns {
-    /// `None`: the table has no such column that the role may read and the file ignores.
+    /// Finds the readable columns of `table` that may change what is owed, and for which
+    /// `is_ignored` says that the file does not use them. Returns `None` if there is none.
     pub fn new(
         table: &TableSchema,
         (id, id_type): (&str, IdType),
-        is_ignored: impl Fn(&str, Sign) -> bool,
+        is_ignored: impl Fn(&str, ColumnSign) -> bool,
     ) -> Option<DoubtColumns> {
         let dialect = table.dialect;
         let cell = |name: &str| format!("t.{}", dialect.quoted(name));
-        let (mut cells, mut columns) = (vec![id_type.text(dialect, &cell(id))], Vec::new());
+        let mut cells = vec![id_type.text(dialect, &cell(id))];
+        let mut columns = Vec::new();
         for column in table.columns.iter().filter(|column| column.readable) {
-            let sign = Sign::of(column).filter(|sign| is_judged(*sign));
+            let sign = ColumnSign::of(column).filter(|sign| is_judged(*sign));
             if let Some(sign) = sign.filter(|sign| is_ignored(&column.name, *sign)) {
                 cells.push(dialect.amount_text(&cell(&column.name), &column.sql_type));
                 columns.push((column.name.clone(), sign));
             }
         }
-        let (cells, table) = (cells.join(", "), table.quoted());
+        let cells = cells.join(", ");
+        let table = table.quoted();
         (!columns.is_empty()).then(|| DoubtColumns {
             select: format!("SELECT {cells} FROM {table} AS t WHERE {} IN", cell(id)),
             id_type,
@@ -44,7 +47,8 @@ impl DoubtColumns {
         })
     }
 
-    /// Holds each row that a column shows as deleted or partly paid.
+    /// Sets [`Row::hold`] on each row that a column shows as deleted or partly paid, so that the
+    /// worker does not charge it.
     pub async fn hold(&self, database: &Database, rows: &mut [Row]) -> Result<(), Error> {
         if !self.columns.iter().any(|(_, sign)| is_about_debt(*sign)) {
             return Ok(());
@@ -64,19 +68,23 @@ impl DoubtColumns {
     /// The first column that speaks against a charge of the row's amount, and what it says.
     fn not_owed(&self, row: &Row, cells: &[String]) -> Option<(&str, String)> {
         let number = |text: &str| text.trim().parse::<f64>().ok();
-        let mut columns = self.columns.iter().zip(cells);
-        columns.find_map(|((name, sign), value)| {
-            let meaning = match sign {
-                Sign::Removed if is_set(value) => "deleted or void",
-                Sign::PaidAmount if number(value)? > 0.0 => "partly paid",
-                Sign::OpenAmount if number(value)? < number(&row.raw.amount)? => "partly paid",
-                _ => return None,
-            };
-            Some((
-                &**name,
-                format!("{name} is {value:?}, so it may be {meaning}"),
-            ))
-        })
+        self.columns
+            .iter()
+            .zip(cells)
+            .find_map(|((name, sign), value)| {
+                let meaning = match sign {
+                    ColumnSign::Removed if is_set(value) => "deleted or void",
+                    ColumnSign::PaidAmount if number(value)? > 0.0 => "partly paid",
+                    ColumnSign::OpenAmount if number(value)? < number(&row.raw.amount)? => {
+                        "partly paid"
+                    }
+                    _ => return None,
+                };
+                Some((
+                    &**name,
+                    format!("{name} is {value:?}, so it may be {meaning}"),
+                ))
+            })
     }
 
     /// The cells of the owed rows, by id.
@@ -92,22 +100,34 @@ impl DoubtColumns {
             return Ok(BTreeMap::new());
         };
         sql.text = format!("{} {list}", self.select);
-        let found = database.session().await?.rows(&sql).await?;
-        let found = found.into_iter().map(|cells| {
-            let mut cells = cells.into_iter();
-            let [id] = take(&mut cells);
-            (id, cells.map(Option::unwrap_or_default).collect())
-        });
-        Ok(found.collect())
+        Ok(database
+            .session()
+            .await?
+            .rows(&sql)
+            .await?
+            .into_iter()
+            .map(|cells| {
+                let mut cells = cells.into_iter();
+                let [id] = take(&mut cells);
+                (id, cells.map(Option::unwrap_or_default).collect())
+            })
+            .collect())
     }
 }
 
-fn is_about_debt(sign: Sign) -> bool {
-    matches!(sign, Sign::Removed | Sign::PaidAmount | Sign::OpenAmount)
+fn is_about_debt(sign: ColumnSign) -> bool {
+    matches!(
+        sign,
+        ColumnSign::Removed | ColumnSign::PaidAmount | ColumnSign::OpenAmount
+    )
 }
 
-fn is_judged(sign: Sign) -> bool {
-    is_about_debt(sign) || matches!(sign, Sign::DocumentType | Sign::Tenant | Sign::Status)
+fn is_judged(sign: ColumnSign) -> bool {
+    is_about_debt(sign)
+        || matches!(
+            sign,
+            ColumnSign::DocumentType | ColumnSign::Tenant | ColumnSign::Status
+        )
 }
 
 fn is_set(value: &str) -> bool {
@@ -116,25 +136,25 @@ fn is_set(value: &str) -> bool {
     !UNSET.contains(&&*value) && !value.starts_with("0000-00-00")
 }
 
-/// Finds the doubtful ones among the rows that would be charged.
-pub struct Reviewer<'a> {
+/// Finds the rows that would be charged although they may not be owed, for `source check`.
+pub struct DoubtFinder<'a> {
     columns: &'a DoubtColumns,
     database: &'a Database,
     /// The id and the cells of the first row.
     first: Option<(String, Vec<String>)>,
 }
 
-impl<'a> Reviewer<'a> {
+impl<'a> DoubtFinder<'a> {
     pub fn new(columns: &'a DoubtColumns, database: &'a Database) -> Self {
-        Reviewer {
+        DoubtFinder {
             columns,
             database,
             first: None,
         }
     }
 
-    /// The doubts by id. A row is also doubtful if its tenant, type or status is not that of the
-    /// first row.
+    /// Returns why rows may not be owed, by id: a column shows them as deleted or partly paid, or
+    /// their tenant, type or status is not that of the first row.
     pub async fn doubts(&mut self, rows: &[Row]) -> Result<BTreeMap<String, String>, Error> {
         let values = self.columns.read(self.database, rows).await?;
         let mut doubts = BTreeMap::new();
@@ -145,12 +165,15 @@ impl<'a> Reviewer<'a> {
             let (first_id, first) = self
                 .first
                 .get_or_insert_with(|| (row.id.clone(), cells.clone()));
-            let mut pairs = self.columns.columns.iter().zip(cells.iter().zip(&*first));
-            let differing =
-                pairs.find(|((_, sign), (own, first))| !is_about_debt(*sign) && own != first);
-            let differing = differing.map(|((name, _), (own, first))| {
-                format!("{name} is {own:?}, but {first:?} in row {first_id:?}")
-            });
+            let differing = self
+                .columns
+                .columns
+                .iter()
+                .zip(cells.iter().zip(&*first))
+                .find(|((_, sign), (own, first))| !is_about_debt(*sign) && own != first)
+                .map(|((name, _), (own, first))| {
+                    format!("{name} is {own:?}, but {first:?} in row {first_id:?}")
+                });
             let doubt = self.columns.not_owed(row, cells).map(|(_, why)| why);
             doubts.extend(doubt.or(differing).map(|doubt| (row.id.clone(), doubt)));
         }

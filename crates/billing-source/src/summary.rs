@@ -7,7 +7,7 @@ use std::path::Path;
 use billing_core::{CustomerId, money::grouped};
 use billing_sheets::Totals;
 
-use crate::doubts::Reviewer;
+use crate::doubts::DoubtFinder;
 use crate::error::Error;
 use crate::row::{Debt, Row, RowState};
 use crate::source::{Batches, Source};
@@ -26,7 +26,7 @@ pub struct Charge {
     pub doubt: Option<String>,
 }
 
-/// Rows of one kind.
+/// A number of rows of one kind, of which the first few are named.
 #[derive(Debug, Default)]
 pub struct Named {
     pub count: u64,
@@ -63,21 +63,22 @@ pub struct Summary {
 /// Reads all due rows, one batch at a time, and adds them up.
 pub struct Survey<'a> {
     batches: Batches<'a>,
-    reviewer: Option<Reviewer<'a>>,
+    doubt_finder: Option<DoubtFinder<'a>>,
     pub summary: Summary,
 }
 
 impl<'a> Survey<'a> {
-    /// `folder` is for a temporary file.
+    /// Runs the query for the due rows. `folder` is for a temporary file.
     pub async fn begin(source: &'a Source, folder: &Path) -> Result<Survey<'a>, Error> {
         Ok(Survey {
             batches: source.due_rows(folder).await?,
-            reviewer: source.reviewer(),
+            doubt_finder: source.doubt_finder(),
             summary: Summary::default(),
         })
     }
 
-    /// The next rows that a worker would charge. `None` after the last batch.
+    /// Adds the next batch to the summary, and returns its rows that a worker would charge. Returns
+    /// `None` after the last batch. `can_pay` says whether the customer has a payment method.
     pub async fn next(
         &mut self,
         can_pay: impl Fn(&Row, &Debt) -> bool,
@@ -85,13 +86,15 @@ impl<'a> Survey<'a> {
         let Some(rows) = self.batches.next().await? else {
             return Ok(None);
         };
-        let mut doubts = match &mut self.reviewer {
-            Some(reviewer) => reviewer.doubts(&rows).await?,
+        let mut doubts = match &mut self.doubt_finder {
+            Some(doubt_finder) => doubt_finder.doubts(&rows).await?,
             None => BTreeMap::new(),
         };
-        let (summary, mut charges) = (&mut self.summary, Vec::new());
+        let summary = &mut self.summary;
+        let mut charges = Vec::new();
         for row in &rows {
-            let (id, reference) = (&row.id, row.reference.as_deref().unwrap_or_default());
+            let id = &row.id;
+            let reference = row.reference.as_deref().unwrap_or_default();
             match (row.state, &row.debt, &row.hold) {
                 (RowState::Paid, ..) => summary.finished.add(id, format!("paid as {reference}")),
                 (RowState::Failed, ..) => summary.finished.add(id, "its attempts are used up"),

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use crate::{Entry, StoreError};
 
-/// The format of a node's folder. Format 1 has no journal; `folder.rs` upgrades it.
+/// The format of a node's folder. Format 1 has no journal; `folder/mod.rs` upgrades it.
 pub(crate) const FORMAT: u32 = 2;
 pub(crate) const FORMAT_WITHOUT_JOURNAL: u32 = 1;
 const RECORD_VERSION: u8 = 1;
@@ -50,7 +50,7 @@ const PART_HEAD_BYTES: usize = ENVELOPE_BYTES + 8 + 4 + 4 + 4 + 4 + 8;
 const PART_BYTES: usize = PACK_BYTES_MAX - PART_HEAD_BYTES;
 const _: () = assert!(PACK_BYTES_MAX < 64 * 1024);
 
-/// Starts every checksum in a folder; from `identity::seed`.
+/// The initial value of every checksum in a node's folder. `identity::seed` computes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FolderSeed(pub u32);
 
@@ -59,12 +59,12 @@ pub(crate) struct FolderSeed(pub u32);
 pub(crate) struct ChainCrc(pub u32);
 
 impl FolderSeed {
-    /// The chain's start in a new log.
+    /// Returns the chain checksum before the first entry of a new log.
     pub(crate) fn origin(self) -> ChainCrc {
         ChainCrc(crc32c::crc32c_append(self.0, b"origin"))
     }
 
-    /// The chain's start after an installed snapshot, whose entries this log never had.
+    /// Returns the chain checksum after an installed snapshot, whose entries this log never had.
     pub(crate) fn restart(self, index: u64, marker: &[u8]) -> ChainCrc {
         let crc = crc32c::crc32c_append(self.0, b"restart");
         ChainCrc(crc32c::crc32c_append(
@@ -75,6 +75,7 @@ impl FolderSeed {
 }
 
 impl ChainCrc {
+    /// Returns the chain checksum after one more entry.
     pub(crate) fn then(self, index: u64, bytes: &[u8]) -> ChainCrc {
         let crc = crc32c::crc32c_append(self.0, &index.to_le_bytes());
         let crc = crc32c::crc32c_append(crc, &(bytes.len() as u64).to_le_bytes());
@@ -91,12 +92,14 @@ pub(crate) fn begin(kind: u8) -> Vec<u8> {
     vec![0, 0, 0, 0, RECORD_VERSION, kind]
 }
 
+/// Completes a record from [`begin`] by writing its checksum.
 pub(crate) fn seal(seed: FolderSeed, key: &[u8], mut record: Vec<u8>) -> Vec<u8> {
     let crc = checksum(seed, key, &record[4..]);
     record[..4].copy_from_slice(&crc.to_le_bytes());
     record
 }
 
+/// Returns a complete record with this body, to be stored under `key`.
 pub(crate) fn seal_body(seed: FolderSeed, key: &[u8], kind: u8, body: &[u8]) -> Vec<u8> {
     let mut record = begin(kind);
     record.extend_from_slice(body);
@@ -105,32 +108,39 @@ pub(crate) fn seal_body(seed: FolderSeed, key: &[u8], kind: u8, body: &[u8]) -> 
 
 /// The result of checking a record.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Unsealed<'a> {
+pub(crate) enum CheckedRecord<'a> {
     Body(&'a [u8]),
     Damaged(&'static str),
     Newer(u32),
 }
 
-pub(crate) fn unseal<'a>(seed: FolderSeed, key: &[u8], kind: u8, record: &'a [u8]) -> Unsealed<'a> {
+/// Verifies a record's checksum, version and kind, and returns its body or what is wrong with it.
+pub(crate) fn unseal<'a>(
+    seed: FolderSeed,
+    key: &[u8],
+    kind: u8,
+    record: &'a [u8],
+) -> CheckedRecord<'a> {
     if record.len() < ENVELOPE_BYTES {
-        return Unsealed::Damaged("a record is cut short");
+        return CheckedRecord::Damaged("a record is cut short");
     }
     let (crc, covered) = record.split_at(4);
     if crc != checksum(seed, key, covered).to_le_bytes() {
-        return Unsealed::Damaged(
+        return CheckedRecord::Damaged(
             "a checksum does not match: the record is damaged, misplaced or of another folder",
         );
     }
     // Check the version after the checksum: a flipped bit in it is damage, not a newer format.
     if covered[0] > RECORD_VERSION {
-        return Unsealed::Newer(u32::from(covered[0]));
+        return CheckedRecord::Newer(u32::from(covered[0]));
     }
     if covered[1] != kind {
-        return Unsealed::Damaged("a record has the wrong kind for its key");
+        return CheckedRecord::Damaged("a record has the wrong kind for its key");
     }
-    Unsealed::Body(&covered[2..])
+    CheckedRecord::Body(&covered[2..])
 }
 
+/// Verifies a record like [`unseal`], and returns its body. An error names `location`.
 pub(crate) fn open_record<'a>(
     seed: FolderSeed,
     key: &[u8],
@@ -139,9 +149,9 @@ pub(crate) fn open_record<'a>(
     location: &str,
 ) -> Result<&'a [u8], StoreError> {
     match unseal(seed, key, kind, record) {
-        Unsealed::Body(body) => Ok(body),
-        Unsealed::Damaged(what) => Err(StoreError::damaged(location, what)),
-        Unsealed::Newer(found) => Err(StoreError::NewerFormat {
+        CheckedRecord::Body(body) => Ok(body),
+        CheckedRecord::Damaged(what) => Err(StoreError::damaged(location, what)),
+        CheckedRecord::Newer(found) => Err(StoreError::NewerFormat {
             location: location.to_owned(),
             found,
             reads: u32::from(RECORD_VERSION),
@@ -167,12 +177,12 @@ impl<'a> FieldReader<'a> {
     pub(crate) fn u64(&mut self) -> Option<u64> {
         self.bytes(8)?.try_into().ok().map(u64::from_le_bytes)
     }
-    /// A number that the writer increases later. The largest `u64` was therefore never written, and
-    /// is refused.
+    /// Reads a number that the writer increases later. The largest `u64` was therefore never
+    /// written, and is refused.
     pub(crate) fn u64_below_max(&mut self) -> Option<u64> {
         self.u64().filter(|number| *number < u64::MAX)
     }
-    /// A length and that many bytes, which must be the last ones.
+    /// Reads a length and that many bytes, which must be the last ones.
     pub(crate) fn sized_rest(&mut self) -> Option<&'a [u8]> {
         let count = self.u32()? as usize;
         (self.0.len() == count).then(|| std::mem::take(&mut self.0))
@@ -211,13 +221,14 @@ type Record = (Vec<u8>, Vec<u8>);
 
 type Get<'a> = &'a dyn Fn(&[u8]) -> Result<Option<Bytes>, StoreError>;
 
-/// A pack: the entries `first..=last` under one key, or one large entry under several.
+/// Describes a pack: the entries `first..=last` under one key, or one large entry under several.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PackRef {
     pub first: u64,
     pub last: u64,
     /// The number of keys. More than one only for a large entry.
     pub parts: u32,
+    /// The chain checksum before the pack's first entry.
     pub before: ChainCrc,
 }
 
@@ -247,6 +258,7 @@ impl PackBuilder {
         }
     }
 
+    /// Whether the pack has space for one more entry of `bytes`.
     pub(crate) fn fits(&self, bytes: usize) -> bool {
         self.record.len() + ENTRY_HEAD_BYTES + bytes <= PACK_BYTES_MAX
     }
@@ -260,6 +272,7 @@ impl PackBuilder {
         self.count += 1;
     }
 
+    /// Returns the index of the pack's first entry.
     pub(crate) fn first(&self) -> u64 {
         self.pack.first
     }
@@ -281,6 +294,7 @@ impl PackBuilder {
         self.count += count;
     }
 
+    /// Returns the pack's description and its complete record.
     pub(crate) fn finish(mut self, seed: FolderSeed) -> (PackRef, Vec<u8>) {
         let head = &mut self.record[ENVELOPE_BYTES..PACK_HEAD_BYTES];
         head[..8].copy_from_slice(&self.pack.first.to_le_bytes());
@@ -341,7 +355,7 @@ pub(crate) fn split_by(
 }
 
 /// A decoded pack.
-pub(crate) struct Unpacked {
+pub(crate) struct DecodedPack {
     pub pack: PackRef,
     pub after: ChainCrc,
     pub entries: Vec<Entry>,
@@ -354,7 +368,7 @@ pub(crate) fn unpack(
     record: &Bytes,
     location: &str,
     get: Get<'_>,
-) -> Result<Unpacked, StoreError> {
+) -> Result<DecodedPack, StoreError> {
     let Some((first, 0)) = parse_log_key(key) else {
         return Err(StoreError::damaged(
             location,
@@ -398,7 +412,7 @@ pub(crate) fn unpack(
         parts: 1,
         before,
     };
-    Ok(Unpacked {
+    Ok(DecodedPack {
         pack,
         after,
         entries,
@@ -411,7 +425,7 @@ fn unpack_parts(
     record: &Bytes,
     location: &str,
     get: Get<'_>,
-) -> Result<Unpacked, StoreError> {
+) -> Result<DecodedPack, StoreError> {
     let damaged =
         |what: &str| StoreError::damaged(location, format!("large entry {index}: {what}"));
     let mut whole = Vec::new();
@@ -458,7 +472,7 @@ fn unpack_parts(
             parts,
             before,
         };
-        return Ok(Unpacked {
+        return Ok(DecodedPack {
             pack,
             after,
             entries: vec![Entry { index, bytes }],

@@ -10,13 +10,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::codec::{self, FieldReader, FolderSeed, KEY_VOTE, KIND_IDENTITY, seal, seal_body};
-use crate::high::{self, SLOT_BYTES, SLOTS};
-use crate::log_medium::RecordBatch;
-use crate::log_records::{LogRecords, MemoryRecords};
-use crate::log_view::SharedLog;
-use crate::snapshot_files::SnapshotFiles;
-use crate::snapshots::{self, Snapshots};
-use crate::{Identity, SnapshotId, StoreError, identity, journal, load};
+use crate::folder::identity;
+use crate::log::high_water_mark::{self, SLOT_BYTES, SLOTS};
+use crate::log::medium::RecordBatch;
+use crate::log::records::{LogRecords, MemoryRecords};
+use crate::log::view::SharedLog;
+use crate::log::{journal, load};
+use crate::snapshot::files::SnapshotFiles;
+use crate::snapshot::store::{self, FileSnapshotStore};
+use crate::{Identity, SnapshotId, StoreError};
 
 #[cfg(test)]
 mod tests;
@@ -50,7 +52,8 @@ fn log_from(bytes: &[u8], sealed: Checksums) -> (MemoryRecords, [Vec<u8>; SLOTS]
     let mut high = [vec![0; SLOT_BYTES], vec![0; SLOT_BYTES]];
     let mut fields = FieldReader(bytes);
     while let Some((key, value)) = (|| {
-        let (key, value) = (fields.u8()?, [fields.u8()?, fields.u8()?]);
+        let key = fields.u8()?;
+        let value = [fields.u8()?, fields.u8()?];
         let key = fields.bytes(usize::from(key))?;
         Some((key, fields.bytes(u16::from_le_bytes(value).into())?))
     })() {
@@ -58,7 +61,7 @@ fn log_from(bytes: &[u8], sealed: Checksums) -> (MemoryRecords, [Vec<u8>; SLOTS]
             Some(slot) => {
                 let mut record = value.to_vec();
                 record.resize(SLOT_BYTES, 0);
-                high[slot] = sealed.on(&high::key(slot), &record);
+                high[slot] = sealed.on(&high_water_mark::key(slot), &record);
             }
             None => {
                 let record = sealed.on(key, value);
@@ -78,7 +81,8 @@ pub struct Log {
     pub committed: Option<Bytes>,
 }
 
-/// A log is read completely and without a gap, or refused. `bytes` as in [`log_from`].
+/// Loads a log, and asserts that it is either refused or read completely and without a gap. `bytes`
+/// as in [`log_from`].
 pub fn log(bytes: &[u8], sealed: Checksums) -> Option<Log> {
     let (records, high) = log_from(bytes, sealed);
     let records = LogRecords {
@@ -125,7 +129,8 @@ pub fn log(bytes: &[u8], sealed: Checksums) -> Option<Log> {
 /// The rest of the file is zero.
 fn sections_in_file(bytes: &[u8], file_bytes: usize) -> (Vec<u8>, Vec<usize>) {
     const UNIT_BYTES: usize = 64;
-    let (mut file, mut places) = (vec![0; file_bytes], Vec::new());
+    let mut file = vec![0; file_bytes];
+    let mut places = Vec::new();
     let mut fields = FieldReader(bytes);
     while let Some((at, section)) = (|| {
         let head = fields.u32()?;
@@ -143,7 +148,7 @@ fn sections_in_file(bytes: &[u8], file_bytes: usize) -> (Vec<u8>, Vec<usize>) {
 
 const JOURNAL_BYTES: usize = 16 * 1024;
 
-/// The journal's epoch and its batches. `bytes` as in [`sections_in_file`].
+/// Reads a journal, and returns its epoch and its batches. `bytes` as in [`sections_in_file`].
 pub(crate) fn journal(bytes: &[u8], sealed: Checksums) -> Option<(u64, Vec<RecordBatch>)> {
     let (mut file, places) = sections_in_file(bytes, JOURNAL_BYTES);
     if sealed == Checksums::Corrected {
@@ -154,7 +159,7 @@ pub(crate) fn journal(bytes: &[u8], sealed: Checksums) -> Option<(u64, Vec<Recor
     journal::read(SEED, &file, PLACE).ok()
 }
 
-/// A journal record that can be read is written back the same.
+/// Asserts that a batch which can be decoded survives another round trip.
 pub fn journal_batch(bytes: &[u8]) {
     let Some(batch) = journal::decode_batch(bytes) else {
         return;
@@ -164,23 +169,28 @@ pub fn journal_batch(bytes: &[u8]) {
     assert_eq!(again, Some(batch));
 }
 
-/// The newer slot of the `high` file. `bytes` are both slots, one after the other.
-pub(crate) fn high(bytes: &[u8], sealed: Checksums) -> Option<(high::HighMark, usize)> {
+/// Reads the newer slot of the `high` file, and asserts that it survives a round trip. `bytes` are
+/// both slots, one after the other.
+pub(crate) fn high(
+    bytes: &[u8],
+    sealed: Checksums,
+) -> Option<(high_water_mark::HighWaterMark, usize)> {
     let (first, second) = bytes.split_at(bytes.len().min(SLOT_BYTES));
     let slots = [(0, first), (1, second)].map(|(slot, record)| {
         let mut record = record.to_vec();
         record.resize(SLOT_BYTES, 0);
-        sealed.on(&high::key(slot), &record)
+        sealed.on(&high_water_mark::key(slot), &record)
     });
-    let (found, slot) = high::newest_slot(SEED, &slots, PLACE).ok()?;
+    let (found, slot) = high_water_mark::newest_slot(SEED, &slots, PLACE).ok()?;
     let mut again = slots;
     again[slot] = found.encode(SEED, slot);
-    let chosen = high::newest_slot(SEED, &again, PLACE).expect("what was written is read");
+    let chosen =
+        high_water_mark::newest_slot(SEED, &again, PLACE).expect("what was written is read");
     assert_eq!(chosen, (found.clone(), slot));
     Some((found, slot))
 }
 
-/// The identity file.
+/// Reads an identity file, and asserts that it survives a round trip.
 pub fn identity(bytes: &[u8], sealed: Checksums) -> Option<(Identity, u32)> {
     let mut file = bytes.to_vec();
     if sealed == Checksums::Corrected && file.len() > identity::PREFIX_BYTES {
@@ -190,8 +200,8 @@ pub fn identity(bytes: &[u8], sealed: Checksums) -> Option<(Identity, u32)> {
         file.extend(seal_body(FolderSeed(0), b"identity", KIND_IDENTITY, &body));
     }
     let (found, format) = identity::decode(Path::new(PLACE), &file).ok()?;
-    let again = identity::decode(Path::new(PLACE), &identity::encode(&found));
-    let again = again.expect("what was written is read");
+    let again = identity::decode(Path::new(PLACE), &identity::encode(&found))
+        .expect("what was written is read");
     assert_eq!(again.0, found);
     Some((found, format))
 }
@@ -283,26 +293,26 @@ const SNAPSHOT: SnapshotId = SnapshotId {
     serial: 2,
 };
 
-/// A snapshot file: meta and contents, if all of it is valid.
+/// Reads a snapshot file, and returns its meta and contents if all of it is valid.
 pub fn snapshot(bytes: &[u8], sealed: Checksums) -> Option<(Bytes, Vec<u8>)> {
     let mut bytes = bytes.to_vec();
     if sealed == Checksums::Corrected {
-        snapshots::correct_checksums(SEED, SNAPSHOT, &mut bytes);
+        store::correct_checksums(SEED, SNAPSHOT, &mut bytes);
     }
     let file = OneFile {
-        name: snapshots::file_name(SNAPSHOT),
+        name: store::file_name(SNAPSHOT),
         bytes: bytes.into(),
     };
-    let store = Snapshots::open(file, SEED).ok()?;
-    snapshots::read_whole(&store, SNAPSHOT).ok()
+    let store = FileSnapshotStore::open(file, SEED).ok()?;
+    store::read_whole(&store, SNAPSHOT).ok()
 }
 
-/// Only the exact spelling that the store writes is a snapshot's name.
+/// Asserts that only the exact spelling which the store writes is parsed as a snapshot's name.
 pub fn snapshot_name(bytes: &[u8]) {
     if let Ok(name) = std::str::from_utf8(bytes)
-        && let Some(id) = snapshots::parse_name(name)
+        && let Some(id) = store::parse_name(name)
     {
-        assert_eq!(snapshots::file_name(id), name);
+        assert_eq!(store::file_name(id), name);
     }
 }
 
@@ -316,7 +326,7 @@ fn record(key: &[u8], value: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// A record is refused, or gives exactly its body.
+/// Opens one record, and asserts that it is either refused or gives exactly its body.
 pub fn envelope(bytes: &[u8], sealed: Checksums) -> Option<Vec<u8>> {
     let record = sealed.on(KEY_VOTE, bytes);
     let body = codec::open_record(SEED, KEY_VOTE, codec::KIND_VOTE, &record, PLACE).ok()?;

@@ -16,21 +16,21 @@ use bytes::Bytes;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
-use crate::archive_folder::{ARCHIVE, ArchiveFiles};
+use crate::archive::files::{ARCHIVE, ArchiveFiles};
 use crate::codec::{KEY_LOG, KEY_PURGED, KEY_VOTE};
-use crate::high::{HighMark, SLOTS};
-use crate::identity;
-use crate::load;
-use crate::log_front::{LogFront, QUEUED_REQUESTS_MAX};
-use crate::log_medium::{LogMedium, RecordBatch};
-use crate::log_records::{LogRecords, MemoryRecords, RecordReader};
-use crate::log_view::SharedLog;
-use crate::snapshot_files::SnapshotFiles;
-use crate::snapshots::Snapshots;
-use crate::writer::{WriteRequest, Writer};
+use crate::folder::identity;
+use crate::log::front::{LogFront, QUEUED_REQUESTS_MAX};
+use crate::log::high_water_mark::{HighWaterMark, SLOTS};
+use crate::log::load;
+use crate::log::medium::{LogMedium, RecordBatch};
+use crate::log::records::{LogRecords, MemoryRecords, RecordReader};
+use crate::log::view::SharedLog;
+use crate::log::writer::{LogWriter, WriteRequest};
+use crate::snapshot::files::SnapshotFiles;
+use crate::snapshot::store::FileSnapshotStore;
 use crate::{Archive, Disk, DiskSpace, Identity, StoreError};
 
-/// What goes wrong from now on.
+/// The error that a simulated disk gives its callers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Fault {
     #[default]
@@ -74,13 +74,13 @@ const ARCHIVE_SYNCS: u32 = 10;
 /// One node's disk. Clones share it.
 #[derive(Clone)]
 pub struct SimDisk {
-    device: Arc<Device>,
+    device: Arc<SimDevice>,
 }
 
-struct Device {
+struct SimDevice {
     clock: Arc<dyn Clock>,
     sync_takes: Mutex<Duration>,
-    contents: Mutex<Contents>,
+    contents: Mutex<DiskContents>,
 }
 
 /// A copy of everything durable on a disk.
@@ -94,7 +94,7 @@ pub struct Image {
 }
 
 #[derive(Default)]
-struct Contents {
+struct DiskContents {
     identity: Option<Identity>,
     /// What readers see.
     records: MemoryRecords,
@@ -128,17 +128,23 @@ struct FileBytes {
     synced: usize,
 }
 
-impl Device {
+impl SimDevice {
     fn sync_takes(&self) -> Duration {
         *self.sync_takes.lock()
     }
 
     fn bytes(&self) -> u64 {
         let contents = self.contents.lock();
-        let records = contents.records.iter();
-        let records: usize = records.map(|(key, value)| key.len() + value.len()).sum();
-        let files = contents.files.values();
-        let files: usize = files.map(|file| file.lock().bytes.len()).sum();
+        let records: usize = contents
+            .records
+            .iter()
+            .map(|(key, value)| key.len() + value.len())
+            .sum();
+        let files: usize = contents
+            .files
+            .values()
+            .map(|file| file.lock().bytes.len())
+            .sum();
         (records + files) as u64
     }
 }
@@ -152,7 +158,7 @@ fn change(records: &mut MemoryRecords, batches: impl IntoIterator<Item = RecordB
     }
 }
 
-impl Contents {
+impl DiskContents {
     fn crash(&mut self, crash: Crash) {
         self.process += 1;
         let kept = self.unsynced.drain(..).take(crash.batches_kept);
@@ -221,7 +227,7 @@ impl SimDisk {
     /// An empty disk. Each sync takes `sync_takes` on `clock`.
     pub fn new(clock: Arc<dyn Clock>, sync_takes: Duration) -> Self {
         Self {
-            device: Arc::new(Device {
+            device: Arc::new(SimDevice {
                 clock,
                 sync_takes: Mutex::new(sync_takes),
                 contents: Mutex::default(),
@@ -240,7 +246,7 @@ impl SimDisk {
                 });
             }
             contents.identity = Some(identity.clone());
-            let slot = HighMark::OF_NEW_LOG.encode(identity::seed(identity), 0);
+            let slot = HighWaterMark::OF_NEW_LOG.encode(identity::seed(identity), 0);
             contents.high_durable = [slot.clone(), vec![0; slot.len()]];
             contents.high = contents.high_durable.clone();
         }
@@ -275,7 +281,7 @@ impl SimDisk {
         let high = process.contents("reading")?.high.clone();
         let mut loaded = load::load(&records, &high)?;
         let shared = Arc::new(SharedLog::new(&mut loaded));
-        let writer = Writer::new(
+        let writer = LogWriter::new(
             process.clone(),
             records.clone(),
             Arc::clone(&shared),
@@ -303,7 +309,7 @@ impl SimDisk {
             ARCHIVE_SYNCS * self.device.sync_takes(),
         );
         let archive = Archive::open_simulated(Box::new(process.clone()), seed, delay)?;
-        let snapshots = Snapshots::open(process, seed)?;
+        let snapshots = FileSnapshotStore::open(process, seed)?;
         Ok(Disk {
             log: Arc::new(log),
             log_check: None,
@@ -333,11 +339,12 @@ impl SimDisk {
         *self.device.sync_takes.lock() = sync_takes;
     }
 
+    /// Makes later calls fail as `fault` says, until another fault is set.
     pub fn set_fault(&self, fault: Fault) {
         self.device.contents.lock().fault = fault;
     }
 
-    /// Flips one bit of durable data. Returns false if there is no data at `place`.
+    /// Flips one bit of durable data. Returns false if there is no data at `target`.
     pub fn flip(&self, target: FlipTarget, bit: usize) -> bool {
         let mut contents = self.device.contents.lock();
         let flip = |bytes: &mut Vec<u8>| {
@@ -383,14 +390,14 @@ impl SimDisk {
         self.device.contents.lock().log_keys().len()
     }
 
-    /// Removes the n-th record of the log.
+    /// Removes the n-th record of the log. Returns false if there is none.
     pub fn lose_record(&self, n: usize) -> bool {
         let mut contents = self.device.contents.lock();
         let key = contents.log_keys().get(n).cloned();
         key.is_some_and(|key| contents.records_durable.remove(&key).is_some())
     }
 
-    /// Exchanges the contents of two records of the log.
+    /// Exchanges the contents of two records of the log. Returns false if one does not exist.
     pub fn exchange_records(&self, one: usize, other: usize) -> bool {
         let mut contents = self.device.contents.lock();
         let keys = contents.log_keys();
@@ -404,6 +411,7 @@ impl SimDisk {
         true
     }
 
+    /// Returns a copy of everything durable, for [`SimDisk::put_back`].
     pub fn image(&self) -> Image {
         let contents = self.device.contents.lock();
         let files = contents.files_durable.iter();
@@ -451,7 +459,7 @@ impl SimDisk {
 }
 
 async fn run(
-    mut writer: Writer<SimProcess>,
+    mut writer: LogWriter<SimProcess>,
     mut inbox: mpsc::Receiver<WriteRequest>,
     clock: Arc<dyn Clock>,
 ) {
@@ -466,7 +474,7 @@ async fn run(
 }
 
 async fn serve(
-    writer: &mut Writer<SimProcess>,
+    writer: &mut LogWriter<SimProcess>,
     inbox: &mut mpsc::Receiver<WriteRequest>,
     clock: &dyn Clock,
 ) -> Result<(), StoreError> {
@@ -498,12 +506,12 @@ async fn serve(
 /// A process that has the disk open. Its calls fail once another one has opened the disk.
 #[derive(Clone)]
 struct SimProcess {
-    device: Arc<Device>,
+    device: Arc<SimDevice>,
     number: u64,
 }
 
 impl SimProcess {
-    fn contents(&self, doing: &'static str) -> Result<MutexGuard<'_, Contents>, StoreError> {
+    fn contents(&self, doing: &'static str) -> Result<MutexGuard<'_, DiskContents>, StoreError> {
         let contents = self.device.contents.lock();
         contents.check(self.number, doing)?;
         Ok(contents)
@@ -550,7 +558,7 @@ impl LogMedium for SimProcess {
         Ok(())
     }
 
-    fn journal_has_room(&self, _batch: &RecordBatch, journal_packs: &RecordBatch) -> bool {
+    fn journal_has_space(&self, _batch: &RecordBatch, journal_packs: &RecordBatch) -> bool {
         self.device.contents.lock().journal_packs.len() + journal_packs.len() < JOURNAL_PACKS_MAX
     }
 
@@ -662,7 +670,7 @@ struct SimArchiveFile {
 impl SimArchiveFile {
     fn bytes(&self, doing: &'static str) -> io::Result<MappedMutexGuard<'_, Vec<u8>>> {
         let contents = self.process.contents(doing)?;
-        let bytes = MutexGuard::try_map(contents, |it| it.archive.get_mut(&self.name));
+        let bytes = MutexGuard::try_map(contents, |disk| disk.archive.get_mut(&self.name));
         bytes.map_err(|_| io::ErrorKind::NotFound.into())
     }
 }

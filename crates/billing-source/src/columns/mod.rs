@@ -22,7 +22,7 @@ use crate::layout::{Layout, POLICIES_REFUSE, Written, json};
 use crate::result::InvoiceResult;
 use crate::row::{InvoiceColumns, Row, RowState, filled, take};
 use crate::schema::TableSchema;
-use crate::signs::Sign;
+use crate::signs::ColumnSign;
 
 /// `$1`: a table. Returns no row unless row-level security applies to the role. Then it returns
 /// the commands for which the role has a policy, such as `r` for SELECT and `w` for UPDATE.
@@ -32,7 +32,7 @@ const POLICIES: &str = "
             AND CASE role WHEN 0 THEN true ELSE pg_has_role(role, 'USAGE') END), '')
     WHERE row_security_active($1::text)";
 
-/// A table that fits its configuration.
+/// A source of version 1: a table whose columns were checked against the configuration.
 pub(crate) struct ResultColumns {
     config: ColumnConfig,
     database: Database,
@@ -45,6 +45,7 @@ pub(crate) struct ResultColumns {
 }
 
 impl ResultColumns {
+    /// Connects, and checks the table's columns and the role's right to read them.
     pub async fn open(config: &ColumnConfig) -> Result<ResultColumns, Error> {
         config.check()?;
         let database = Database::at(config.database.address()?, config.time_zone.as_deref())?;
@@ -60,9 +61,8 @@ impl ResultColumns {
             .find(|table| match config.schema {
                 Some(_) => table.schema == config.schema,
                 None => table.on_search_path,
-            });
-        let schema =
-            schema.ok_or_else(|| setup_error!("the database has no table {:?}", config.table))?;
+            })
+            .ok_or_else(|| setup_error!("the database has no table {:?}", config.table))?;
         check_columns(config, schema)?;
         let statements = Statements::new(config, schema)?;
         let is_ignored = |name: &str, _| {
@@ -74,8 +74,8 @@ impl ResultColumns {
             config: config.clone(),
             database,
             table: schema.quoted(),
-            amount_is_open: Sign::of(schema.column(&config.columns.amount)?)
-                == Some(Sign::OpenAmount),
+            amount_is_open: ColumnSign::of(schema.column(&config.columns.amount)?)
+                == Some(ColumnSign::OpenAmount),
             doubts: DoubtColumns::new(schema, id, is_ignored),
             statements,
         };
@@ -84,7 +84,8 @@ impl ResultColumns {
         Ok(table)
     }
 
-    /// `None`: row-level security does not apply.
+    /// Returns the letters of the commands for which the role has a policy, or `None` if row-level
+    /// security does not apply.
     async fn policies(&self) -> Result<Option<String>, Error> {
         if self.database.dialect() != Dialect::Postgres {
             return Ok(None);
@@ -121,9 +122,11 @@ impl ResultColumns {
         row
     }
 
-    /// Returns what became of each change, by id. A row that breaks a constraint stops no other.
+    /// Runs the UPDATE, and returns what became of each change, by id. A refused batch is halved
+    /// until the refused row is alone, so a row that breaks a constraint stops no other.
     async fn apply(&self, changes: &[RowChange<'_>]) -> Result<BTreeMap<String, Written>, Error> {
-        let (mut answers, mut parts) = (BTreeMap::new(), vec![changes]);
+        let mut answers = BTreeMap::new();
+        let mut parts = vec![changes];
         while let Some(part) = parts.pop().filter(|part| !part.is_empty()) {
             let update = &self.statements.update;
             match (self.database.values(update, &[&json(&part)]).await, part) {
@@ -182,7 +185,8 @@ impl Layout for ResultColumns {
         })
     }
 
-    /// Released state files have this text. `ignore` is added only where a file has it.
+    /// Released state files store this text, so it must not change. `ignore` is added only where a
+    /// file has it.
     fn mapping(&self) -> String {
         let config = &self.config;
         let mapping = json(&(
@@ -195,9 +199,10 @@ impl Layout for ResultColumns {
             &config.status,
             &config.results,
         ));
-        match config.ignore.is_empty() {
-            true => mapping,
-            false => mapping + &json(&config.ignore),
+        if config.ignore.is_empty() {
+            mapping
+        } else {
+            mapping + &json(&config.ignore)
         }
     }
 
@@ -236,7 +241,7 @@ impl Layout for ResultColumns {
 
     async fn notes(&self) -> Result<Vec<String>, Error> {
         let note = |_| format!("row-level security may hide rows of {}", self.table);
-        Ok(Vec::from_iter(self.policies().await?.map(note)))
+        Ok(self.policies().await?.map(note).into_iter().collect())
     }
 
     async fn create_tables(&self) -> Result<(), Error> {
@@ -252,7 +257,7 @@ impl Layout for ResultColumns {
         self.database.session().await?.validate(&update).await
     }
 
-    async fn obstacle(&self, id: &str) -> Result<Option<&'static str>, Error> {
+    async fn write_obstacle(&self, id: &str) -> Result<Option<&'static str>, Error> {
         let Some(sql) = &self.statements.policies_refuse else {
             return Ok(None);
         };
@@ -266,7 +271,12 @@ impl Layout for ResultColumns {
 
     async fn add_counted(&self, row: &mut Row) -> Result<(), Error> {
         row.is_remainder = self.amount_is_open;
-        row.counted = Vec::from_iter(row.reference.clone().filter(|_| !row.owed));
+        row.counted = row
+            .reference
+            .clone()
+            .filter(|_| !row.owed)
+            .into_iter()
+            .collect::<Vec<_>>();
         Ok(())
     }
 
@@ -290,20 +300,24 @@ impl Layout for ResultColumns {
         token: FencingToken,
         results: &[(Row, InvoiceResult)],
     ) -> Result<Vec<Written>, Error> {
-        let (mut changes, mut answers) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut answers = Vec::new();
         for (row, result) in results {
             let (change, answer) = decide(row, result, token, self.amount_is_open).unzip();
             changes.extend(change);
             answers.push(answer);
         }
         let mut applied = self.apply(&changes).await?;
-        let answers = results.iter().zip(answers).map(|((row, _), answer)| {
-            match (answer, applied.remove(&row.id)) {
-                (None, _) => Written::Skipped,
-                (Some(answer), Some(Written::Done)) => answer,
-                (Some(_), refused) => refused.unwrap_or(Written::Later),
-            }
-        });
-        Ok(answers.collect())
+        Ok(results
+            .iter()
+            .zip(answers)
+            .map(
+                |((row, _), answer)| match (answer, applied.remove(&row.id)) {
+                    (None, _) => Written::Skipped,
+                    (Some(answer), Some(Written::Done)) => answer,
+                    (Some(_), refused) => refused.unwrap_or(Written::Later),
+                },
+            )
+            .collect())
     }
 }

@@ -4,7 +4,7 @@ use crate::config::ColumnConfig;
 use crate::database::Dialect;
 use crate::schema::TableSchema;
 
-/// One statement for each result column that the table lacks.
+/// Returns an ALTER TABLE for each result column that the table lacks.
 pub fn missing_columns(config: &ColumnConfig, table: &TableSchema) -> Vec<String> {
     let time = match table.dialect {
         Dialect::Postgres => "timestamptz",
@@ -18,25 +18,29 @@ pub fn missing_columns(config: &ColumnConfig, table: &TableSchema) -> Vec<String
         (results.reason.as_ref(), "text"),
         (results.next_attempt.as_ref(), time),
     ];
-    let statements = columns.into_iter().filter_map(|(name, sql_type)| {
-        let name = table
-            .dialect
-            .quoted(name.filter(|name| table.column(name).is_err())?);
-        Some(format!(
-            "ALTER TABLE {} ADD COLUMN {name} {sql_type};",
-            table.quoted()
-        ))
-    });
-    statements.collect()
+    columns
+        .into_iter()
+        .filter_map(|(name, sql_type)| {
+            let name = table
+                .dialect
+                .quoted(name.filter(|name| table.column(name).is_err())?);
+            Some(format!(
+                "ALTER TABLE {} ADD COLUMN {name} {sql_type};",
+                table.quoted()
+            ))
+        })
+        .collect()
 }
 
-/// Lets `role` read the table and update the results. Empty for SQLite, which has no roles.
+/// Returns the GRANTs that let `role` read the table and update the results. Empty for SQLite,
+/// which has no roles.
 pub fn grants(config: &ColumnConfig, table: &TableSchema, role: &str) -> Vec<String> {
     let Some(schema) = &table.schema else {
         return Vec::new();
     };
     let quoted = |name: &str| table.dialect.quoted(name);
-    let (table, role) = (table.quoted(), quoted(role));
+    let table = table.quoted();
+    let role = quoted(role);
     let written: Vec<_> = config.written_columns().map(|name| quoted(name)).collect();
     vec![
         format!("GRANT USAGE ON SCHEMA {} TO {role};", quoted(schema)),

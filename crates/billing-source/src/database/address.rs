@@ -16,8 +16,10 @@ pub enum Address {
 impl Address {
     pub fn parse(url: &str) -> Result<Address, Error> {
         // Symfony may put the name of its driver before the scheme, and SQLAlchemy after it.
-        let parts = url.trim_start_matches("pdo-").split_once(':');
-        let parts = parts.map(|(scheme, rest)| (scheme.split('+').next().unwrap_or(scheme), rest));
+        let parts = url
+            .trim_start_matches("pdo-")
+            .split_once(':')
+            .map(|(scheme, rest)| (scheme.split('+').next().unwrap_or(scheme), rest));
         let file = |path| Ok(Address::Sqlite(sqlite::File::new(path)));
         match parts {
             Some(("postgres" | "postgresql" | "pgsql" | "postgis", rest))
@@ -50,6 +52,7 @@ impl Address {
         }
     }
 
+    /// Returns the driver for this address. Does not connect yet.
     pub(super) fn driver(self) -> Result<Box<dyn Driver>, Error> {
         Ok(match self {
             Address::Postgres(server) => Box::new(postgres::Postgres::new(*server)?),
@@ -59,7 +62,8 @@ impl Address {
     }
 }
 
-/// The first reading of the URL under which a file exists.
+/// Returns the path in an SQLite URL. Frameworks write it in several ways, so the first
+/// interpretation under which a file exists wins.
 fn sqlite_path(scheme: &str, rest: &str, exists: impl Fn(&Path) -> bool) -> PathBuf {
     let whole = rest.strip_prefix("//").unwrap_or(rest);
     let path = whole.split('?').next().unwrap_or(whole);

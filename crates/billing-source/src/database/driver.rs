@@ -19,6 +19,7 @@ pub struct Sql {
 }
 
 impl Sql {
+    /// Returns a statement without parameters.
     pub fn plain(text: impl Into<String>) -> Sql {
         Sql {
             text: text.into(),
@@ -39,9 +40,10 @@ impl Sql {
     /// Like [`Sql::bind`], for the text of an [`IdType::Bytes`].
     pub fn bind_bytes(&mut self, text: &str) -> String {
         let placeholder = self.bind(Dialect::MySql, Some(text));
-        match text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            true => format!("unhex({placeholder})"),
-            false => placeholder,
+        if text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            format!("unhex({placeholder})")
+        } else {
+            placeholder
         }
     }
 
@@ -54,9 +56,10 @@ impl Sql {
     ) -> Option<String> {
         let mut list = Vec::new();
         for id in ids.into_iter().filter(|id| id_type.accepts(id)) {
-            list.push(match id_type == IdType::Bytes {
-                true => self.bind_bytes(id),
-                false => id_type.convert(&self.bind(dialect, Some(id))),
+            list.push(if id_type == IdType::Bytes {
+                self.bind_bytes(id)
+            } else {
+                id_type.convert(&self.bind(dialect, Some(id)))
             });
             // SQLite converts no text for a computed id, or for a column without a type.
             if dialect == Dialect::Sqlite && id.parse::<i64>().is_ok() {
@@ -90,13 +93,15 @@ pub struct Origin {
 pub trait Driver: Send + Sync {
     fn dialect(&self) -> Dialect;
 
-    /// State files store this text, so it must not change between releases.
+    /// Returns a text that tells databases apart, without user and password. State files store it,
+    /// so it must not change between releases.
     fn identity(&self) -> String;
 
     async fn connect(&self) -> Result<Box<dyn Connection>, Error>;
 }
 
-/// `Session` documents these methods. Dropping a connection rolls its transaction back.
+/// One connection of a driver. `Session` documents these methods. Dropping a connection rolls its
+/// transaction back.
 #[async_trait]
 pub trait Connection: Send {
     /// False if the connection is known to be useless.

@@ -18,7 +18,7 @@ use self::own_tables::Event;
 pub(crate) use self::own_tables::OwnTables;
 use self::read::{Reader, add_result};
 use self::statements::{EventKind, Statements};
-use self::write::{Booking, standing_payments};
+use self::write::{ResultTransaction, standing_payments};
 use crate::config::QueryConfig;
 use crate::database::{Address, Cells, Database, Dialect, Origin, Session, Sql};
 use crate::doubts::DoubtColumns;
@@ -27,9 +27,9 @@ use crate::layout::{Layout, POLICIES_REFUSE, Written, json, source_name};
 use crate::result::InvoiceResult;
 use crate::row::{InvoiceColumns, Row, RowState};
 use crate::schema::TableSchema;
-use crate::signs::Sign;
+use crate::signs::ColumnSign;
 
-/// A database that has accepted the user's queries.
+/// A source of version 2: a database that has accepted the user's queries.
 pub(crate) struct Queries {
     config: QueryConfig,
     database: Database,
@@ -41,6 +41,7 @@ pub(crate) struct Queries {
 }
 
 impl Queries {
+    /// Connects, and has the database check the queries that read. Runs none of them.
     pub async fn open(config: &QueryConfig) -> Result<Queries, Error> {
         let mut address = config.database.address()?;
         if let Address::Sqlite(file) = &mut address {
@@ -86,7 +87,8 @@ impl Queries {
         Ok(found)
     }
 
-    /// The worker also runs without the column, because its role may not own the table.
+    /// Tries to add `billingd_source` to a table of results that lacks it. The worker also runs
+    /// without the column, because its role may not own the table.
     async fn add_source_column(&self) -> Result<(), Error> {
         if let Some(alter) = self.tables.add_source_column() {
             let mut session = self.database.session().await?;
@@ -109,9 +111,10 @@ impl Queries {
     /// Adds billingd's result to each row, and the application's status where that matters.
     async fn complete(&self, session: &mut Session<'_>, rows: &mut [Row]) -> Result<(), Error> {
         let ids: Vec<_> = rows.iter().map(|row| &*row.id).collect();
-        let mut results = match self.has_tables() {
-            true => self.tables.results(session, &ids).await?,
-            false => BTreeMap::new(),
+        let mut results = if self.has_tables() {
+            self.tables.results(session, &ids).await?
+        } else {
+            BTreeMap::new()
         };
         for row in rows {
             let stored = results.remove(&row.id);
@@ -137,14 +140,14 @@ impl Queries {
         result: &InvoiceResult,
     ) -> Result<Written, Error> {
         session.begin().await?;
-        let mut booking = Booking {
+        let mut transaction = ResultTransaction {
             session,
             reader: self.reader(),
             tables: &self.tables,
             id,
             result,
         };
-        let written = booking.write(token).await;
+        let written = transaction.write(token).await;
         match session.end(written).await {
             Err(Error::Locked(_)) => Ok(Written::Later),
             Err(error @ (Error::Refused(_) | Error::Denied(_))) => {
@@ -164,8 +167,9 @@ async fn doubt_columns(
         return Ok(None);
     };
     let tables = TableSchema::list(database, &origin.table).await?;
-    let mut tables = tables.iter();
-    let Some(table) = tables.find(|table| table.schema.is_none() || table.schema == origin.schema)
+    let Some(table) = tables
+        .iter()
+        .find(|table| table.schema.is_none() || table.schema == origin.schema)
     else {
         return Ok(None);
     };
@@ -175,12 +179,12 @@ async fn doubt_columns(
         return Ok(None);
     }
     let is_mentioned = |name: &str| words.contains(&name.to_lowercase());
-    let is_balance = |sign| matches!(sign, Sign::PaidAmount | Sign::OpenAmount);
-    let mut mentioned = table
+    let is_balance = |sign| matches!(sign, ColumnSign::PaidAmount | ColumnSign::OpenAmount);
+    let counts_payments = table
         .columns
         .iter()
-        .filter(|column| is_mentioned(&column.name));
-    let counts_payments = mentioned.any(|column| Sign::of(column).is_some_and(is_balance));
+        .filter(|column| is_mentioned(&column.name))
+        .any(|column| ColumnSign::of(column).is_some_and(is_balance));
     let is_ignored =
         |name: &str, sign| !(is_mentioned(name) || counts_payments && is_balance(sign));
     let id = (&*origin.column, statements.id_type);
@@ -239,9 +243,10 @@ impl Layout for Queries {
     }
 
     fn paid_query(&self) -> Sql {
-        match self.has_tables() {
-            true => self.tables.paid_ids(),
-            false => Sql::plain("SELECT '' WHERE false"),
+        if self.has_tables() {
+            self.tables.paid_ids()
+        } else {
+            Sql::plain("SELECT '' WHERE false")
         }
     }
 
@@ -277,10 +282,8 @@ impl Layout for Queries {
         if self.has_tables() {
             return self.add_source_column().await;
         }
-        let (statements, mut why) = (
-            self.tables.create(),
-            "the role may not read them".to_owned(),
-        );
+        let statements = self.tables.create();
+        let mut why = "the role may not read them".to_owned();
         for statement in &statements {
             // Another worker may be creating the table at this moment.
             if let Err(error) = self.database.session().await?.script(statement).await {
@@ -296,7 +299,8 @@ impl Layout for Queries {
         })
     }
 
-    /// Until they exist, reads fail: without them, a paid row could look unpaid.
+    /// Creates the tables if they are missing. Until they exist, reads fail: without them, a paid
+    /// row could look unpaid.
     async fn replace_lost_tables(&self) -> Result<(), Error> {
         if !self.can_read_tables().await? {
             for statement in self.tables.create() {
@@ -307,7 +311,8 @@ impl Layout for Queries {
     }
 
     async fn check_statements(&self) -> Result<(), Error> {
-        let (database, statements) = (&self.database, &self.statements);
+        let database = &self.database;
+        let statements = &self.statements;
         checks::refuse_tables_without_transactions(database, statements, &self.tables).await?;
         let mut all = checks::reads(statements);
         all.extend(checks::writes(statements, self.config.amounts));
@@ -317,7 +322,7 @@ impl Layout for Queries {
         checks::validate(database, &all, self.config.row_security).await
     }
 
-    async fn obstacle(&self, id: &str) -> Result<Option<&'static str>, Error> {
+    async fn write_obstacle(&self, id: &str) -> Result<Option<&'static str>, Error> {
         let statements = &self.statements;
         let Some(find_row) = statements
             .find_row
@@ -372,28 +377,35 @@ impl Layout for Queries {
             return Ok(());
         }
         let events = self.tables.events(&mut session, &row.id).await?;
-        let booked = standing_payments(&events).filter(|paid| paid.applied);
-        row.booked = booked.map(|paid| paid.reference.clone()).collect();
+        row.booked = standing_payments(&events)
+            .filter(|paid| paid.applied)
+            .map(|paid| paid.reference.clone())
+            .collect();
         row.counted.extend(row.booked.clone());
         let was_never_booked = |id: &String| {
-            let mut paid = events.iter().filter(|it| it.kind == EventKind::Paid);
-            paid.any(|it| it.reference == *id && !it.applied)
+            events
+                .iter()
+                .filter(|event| event.kind == EventKind::Paid)
+                .any(|event| event.reference == *id && !event.applied)
         };
-        let returns = events.iter().filter(|it| it.kind == EventKind::Returned);
-        let returns = returns.filter(|it| !was_never_booked(&it.reference));
-        let returns: Vec<_> = returns.collect();
+        let returns: Vec<_> = events
+            .iter()
+            .filter(|event| event.kind == EventKind::Returned)
+            .filter(|event| !was_never_booked(&event.reference))
+            .collect();
         if !returns.is_empty() {
             // Statements that have run may have left the row closed.
             let stored = self.tables.results(&mut session, &[&row.id]).await?;
-            let has_opened =
-                row.owed || (stored.values()).any(|it| it.state == RowState::Failed && !it.closed);
-            let undone = |it: &&Event| (it.reference.clone(), it.applied && has_opened);
+            let has_opened = row.owed
+                || (stored.values())
+                    .any(|result| result.state == RowState::Failed && !result.closed);
+            let undone = |event: &&Event| (event.reference.clone(), event.applied && has_opened);
             row.returns = returns.iter().map(undone).collect();
         }
         // A payment has come after `on_failed`, and no `state` says who has closed the row.
         let has_failed = events
             .iter()
-            .any(|it| it.kind == EventKind::Failed && it.applied);
+            .any(|event| event.kind == EventKind::Failed && event.applied);
         let may_hide = has_failed && !self.config.on_failed.is_empty();
         if may_hide && !row.is_recognised && row.state == RowState::Other && row.status.is_none() {
             row.state = RowState::Failed;
@@ -416,7 +428,8 @@ impl Layout for Queries {
         results: &[(Row, InvoiceResult)],
     ) -> Result<Vec<Written>, Error> {
         // One connection for all, or each result would queue behind the checks of all charges.
-        let (mut session, mut answers) = (self.database.session().await?, Vec::new());
+        let mut session = self.database.session().await?;
+        let mut answers = Vec::new();
         for (row, result) in results {
             answers.push(self.write_one(&mut session, token, &row.id, result).await?);
         }

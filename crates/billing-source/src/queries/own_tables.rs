@@ -58,7 +58,8 @@ pub struct OwnTables {
 }
 
 impl OwnTables {
-    /// A name is `NAME` or `SCHEMA.NAME`.
+    /// Takes the tables' names, each as `NAME` or `SCHEMA.NAME`. `None` stands for the default
+    /// name.
     pub fn new(dialect: Dialect, results: Option<&str>, events: Option<&str>) -> OwnTables {
         let quoted = |name: &str| match name.split_once('.') {
             Some((schema, name)) => dialect.table(Some(schema), name),
@@ -77,6 +78,7 @@ impl OwnTables {
         [RESULTS_DEFAULT, EVENTS_DEFAULT].map(|name| format!("{schema}.{name}"))
     }
 
+    /// Returns the quoted names of the table of results and of the table of events.
     pub fn quoted(&self) -> [&str; 2] {
         [&self.results, &self.events]
     }
@@ -116,8 +118,9 @@ impl OwnTables {
         ]
     }
 
-    /// One statement, so that a new table is never open. An existing table keeps its privileges,
-    /// because the application may depend on them.
+    /// Extends a CREATE TABLE of PostgreSQL so that it revokes the privileges of PUBLIC and
+    /// [`API_ROLES`]. It is one statement, so that they can never use the new table. An existing
+    /// table keeps its privileges, because the application may depend on them.
     fn with_revoke(&self, table: &str, create: String) -> String {
         if self.dialect != Dialect::Postgres {
             return create;
@@ -160,7 +163,8 @@ impl OwnTables {
         Ok(warnings)
     }
 
-    /// From now on each result names this source, if the table has the column for it.
+    /// Checks whether the table of results has the column `billingd_source`. If so, each later
+    /// result stores `name` in it.
     pub async fn find_source_column(
         &self,
         session: &mut Session<'_>,
@@ -175,7 +179,7 @@ impl OwnTables {
         Ok(())
     }
 
-    /// `None`: the table has that column.
+    /// Returns the statement that adds the column `billingd_source`, or `None` if the table has it.
     pub fn add_source_column(&self) -> Option<String> {
         let alter = format!(
             "ALTER TABLE {} ADD COLUMN billingd_source text",
@@ -206,46 +210,55 @@ impl OwnTables {
             FROM {} WHERE invoice_id IN {list}",
             self.results
         );
-        let rows = session.rows(&sql).await?.into_iter().map(|cells| {
-            let [id, fence, status, reference, reason, booked, closed, source] =
-                take(&mut cells.into_iter());
-            let stored = StoredResult {
-                fence: FencingToken(fence.parse().unwrap_or_default()),
-                state: match status.as_str() {
-                    "paid" => RowState::Paid,
-                    "failed" => RowState::Failed,
-                    _ => RowState::Open,
-                },
-                reference: filled(reference),
-                reason: filled(reason),
-                source: filled(source),
-                booked: booked == "1",
-                closed: closed == "1",
-            };
-            (id, stored)
-        });
-        Ok(rows.collect())
+        Ok(session
+            .rows(&sql)
+            .await?
+            .into_iter()
+            .map(|cells| {
+                let [id, fence, status, reference, reason, booked, closed, source] =
+                    take(&mut cells.into_iter());
+                let stored = StoredResult {
+                    fence: FencingToken(fence.parse().unwrap_or_default()),
+                    state: match status.as_str() {
+                        "paid" => RowState::Paid,
+                        "failed" => RowState::Failed,
+                        _ => RowState::Open,
+                    },
+                    reference: filled(reference),
+                    reason: filled(reason),
+                    source: filled(source),
+                    booked: booked == "1",
+                    closed: closed == "1",
+                };
+                (id, stored)
+            })
+            .collect())
     }
 
+    /// Reads the events that workers have handled for one invoice.
     pub async fn events(&self, session: &mut Session<'_>, id: &str) -> Result<Vec<Event>, Error> {
         let rows = session.rows(&self.select_events(id)).await?;
-        let events = rows.into_iter().filter_map(|cells| {
-            let [kind, reference, applied, customer, amount, currency] =
-                take(&mut cells.into_iter());
-            Some(Event {
-                kind: *EventKind::ALL.iter().find(|known| known.name() == kind)?,
-                reference,
-                applied: applied == "1",
-                customer,
-                amount,
-                currency,
+        Ok(rows
+            .into_iter()
+            .filter_map(|cells| {
+                let [kind, reference, applied, customer, amount, currency] =
+                    take(&mut cells.into_iter());
+                Some(Event {
+                    kind: *EventKind::ALL.iter().find(|known| known.name() == kind)?,
+                    reference,
+                    applied: applied == "1",
+                    customer,
+                    amount,
+                    currency,
+                })
             })
-        });
-        Ok(events.collect())
+            .collect())
     }
 
+    /// Returns the query for the events of one invoice.
     pub fn select_events(&self, id: &str) -> Sql {
-        let (applied, events) = (self.dialect.text("applied"), &self.events);
+        let applied = self.dialect.text("applied");
+        let events = &self.events;
         let text = format!(
             "SELECT kind, reference, {applied}, customer, amount, currency FROM {events}
             WHERE invoice_id = :id"
@@ -253,7 +266,8 @@ impl OwnTables {
         self.bind(&text, &[("id", Value::Text(Some(id)))])
     }
 
-    /// Includes the invoices whose returned payment may still stand in the application.
+    /// Returns the query for the ids of the paid invoices. It includes the invoices whose returned
+    /// payment may still stand in the application.
     pub fn paid_ids(&self) -> Sql {
         let [results, events] = self.quoted();
         Sql::plain(format!(
@@ -265,7 +279,8 @@ impl OwnTables {
     /// Two statements that lock the invoice's result and raise its fence. The second one matches no
     /// row if the fence has this token or a higher one.
     pub fn raise_fence(&self, id: &str, token: FencingToken) -> [Sql; 2] {
-        let (results, token) = (&self.results, token.0.to_string());
+        let results = &self.results;
+        let token = token.0.to_string();
         let keep_existing = match self.dialect {
             Dialect::Postgres | Dialect::Sqlite => "ON CONFLICT (invoice_id) DO NOTHING",
             Dialect::MySql => "ON DUPLICATE KEY UPDATE fence = fence",
@@ -293,7 +308,8 @@ impl OwnTables {
         .map(|text| self.bind(&text, &values))
     }
 
-    /// The times are unix seconds. A booked payment keeps its date if `paid_at_s` is `None`.
+    /// Returns the UPDATE that stores an invoice's result. The times are unix seconds. A booked
+    /// payment keeps its date if `paid_at_s` is `None`.
     pub fn store(
         &self,
         id: &str,
@@ -306,7 +322,8 @@ impl OwnTables {
             RowState::Failed => ("failed", "NULL"),
             RowState::Open | RowState::Other | RowState::Missing => ("open", "NULL"),
         };
-        let (booked, closed) = (u8::from(result.booked), u8::from(result.closed));
+        let booked = u8::from(result.booked);
+        let closed = u8::from(result.closed);
         let text = format!(
             "UPDATE {} SET status = '{status}', reference = :reference, reason = :reason,
                 paid_at = {paid_at}, next_attempt = :next_attempt, booked = {booked},
@@ -326,9 +343,11 @@ impl OwnTables {
         self.bind(&text, &values)
     }
 
-    /// Breaks the primary key if the event was handled before.
+    /// Returns the INSERT that records an event. It violates the primary key if the event was
+    /// handled before.
     pub fn insert_event(&self, id: &str, event: &Event) -> Sql {
-        let (kind, applied) = (event.kind.name(), u8::from(event.applied));
+        let kind = event.kind.name();
+        let applied = u8::from(event.applied);
         let text = format!(
             "INSERT INTO {} (invoice_id, reference, kind, applied, customer, amount, currency,
                 handled_at)
@@ -350,8 +369,8 @@ impl OwnTables {
     }
 
     fn bind(&self, text: &str, values: &[(&str, Value<'_>)]) -> Sql {
-        let template = Template::parse(text, self.dialect);
-        let template = template.expect("our statements close each quote, also around a name");
+        let template = Template::parse(text, self.dialect)
+            .expect("our statements close each quote, also around a name");
         template.bind(values)
     }
 }

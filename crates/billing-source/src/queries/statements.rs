@@ -65,6 +65,8 @@ pub struct Statements {
 }
 
 impl Statements {
+    /// Parses the file's statements, and asks the database for the columns of its queries. Refuses
+    /// a statement that would change every row.
     pub async fn new(config: &QueryConfig, session: &mut Session<'_>) -> Result<Statements, Error> {
         let dialect = session.dialect();
         let owed = parse("owed", &config.owed, dialect, QUERY_VERBS, &[])?;
@@ -73,7 +75,8 @@ impl Statements {
         let id_type = IdType::named(dialect, &id.sql_type).ok_or_else(|| {
             setup_error!("owed: id must be an integer, a uuid or text; convert it with CAST")
         })?;
-        let (state, payments) = (config.state.as_deref(), config.payments.as_deref());
+        let state = config.state.as_deref();
+        let payments = config.payments.as_deref();
         let state = text_query("state", state, &STATE_COLUMNS, session).await?;
         let payments = text_query("payments", payments, &["reference"], session).await?;
         let find_in_origin = match &id.origin {
@@ -116,9 +119,10 @@ impl Statements {
         }
         let changes_all = |statement: &&Template| {
             let names = |name: &str| statement.parameters().any(|own| own == name);
-            match statements.changes_origin(statement) {
-                true => !names("id"),
-                false => !statement.targets.is_empty() && !statement.words.contains("where"),
+            if statements.changes_origin(statement) {
+                !names("id")
+            } else {
+                !statement.targets.is_empty() && !statement.words.contains("where")
             }
         };
         match statements.on_event.iter().flatten().find(changes_all) {
@@ -148,11 +152,14 @@ impl Statements {
         origin.any(|origin| statement.targets.contains(&origin.table.to_lowercase()))
     }
 
-    /// Finds the rows that the statements may change by this id. `None`: they change none in the
-    /// table from which `owed` takes its ids.
+    /// Returns the query for the rows that the statements may change by this id. `None`: they
+    /// change none in the table from which `owed` takes its ids.
     pub fn find_changed_rows(&self, id: &str) -> Option<Sql> {
-        let mut statements = self.on_event.iter().flatten();
-        let is_changed = statements.any(|statement| self.changes_origin(statement));
+        let is_changed = self
+            .on_event
+            .iter()
+            .flatten()
+            .any(|statement| self.changes_origin(statement));
         Some(
             self.find_in_origin
                 .as_ref()
@@ -161,38 +168,45 @@ impl Statements {
         )
     }
 
+    /// Whether the file has any statement in `on_paid`, `on_failed` or `on_returned`.
     pub fn has_statements(&self) -> bool {
         self.on_event.iter().any(|list| !list.is_empty())
     }
 
+    /// Returns the user's statements for one kind of event.
     pub fn on(&self, kind: EventKind) -> &[Template] {
         &self.on_event[kind as usize]
     }
 
-    /// A transaction of SQLite locks the whole file.
+    /// Whether the invoice's row must be locked before the statements run. A transaction of SQLite
+    /// locks the whole file already.
     fn needs_lock(&self) -> bool {
         self.dialect != Dialect::Sqlite && self.has_statements()
     }
 
-    /// Locks the invoice's row with `clause`. `None`: no statement needs a lock.
+    /// Returns the query that locks the invoice's row with `clause`, or `None` if no statement
+    /// needs a lock.
     pub fn lock(&self, id: Option<&str>, clause: &str) -> Option<Sql> {
         let mut sql = self.find_row.as_ref()?.bind_id(id);
         sql.text = format!("{} {clause}", sql.text);
         self.needs_lock().then_some(sql)
     }
 
-    /// With `only_due`, a row that is due later stays in the database. It still counts as a copy of
-    /// a due row with its id.
+    /// Returns the query for all owed rows, in the order of their ids. With `only_due`, it leaves
+    /// out a row that is due later, unless another row has the same id.
     pub fn all_owed(&self, only_due: bool) -> Sql {
-        let (select, id) = (self.select("true"), &self.invoice.id);
+        let select = self.select("true");
+        let id = &self.invoice.id;
         let is_due = self.invoice.is_due(self.dialect);
-        Sql::plain(match only_due {
-            true => format!("{select} WHERE {is_due} OR o.copies > 1 ORDER BY {id}"),
-            false => format!("{select} ORDER BY {id}"),
+        Sql::plain(if only_due {
+            format!("{select} WHERE {is_due} OR o.copies > 1 ORDER BY {id}")
+        } else {
+            format!("{select} ORDER BY {id}")
         })
     }
 
-    /// `None`: no row can have one of these ids.
+    /// Returns the query for the owed rows with these ids, or `None` if no row can have one of
+    /// them.
     pub fn owed_by_ids(&self, ids: &[&str]) -> Option<Sql> {
         let mut sql = Sql::default();
         let list = sql.bind_ids(self.dialect, self.id_type, ids.iter().copied())?;
@@ -250,15 +264,18 @@ fn by_id(name: &str, text: &str, dialect: Dialect) -> Result<Template, Error> {
     Ok(query)
 }
 
-/// Refuses other columns: a query that returns `due_date` for `due` would charge too early.
+/// Returns the query's result columns, and refuses those that are not `known`: a query that returns
+/// `due_date` for `due` would charge too early.
 async fn result_columns(
     name: &str,
     query: &Template,
     known: &[&str],
     session: &mut Session<'_>,
 ) -> Result<Vec<ResultColumn>, Error> {
-    let columns = session.describe(&query.bind_id(None)).await;
-    let columns = columns.map_err(|error| error.of(name))?;
+    let columns = session
+        .describe(&query.bind_id(None))
+        .await
+        .map_err(|error| error.of(name))?;
     for (position, column) in columns.iter().enumerate() {
         let own = column.name.to_lowercase();
         if !known.contains(&&*own) {
@@ -275,8 +292,9 @@ async fn result_columns(
 }
 
 fn find<'a>(columns: &'a [ResultColumn], name: &str) -> Option<&'a ResultColumn> {
-    let mut columns = columns.iter();
-    columns.find(|column| column.name.eq_ignore_ascii_case(name))
+    columns
+        .iter()
+        .find(|column| column.name.eq_ignore_ascii_case(name))
 }
 
 fn required<'a>(
@@ -290,7 +308,8 @@ fn required<'a>(
 fn invoice_columns(columns: &[ResultColumn], dialect: Dialect) -> Result<InvoiceColumns, Error> {
     let cell = |column: &ResultColumn| format!("o.{}", dialect.quoted(&column.name));
     let required = |name| required("owed", columns, name);
-    let (amount, due) = (required("amount")?, find(columns, "due"));
+    let amount = required("amount")?;
+    let due = find(columns, "due");
     if amount.sql_type == "real" {
         return Err(setup_error!(
             "owed: amount is a float with only six exact digits; convert it with CAST(... AS decimal(15, 2))"
@@ -330,17 +349,21 @@ async fn text_query(
     let query = by_id(name, text, dialect)?;
     let columns = result_columns(name, &query, names, session).await?;
     required(name, &columns, names[0])?;
-    let cells = names.iter().map(|name| match find(&columns, name) {
-        Some(column) => dialect.text(&format!("s.{}", dialect.quoted(&column.name))),
-        None => dialect.text("NULL"),
-    });
-    let cells = Vec::from_iter(cells).join(", ");
+    let cells = names
+        .iter()
+        .map(|name| match find(&columns, name) {
+            Some(column) => dialect.text(&format!("s.{}", dialect.quoted(&column.name))),
+            None => dialect.text("NULL"),
+        })
+        .collect::<Vec<_>>()
+        .join(", ");
     Ok(Some(
         query.wrapped(&format!("SELECT {cells} FROM ("), ") AS s"),
     ))
 }
 
-/// `None`: the database has named a subquery, or a view whose rows it cannot lock.
+/// Returns the query that finds a row by its id in `origin`. `None`: the database has named a
+/// subquery, or a view whose rows it cannot lock.
 async fn find_in(origin: &Origin, session: &mut Session<'_>) -> Result<Option<Template>, Error> {
     let dialect = session.dialect();
     if dialect == Dialect::MySql {

@@ -8,7 +8,7 @@ mod tests;
 use billing_core::FencingToken;
 
 pub use self::plan::standing_payments;
-use self::plan::{Books, Phase, Run};
+use self::plan::{BookingPhase, EventPlanner, StatementRule};
 use super::own_tables::{Event, OwnTables};
 use super::read::{Reader, is_closed};
 use super::statements::EventKind;
@@ -19,13 +19,13 @@ use crate::layout::Written;
 use crate::result::InvoiceResult;
 use crate::row::{Row, RowState, Unit};
 
-/// Waiting for the application's lock could deadlock with it.
+/// Locks a row without waiting. Waiting for the application's lock could deadlock with it.
 pub const LOCK_CLAUSE: &str = "FOR UPDATE NOWAIT";
 /// A count of changed rows says nothing about a statement with one of these verbs.
 const VERBS_WITHOUT_COUNT: [&str; 3] = ["select", "with", "call"];
 
 /// The transaction for one invoice.
-pub struct Booking<'a, 'b> {
+pub struct ResultTransaction<'a, 'b> {
     pub session: &'a mut Session<'b>,
     pub reader: Reader<'a>,
     pub tables: &'a OwnTables,
@@ -33,10 +33,13 @@ pub struct Booking<'a, 'b> {
     pub result: &'a InvoiceResult,
 }
 
-impl Booking<'_, '_> {
-    /// The caller has begun the transaction, and commits it after a success.
+impl ResultTransaction<'_, '_> {
+    /// Raises the fence to `token`, runs the user's statements for each new event, and stores the
+    /// result. Returns [`Written::Later`] if the fence is already that high. The caller has begun
+    /// the transaction, and commits it after a success.
     pub async fn write(&mut self, token: FencingToken) -> Result<Written, Error> {
-        let (id, result) = (self.id, self.result);
+        let id = self.id;
+        let result = self.result;
         let [insert, raise] = self.tables.raise_fence(id, token);
         if self.session.execute(&raise).await? == 0 {
             self.session.execute(&insert).await?;
@@ -44,12 +47,16 @@ impl Booking<'_, '_> {
                 return Ok(Written::Later);
             }
         }
-        let stored = self.tables.results(self.session, &[id]).await?.remove(id);
-        let stored = stored.ok_or_else(|| {
-            Error::Refused("a policy hides its row in the table of results".to_owned())
-        })?;
+        let stored = self
+            .tables
+            .results(self.session, &[id])
+            .await?
+            .remove(id)
+            .ok_or_else(|| {
+                Error::Refused("a policy hides its row in the table of results".to_owned())
+            })?;
         let has = |kind| !self.reader.statements.on(kind).is_empty();
-        let mut books = Books {
+        let mut planner = EventPlanner {
             result,
             stored,
             unit: self.reader.unit,
@@ -58,24 +65,24 @@ impl Booking<'_, '_> {
             events: self.tables.events(self.session, id).await?,
             unbooked: None,
         };
-        let known_events = books.events.len();
-        for phase in Phase::ALL {
-            if !books.has_work(phase) {
+        let known_events = planner.events.len();
+        for phase in BookingPhase::ALL {
+            if !planner.has_work(phase) {
                 continue;
             }
             let row = self.locked_row().await?;
-            for (mut event, run) in books.plan(phase, &row) {
+            for (mut event, run) in planner.plan(phase, &row) {
                 event.applied = self.apply(&event, run, &row).await?;
                 let insert = self.tables.insert_event(id, &event);
                 self.session.execute(&insert).await?;
-                books.events.push(event);
+                planner.events.push(event);
             }
         }
-        let (mut next, problem) = books.outcome();
-        if next.state != RowState::Open && books.events.len() > known_events {
+        let (mut next, problem) = planner.next_result();
+        if next.state != RowState::Open && planner.events.len() > known_events {
             next.closed = is_closed(&self.read_row().await?);
         }
-        let paid_at_s = result.payment().and_then(|it| it.paid_at_s);
+        let paid_at_s = result.payment().and_then(|payment| payment.paid_at_s);
         let store = self
             .tables
             .store(id, &next, paid_at_s, result.next_attempt_s);
@@ -83,17 +90,20 @@ impl Booking<'_, '_> {
         Ok(problem.map_or(Written::Done, Written::Mismatch))
     }
 
-    /// Returns whether the event counts as applied.
-    async fn apply(&mut self, event: &Event, run: Run, row: &Row) -> Result<bool, Error> {
+    /// Runs the user's statements as `run` demands. Returns whether the event counts as applied.
+    async fn apply(&mut self, event: &Event, run: StatementRule, row: &Row) -> Result<bool, Error> {
         match run {
-            Run::No => Ok(false),
-            Run::Yes => self.run_statements(event, row).await.map(|_| true),
-            Run::MayChange => self.run_statements(event, row).await,
-            Run::MustChange => match self.run_statements(event, row).await? {
-                true => Ok(true),
-                false => Err(Error::Refused("on_paid has found no row to change".into())),
-            },
-            Run::MustRaise(amount) => {
+            StatementRule::No => Ok(false),
+            StatementRule::Yes => self.run_statements(event, row).await.map(|_| true),
+            StatementRule::MayChange => self.run_statements(event, row).await,
+            StatementRule::MustChange => {
+                if self.run_statements(event, row).await? {
+                    Ok(true)
+                } else {
+                    Err(Error::Refused("on_paid has found no row to change".into()))
+                }
+            }
+            StatementRule::MustRaise(amount) => {
                 let open = |row: Row| row.debt.map_or(0, |debt| debt.amount.get());
                 let wanted = open(self.read_row().await?) + amount;
                 self.session.script("SAVEPOINT billingd_part").await?;
@@ -108,12 +118,16 @@ impl Booking<'_, '_> {
         }
     }
 
-    /// Returns false if the statements are known to have missed the invoice.
+    /// Runs the user's statements for the event. Returns false if they are known to have missed the
+    /// invoice.
     async fn run_statements(&mut self, event: &Event, before: &Row) -> Result<bool, Error> {
         let statements = self.reader.statements.on(event.kind);
-        let mut payments = self.result.payments.iter();
-        let payment = payments.find(|it| it.reference == event.reference);
-        let paid_at_s = payment.and_then(|it| Some(it.paid_at_s?.to_string()));
+        let payment = self
+            .result
+            .payments
+            .iter()
+            .find(|payment| payment.reference == event.reference);
+        let paid_at_s = payment.and_then(|payment| Some(payment.paid_at_s?.to_string()));
         let values = values(
             self.id,
             event,
@@ -121,10 +135,14 @@ impl Booking<'_, '_> {
             self.result.reason.as_deref(),
             paid_at_s.as_deref(),
         );
-        let (mut changed, mut missed) = (statements.is_empty(), false);
+        let mut changed = statements.is_empty();
+        let mut missed = false;
         for statement in statements {
-            let rows = self.session.execute(&statement.bind(&values)).await;
-            let rows = rows.map_err(|error| error.of(&format!("on_{}", event.kind.name())))?;
+            let rows = self
+                .session
+                .execute(&statement.bind(&values))
+                .await
+                .map_err(|error| error.of(&format!("on_{}", event.kind.name())))?;
             changed |= rows > 0 || VERBS_WITHOUT_COUNT.contains(&statement.verb.as_str());
             missed |= rows == 0 && statement.verb == "update";
         }
@@ -135,7 +153,7 @@ impl Booking<'_, '_> {
         Ok(changed)
     }
 
-    /// With the payments that the application lists.
+    /// Locks the invoice's row, and reads it with the payments that the application lists.
     async fn locked_row(&mut self) -> Result<Row, Error> {
         let statements = self.reader.statements;
         let lock = statements.lock(Some(self.id), LOCK_CLAUSE);
@@ -144,7 +162,7 @@ impl Booking<'_, '_> {
                 self.session
                     .count(&lock)
                     .await
-                    .map_err(|it| it.of("lock"))?
+                    .map_err(|error| error.of("lock"))?
                     == 0
             }
             None => false,

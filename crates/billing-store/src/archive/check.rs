@@ -1,6 +1,12 @@
 //! Reads the whole archive in small steps, so that damage is found before a client needs the data.
 
-use super::*;
+use redb::{ReadTransaction, TableDefinition};
+
+use super::health::ArchiveStage;
+use super::{
+    Archive, ArchiveTable, INDEXED, NAMES, NAMES_BY_KEY, POSITION, SUMS, open, position_in,
+};
+use crate::StoreError;
 
 /// One step reads about this much. Each entry counts as [`ENTRY_COST_BYTES`] more than it has.
 const STEP_BYTES: usize = 256 * 1024;
@@ -15,16 +21,20 @@ pub struct CheckCursor {
 }
 
 impl Archive {
-    /// Call this before a check, unless the archive was just opened. An error ends the node.
+    /// Empties the caches, so that the next check reads from the disk. Does nothing while the disk
+    /// is nearly full. Call it before a check, unless the archive was just opened. The node must
+    /// exit after an error.
     pub fn forget_cached(&self) -> Result<(), StoreError> {
         // Closing the file writes to it.
-        match self.has_room_to_index() {
-            true => self.database.reopen(),
-            false => Ok(()),
+        if self.has_space_to_index() {
+            self.database.reopen()
+        } else {
+            Ok(())
         }
     }
 
-    /// Reads the next entries, and begins a repair if any is damaged. `None`: the check is complete.
+    /// Reads the next entries, and begins a repair if any is damaged. Returns where to continue, or
+    /// `None` when the check is complete.
     pub fn check(&self, cursor: &CheckCursor) -> Result<Option<CheckCursor>, StoreError> {
         let CheckCursor { table, from } = cursor;
         self.read(ArchiveStage::Salvaging, |transaction| {
@@ -46,7 +56,7 @@ impl Archive {
         })
     }
 
-    /// Returns the next key, if the table has more than one step.
+    /// Verifies one step's rows, beginning at the key `from`. Returns the next key if rows remain.
     fn check_rows(
         &self,
         transaction: &ReadTransaction,

@@ -1,19 +1,27 @@
 //! Fills the new file that has replaced a damaged archive. The node calls these steps in the order
 //! of [`ArchiveStage`], and fetches from other nodes what the damaged file has lost.
 
+use std::path::Path;
+
+use redb::{ReadTransaction, ReadableDatabase, ReadableTable};
 use tokio::sync::watch;
 
-use super::*;
-use crate::archive_blocks::BLOCK_BYTES;
-use crate::archive_folder::{ARCHIVE_KEPT, ARCHIVES_DAMAGED};
-use crate::archive_health::{ArchiveHealth, RepairObstacle};
-use crate::archive_salvage;
+use super::blocks::BLOCK_BYTES;
+use super::files::{ARCHIVE_KEPT, ARCHIVES_DAMAGED};
+use super::health::{ArchiveHealth, ArchiveStage, RepairObstacle};
+use super::salvage;
+use super::{
+    AUDIT, Archive, ArchivePosition, ArchiveRow, ArchiveTable, Derive, Derived, FREE_BYTES_MIN,
+    INVOICES, POSITION, advance, commit, open, position_in, retry_after_damage,
+};
+use crate::{DiskSpace, StoreError};
 
 /// How much of a damaged file one step reads.
 const SALVAGED_BYTES: u64 = 4 * 1024 * 1024;
 
+/// How far the repair has come, and how far it must go.
 #[derive(Default)]
-pub(super) struct Progress {
+pub(super) struct RepairProgress {
     /// The next damaged file and offset, in the repair with this [`ArchiveHealth::found`].
     salvaged: (u64, usize, u64),
     /// The newest rows that the ledger has archived during a repair.
@@ -22,18 +30,20 @@ pub(super) struct Progress {
     required: ArchivePosition,
 }
 
-impl Progress {
+impl RepairProgress {
+    /// Records that the ledger has archived rows up to `position` during the repair.
     pub(super) fn note_appended(&mut self, position: ArchivePosition) {
         self.appended = self.appended.max(position);
     }
 }
 
 impl Archive {
+    /// Subscribes to the archive's damage and to the stage of its repair.
     pub fn health(&self) -> watch::Receiver<ArchiveHealth> {
         self.database.health.subscribe()
     }
 
-    /// Resolves while the archive is not whole. For one task only.
+    /// Waits until a repair is under way. Only one task may call this.
     ///
     /// Waiting on [`Archive::health`] would draw one of tokio's random numbers, and so change every
     /// simulated run.
@@ -43,15 +53,17 @@ impl Archive {
         }
     }
 
-    /// Fails like a read of all rows would.
+    /// Fails with [`StoreError::ArchiveDamaged`] while a repair has not yet stored all rows.
     pub fn check_has_all_rows(&self) -> Result<(), StoreError> {
-        match self.stage() < ArchiveStage::Indexing {
-            true => Err(self.database.incomplete()),
-            false => Ok(()),
+        if self.stage() < ArchiveStage::Indexing {
+            Err(self.database.incomplete())
+        } else {
+            Ok(())
         }
     }
 
-    /// Returns whether that is news.
+    /// Records why the repair cannot proceed, or with `None` that it can. Returns whether that has
+    /// changed.
     pub fn set_obstacle(&self, obstacle: Option<RepairObstacle>) -> bool {
         self.database.health.send_if_modified(|health| {
             std::mem::replace(&mut health.obstacle, obstacle.clone()) != obstacle
@@ -59,8 +71,10 @@ impl Archive {
     }
 
     fn set_stage(&self, stage: ArchiveStage) {
-        (self.database.health)
-            .send_modify(|health| (health.stage, health.obstacle) = (stage, None));
+        (self.database.health).send_modify(|health| {
+            health.stage = stage;
+            health.obstacle = None;
+        });
     }
 
     /// Begins a repair if the archive does not reach `position`. A repair does not end before it does.
@@ -77,7 +91,7 @@ impl Archive {
         });
         let error = match lacks {
             Ok(false) => return Ok(()),
-            Ok(true) => (self.database).set_aside(found, "its newest records are missing"),
+            Ok(true) => (self.database).quarantine(found, "its newest records are missing"),
             Err(error) => error,
         };
         match error {
@@ -86,10 +100,11 @@ impl Archive {
         }
     }
 
-    /// Whether the next step leaves enough of the disk to the log.
+    /// Whether the next step of a repair leaves enough free space for the log.
     pub fn has_room_to_repair(&self) -> bool {
         let space = DiskSpace::of(Path::new(&*self.location));
-        self.has_room_to_index() && space.is_none_or(|it| it.free >= it.new_work_needs() + FREE_MIN)
+        self.has_space_to_index()
+            && space.is_none_or(|space| space.free >= space.new_work_needs() + FREE_BYTES_MIN)
     }
 
     /// Copies the intact rows of the next part of the damaged files.
@@ -108,10 +123,11 @@ impl Archive {
                     return Ok(());
                 }
             };
-            let (length, end) = (file.len()?, from + SALVAGED_BYTES);
+            let length = file.len()?;
+            let end = from + SALVAGED_BYTES;
             let mut rows = Vec::new();
             for offset in (from..end.min(length)).step_by(BLOCK_BYTES) {
-                for (number, record) in archive_salvage::rows_at(&*file, offset)? {
+                for (number, record) in salvage::rows_at(&*file, offset)? {
                     rows.extend(ArchiveTable::ALL.into_iter().find_map(|table| {
                         let value = self.unseal(table, number, &record).ok()?;
                         row_of(table, number, value.to_vec(), derive)
@@ -121,16 +137,17 @@ impl Archive {
             if !rows.is_empty() {
                 commit(database, |transaction| self.insert(transaction, &rows))?;
             }
-            self.repair.lock().salvaged = match end < length {
-                true => (found, nth, end),
-                false => (found, nth + 1, 0),
+            self.repair.lock().salvaged = if end < length {
+                (found, nth, end)
+            } else {
+                (found, nth + 1, 0)
             };
             Ok(())
         })
     }
 
-    /// Those of these rows that the archive has, also during a repair. Ends with the first one
-    /// after which `bytes_max` are reached.
+    /// Returns those of the rows `numbers` that the archive has, also during a repair. Stops after
+    /// the row with which they exceed `bytes_max`.
     pub fn get_each(
         &self,
         table: ArchiveTable,
@@ -138,7 +155,8 @@ impl Archive {
         bytes_max: usize,
     ) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
         let read = |transaction: &ReadTransaction| {
-            let (mut rows, mut bytes) = (Vec::new(), 0);
+            let mut rows = Vec::new();
+            let mut bytes = 0;
             let Some(stored) = open(transaction, table.rows())? else {
                 return Ok(rows);
             };
@@ -152,10 +170,10 @@ impl Archive {
             }
             Ok(rows)
         };
-        again_after_damage(|| self.read(ArchiveStage::Salvaging, read))
+        retry_after_damage(|| self.read(ArchiveStage::Salvaging, read))
     }
 
-    /// Those of these numbers that have no row.
+    /// Returns those of `numbers` for which the table has no row.
     pub fn absent(&self, table: ArchiveTable, numbers: &[u64]) -> Result<Vec<u64>, StoreError> {
         self.read(ArchiveStage::Salvaging, |transaction| {
             let Some(stored) = open(transaction, table.rows())? else {
@@ -176,16 +194,19 @@ impl Archive {
         rows: Vec<(u64, Vec<u8>)>,
         derive: Derive,
     ) -> Result<(), StoreError> {
-        let rows = rows.into_iter();
-        let rows = rows.filter_map(|(number, value)| row_of(table, number, value, derive));
-        self.write(|transaction| self.insert(transaction, &Vec::from_iter(rows)))
+        let rows = rows
+            .into_iter()
+            .filter_map(|(number, value)| row_of(table, number, value, derive));
+        self.write(|transaction| self.insert(transaction, &rows.collect::<Vec<_>>()))
     }
 
-    /// Removes the damaged files. The caller has seen all rows up to `checked`, in the repair with
-    /// this [`ArchiveHealth::found`]. Does nothing if the archive has or needs newer rows than that,
-    /// which the ledger has not archived meanwhile: some before them may be missing.
+    /// Ends the stage [`ArchiveStage::Fetching`] and removes the damaged files. With
+    /// `keep_damaged`, each file gets the first free name `archive.kept.N` instead.
     ///
-    /// With `keep_damaged`, each file gets the first free name `archive.kept.N` instead.
+    /// The caller has verified that all rows up to `checked` exist, during the repair with the
+    /// number `found` ([`ArchiveHealth::found`]). The call does nothing if another repair has begun
+    /// since. It also does nothing if the archive has or needs rows after `checked` that the ledger
+    /// has not archived during the repair, because rows before those may be missing.
     pub fn finish_fetching(
         &self,
         found: u64,
@@ -239,7 +260,8 @@ impl Archive {
         if !self.index_lags()? {
             self.database.health.send_modify(|health| {
                 if (health.found, health.stage) == (found, ArchiveStage::Indexing) {
-                    (health.stage, health.obstacle) = (ArchiveStage::Whole, None);
+                    health.stage = ArchiveStage::Whole;
+                    health.obstacle = None;
                 }
             });
         }
@@ -247,7 +269,7 @@ impl Archive {
     }
 }
 
-/// `None`: the value is no invoice.
+/// Builds the row for a stored value. Returns `None` if an invoice's value is unreadable.
 fn row_of(table: ArchiveTable, number: u64, value: Vec<u8>, derive: Derive) -> Option<ArchiveRow> {
     let Derived { name, tag, .. } = match table {
         ArchiveTable::Invoices => derive(table, &value)?,

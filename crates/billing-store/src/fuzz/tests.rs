@@ -7,7 +7,7 @@ use billing_testkit::fuzz::{CountingAllocator, Decoder, Memory, holds};
 
 use crate::codec::{ChainCrc, PackBuilder, PackRef, log_key};
 use crate::codec::{KEY_COMMITTED, KEY_PURGED, KIND_COMMITTED, KIND_PURGED, KIND_VOTE};
-use crate::high::HighMark;
+use crate::log::high_water_mark::HighWaterMark;
 use crate::{Entry, Purged};
 
 use super::*;
@@ -15,7 +15,7 @@ use super::*;
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
 
-/// Room for copies of the input and for error messages.
+/// Memory for copies of the input and for error messages.
 const MEMORY: Memory = Memory {
     fixed: 16 * 1024,
     per_byte: 64,
@@ -105,9 +105,9 @@ impl Written {
         seal(KEY_VOTE, KIND_VOTE, &load::vote_body(2, VOTE));
         seal(KEY_COMMITTED, KIND_COMMITTED, b"up to here");
         let last = (first + entries.len() as u64).checked_sub(1);
-        let high = |sequence, vote_sequence| HighMark {
+        let high = |sequence, vote_sequence| HighWaterMark {
             sequence,
-            reach: last.map(|last| (last, chain)),
+            durable_end: last.map(|last| (last, chain)),
             vote_sequence,
             vote: (vote_sequence == 2).then(|| Bytes::from_static(VOTE)),
         };
@@ -122,8 +122,10 @@ impl Written {
             let zeros = slot.iter().rev().take_while(|byte| **byte == 0).count();
             slot[..slot.len() - zeros].to_vec()
         };
-        let high = HIGH.iter().zip(&self.high);
-        let high = high.map(|(key, slot)| record(key, &used(slot)));
+        let high = HIGH
+            .iter()
+            .zip(&self.high)
+            .map(|(key, slot)| record(key, &used(slot)));
         let records = self.records.iter().map(|(key, value)| record(key, value));
         high.chain(records).collect::<Vec<_>>().concat()
     }
@@ -201,11 +203,11 @@ fn edges() -> Vec<Vec<u8>> {
         value[26..30].copy_from_slice(&parts.to_le_bytes());
         record(&lie[0].0, &value)
     };
-    let none = record(HIGH[0], &HighMark::OF_NEW_LOG.encode(SEED, 0));
-    let endless = HighMark {
+    let none = record(HIGH[0], &HighWaterMark::OF_NEW_LOG.encode(SEED, 0));
+    let endless = HighWaterMark {
         sequence: u64::MAX,
         vote_sequence: u64::MAX,
-        ..HighMark::OF_NEW_LOG
+        ..HighWaterMark::OF_NEW_LOG
     };
     vec![
         [none.clone(), sealed(KEY_PURGED, KIND_PURGED, &purged)].concat(),
@@ -250,28 +252,30 @@ fn a_high_file_is_read_as_one_of_its_slots_or_refused() {
     let decoder = |name| decoder_of(name, &seeds);
     decoder("store_high").check(|bytes| {
         if let Some((found, slot)) = high(bytes, Checksums::AsGiven) {
-            let (at, seal) = (slot * SLOT_BYTES, found.encode(SEED, slot));
+            let at = slot * SLOT_BYTES;
+            let seal = found.encode(SEED, slot);
             let known = seeds.iter().any(|seed| seed[at..][..SLOT_BYTES] == seal);
             assert!(known, "silently different: {found:?}");
         }
     });
     decoder("store_high_right").check(|bytes| drop(high(bytes, Checksums::Corrected)));
     let vote = option::of(vec(any::<u8>(), 0..crate::VOTE_BYTES_MAX).prop_map(Bytes::from));
-    let reach = option::of((0..u64::MAX, any::<u32>().prop_map(ChainCrc)));
-    let values = (0..u64::MAX, reach, 0..u64::MAX, vote, 0..SLOTS);
+    let durable_end = option::of((0..u64::MAX, any::<u32>().prop_map(ChainCrc)));
+    let values = (0..u64::MAX, durable_end, 0..u64::MAX, vote, 0..SLOTS);
     holds(
         "store_highs",
         values,
-        |(sequence, reach, vote_sequence, vote, slot)| {
-            let written = HighMark {
+        |(sequence, durable_end, vote_sequence, vote, slot)| {
+            let written = HighWaterMark {
                 sequence,
-                reach,
+                durable_end,
                 vote_sequence,
                 vote,
             };
             let mut slots = [vec![0; SLOT_BYTES], vec![0; SLOT_BYTES]];
             slots[slot] = written.encode(SEED, slot);
-            let found = high::newest_slot(SEED, &slots, PLACE).expect("what was written is read");
+            let found = high_water_mark::newest_slot(SEED, &slots, PLACE)
+                .expect("what was written is read");
             assert_eq!(found, (written, slot));
         },
     );
@@ -389,7 +393,7 @@ fn an_identity_is_read_as_written_or_refused() {
 }
 
 fn a_snapshot(meta: &[u8], chunks: &[Vec<u8>]) -> Vec<u8> {
-    snapshots::write_whole(SEED, SNAPSHOT, meta, chunks)
+    store::write_whole(SEED, SNAPSHOT, meta, chunks)
 }
 
 #[test]
@@ -420,7 +424,7 @@ fn a_snapshot_is_read_whole_or_refused() {
 
 #[test]
 fn a_snapshots_name_has_one_spelling() {
-    let seeds = [snapshots::file_name(SNAPSHOT).into_bytes()];
+    let seeds = [store::file_name(SNAPSHOT).into_bytes()];
     let decoder = Decoder {
         words: &[b"-", b".snap", b"+", b"18446744073709551615"],
         ..decoder_of("store_snapshot_name", &seeds)

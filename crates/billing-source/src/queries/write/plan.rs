@@ -6,17 +6,18 @@ use crate::queries::statements::EventKind::{self, Failed, Paid, Returned};
 use crate::result::{InvoiceResult, MAY_BE_DEPOSIT, MadeBy, Payment, Stage};
 use crate::row::{Row, RowState, Unit, amount_text, exact_amount};
 
-/// The statements of one phase change the row that the next one sees.
+/// The steps in which a result is booked, in their order. The statements of one phase change the
+/// row that the next one sees.
 #[derive(Clone, Copy)]
-pub enum Phase {
+pub enum BookingPhase {
     Returns,
     OldPayments,
     NewPayments,
     Failure,
 }
 
-impl Phase {
-    pub const ALL: [Phase; 4] = [
+impl BookingPhase {
+    pub const ALL: [BookingPhase; 4] = [
         Self::Returns,
         Self::OldPayments,
         Self::NewPayments,
@@ -26,7 +27,7 @@ impl Phase {
 
 /// Whether the user's statements run for an event, and what they must achieve.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Run {
+pub enum StatementRule {
     No,
     /// They need not change a row.
     Yes,
@@ -39,8 +40,9 @@ pub enum Run {
     MustRaise(u64),
 }
 
-/// An invoice's result, and what billingd's tables have of it.
-pub struct Books<'a> {
+/// Compares an invoice's result with what billingd's tables have of it, and plans the missing
+/// events.
+pub struct EventPlanner<'a> {
     pub result: &'a InvoiceResult,
     pub stored: StoredResult,
     /// The caller adds each event that it has recorded.
@@ -52,57 +54,70 @@ pub struct Books<'a> {
     pub unbooked: Option<String>,
 }
 
-impl<'a> Books<'a> {
-    /// False: the phase needs neither the row nor its lock.
-    pub fn has_work(&self, phase: Phase) -> bool {
+impl<'a> EventPlanner<'a> {
+    /// Whether the phase may have something to do. If not, it needs neither the row nor its lock.
+    pub fn has_work(&self, phase: BookingPhase) -> bool {
         let is_disputed = |paid| !self.disputes(paid, false).is_empty();
         match phase {
-            Phase::Returns => self.returned().next().is_some() || self.unknown_return().is_some(),
-            Phase::OldPayments => {
+            BookingPhase::Returns => {
+                self.returned().next().is_some() || self.unknown_return().is_some()
+            }
+            BookingPhase::OldPayments => {
                 self.unconfirmed().next().is_some() || self.standing().any(is_disputed)
             }
-            Phase::NewPayments => !self.new_payments().is_empty(),
-            Phase::Failure => {
-                self.outcome().0.state == RowState::Failed
+            BookingPhase::NewPayments => !self.new_payments().is_empty(),
+            BookingPhase::Failure => {
+                self.next_result().0.state == RowState::Failed
                     && !has(&self.events, Failed, &self.attempt())
             }
         }
     }
 
-    /// The new events, in order. `row.counted` has the payments that the application lists.
-    pub fn plan(&mut self, phase: Phase, row: &Row) -> Vec<(Event, Run)> {
+    /// Returns the phase's new events in order, each with the rule for the user's statements.
+    /// `row.counted` has the payments that the application lists.
+    pub fn plan(&mut self, phase: BookingPhase, row: &Row) -> Vec<(Event, StatementRule)> {
         match phase {
-            Phase::Returns => self.plan_returns(row),
-            Phase::OldPayments => {
+            BookingPhase::Returns => self.plan_returns(row),
+            BookingPhase::OldPayments => {
                 if !self
                     .unconfirmed()
-                    .all(|it| self.is_known(row, &it.reference))
+                    .all(|paid| self.is_known(row, &paid.reference))
                 {
                     self.unbooked = Some(self.stored.reason.clone().unwrap_or_default());
                 }
                 let disputes = |paid| self.disputes(paid, self.may_undo(paid, row));
                 self.standing().flat_map(disputes).collect()
             }
-            Phase::NewPayments => self.plan_payments(row),
-            Phase::Failure => {
+            BookingPhase::NewPayments => self.plan_payments(row),
+            BookingPhase::Failure => {
                 let event = self.event(Failed, &self.attempt(), self.result.due, row);
-                vec![(event, if row.owed { Run::Yes } else { Run::No })]
+                vec![(
+                    event,
+                    if row.owed {
+                        StatementRule::Yes
+                    } else {
+                        StatementRule::No
+                    },
+                )]
             }
         }
     }
 
-    /// The row for the table of results, and what a person must know about it.
-    pub fn outcome(&self) -> (StoredResult, Option<String>) {
-        let (result, stored) = (self.result, &self.stored);
+    /// Returns the new row for the table of results, and the problem that an operator must look at,
+    /// if there is one.
+    pub fn next_result(&self) -> (StoredResult, Option<String>) {
+        let result = self.result;
+        let stored = &self.stored;
         // Another payment's event must not make the row name one that it has not taken.
         let stays_paid = stored.state == RowState::Paid && result.due == 0;
-        let is_named = |it: &&Event| stays_paid && stored.reference.as_ref() == Some(&it.reference);
+        let is_named =
+            |event: &&Event| stays_paid && stored.reference.as_ref() == Some(&event.reference);
         let (reference, problem) = match (self.forgotten(), result.payment()) {
             (Some(paid), newer) => {
                 let why = format!("{} has paid it before", paid.reference);
                 (
                     Some(&paid.reference),
-                    newer.map(|it| result.unbooked(it, &why)),
+                    newer.map(|payment| result.unbooked(payment, &why)),
                 )
             }
             (None, Some(payment)) => (Some(&payment.reference), None),
@@ -128,16 +143,21 @@ impl<'a> Books<'a> {
         (next, problem)
     }
 
-    /// A payment of 80 is struck after its dispute of 30 was booked, so 50 go back.
-    fn plan_returns(&self, row: &Row) -> Vec<(Event, Run)> {
-        let (result, mut events) = (self.result, Vec::new());
+    /// Plans a return for each booked payment that the ledger has struck, less its disputes that
+    /// are already booked. For example, a payment of 80 is struck after its dispute of 30 was
+    /// booked, so 50 go back.
+    fn plan_returns(&self, row: &Row) -> Vec<(Event, StatementRule)> {
+        let result = self.result;
+        let mut events = Vec::new();
         for paid in self.returned() {
-            let is_undone =
-                |id: &String| self.returns().any(|it| it.applied && it.reference == *id);
+            let is_undone = |id: &String| {
+                self.returns()
+                    .any(|event| event.applied && event.reference == *id)
+            };
             let parts = result.disputes_of(&paid.reference);
             let undone: u64 = parts
-                .filter(|it| is_undone(&it.id))
-                .map(|it| it.amount)
+                .filter(|dispute| is_undone(&dispute.id))
+                .map(|dispute| dispute.amount)
                 .sum();
             let mut event = paid.clone();
             event.kind = Returned;
@@ -146,35 +166,59 @@ impl<'a> Books<'a> {
                 event.amount = self.amount(booked.get().saturating_sub(undone));
             }
             let runs = self.may_undo(paid, row);
-            events.push((event, if runs { Run::MayChange } else { Run::No }));
+            events.push((
+                event,
+                if runs {
+                    StatementRule::MayChange
+                } else {
+                    StatementRule::No
+                },
+            ));
         }
-        let stays_paid = says_paid(row) && events.iter().all(|(_, run)| *run == Run::No);
+        let stays_paid = says_paid(row) && events.iter().all(|(_, run)| *run == StatementRule::No);
         if let Some(reference) = self.unknown_return().filter(|_| stays_paid) {
             let event = self.event(Returned, reference, result.debt.amount.get(), row);
-            events.push((event, Run::No));
+            events.push((event, StatementRule::No));
         }
         events
     }
 
-    /// `on_paid` runs for transfers of 30 and 50 only if the row asks for exactly 80.
-    fn plan_payments(&mut self, row: &Row) -> Vec<(Event, Run)> {
-        let (result, new) = (self.result, self.new_payments());
-        if let Some(old) = new.iter().find(|it| has(&self.events, Paid, &it.reference)) {
+    /// Plans an event for each new payment. `on_paid` runs only if the row asks for exactly the
+    /// payments that the application lacks: for transfers of 30 and 50, the row must ask for 80.
+    fn plan_payments(&mut self, row: &Row) -> Vec<(Event, StatementRule)> {
+        let result = self.result;
+        let new = self.new_payments();
+        if let Some(old) = new
+            .iter()
+            .find(|payment| has(&self.events, Paid, &payment.reference))
+        {
             self.unbooked = Some(result.unbooked(old, "this payment was returned before"));
             return Vec::new();
         }
-        let is_known = |it: &&Payment| self.is_known(row, &it.reference);
+        let is_known = |payment: &&Payment| self.is_known(row, &payment.reference);
         let (known, lacking): (Vec<_>, Vec<_>) = new.into_iter().partition(is_known);
-        let event = |it: &Payment| self.event(Paid, &it.reference, it.amount, row);
-        let mut events = Vec::from_iter(known.iter().map(|it| (event(it), Run::No)));
-        let outside = lacking.iter().find(|it| it.made_by == MadeBy::OtherProgram);
+        let event = |payment: &Payment| self.event(Paid, &payment.reference, payment.amount, row);
+        let mut events: Vec<_> = known
+            .iter()
+            .map(|payment| (event(payment), StatementRule::No))
+            .collect();
+        let outside = lacking
+            .iter()
+            .find(|payment| payment.made_by == MadeBy::OtherProgram);
         if let Some(payment) = outside.filter(|_| row.owed) {
             self.unbooked = Some(result.unbooked(payment, MAY_BE_DEPOSIT));
         } else if result.is_asked_by(row, &lacking) {
             for (nth, paid) in lacking.into_iter().map(event).enumerate() {
                 let disputes = self.disputes(&paid, self.can_undo());
                 // Statements that only set a status find no row for a second payment.
-                events.push((paid, if nth == 0 { Run::MustChange } else { Run::Yes }));
+                events.push((
+                    paid,
+                    if nth == 0 {
+                        StatementRule::MustChange
+                    } else {
+                        StatementRule::Yes
+                    },
+                ));
                 events.extend(disputes);
             }
         } else if let Some(last) = lacking.last() {
@@ -188,7 +232,11 @@ impl<'a> Books<'a> {
             // no later write may close that row with them.
             if !row.owed && !row.is_hidden() {
                 why += ": billingd will not book it; make sure that the application has it";
-                events.extend(lacking.iter().map(|it| (event(it), Run::No)));
+                events.extend(
+                    lacking
+                        .iter()
+                        .map(|payment| (event(payment), StatementRule::No)),
+                );
             }
             self.unbooked = Some(result.unbooked(last, &why));
         }
@@ -196,29 +244,34 @@ impl<'a> Books<'a> {
     }
 
     /// The disputed parts of a payment that have no event yet.
-    fn disputes(&self, paid: &Event, may_undo: bool) -> Vec<(Event, Run)> {
+    fn disputes(&self, paid: &Event, may_undo: bool) -> Vec<(Event, StatementRule)> {
         let parts = self.result.disputes_of(&paid.reference);
-        let new = parts.filter(|it| self.books_payments() && !has(&self.events, Returned, &it.id));
-        Vec::from_iter(new.map(|dispute| {
-            let event = Event {
-                kind: Returned,
-                reference: dispute.id.clone(),
-                amount: self.amount(dispute.amount),
-                ..paid.clone()
-            };
-            match (may_undo, self.has_on_paid) {
-                (false, _) => (event, Run::No),
-                (true, false) => (event, Run::Yes),
-                (true, true) => (event, Run::MustRaise(dispute.amount)),
-            }
-        }))
+        parts
+            .filter(|dispute| self.books_payments() && !has(&self.events, Returned, &dispute.id))
+            .map(|dispute| {
+                let event = Event {
+                    kind: Returned,
+                    reference: dispute.id.clone(),
+                    amount: self.amount(dispute.amount),
+                    ..paid.clone()
+                };
+                match (may_undo, self.has_on_paid) {
+                    (false, _) => (event, StatementRule::No),
+                    (true, false) => (event, StatementRule::Yes),
+                    (true, true) => (event, StatementRule::MustRaise(dispute.amount)),
+                }
+            })
+            .collect()
     }
 
+    /// Whether the file can undo a booking: it has `on_returned`, or no `on_paid` to undo.
     fn can_undo(&self) -> bool {
         self.has_on_returned || !self.has_on_paid
     }
 
-    /// An application that has opened the row for a refund of 80 must not lose another 80.
+    /// Whether `on_returned` may run for this payment: its booking was applied, and the row is
+    /// still as that booking left it. An application that has itself opened the row for a refund of
+    /// 80 must not lose another 80.
     fn may_undo(&self, paid: &Event, row: &Row) -> bool {
         let is_as_left = says_paid(row) || (row.owed && !self.stored.closed);
         paid.applied && self.can_undo() && is_as_left
@@ -228,15 +281,17 @@ impl<'a> Books<'a> {
     /// payment that billingd has not made.
     fn is_known(&self, row: &Row, reference: &String) -> bool {
         let is_settled = !row.owed && !row.is_void() && !row.is_hidden();
-        let is_taken =
-            |it: &Payment| it.made_by != MadeBy::Billingd && (it.is_counted || is_settled);
+        let is_taken = |payment: &Payment| {
+            payment.made_by != MadeBy::Billingd && (payment.is_counted || is_settled)
+        };
         let mut payments = self.result.payments.iter();
-        payments.any(|it| it.reference == *reference && is_taken(it))
+        payments.any(|payment| payment.reference == *reference && is_taken(payment))
             || row.counted.contains(reference)
             || row.reference.as_ref() == Some(reference)
     }
 
-    /// A part payment of 30 waits until all 80 are paid, and each payment waits during a review.
+    /// Whether payments are booked now. They wait until the invoice was paid in full, and during a
+    /// review. For example, a part payment of 30 waits until all 80 are paid.
     fn books_payments(&self) -> bool {
         let stage = self.result.stage;
         let was_paid = stage != Stage::Review && self.result.is_partly_disputed();
@@ -244,9 +299,15 @@ impl<'a> Books<'a> {
     }
 
     fn new_payments(&self) -> Vec<&'a Payment> {
-        let is_new = |it: &Payment| self.standing().all(|paid| paid.reference != it.reference);
-        let payments = self.result.payments.iter();
-        Vec::from_iter(payments.filter(|it| self.books_payments() && it.amount > 0 && is_new(it)))
+        let is_new = |payment: &Payment| {
+            self.standing()
+                .all(|paid| paid.reference != payment.reference)
+        };
+        self.result
+            .payments
+            .iter()
+            .filter(|payment| self.books_payments() && payment.amount > 0 && is_new(payment))
+            .collect()
     }
 
     fn standing(&self) -> impl Iterator<Item = &Event> {
@@ -256,36 +317,39 @@ impl<'a> Books<'a> {
     /// The payments for which no statement has run, and which the application may still lack.
     fn unconfirmed(&self) -> impl Iterator<Item = &Event> {
         self.standing()
-            .filter(|it| !it.applied && !self.stored.booked)
+            .filter(|paid| !paid.applied && !self.stored.booked)
     }
 
-    /// A booked payment stands until it is returned, even if a restored ledger has forgotten it.
+    /// Returns a booked payment that the ledger does not list. A booked payment stands until it is
+    /// returned, even if a restored ledger has forgotten it.
     fn forgotten(&self) -> Option<&Event> {
         let references = self.result.references();
         self.standing()
-            .find(|it| !references.contains(&it.reference))
+            .find(|paid| !references.contains(&paid.reference))
     }
 
     /// The booked payments that the ledger has struck.
     fn returned(&self) -> impl Iterator<Item = &Event> {
-        let (struck, references) = (&self.result.struck, self.result.references());
-        self.standing()
-            .filter(move |it| struck.contains(&it.reference) && !references.contains(&it.reference))
+        let struck = &self.result.struck;
+        let references = self.result.references();
+        self.standing().filter(move |paid| {
+            struck.contains(&paid.reference) && !references.contains(&paid.reference)
+        })
     }
 
     /// A struck payment without an event. The shop or a worker of version 1 may have booked it.
     fn unknown_return(&self) -> Option<&String> {
         let struck = self.result.struck.last()?;
-        let is_new = self.events.iter().all(|it| it.reference != *struck);
+        let is_new = self.events.iter().all(|event| event.reference != *struck);
         (is_new && self.result.payments.is_empty()).then_some(struck)
     }
 
     fn returns(&self) -> impl Iterator<Item = &Event> {
-        self.events.iter().filter(|it| it.kind == Returned)
+        self.events.iter().filter(|event| event.kind == Returned)
     }
 
     fn not_taken_back(&self) -> Option<String> {
-        let reference = &self.returns().find(|it| !it.applied)?.reference;
+        let reference = &self.returns().find(|event| !event.applied)?.reference;
         Some(format!(
             "{reference} was returned, and billingd has taken nothing back in the application: make sure that it shows no such payment"
         ))
@@ -302,9 +366,10 @@ impl<'a> Books<'a> {
             reference: reference.to_owned(),
             applied: false,
             // The ledger's id is percent-encoded where the database has a name.
-            customer: match row.owed {
-                true => row.raw.customer.clone(),
-                false => debt.customer.to_string(),
+            customer: if row.owed {
+                row.raw.customer.clone()
+            } else {
+                debt.customer.to_string()
             },
             amount: self.amount(amount),
             currency: debt.currency.to_string(),
@@ -316,14 +381,16 @@ impl<'a> Books<'a> {
     }
 }
 
-/// Without the query `state`, each closed row may be paid.
+/// Whether the application may take the row for paid. Without the query `state`, each row that is
+/// not owed may be paid.
 fn says_paid(row: &Row) -> bool {
     !row.owed && row.status.as_deref().is_none_or(|word| word == "paid")
 }
 
 fn has(events: &[Event], kind: EventKind, reference: &str) -> bool {
-    let mut events = events.iter();
-    events.any(|event| event.kind == kind && event.reference == reference)
+    events
+        .iter()
+        .any(|event| event.kind == kind && event.reference == reference)
 }
 
 /// The payments that were not returned.

@@ -1,0 +1,416 @@
+//! Finds what a row still owes, its unit, and how a payment changes the amounts of the row.
+
+use billing_core::Currency;
+
+use super::fields::usual_columns;
+use super::inspector::SAMPLE_MAX;
+use super::question::{guess, guess_column, option};
+use super::references::Reference;
+use super::unread_tables::is_payments_table;
+use super::{Drafter, FileVersion};
+use crate::config::Unit;
+use crate::database::Dialect;
+use crate::error::{Error, setup_error};
+use crate::schema::{Column, DECIMAL_STRING, TableSchema};
+use crate::signs::{ColumnSign, folded};
+
+/// Removes the noise of floating point, and keeps the decimals of every currency.
+const ROUNDED_PLACES: u32 = 4;
+
+impl<'a> Drafter<'a> {
+    /// Finds the SQL for what a row still owes, the amount's unit, and how a payment changes the
+    /// row's amounts. Asks where the data leaves a doubt.
+    pub(super) async fn find_amount(&mut self) -> Result<(), Error> {
+        let signed = |sign| -> Vec<_> {
+            self.unexamined()
+                .into_iter()
+                .filter(|column| ColumnSign::of(column) == Some(sign))
+                .collect()
+        };
+        let balances = signed(ColumnSign::OpenAmount);
+        let mut paid = signed(ColumnSign::PaidAmount);
+        if self.is_chosen("amount_paid") {
+            paid = self.candidates("amount_paid")?;
+        }
+        let totals = self.candidates("amount")?;
+        let chosen_balance = self.candidates("amount_open")?;
+        let prefers_balance = self.version == FileVersion::Queries || totals.is_empty();
+        let found = if !chosen_balance.is_empty() {
+            chosen_balance
+        } else if prefers_balance && !balances.is_empty() && !self.is_chosen("amount") {
+            balances
+        } else {
+            totals
+        };
+        let Some(first) = found.first() else {
+            return self.sum_items().await;
+        };
+        self.find_unit(self.inspector.table, first).await?;
+        let amount = self.take("amount", &found);
+        self.findings.total = amount;
+        if self.version == FileVersion::Columns {
+            return Ok(());
+        }
+        if let Some(amount) = amount
+            && paid.is_empty()
+        {
+            paid.extend(self.deducted_paid_amount(amount).await?);
+        }
+        let paid = self.take("amount_paid", &paid);
+        let Some(amount) = amount else {
+            return Ok(());
+        };
+        if let Some(paid) = paid {
+            self.compare_units(amount, paid);
+            let number = self.inspector.number(paid);
+            let returned = self.rounded(paid, &format!("{number} - :amount"));
+            let booked = self.rounded(paid, &format!("coalesce({number}, 0) + :amount"));
+            self.findings.stays_partly_paid = Some(format!("{returned} > 0"));
+            self.change(paid, &booked, &returned);
+        }
+        let number = self.inspector.number(amount);
+        self.check_precision(amount).await?;
+        let is_balance = self.is_balance(amount, paid).await?;
+        if is_balance || ColumnSign::of(amount) == Some(ColumnSign::OpenAmount) {
+            self.findings
+                .examined
+                .extend(self.totals().first().map(|total| &*total.name));
+        }
+        let rest = if is_balance {
+            self.findings.total = self.totals().first().copied();
+            let booked = self.rounded(amount, &format!("{number} - :amount"));
+            let returned = self.rounded(amount, &format!("{number} + :amount"));
+            if paid.is_none()
+                && let [total] = &self.totals()[..]
+            {
+                self.findings.stays_partly_paid =
+                    Some(format!("{returned} < {}", self.inspector.number(total)));
+            }
+            self.change(amount, &booked, &returned);
+            number
+        } else if let Some(paid) = paid {
+            format!("{number} - coalesce({}, 0)", self.inspector.number(paid))
+        } else {
+            number
+        };
+        self.findings.amount_is_open = is_balance || paid.is_some();
+        self.deduct_from(amount, rest).await
+    }
+
+    /// Subtracts the terms of `--deduct` from the SQL `rest`, and makes the result the amount of
+    /// `owed`.
+    async fn deduct_from(&mut self, amount: &Column, rest: String) -> Result<(), Error> {
+        let terms = self.deductions().await?;
+        if terms.is_empty() && !self.findings.amount_is_open {
+            // SQLite would round the text "12,50" to 12.
+            let rounded = self.rounded(amount, &rest);
+            let is_float = ["real", "double", "float"]
+                .iter()
+                .any(|prefix| amount.sql_type.starts_with(prefix));
+            let owed = if is_float && rounded != rest {
+                format!("iif(typeof({rest}) = 'real', {rounded}, {rest})")
+            } else if amount.sql_type == DECIMAL_STRING && self.findings.total.is_some() {
+                self.inspector.name(&amount.name)
+            } else {
+                rest
+            };
+            self.findings.expressions.insert("amount", owed);
+            return Ok(());
+        }
+        let owed = terms.iter().fold(rest.clone(), |sql, (term, _)| sql + term);
+        let owed = self.rounded(amount, &owed);
+        self.check_deductions(amount, &rest, &owed, &terms).await?;
+        // The amount counts as the rest after payments only if it is 0 in most paid rows, or if the
+        // deducted sums may be payments. A discount of 10 does not make a row of 100 partly paid.
+        let paid = self.inspector.count(&self.is_paid()).await?;
+        let cleared = self
+            .inspector
+            .count(&format!("{} AND {owed} = 0", self.is_paid()))
+            .await?;
+        self.findings.amount_is_open |= 2 * cleared > paid
+            || (self.findings.sums.iter())
+                .any(|sum| self.findings.status.is_none() || is_payments_table(sum.reference));
+        self.findings.is_unpaid.push(format!("{owed} > 0"));
+        self.findings.is_paid = self.findings.amount_is_open.then(|| format!("{owed} = 0"));
+        self.findings.expressions.insert("amount", owed);
+        Ok(())
+    }
+
+    /// Asks if the amount is a float of 32 bits that gives no exact hundredths in some open row.
+    /// Such a float stores 131,072.01 as 131,072.02, and the draft reads two decimal places.
+    async fn check_precision(&mut self, amount: &Column) -> Result<(), Error> {
+        if !self.inspector.is_short_float(amount) || self.is_confirmed(&amount.name) {
+            return Ok(());
+        }
+        let name = self.inspector.name(&amount.name);
+        let number = self.inspector.number(amount);
+        let rows = self
+            .count_owed(&format!(
+                "{name} >= 131072 OR abs({name} - {number}) > abs({name}) / 1e7"
+            ))
+            .await?;
+        if rows > 0 {
+            self.ask(guess("confirm", &amount.name), format!("{:?} is a float that gives no exact hundredths in {rows} of the open rows. Leave them out with --where, or pass {} to round them", amount.name, option("confirm", &amount.name)));
+        }
+        Ok(())
+    }
+
+    fn totals(&self) -> Vec<&'a Column> {
+        let mut totals = if self.is_chosen("amount_open") {
+            self.candidates("amount").unwrap_or_default()
+        } else {
+            usual_columns(self.inspector.table, "amount")
+        };
+        totals.retain(|column| column.is_number());
+        totals
+    }
+
+    /// Whether payments reduce `amount`. In some applications, `amount_due` keeps the total.
+    async fn is_balance(&mut self, amount: &Column, paid: Option<&Column>) -> Result<bool, Error> {
+        if !amount.is_number() {
+            if self.is_chosen("amount_open") {
+                return Err(setup_error!(
+                    "{:?} is no number: convert it in owed and on_paid",
+                    amount.name
+                ));
+            }
+
+            return Ok(false);
+        }
+        let name = &amount.name;
+        let number = self.inspector.number(amount);
+        let is_chosen = self.choices.columns.get("amount_open") == Some(name);
+        let is_named = is_chosen || ColumnSign::of(amount) == Some(ColumnSign::OpenAmount);
+        let is_paid = match self.findings.status {
+            None if is_named => format!("{number} = 0"),
+            None | Some(_) => self.is_paid(),
+        };
+        let cleared = self
+            .inspector
+            .count(&format!("{is_paid} AND {number} = 0"))
+            .await?;
+        let kept = self
+            .inspector
+            .count(&format!("{is_paid} AND {number} <> 0"))
+            .await?;
+        if !is_named {
+            return Ok(cleared > 0
+                && kept == 0
+                && self.totals().iter().all(|total| total.name != *name));
+        }
+        let may_be_total =
+            !is_chosen && folded(name).contains("due") && !folded(name).contains("balance");
+        if let Some(paid) = paid
+            && cleared == 0
+            && kept == 0
+            && may_be_total
+            && !self.is_chosen("amount_paid")
+        {
+            self.ask(guess_column("amount_paid", &paid.name), format!(
+                "does {name:?} stay as it is when {:?} grows? No paid row shows it. The draft charges their difference. Pass {} if that is right, or else edit owed and on_paid",
+                paid.name,
+                option("columns", &format!("amount_paid={}", paid.name))
+            ));
+        }
+        let totals = self.totals();
+        if may_be_total && cleared == 0 && (paid.is_some() || totals.is_empty()) {
+            return Ok(false);
+        }
+        let fits = |total: &&Column| match paid {
+            Some(paid) => format!(
+                "abs({} - coalesce({}, 0) - {number}) < 0.0001",
+                self.inspector.number(total),
+                self.inspector.number(paid)
+            ),
+            None => format!(
+                "abs({number}) <= abs({}) + 0.0001",
+                self.inspector.number(total)
+            ),
+        };
+        let fits = totals.iter().map(fits).collect::<Vec<_>>().join(" OR ");
+        let mut misfits = 0;
+        let mut is_unused = false;
+        let mut has_fallen = cleared > 0 || is_chosen;
+        if let Some(total) = totals.first().map(|total| self.inspector.number(total)) {
+            misfits = self.count_owed(&format!("({fits}) IS NOT TRUE")).await?;
+            is_unused = self.count_owed(&format!("{number} <> 0")).await? == 0
+                && self.count_owed(&format!("{total} > 0")).await? > 0
+                && (self.findings.status.as_ref()).is_some_and(|status| status.is_open.is_some());
+            // A partly paid row also shows that payments reduce the column: 50 beside a total of
+            // 200 and a paid amount of 150.
+            let is_lower = format!("({fits}) AND {number} < {total}");
+            has_fallen |= paid.is_some() && self.inspector.count(&is_lower).await? > 0;
+        }
+        let finding = match (misfits, kept) {
+            (0, 0) if is_unused => "it is 0 in every open row".to_owned(),
+            (0, 0)
+                if has_fallen
+                    || self
+                        .findings
+                        .status
+                        .as_ref()
+                        .is_some_and(|status| status.paid.is_none()) =>
+            {
+                return Ok(true);
+            }
+            (0, 0) => "no paid row shows that it falls".to_owned(),
+            (0, _) => format!("it is not 0 in {kept} of the paid rows"),
+            _ => format!("it does not fit the total in {misfits} of the open rows"),
+        };
+        if !self.is_confirmed(name) {
+            let confirm = option("confirm", name);
+            let ignore = option("ignore", name);
+            self.ask(guess("confirm", name), format!("is {name:?} what remains to be paid? The draft charges it, but {finding}. Pass {confirm} if it is, or else {ignore}"));
+        }
+        Ok(kept == 0 || cleared > 0)
+    }
+
+    fn compare_units(&mut self, amount: &Column, paid: &Column) {
+        let is_alike = names_minor_units(amount) == names_minor_units(paid)
+            && amount.is_integer() == paid.is_integer()
+            && amount.is_number();
+        if !is_alike && !self.is_chosen("amount_paid") {
+            self.ask(guess_column("amount_paid", &paid.name), format!(
+                "are {:?} and {:?} numbers of the same unit? Pass {} if they are, or else edit owed and on_paid",
+                amount.name,
+                paid.name,
+                option("columns", &format!("amount_paid={}", paid.name))
+            ));
+        }
+    }
+
+    /// Drafts the amount as the sum of the invoice's items, for a table without an amount column.
+    async fn sum_items(&mut self) -> Result<(), Error> {
+        let items = self
+            .findings
+            .references
+            .iter()
+            .filter(|reference| !reference.is_weak)
+            .find_map(|reference| Some((*reference, item_amount(reference.table)?)));
+        let (Some((reference, amount)), FileVersion::Queries) = (items, self.version) else {
+            let mut columns = self.unexamined();
+            columns.retain(|column| column.is_number() && !folded(&column.name).ends_with("id"));
+            let names: Vec<_> = columns.iter().map(|column| &column.name).collect();
+            self.ask(guess_column("amount", ""), format!(
+                "found no amount. Pass --columns amount=NAME if it is one of {names:?}, or compute it in owed, in a version 2 file"
+            ));
+            if self.choices.amounts.is_none() {
+                self.ask(guess("amounts", ""), "does an amount of 1250 mean 12.50 (--amounts minor) or 1250.00 (--amounts decimal)?".to_owned());
+            }
+            self.findings.unit = self.choices.amounts;
+            return Ok(());
+        };
+        let Reference { table, column, .. } = reference;
+        self.inspector.learn_names(table, [column, amount]).await?;
+        let sum = self.rounded(amount, &format!("sum({})", self.inspector.number(amount)));
+        let sum = reference.subquery(&self.inspector, &sum, None);
+        self.findings
+            .references
+            .retain(|reference| reference.table.name != table.name);
+        self.findings.reads.push((table, "SELECT".to_owned()));
+        self.ask(String::new(), format!(
+            "does an invoice owe the sum of {:?} in {:?}? The draft charges that, without taxes, quantities or payments from elsewhere. Edit the amount in owed, or pass --columns amount=NAME",
+            amount.name, table.name
+        ));
+        self.find_unit(table, amount).await?;
+        self.deduct_from(amount, sum).await
+    }
+
+    /// Takes the unit from the column's name or type, or from amounts with decimal places. A whole
+    /// number may count euros or cents.
+    async fn find_unit(&mut self, table: &TableSchema, column: &Column) -> Result<(), Error> {
+        let scale = column.sql_type.split([',', ')']).nth(1);
+        let has_scale =
+            scale.is_some_and(|digits| digits.trim().parse::<u32>().is_ok_and(|places| places > 0));
+        self.findings.unit = (self.choices.amounts)
+            .or(names_minor_units(column).then_some(Unit::Minor))
+            .or((has_scale || column.sql_type == "money").then_some(Unit::Decimal));
+        if self.findings.unit.is_some() {
+            return Ok(());
+        }
+        let name = table.dialect.quoted(&column.name);
+        let text = table.dialect.amount_text(&name, &column.sql_type);
+        let sql = format!("SELECT {text} FROM {} LIMIT {SAMPLE_MAX}", table.quoted());
+        let sample = self.inspector.database.values(&sql, &[]).await?;
+        // One stray fraction among whole numbers is no evidence.
+        let fractions = sample.iter().filter(|amount| amount.contains('.')).count();
+        if fractions * 2 > sample.len() && !column.is_integer() {
+            self.findings.unit = Some(Unit::Decimal);
+            return Ok(());
+        }
+        let example = sample
+            .iter()
+            .filter_map(|amount| amount.parse::<u64>().ok())
+            .find(|number| *number > 0)
+            .unwrap_or(1250);
+        self.ask(guess("amounts", ""), format!(
+            "{example} in the column {:?} may mean {}.{:02} (--amounts minor) or {example}.00 (--amounts decimal): pass one of the two",
+            column.name,
+            example / 100,
+            example % 100
+        ));
+        Ok(())
+    }
+
+    /// Asks about the unit if some rows have a currency that does not have two decimal places. Some
+    /// applications store hundredths of every currency. Read as minor units, that would charge yen
+    /// a hundred times.
+    pub(super) async fn compare_decimals(&mut self) -> Result<(), Error> {
+        let (Some(amount), Some(currency)) = (
+            self.findings.columns.get("amount"),
+            self.expression("currency"),
+        ) else {
+            return Ok(());
+        };
+        if self.version == FileVersion::Columns
+            || self.findings.unit == Some(Unit::Decimal)
+            || self.is_confirmed(&amount.name)
+            || folded(&amount.name).ends_with("minor")
+        {
+            return Ok(());
+        }
+        let table = self.inspector.table;
+        let mut conditions = self.findings.is_invoice.clone();
+        conditions.push("1 = 1".to_owned());
+        let sql = format!(
+            "SELECT DISTINCT upper({}) FROM {} WHERE {} ORDER BY 1 LIMIT {SAMPLE_MAX}",
+            table.dialect.text(&currency),
+            table.quoted(),
+            conditions.join(" AND ")
+        );
+        let mut codes = self.inspector.database.values(&sql, &[]).await?;
+        codes.retain(|code| Currency::new(code).is_ok_and(|currency| currency.decimals() != 2));
+        if !codes.is_empty() {
+            self.ask(guess("confirm", &amount.name), format!(
+                "does {:?} count the smallest unit of {codes:?}, and not hundredths? The draft reads 600 as 600 JPY or 0.600 KWD. Pass {} if that is right, or else edit the amounts in the statements",
+                amount.name,
+                option("confirm", &amount.name)
+            ));
+        }
+        Ok(())
+    }
+
+    /// Rounds `sql` if the database computes with `column` in floating point.
+    fn rounded(&self, column: &Column, sql: &str) -> String {
+        let is_float = self.inspector.table.dialect == Dialect::Sqlite
+            && (!column.is_integer() || self.findings.unit == Some(Unit::Decimal));
+        if is_float && self.findings.unit != Some(Unit::Minor) {
+            format!("round({sql}, {ROUNDED_PLACES})")
+        } else {
+            sql.to_owned()
+        }
+    }
+}
+
+/// The column with an item's amount, if `table` has the items of invoices.
+fn item_amount(table: &TableSchema) -> Option<&Column> {
+    let name = folded(&table.name);
+    let mut ends = ["item", "items", "line", "lines"].into_iter();
+    let amount = *usual_columns(table, "amount").first()?;
+    (ends.any(|end| name.ends_with(end)) && amount.readable && amount.is_number()).then_some(amount)
+}
+
+fn names_minor_units(column: &Column) -> bool {
+    let name = folded(&column.name);
+    name.ends_with("cents") || name.ends_with("minor")
+}

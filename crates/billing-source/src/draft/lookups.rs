@@ -1,0 +1,285 @@
+//! Finds the currency and the provider's ids, which may be in the invoice or in a linked row.
+
+use billing_core::Currency;
+
+use super::fields::usual_columns;
+use super::inspector::Link;
+use super::question::{guess, guess_column, option};
+use super::{Drafter, FileVersion};
+use crate::error::{Error, setup_error};
+use crate::schema::{Column, TableSchema};
+use crate::signs::{folded, is_among};
+
+const CURRENCY_CODE_NAMES: &str = "code iso_code currency_code iso currency name";
+
+impl<'a> Drafter<'a> {
+    /// Finds the currency in the options, in a column or in a linked row, and asks if that fails.
+    pub(super) async fn find_currency(&mut self) -> Result<(), Error> {
+        if self.take_chosen_lookup("currency").await? {
+            return Ok(());
+        }
+        let found = self.candidates("currency")?;
+        if let Some(code) = &self.choices.currency {
+            Currency::new(code).map_err(|error| setup_error!("{error}"))?;
+            let literal = self.inspector.text_literal(code);
+            self.findings.expressions.insert("currency", literal);
+            for column in found {
+                self.compare_currency(column, code).await?;
+                self.findings.examined.insert(&column.name);
+            }
+            return Ok(());
+        }
+        const ANSWER: &str =
+            "pass the currency of all rows, such as --currency EUR, or --columns currency=NAME";
+        let Some(column) = self.take("currency", &found) else {
+            let of_customer = self.customer_link().and_then(|link| {
+                let column = *usual_columns(link.table, "currency").first()?;
+                (column.is_text() && column.readable).then_some((link, column))
+            });
+            match of_customer {
+                _ if !found.is_empty() => {}
+                Some((link, column)) if self.version == FileVersion::Queries => {
+                    self.look_up("currency", link, column, false).await?;
+                }
+                Some(_) | None => self.ask(
+                    guess("currency", ""),
+                    format!("found no currency column: {ANSWER}"),
+                ),
+            }
+            return Ok(());
+        };
+        self.compare_currencies(column).await?;
+        let values = self.inspector.values(column).await?;
+        let has_codes = match values.texts().next() {
+            Some(_) => values.texts().any(|value| is_currency(value)),
+            None => !folded(&column.name).ends_with("id") && !column.is_integer(),
+        };
+        if has_codes {
+            return Ok(());
+        }
+        match self.currency_code(column).await? {
+            Some((link, code)) if self.version == FileVersion::Queries => {
+                self.look_up("currency", link, code, link.is_declared)
+                    .await?;
+            }
+            Some(_) => self.ask(guess("currency", ""), format!(
+                "{:?} refers to a currency in another table: pass --file-version 2, or {ANSWER}",
+                column.name
+            )),
+            None => self.ask(guess("currency", ""), format!(
+                "{:?} has {values}, which are no currency codes: {ANSWER}",
+                column.name
+            )),
+        }
+        Ok(())
+    }
+
+    /// Asks if a second currency differs from `column`, because the amount may be in that one.
+    async fn compare_currencies(&mut self, column: &Column) -> Result<(), Error> {
+        for other in self.unexamined() {
+            let is_rival = folded(&other.name).ends_with("currency")
+                && other.is_text()
+                && other.readable
+                && column.is_text();
+            if !is_rival || self.is_chosen("currency") || self.is_in_condition(&other.name) {
+                continue;
+            }
+            let [ours, theirs] =
+                [column, other].map(|currency| self.inspector.name(&currency.name));
+            if self.count_owed(&format!("{ours} <> {theirs}")).await? > 0 {
+                self.ask_for_column("currency", &[column, other]);
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks if rows seem to have another currency than `--currency`.
+    async fn compare_currency(&mut self, column: &'a Column, code: &str) -> Result<(), Error> {
+        let values = self.inspector.values(column).await?;
+        let is_other = |value: &String| is_currency(value) && !value.eq_ignore_ascii_case(code);
+        if (values.texts().count() > 1 || values.texts().any(is_other))
+            && !self.is_in_condition(&column.name)
+        {
+            self.ask(guess("ignore", &column.name), format!(
+                "{:?} has {values}: are all rows in {code}? Leave out --currency, select its rows with --where, or pass {}",
+                column.name,
+                option("ignore", &column.name)
+            ));
+        }
+        Ok(())
+    }
+
+    /// The column with the ISO code in the table to which `from` refers.
+    async fn currency_code(
+        &self,
+        from: &'a Column,
+    ) -> Result<Option<(Link<'a>, &'a Column)>, Error> {
+        let Some(link) = self.inspector.link(from) else {
+            return Ok(None);
+        };
+        for name in CURRENCY_CODE_NAMES.split(' ') {
+            let mut columns = link.table.columns.iter();
+            if let Some(code) =
+                columns.find(|column| column.readable && is_among(&column.name, name))
+            {
+                let values = self
+                    .inspector
+                    .values_where(link.table, code, "1 = 1")
+                    .await?;
+                if values.texts().all(|value| is_currency(value)) {
+                    return Ok(Some((link, code)));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Finds the provider's ids in the invoice, or else in the customer's row.
+    pub(super) async fn find_payers(&mut self) -> Result<(), Error> {
+        let mut has_payers = self.choices.payers.is_some();
+        for (field, prefixes) in [
+            ("provider_customer", "cus"),
+            ("payment_method", "pm card src ba"),
+        ] {
+            if self.take_chosen_lookup(field).await? {
+                has_payers = true;
+                continue;
+            }
+            let mut own = self.candidates(field)?;
+            if let [column] = own[..]
+                && field == "payment_method"
+                && !self.is_chosen(field)
+                && !self.has_ids(self.inspector.table, column, prefixes).await?
+            {
+                own.clear();
+            }
+            has_payers |= self.take(field, &own).is_some();
+            if own.is_empty()
+                && !self.is_chosen(field)
+                && self.choices.payers.is_none()
+                && self.version == FileVersion::Queries
+                && let Some(link) = self.customer_link()
+            {
+                let mut found = usual_columns(link.table, field);
+                if field == "provider_customer" {
+                    let columns = link.table.columns.iter();
+                    found.extend(columns.filter(|column| is_among(&column.name, "stripe_id")));
+                }
+                if let Some(column) = found.first().filter(|column| column.readable)
+                    && self.has_ids(link.table, column, prefixes).await?
+                {
+                    self.look_up(field, link, column, link.is_declared).await?;
+                    has_payers = true;
+                }
+            }
+        }
+        if !has_payers {
+            self.findings.notes.push(
+                "the file names no payment methods: without --payers, the worker charges a test card".to_owned(),
+            );
+        }
+        Ok(())
+    }
+
+    /// Whether the column is empty or holds the provider's ids, which begin with one of `prefixes`.
+    /// False for a column with kinds of payment, such as `card` and `bank_transfer`.
+    async fn has_ids(
+        &self,
+        table: &TableSchema,
+        column: &Column,
+        prefixes: &str,
+    ) -> Result<bool, Error> {
+        let values = self.inspector.values_where(table, column, "1 = 1").await?;
+        let is_id = |value: &String| {
+            (value.split_once('_')).is_some_and(|(prefix, _)| is_among(prefix, prefixes))
+        };
+        Ok(values.texts().all(String::is_empty) || values.texts().any(is_id))
+    }
+
+    /// Returns the link from an invoice to its customer's row, if there is one.
+    pub(super) fn customer_link(&self) -> Option<Link<'a>> {
+        self.inspector.link(self.findings.columns.get("customer")?)
+    }
+
+    /// Follows `--columns FIELD=TABLE.COLUMN`. Returns false if the option has another form.
+    async fn take_chosen_lookup(&mut self, field: &'static str) -> Result<bool, Error> {
+        let own = self.inspector.table;
+        let Some((table, column)) = self
+            .choices
+            .columns
+            .get(field)
+            .filter(|name| own.column(name).is_err())
+            .and_then(|name| name.rsplit_once('.'))
+        else {
+            return Ok(false);
+        };
+        if self.version == FileVersion::Columns {
+            return Err(setup_error!(
+                "a column of another table needs a version 2 file: pass --file-version 2"
+            ));
+        }
+        let links: Vec<_> = own
+            .columns
+            .iter()
+            .filter_map(|from| self.inspector.link(from))
+            .filter(|link| link.table.name == table)
+            .collect();
+        // An invoice may refer to one table twice, as to its customer and to its author.
+        let is_expected = |link: &&Link<'_>| {
+            self.is_used_as("customer", link.from)
+                || is_among(&link.from.name, "currency currency_id")
+        };
+        let link = match links[..] {
+            [link] => link,
+            _ => *links.iter().find(is_expected).ok_or_else(|| {
+                setup_error!(
+                    "found no single column of {:?} that refers to {table:?}: write the join into owed",
+                    own.name
+                )
+            })?,
+        };
+        self.look_up(field, link, link.table.column(column)?, true)
+            .await?;
+        Ok(true)
+    }
+
+    /// Reads `field` from `column` of the linked row.
+    async fn look_up(
+        &mut self,
+        field: &'static str,
+        link: Link<'a>,
+        column: &'a Column,
+        is_certain: bool,
+    ) -> Result<(), Error> {
+        self.inspector
+            .learn_names(link.table, [link.key, column])
+            .await?;
+        let key = self.inspector.name(&link.key.name);
+        let value = self.inspector.name(&column.name);
+        let subquery = self
+            .inspector
+            .subquery(&value, link.table, link.key, link.from, None);
+        self.findings.expressions.insert(field, subquery);
+        let privilege = format!("SELECT ({key}, {value})");
+        self.findings.reads.push((link.table, privilege));
+        if !is_certain {
+            let source = format!("{}.{}", link.table.name, column.name);
+            let other = match field {
+                "currency" => "the currency of all rows, such as --currency EUR".to_owned(),
+                _ => format!("--columns {field}="),
+            };
+            self.ask(guess_column(field, &source), format!(
+                "is the {field} of an invoice in {source:?}, in the row whose {:?} is the invoice's {:?}? Pass {} if it is, or else {other}",
+                link.key.name,
+                link.from.name,
+                option("columns", &format!("{field}={source}"))
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn is_currency(value: &str) -> bool {
+    let value = value.trim();
+    value.len() == 3 && value.chars().all(|c| c.is_ascii_alphabetic())
+}

@@ -1,0 +1,359 @@
+//! Counts how the values of a column are spread over open and paid invoices. Pure, and of constant
+//! size. Its floating-point sums only illustrate questions: no charge uses them.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use billing_core::{Currency, Money, money::grouped};
+
+/// A column with more distinct values is no short list.
+const LIST_VALUES_MAX: usize = 30;
+/// A whole number up to this is a code or a count, such as a dunning level.
+pub const CODE_MAX: f64 = 12.0;
+
+/// Whether the file takes a row for open, paid or neither.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum InvoiceCategory {
+    Due,
+    DueLater,
+    Paid,
+    Other,
+}
+
+/// An invoice as the file reads it. Amounts are in the unit of the database.
+#[derive(Clone, Copy)]
+pub struct SampledInvoice {
+    pub category: InvoiceCategory,
+    pub owed: f64,
+    pub total: f64,
+    /// With the minor units in an amount of 1. `None` while the currency or the unit is unknown.
+    pub currency: Option<(Currency, u32)>,
+}
+
+impl SampledInvoice {
+    /// Returns an invoice whose total is `owed`, until a column shows another total.
+    pub fn new(
+        category: InvoiceCategory,
+        owed: f64,
+        currency: Option<(Currency, u32)>,
+    ) -> SampledInvoice {
+        SampledInvoice {
+            category,
+            owed,
+            total: owed,
+            currency,
+        }
+    }
+
+    pub fn is_open(&self) -> bool {
+        matches!(
+            self.category,
+            InvoiceCategory::Due | InvoiceCategory::DueLater
+        )
+    }
+}
+
+/// Counts some invoices, and sums an amount over the open ones. Prints the open ones, as
+/// `3 due rows, 412.50 EUR`.
+#[derive(Clone, Default)]
+pub struct InvoiceGroup {
+    pub rows: u64,
+    pub open: u64,
+    pub paid: u64,
+    has_later: bool,
+    sums: BTreeMap<Option<(Currency, u32)>, f64>,
+}
+
+impl InvoiceGroup {
+    /// Counts the invoice, and adds `amount` to the sum of its currency if it is open.
+    pub fn add(&mut self, invoice: &SampledInvoice, amount: f64) {
+        self.rows += 1;
+        self.paid += u64::from(invoice.category == InvoiceCategory::Paid);
+        self.has_later |= invoice.category == InvoiceCategory::DueLater;
+        if invoice.is_open() {
+            self.open += 1;
+            *self.sums.entry(invoice.currency).or_default() += amount;
+        }
+    }
+
+    /// Returns the size of all sums together, regardless of currency. It only orders questions.
+    pub fn weight(&self) -> f64 {
+        self.sums.values().map(|sum| sum.abs()).sum()
+    }
+
+    /// Whether the group is typical of open invoices: its fraction of all paid rows is below a
+    /// quarter of its fraction of all open rows.
+    pub fn is_rarely_paid(&self, all: &InvoiceGroup) -> bool {
+        4 * self.paid * all.open < self.open * all.paid
+    }
+}
+
+impl fmt::Display for InvoiceGroup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = if self.has_later { "open" } else { "due" };
+        let rows = if self.open == 1 { "row" } else { "rows" };
+        write!(f, "{} {kind} {rows}", grouped(self.open))?;
+        for (currency, sum) in self.sums.iter().filter(|(_, sum)| **sum != 0.0) {
+            let Some((currency, scale)) = currency else {
+                write!(f, ", {}", (sum * 1e4).round() / 1e4)?;
+                continue;
+            };
+            let minor = (sum.abs() * f64::from(*scale)).round() as u64;
+            let sign = if *sum < 0.0 { "-" } else { "" };
+            write!(f, ", {sign}{}", Money::new(minor, *currency))?;
+        }
+        Ok(())
+    }
+}
+
+/// Compares a number of each invoice with the invoice's amounts.
+#[derive(Clone, Default)]
+pub struct AmountComparison {
+    pub all: InvoiceGroup,
+    /// Its sums are those of the number itself.
+    pub nonzero: InvoiceGroup,
+    pub equals_total: InvoiceGroup,
+    /// The number is below zero or above the total.
+    pub misfits: InvoiceGroup,
+    /// The number is more than the file has taken off the total.
+    pub uncounted: InvoiceGroup,
+    below_owed: InvoiceGroup,
+    /// The number turns the total into the amount that the file charges.
+    converts: InvoiceGroup,
+    /// Its sums are those that the file charges.
+    pub not_one: InvoiceGroup,
+}
+
+impl AmountComparison {
+    /// Adds the invoice to each group that describes its `number`.
+    pub fn add(&mut self, invoice: &SampledInvoice, number: f64) {
+        const NOISE: f64 = 0.0005;
+        let size = number.abs();
+        let total = invoice.total.abs();
+        if number != 1.0 {
+            self.not_one.add(invoice, invoice.owed);
+        }
+        let is_owed = |amount: f64| (amount - invoice.owed).abs() < 0.01;
+        for (group, applies) in [
+            (
+                &mut self.converts,
+                invoice.owed > 0.0
+                    && !is_owed(total)
+                    && (is_owed(total * size) || is_owed(total / size)),
+            ),
+            (&mut self.all, true),
+            (&mut self.nonzero, size > NOISE),
+            (
+                &mut self.equals_total,
+                size > NOISE && (size - total).abs() < NOISE,
+            ),
+            (&mut self.misfits, number < -NOISE || size > total + NOISE),
+            (&mut self.below_owed, size + NOISE < invoice.owed),
+            (&mut self.uncounted, size > total - invoice.owed + NOISE),
+        ] {
+            if applies {
+                group.add(invoice, number);
+            }
+        }
+    }
+
+    /// Whether the number behaves like the paid amount: it equals the total in at least half of the
+    /// paid rows, and not in all open rows. For example, 300 in a paid row of 300, and 150 in an
+    /// open row of 200.
+    pub fn looks_paid(&self) -> bool {
+        let all = &self.all;
+        let equal = &self.equals_total;
+        equal.paid > 0 && 2 * equal.paid >= all.paid && equal.open < all.open
+    }
+
+    /// Whether the number is the paid amount beyond doubt: no row contradicts
+    /// [`AmountComparison::looks_paid`], and some open row has 0, which a net amount would not.
+    pub fn is_surely_paid(&self) -> bool {
+        self.looks_paid()
+            && self.equals_total.paid == self.all.paid
+            && self.equals_total.open + self.misfits.open == 0
+            && self.nonzero.open < self.all.open
+    }
+
+    /// Whether the number shows that the file charges more than remains, even if the file uses the
+    /// column. For example, the condition `paid < total` still charges 200 where 150 is paid.
+    pub fn shows_overcharge(&self) -> bool {
+        self.looks_paid() && self.uncounted.open > 0
+            || self.looks_open() && self.equals_total.open > 0 && self.below_owed.open > 0
+    }
+
+    /// Whether the number behaves like the unpaid rest: most open rows have one, and paid rows
+    /// rarely do. For example, 0 in a paid row of 300, and 50 in an open row of 200.
+    pub fn looks_open(&self) -> bool {
+        self.nonzero.is_rarely_paid(&self.all) && 2 * self.nonzero.open > self.all.open
+    }
+}
+
+/// Statistics about the values of one column. Each group counts the invoices with such a value.
+#[derive(Clone, Default)]
+pub struct ColumnProfile {
+    pub all: InvoiceGroup,
+    pub set: InvoiceGroup,
+    pub unset: InvoiceGroup,
+    /// The value is a day after today.
+    pub future: InvoiceGroup,
+    /// The first distinct values. `None` is NULL.
+    pub values: BTreeMap<Option<String>, InvoiceGroup>,
+    pub amounts: AmountComparison,
+    pub largest: f64,
+    numbers: u64,
+    dates: u64,
+}
+
+impl ColumnProfile {
+    /// Counts the column's `cell` for one invoice. `today` is a day such as 2026-12-31.
+    pub fn add(&mut self, invoice: &SampledInvoice, cell: &Option<String>, today: &str) {
+        let text = cell.as_deref().filter(|text| is_set(text));
+        let number = text.and_then(number);
+        let day = text.and_then(day);
+        self.numbers += u64::from(number.is_some());
+        self.dates += u64::from(day.is_some());
+        self.largest = self.largest.max(number.unwrap_or(0.0).abs());
+        self.amounts.add(invoice, number.unwrap_or(0.0));
+        // A condition needs each spelling of "not set", even in a column with many values.
+        let values_max = LIST_VALUES_MAX * if text.is_some() { 1 } else { 2 };
+        if self.values.len() <= values_max {
+            self.values.entry(cell.clone()).or_default();
+        }
+        let groups = [
+            Some(&mut self.all),
+            text.is_some().then_some(&mut self.set),
+            text.is_none().then_some(&mut self.unset),
+            day.is_some_and(|day| *day > *today)
+                .then_some(&mut self.future),
+            self.values.get_mut(cell),
+        ];
+        for group in groups.into_iter().flatten() {
+            group.add(invoice, invoice.owed);
+        }
+    }
+
+    /// Returns the first distinct values, without NULL.
+    pub fn texts(&self) -> impl Iterator<Item = &String> {
+        self.values.keys().flatten()
+    }
+
+    /// Whether some value is set, and every set value is a date.
+    pub fn has_dates(&self) -> bool {
+        self.dates > 0 && self.dates == self.set.rows
+    }
+
+    /// Whether every set value is a number.
+    pub fn has_numbers(&self) -> bool {
+        self.numbers == self.set.rows
+    }
+
+    /// Whether the column behaves like an exchange rate: it converts the total into the amount that
+    /// the file charges, or it differs from 1 only for some currencies. For example, an invoice of
+    /// 100 USD with a rate of 0.9 may show an open amount of 90, which is in EUR.
+    pub fn looks_like_rate(&self) -> bool {
+        let AmountComparison {
+            converts, not_one, ..
+        } = &self.amounts;
+        let is_often_one = not_one.open > 0 && not_one.open < self.all.open && self.unset.open == 0;
+        converts.open > 0 || is_often_one && not_one.sums.len() < self.all.sums.len()
+    }
+
+    /// Whether every value means yes or no.
+    pub fn is_flag(&self) -> bool {
+        self.texts()
+            .all(|text| !is_set(text) || ["1", "t", "true"].contains(&&**text))
+    }
+
+    /// Whether the set values repeat as codes do. False for serial numbers, even if two sellers
+    /// share a few.
+    pub fn has_repeats(&self) -> bool {
+        let (values, rows) = self
+            .values
+            .iter()
+            .filter(|(value, _)| value.as_deref().is_some_and(is_set))
+            .fold((0, 0), |(values, rows), (_, group)| {
+                (values + 1, rows + group.rows)
+            });
+        rows > values && (values <= 6 || 2 * rows >= 3 * values)
+    }
+
+    /// Whether open invoices have a value that paid ones rarely have. Also true if there is no paid
+    /// invoice to compare with.
+    pub fn is_unusual(&self) -> bool {
+        let mut groups = self.values.values().filter(|_| self.is_list()).chain([
+            &self.set,
+            &self.unset,
+            &self.future,
+        ]);
+        self.all.paid == 0 || groups.any(|group| group.is_rarely_paid(&self.all))
+    }
+
+    /// Whether the values are a short list, such as kinds or codes. False for serial numbers,
+    /// addresses and prose, even in few rows.
+    pub fn is_list(&self) -> bool {
+        let is_word = |text: &String| !text.contains(|c: char| c.is_numeric() || c == ' ');
+        let is_code = |text: &String| text.len() <= 3 || number(text).is_none();
+        let fits = if self.has_repeats() {
+            2 * self.values.len() as u64 <= self.all.rows || self.texts().all(is_code)
+        } else {
+            self.texts()
+                .all(|text| is_word(text) || text.len() == 1 && self.all.rows < 4)
+        };
+        fits && self.values.len() <= LIST_VALUES_MAX
+            && !self.has_dates()
+            && !self.texts().any(|text| text.contains('@'))
+    }
+
+    /// Whether the application seems to change the column when it books a payment.
+    pub fn follows_payment(&self) -> bool {
+        let is_only_paid = |group: &InvoiceGroup| {
+            group.paid > 0 && group.paid == self.all.paid && 2 * group.open < self.all.open
+        };
+        self.amounts.looks_paid()
+            || is_only_paid(&self.set)
+            || is_only_paid(&self.unset)
+            || self.is_list()
+                && self.all.paid > 2
+                && self
+                    .values
+                    .values()
+                    .any(|group| is_only_paid(group) && group.open == 0)
+    }
+}
+
+/// Whether a cell holds a real value. False for empty text, zero, `false`, and the dates that
+/// applications write in place of NULL.
+pub fn is_set(text: &str) -> bool {
+    !["", "f", "false"].contains(&text.trim())
+        && number(text) != Some(0.0)
+        && day(text).is_none_or(|day| ("1970-01-02".."9999").contains(&&*day))
+}
+
+/// Parses a finite number.
+pub fn number(text: &str) -> Option<f64> {
+    text.trim()
+        .parse()
+        .ok()
+        .filter(|number: &f64| number.is_finite())
+}
+
+/// The day of an ISO 8601 time, or of unix seconds or milliseconds between 2001 and 2128.
+pub fn day(text: &str) -> Option<String> {
+    let seconds = match (text.parse::<i64>(), text.as_bytes()) {
+        (Ok(seconds @ 1_000_000_000..5_000_000_000), _) => seconds,
+        (Ok(ms @ 1_000_000_000_000..5_000_000_000_000), _) => ms / 1000,
+        (_, [b'0'..=b'9', _, _, _, b'-', _, _, b'-', _, _, rest @ ..])
+            if rest.first().is_none_or(|next| b" T".contains(next)) =>
+        {
+            return text.get(..10).map(str::to_owned);
+        }
+        _ => return None,
+    };
+    Some(
+        jiff::Timestamp::from_second(seconds)
+            .ok()?
+            .strftime("%F")
+            .to_string(),
+    )
+}

@@ -1,0 +1,364 @@
+//! Turns the findings into a commented version 2 file, and into the GRANTs for it.
+
+use std::collections::BTreeSet;
+
+use super::inspector::and;
+use super::{ColumnChange, ConfigDraft, Drafter, FileVersion};
+use crate::config::{Config, Location, Unit};
+use crate::database::Dialect;
+use crate::error::{Error, setup_error};
+use crate::queries::OwnTables;
+use crate::schema::Column;
+
+const HEADING: &str = "\
+# Tells billing-worker what is owed, and how to book a payment.
+# `billingctl source check` lists the rows that it would charge.
+version = 2";
+const QUESTIONS: &str = "\
+# The worker refuses this file while a question is left. Answer them with options of
+# `billingctl source init`, or edit the statements and delete the questions.";
+const AMOUNTS: &str = "# \"minor\": an amount of 1250 is 12.50. \"decimal\": 12.50 is 12.50.";
+const OWED: &str = "# The rows to charge. The worker reads a row again just before it charges it.";
+const STATE: &str = "# What the application says about one invoice: open, paid, failed or other.";
+const OWN_TABLES: &str = "# billingd's own tables.";
+const PAYMENTS: &str = "# The PaymentIntents that the amount counts, such as deposits. Any other holds the charge back.";
+const ON_PAID: &str = "# Runs once for each payment, while the row still owes that amount.";
+const ON_FAILED: &str = "# Runs once after the last attempt has failed.";
+const ON_RETURNED: &str = "# Runs once if a booked payment is returned. It undoes on_paid.";
+
+impl<'a> Drafter<'a> {
+    /// Writes the findings as a version 2 file, with the statements that prepare the database for
+    /// it.
+    pub(super) async fn queries_file(mut self, location: &Location) -> Result<ConfigDraft, Error> {
+        if let Some(reference) = self.find("reference")? {
+            self.change(reference, ":reference", "NULL");
+        }
+        if self.is_chosen("paid_at")
+            && let Some(column) = self.find("paid_at")?
+            && !self.is_changed(column)
+        {
+            self.change(column, ":paid_at", "NULL");
+        }
+        self.find("reason")?;
+        let mut parts = vec![HEADING.to_owned()];
+        if !self.findings.questions.is_empty() {
+            let lines: Vec<_> = self
+                .questions()
+                .into_iter()
+                .map(|question| format!("  {},\n", string(&question)))
+                .collect();
+            parts.push(format!("{QUESTIONS}\nquestions = [\n{}]", lines.concat()));
+        }
+        // If the operator deletes the question unanswered, "minor" charges the smaller amount.
+        let unit = match self.findings.unit {
+            Some(Unit::Decimal) => "decimal",
+            Some(Unit::Minor) | None => "minor",
+        };
+        parts.push(format!("{AMOUNTS}\namounts = \"{unit}\""));
+        if let Some(payers) = &self.choices.payers {
+            parts.push(format!("payers = {}", string(&payers.to_string_lossy())));
+        }
+        let zone = self.choices.time_zone.as_ref();
+        parts.extend(zone.map(|zone| format!("time_zone = {}", string(zone))));
+        // The notes have escaped every name and value, so none can end its comment.
+        let notes: Vec<_> = (self.findings.notes.iter())
+            .map(|note| format!("# Note: {note}.\n"))
+            .collect();
+        parts.push(format!(
+            "{OWED}\n{}owed = {}",
+            notes.concat(),
+            string(&self.owed())
+        ));
+        parts.extend(
+            self.state()
+                .map(|sql| format!("{STATE}\nstate = {}", string(&sql))),
+        );
+        let booking = self.findings.booking.as_ref();
+        match booking.and_then(|booking| booking.payments.as_ref()) {
+            Some(sql) => parts.push(format!("{PAYMENTS}\npayments = {}", string(sql))),
+            None if self.findings.amount_is_open => parts.push(format!(
+                "{PAYMENTS}\n# payments = \"SELECT ... AS reference FROM ... WHERE ... = :id\""
+            )),
+            None => {}
+        }
+        if let Some(has_id) = self
+            .has_id()
+            .filter(|_| self.findings.expressions.contains_key("id"))
+        {
+            let table = self.inspector.table_name(self.inspector.table);
+            parts.push(format!(
+                "lock = {}",
+                string(&format!("SELECT 1 FROM {table} WHERE {has_id}"))
+            ));
+            self.findings.notes.push("the ids are bytes, which the file converts to hex digits: a large table needs an index on that expression".to_owned());
+        }
+        let changes = |value: for<'c> fn(&'c ColumnChange<'a>) -> &'c String| -> Vec<_> {
+            self.findings
+                .changes
+                .iter()
+                .map(|change| (change.column, value(change).clone()))
+                .collect()
+        };
+        for (comment, key, values, guard, payment) in [
+            (
+                ON_PAID,
+                "on_paid",
+                changes(|change| &change.on_paid),
+                None,
+                booking.map(|booking| &booking.on_paid),
+            ),
+            (ON_FAILED, "on_failed", self.failure_values(), None, None),
+            // The application may have voided or refunded the invoice since.
+            (
+                ON_RETURNED,
+                "on_returned",
+                changes(|change| &change.on_returned),
+                self.has_paid_status(),
+                booking.map(|booking| &booking.on_returned),
+            ),
+        ] {
+            let mut statements: Vec<_> = self
+                .update(&values, guard)
+                .map(|sql| string(&sql))
+                .into_iter()
+                .collect();
+            let mut comment = comment.to_owned();
+            match payment {
+                Some(sql) if booking.is_some_and(|booking| booking.is_complete) => {
+                    statements.push(string(sql))
+                }
+                Some(sql) => {
+                    comment += &format!("\n# Complete and add: {:?}", sql.replace('\n', " "))
+                }
+                None => {}
+            }
+            parts.push(if statements.is_empty() {
+                format!("{comment}\n# {key} = [\"UPDATE ... WHERE id = :id\"]")
+            } else {
+                format!("{comment}\n{key} = [{}]", statements.join(", "))
+            });
+        }
+        // The search path may differ between roles, and must not lead to a second pair of tables.
+        let dialect = self.inspector.table.dialect;
+        let schema = &self.inspector.table.schema;
+        let own_tables = match schema.as_deref().filter(|name| !name.contains('.')) {
+            Some(schema) => {
+                let names = OwnTables::names_in(schema);
+                let [results, events] = names.each_ref().map(|name| string(name));
+                parts.push(format!(
+                    "{OWN_TABLES}\nresults = {results}\nevents = {events}"
+                ));
+                OwnTables::new(dialect, Some(&names[0]), Some(&names[1]))
+            }
+            None => OwnTables::new(dialect, None, None),
+        };
+        let location = toml::to_string(location).map_err(|error| setup_error!("{error}"))?;
+        parts.push(format!("[database]\n{location}"));
+        let text = parts.join("\n\n");
+        Config::parse(&text)?;
+        self.findings
+            .notes
+            .extend(own_tables.warnings(self.inspector.database).await?);
+        Ok(ConfigDraft {
+            version: FileVersion::Queries,
+            table: self.inspector.table.name.clone(),
+            text: Some(text),
+            preparation: own_tables.create(),
+            grants: self.grants(&own_tables),
+            questions: self.questions(),
+            answers: self.answers(),
+            notes: self.findings.notes,
+        })
+    }
+
+    /// The SQL for a result column of `owed`.
+    pub(super) fn expression(&self, field: &str) -> Option<String> {
+        let column = self.findings.columns.get(field);
+        let name = column.map(|column| self.inspector.name(&column.name));
+        self.findings.expressions.get(field).cloned().or(name)
+    }
+
+    /// The conditions of `owed`. While no open status is known, no row satisfies them.
+    fn safe_conditions(&self) -> Vec<String> {
+        let mut conditions = self.conditions();
+        let has_rivals = self.candidates("status").is_ok_and(|found| found.len() > 1);
+        match &self.findings.status {
+            Some(status) if status.is_open.is_none() => {
+                conditions.insert(
+                    0,
+                    format!("{} IN (NULL)", self.inspector.name(&status.column.name)),
+                );
+            }
+            None if has_rivals || self.findings.lacks_status => {
+                conditions.insert(0, "1 = 0".to_owned())
+            }
+            None if conditions.is_empty() => conditions.push("1 = 1".to_owned()),
+            Some(_) | None => {}
+        }
+        conditions
+    }
+
+    fn owed(&self) -> String {
+        let required = ["id", "customer", "amount", "currency"]
+            .map(|field| (field, self.expression(field).unwrap_or("NULL".to_owned())));
+        let optional = ["due", "provider_customer", "payment_method"]
+            .map(|field| Some((field, self.expression(field)?)));
+        let results = required
+            .into_iter()
+            .chain(optional.into_iter().flatten())
+            .map(|(field, sql)| {
+                if sql == field {
+                    sql
+                } else {
+                    format!("{sql} AS {field}")
+                }
+            });
+        format!(
+            "SELECT {}\nFROM {}\nWHERE {}",
+            results.collect::<Vec<_>>().join(",\n       "),
+            self.inspector.table_name(self.inspector.table),
+            self.safe_conditions().join("\n  AND ")
+        )
+    }
+
+    /// SQL: the row is the invoice `:id`.
+    pub(super) fn has_id(&self) -> Option<String> {
+        Some(format!("{} = :id", self.expression("id")?))
+    }
+
+    /// SQL: the row's status is the paid one. `None` if the draft knows no such status.
+    pub(super) fn has_paid_status(&self) -> Option<String> {
+        let status = self.findings.status.as_ref()?;
+        Some(
+            self.inspector
+                .is_one_of(status.column, &[status.paid.clone()?]),
+        )
+    }
+
+    fn state(&self) -> Option<String> {
+        const AND: &str = "\n          AND ";
+        let mut cases = Vec::new();
+        match &self.findings.status {
+            Some(status) => {
+                cases.push((self.has_paid_status()?, "paid"));
+                let failed = status
+                    .failed
+                    .clone()
+                    .map(|value| self.inspector.is_one_of(status.column, &[value]));
+                cases.extend(failed.map(|sql| (sql, "failed")));
+            }
+            // A void invoice may have a balance of 0, too.
+            None => {
+                let mut conditions = vec![self.findings.is_paid.clone()?];
+                conditions.extend_from_slice(&self.findings.is_invoice);
+                cases.push((conditions.join(AND), "paid"));
+            }
+        }
+        cases.push((self.safe_conditions().join(AND), "open"));
+        let cases = cases
+            .iter()
+            .map(|(sql, state)| format!("\n         WHEN {sql} THEN '{state}'"));
+        let reference = match self.expression("reference") {
+            Some(name) => format!(",\n       {name} AS reference"),
+            None => String::new(),
+        };
+        Some(format!(
+            "SELECT CASE{}\n         ELSE 'other' END AS state{reference}\nFROM {}\nWHERE {} = :id",
+            cases.collect::<String>(),
+            self.inspector.table_name(self.inspector.table),
+            self.expression("id")?
+        ))
+    }
+
+    fn failure_values(&self) -> Vec<(&'a Column, String)> {
+        let failed = self.findings.status.as_ref().and_then(|status| {
+            let literal = self
+                .inspector
+                .literal(status.column, status.failed.as_ref()?);
+            Some((status.column, literal))
+        });
+        let reason = self
+            .findings
+            .columns
+            .get("reason")
+            .map(|column| (*column, ":reason".to_owned()));
+        failed.into_iter().chain(reason).collect()
+    }
+
+    fn update(&self, values: &[(&Column, String)], guard: Option<String>) -> Option<String> {
+        let assignments: Vec<_> = values
+            .iter()
+            .map(|(column, value)| format!("{} = {value}", self.inspector.name(&column.name)))
+            .collect();
+        let id = self.expression("id").filter(|_| !values.is_empty())?;
+        Some(format!(
+            "UPDATE {}\nSET {}\nWHERE {id} = :id{}",
+            self.inspector.table_name(self.inspector.table),
+            assignments.join(",\n    "),
+            and(guard.as_deref())
+        ))
+    }
+
+    fn grants(&self, own_tables: &OwnTables) -> Vec<String> {
+        let table = self.inspector.table;
+        let failure_values = self.failure_values();
+        let mut written: BTreeSet<_> = self
+            .findings
+            .changes
+            .iter()
+            .map(|change| change.column)
+            .chain(failure_values.iter().map(|(column, _)| *column))
+            .map(|column| self.inspector.name(&column.name))
+            .collect();
+        if written.is_empty() {
+            // Locking a row takes the UPDATE privilege on some column.
+            written.insert(self.inspector.name(&self.row_key().name));
+        }
+        let update = match table.dialect {
+            Dialect::Sqlite => return Vec::new(),
+            Dialect::Postgres => {
+                format!(
+                    "SELECT, UPDATE ({})",
+                    written.into_iter().collect::<Vec<_>>().join(", ")
+                )
+            }
+            Dialect::MySql => "SELECT, UPDATE".to_owned(),
+        };
+        let privileges = [(table, update)]
+            .into_iter()
+            .chain(self.findings.reads.clone());
+        let booking = self
+            .findings
+            .booking
+            .as_ref()
+            .filter(|booking| booking.is_complete);
+        let booked = booking.map(|booking| (booking.table, "INSERT, DELETE".to_owned()));
+        let privileges: Vec<_> = privileges.chain(booked).collect();
+        let sequences = booking
+            .iter()
+            .flat_map(|booking| &booking.sequences)
+            .map(|name| format!("USAGE ON SEQUENCE {name}"));
+        let schemas: BTreeSet<_> = privileges
+            .iter()
+            .flat_map(|(table, _)| &table.schema)
+            .collect();
+        let schemas = schemas
+            .iter()
+            .map(|schema| format!("USAGE ON SCHEMA {}", self.inspector.name(schema)));
+        let tables = (privileges.iter())
+            .map(|(table, what)| format!("{what} ON {}", self.inspector.table_name(table)));
+        let own = (own_tables.quoted()).map(|name| format!("SELECT, INSERT, UPDATE ON {name}"));
+        let role = table.dialect.quoted(&self.choices.role);
+        schemas
+            .chain(tables)
+            .chain(sequences)
+            .chain(own)
+            .map(|what| format!("GRANT {what} TO {role};"))
+            .collect()
+    }
+}
+
+/// A TOML string, in the form that needs the fewest escapes.
+fn string(text: &str) -> String {
+    toml::Value::from(text).to_string()
+}

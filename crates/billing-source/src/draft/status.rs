@@ -1,0 +1,266 @@
+//! Finds the column that says whether a row is paid, and what its values mean.
+
+use super::inspector::{DistinctValues, names_a_time};
+use super::question::guess;
+use super::{Drafter, FileVersion};
+use crate::error::Error;
+use crate::schema::Column;
+use crate::signs::{ColumnSign, is_among};
+
+pub const UNPAID: &str = "open unpaid not_paid outstanding";
+/// Beside one of `UNPAID`, these may be a step before or after it.
+pub const ISSUED: &str = "sent issued finalized finalised posted committed viewed";
+pub const DUE: &str = "due overdue past_due";
+/// Beside any other open value, this may mean that a payment is on its way.
+const PENDING: &str = "pending";
+pub const PARTLY_PAID: &str = "partial partially_paid partly_paid part_paid";
+pub const PAID: &str = "paid fully_paid settled succeeded";
+const FAILED: &str = "failed payment_failed";
+pub const NOT_OWED: &str = "draft void voided cancel cancelled canceled deleted refunded reversed \
+    return credited uncollectible written_off disputed processing in_payment";
+
+/// The column that says whether a row is paid, and the meaning of its values.
+pub struct StatusColumn<'a> {
+    pub column: &'a Column,
+    /// The rows' values, and each value that the column's type or a CHECK allows.
+    values: DistinctValues,
+    /// The type or a CHECK allows no others.
+    is_closed_list: bool,
+    /// The first one reopens a row.
+    pub open: Vec<String>,
+    pub paid: Option<String>,
+    pub failed: Option<String>,
+    /// SQL. `None` while no open value is known.
+    pub is_open: Option<String>,
+}
+
+impl<'a> Drafter<'a> {
+    /// Finds the status column, and its values for open, paid and failed.
+    pub(super) async fn find_status(&mut self) -> Result<(), Error> {
+        let Some(column) = self.status_column().await? else {
+            return Ok(());
+        };
+        let (mut values, is_closed_list) = self.inspector.possible_values(column).await?;
+        let mut open = open_values(&values);
+        let mut paid = values.among(PAID).into_iter().next();
+        let mut is_open = None;
+        if ColumnSign::of(column) == Some(ColumnSign::Settled)
+            && !column.is_text()
+            && values
+                .texts()
+                .all(|value| is_among(value, "0 1 false true"))
+        {
+            let has_words = !values.among("false true").is_empty()
+                || (column.is_boolean()
+                    && values.texts().next().is_none()
+                    && self.inspector.has_booleans());
+            let [no, yes] = if has_words {
+                ["false", "true"]
+            } else {
+                ["0", "1"]
+            };
+            open = vec![no.to_owned()];
+            paid = Some(yes.to_owned());
+            if self.version == FileVersion::Queries {
+                is_open = self.inspector.is_unset(column, &values);
+                values.0.retain(Option::is_some);
+            }
+        }
+        if !self.choices.open.is_empty() {
+            open = self.choices.open.clone();
+            is_open = None;
+        }
+        let paid = self.choices.paid.clone().or(paid);
+        if self.choices.open.is_empty() {
+            open.retain(|value| Some(value) != paid.as_ref());
+        }
+        let is_free = |value: &String| !open.contains(value) && Some(value) != paid.as_ref();
+        self.findings.status = Some(StatusColumn {
+            column,
+            failed: values.among(FAILED).into_iter().find(is_free),
+            is_open: is_open
+                .or((!open.is_empty()).then(|| self.inspector.is_one_of(column, &open))),
+            values,
+            is_closed_list,
+            open,
+            paid,
+        });
+        Ok(())
+    }
+
+    /// Prefers the column in which rows are "paid" to one that only has the more usual name.
+    async fn status_column(&mut self) -> Result<Option<&'a Column>, Error> {
+        let mut found = self.candidates("status")?;
+        if !self.is_chosen("status") {
+            found.retain(|column| {
+                ColumnSign::of(column) != Some(ColumnSign::PaidAmount) && !column.is_time()
+            });
+            let mut with_paid = Vec::new();
+            for column in self.unexamined() {
+                if ColumnSign::of(column) == Some(ColumnSign::Status)
+                    && column.readable
+                    && is_main_status(column)
+                    && !self
+                        .inspector
+                        .values(column)
+                        .await?
+                        .among("paid")
+                        .is_empty()
+                {
+                    with_paid.push(column);
+                }
+            }
+            if with_paid.len() == 1 {
+                found = with_paid;
+            }
+        }
+        Ok(self.take("status", &found))
+    }
+
+    /// Completes the status values once the amount is known, asks about the unclear ones, and makes
+    /// `on_paid` and `on_returned` set the status.
+    pub(super) fn finish_status(&mut self) {
+        let Some(mut status) = self.findings.status.take() else {
+            return;
+        };
+        let column = status.column;
+        let name = &status.column.name;
+        let mut partly_paid = status.values.among(PARTLY_PAID);
+        if self.choices.open.is_empty() && self.findings.amount_is_open && !partly_paid.is_empty() {
+            status.open.extend(partly_paid.iter().cloned());
+            status.is_open = Some(self.inspector.is_one_of(column, &status.open));
+        }
+        partly_paid.retain(|value| status.open.contains(value));
+        let is_other = |value: &&Option<String>| {
+            !value
+                .as_ref()
+                .is_some_and(|text| status.open.contains(text))
+                && (value.is_none() || **value != status.paid)
+        };
+        let others = DistinctValues(status.values.0.iter().filter(is_other).cloned().collect());
+        let is_clear = |value: &Option<String>| {
+            let lists = [NOT_OWED, PAID, FAILED];
+            (value.as_ref()).is_some_and(|text| lists.iter().any(|list| is_among(text, list)))
+        };
+        let unclear = DistinctValues(
+            others
+                .0
+                .iter()
+                .filter(|value| !is_clear(value))
+                .cloned()
+                .collect(),
+        );
+        if status.paid.is_none() && unclear.0.is_empty() {
+            status.paid = self.assumed_paid(&status);
+        }
+        let values = &status.values;
+        let mut chosen = self.choices.open.iter().chain(&self.choices.paid);
+        let question = match (&status.open[..], &status.paid) {
+            ([], _) => Some(format!(
+                "which values of {name:?} mean open and paid? Pass --open and --paid; the column has {values}"
+            )),
+            (_, None) => Some(format!(
+                "which value of {name:?} means paid? Pass --paid, and --open unless just {:?} are to be charged; the column has {values}",
+                status.open
+            )),
+            (open, Some(paid)) if open.contains(paid) => Some(format!(
+                "{paid:?} cannot mean both open and paid: change --open or --paid"
+            )),
+            _ if status.is_closed_list
+                && chosen.any(|value| !values.texts().any(|text| text == value)) =>
+            {
+                Some(format!(
+                    "{name:?} allows only {values}: change --open or --paid"
+                ))
+            }
+            (open, _) => {
+                let must_ask = self.version == FileVersion::Queries && self.choices.open.is_empty();
+                (must_ask && !unclear.0.is_empty()).then(|| format!(
+                    "are rows owed whose {name:?} is {unclear}? The draft charges only {open:?}. Pass --open with all values to charge"
+                ))
+            }
+        };
+        if let Some(question) = question {
+            let mut answers = vec![guess("open", "")];
+            answers.extend(status.paid.is_none().then(|| guess("paid", "")));
+            self.ask(answers.join(" "), question);
+        }
+        if !others.0.is_empty() && !status.open.is_empty() {
+            let note = format!("rows whose {name:?} is {others} are not charged");
+            self.findings.notes.push(note);
+        }
+        let is_confirmed = (self.findings.columns.get("amount"))
+            .is_some_and(|column| self.is_confirmed(&column.name));
+        if !partly_paid.is_empty() && !self.findings.amount_is_open && !is_confirmed {
+            self.ask(String::new(), format!(
+                "rows whose {name:?} is {partly_paid:?} would be charged in full. Pass --deduct, --columns amount=NAME --confirm NAME with what remains, or leave them out of --open"
+            ));
+        }
+        if let (Some(paid), Some(open)) = (&status.paid, status.open.first()) {
+            let literal = |value| self.inspector.literal(column, value);
+            let reopened = match (partly_paid.first(), &self.findings.stays_partly_paid) {
+                // The ELSE gives the CASE the column's type, which a PostgreSQL enum needs.
+                (Some(partly), Some(test)) => format!(
+                    "CASE\n      WHEN {test} THEN {}\n      WHEN {sql_name} = {} THEN {}\n      ELSE {sql_name} END",
+                    literal(partly),
+                    literal(paid),
+                    literal(open),
+                    sql_name = self.inspector.name(name),
+                ),
+                _ => literal(open),
+            };
+            self.change(column, &literal(paid), &reopened);
+            // MySQL assigns from left to right, and the status depends on the old amounts.
+            self.findings.changes.rotate_right(1);
+        }
+        self.findings.status = Some(status);
+    }
+
+    /// Returns "paid", in the case of the open value, for a version 1 file whose table has no paid
+    /// row yet. Scripts rely on that. Returns `None` if anything suggests that the application
+    /// records payments in another way.
+    fn assumed_paid(&mut self, status: &StatusColumn<'_>) -> Option<String> {
+        let is_rival = |column: &&Column| match ColumnSign::of(column) {
+            Some(ColumnSign::Status) => is_main_status(column),
+            Some(ColumnSign::Settled) => !names_a_time(column),
+            Some(_) | None => false,
+        };
+        if self.version == FileVersion::Queries
+            || status.is_closed_list
+            || !status.column.is_text()
+            || self.unexamined().iter().any(is_rival)
+        {
+            return None;
+        }
+        let capitals = status
+            .open
+            .first()?
+            .chars()
+            .take_while(|c| c.is_uppercase());
+        let paid = ["paid", "Paid", "PAID"][capitals.count().min(2)];
+        self.findings.notes.push(format!(
+            "no row is paid yet, so the file assumes the status {paid:?}: pass --paid if the application uses another"
+        ));
+        Some(paid.to_owned())
+    }
+}
+
+/// Whether the column's name says that it is the invoice's own status. False for the status of
+/// something else, such as `email_status`.
+pub fn is_main_status(column: &Column) -> bool {
+    let names = "status state invoice_status invoice_state payment_status payment_state paid_status \
+        aasm_state workflow_state";
+    is_among(&column.name, names)
+}
+
+fn open_values(values: &DistinctValues) -> Vec<String> {
+    let mut open = values.among(UNPAID);
+    if open.is_empty() {
+        open = values.among(ISSUED);
+    }
+    open.extend(values.among(DUE));
+    if open.is_empty() {
+        open = values.among(PENDING);
+    }
+    open
+}

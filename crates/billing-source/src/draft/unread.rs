@@ -1,0 +1,167 @@
+//! Finds for `source check` what a finished file does not read, by the rules of `source init`.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use billing_sheets::Totals;
+
+use super::evidence::{Evidence, TableReading};
+use super::fields::usual_columns;
+use super::inspector::{ROWS_MAX, TableInspector};
+use super::profile::{InvoiceCategory, SampledInvoice, number};
+use super::question::sort;
+use super::{constraints::mentions, scale};
+use crate::config::Config;
+use crate::error::{Error, setup_error};
+use crate::row::RowState;
+use crate::schema::{Column, TableSchema};
+use crate::signs::ColumnSign;
+use crate::source::Source;
+
+/// What may explain a difference between the due rows and the user's own accounts.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Unread {
+    /// The rows that are due now or later.
+    pub open: Totals,
+    pub due_later: Totals,
+    /// Columns and tables that may change what is owed, with their sums. The most important is
+    /// first.
+    pub candidates: Vec<String>,
+    /// What the search has left out.
+    pub notes: Vec<String>,
+}
+
+impl Unread {
+    /// Adds up the open rows, and searches for columns and tables that the file does not use and
+    /// that may change what is owed. `folder` is for a temporary file.
+    pub async fn find(source: &Source, folder: &Path) -> Result<Unread, Error> {
+        let (unit, sql, lock) = match source.config() {
+            Config::Queries(config) => {
+                (config.amounts, config.owed.clone(), config.lock.as_deref())
+            }
+            Config::Columns(config) => {
+                let names = config
+                    .read_columns()
+                    .chain(config.written_columns())
+                    .chain([&config.table]);
+                (
+                    config.amounts,
+                    names.cloned().collect::<Vec<_>>().join(", "),
+                    None,
+                )
+            }
+        };
+        let mut unread = Unread::default();
+        let mut invoices = BTreeMap::new();
+        let mut batches = source.owed_rows(folder).await?;
+        while let Some(rows) = batches.next().await? {
+            for row in rows {
+                let (Ok(debt), RowState::Open) = (&row.debt, row.state) else {
+                    continue;
+                };
+                unread.open.add(&row.id, debt.amount.get(), debt.currency);
+                if row.due_later {
+                    unread
+                        .due_later
+                        .add(&row.id, debt.amount.get(), debt.currency);
+                }
+                if invoices.len() == ROWS_MAX {
+                    continue;
+                }
+                let category = if row.due_later {
+                    InvoiceCategory::DueLater
+                } else {
+                    InvoiceCategory::Due
+                };
+                let owed = number(&row.raw.amount).unwrap_or(0.0);
+                let currency = Some(scale(debt.currency, unit));
+                invoices.insert(row.id, SampledInvoice::new(category, owed, currency));
+            }
+        }
+        // The file itself works, so a time-out in this search must not fail the check.
+        if let Err(error) = unread.search(source, &sql, lock, invoices).await {
+            unread.notes.push(format!(
+                "warning: cannot tell what the file leaves unread: {error}"
+            ));
+        }
+        Ok(unread)
+    }
+
+    async fn search(
+        &mut self,
+        source: &Source,
+        sql: &str,
+        lock: Option<&str>,
+        invoices: BTreeMap<String, SampledInvoice>,
+    ) -> Result<(), Error> {
+        let database = source.layout().database();
+        let origin = source.layout().origin();
+        let tables = TableSchema::list_by_values(database).await?;
+        // Behind a view, the text of `owed` does not show which columns it uses.
+        let found = tables
+            .iter()
+            .filter(|table| mentions(sql, &table.name))
+            .find_map(|table| {
+                let is_id = |id: &&Column| match &origin {
+                    Some(origin) => {
+                        origin.table == table.name
+                            && origin.column == id.name
+                            && (origin.schema.as_ref().zip(table.schema.as_ref()))
+                                .map_or(table.on_search_path, |(a, b)| a == b)
+                    }
+                    None => {
+                        id.is_binary()
+                            && lock.is_some_and(|lock| {
+                                mentions(lock, &table.name) && mentions(lock, &id.name)
+                            })
+                    }
+                };
+                Some((table, table.columns.iter().find(is_id)?))
+            });
+        let (table, id) = found
+            .ok_or_else(|| setup_error!("`owed` computes its ids, or takes them from a view"))?;
+        let inspector = TableInspector::new(database, &tables, table).await?;
+        let is_read = |column: &Column| inspector.reads_column(sql, &column.name);
+        let first = inspector
+            .amount_columns(table)
+            .filter(|column| is_read(column))
+            .min_by_key(|column| (column.is_integer(), sql.find(&column.name)));
+        let total = usual_columns(table, "amount").first().copied().or(first);
+        let references = inspector.references(id).await?;
+        let reading = TableReading {
+            id,
+            total,
+            invoices,
+            others: InvoiceCategory::Paid,
+        };
+        let evidence = Evidence::read(&inspector, &references, reading).await?;
+        let mut questions = evidence
+            .table_questions(
+                |reference| !inspector.reads_rows(sql, reference.table, reference.column),
+                |_| false,
+                false,
+            )
+            .await?;
+        let columns: Vec<_> = evidence
+            .columns
+            .iter()
+            .filter(|(column, profile)| !is_read(column) || profile.amounts.shows_overcharge())
+            .collect();
+        questions.extend(columns.iter().filter_map(|(column, profile)| {
+            evidence.column_question(column, profile, ColumnSign::of(column))
+        }));
+        questions.extend(
+            evidence
+                .due_question(&columns)
+                .filter(|_| !source.has_due_dates()),
+        );
+        sort(&mut questions);
+        self.candidates = questions
+            .into_iter()
+            .map(|question| question.finding)
+            .collect();
+        self.notes.extend(inspector.skipped());
+        Ok(())
+    }
+}

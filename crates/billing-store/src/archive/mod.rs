@@ -1,0 +1,791 @@
+//! The archive: old invoices and audit records that have left the memory of the ledger. Each is
+//! written once, never changed, and read seldom. redb stores them in one file, together with an
+//! index that is derived from them.
+//!
+//! This file reads and writes rows. The others deal with damage: `blocks` and `check` find it,
+//! `database` replaces the damaged file, and `salvage` and `repair` fill the new one.
+//!
+//! Every call may block. A call that meets damage begins a repair (`archive/repair.rs`), and fails
+//! with [`StoreError::ArchiveDamaged`] if it needs what the new file does not have yet.
+
+mod blocks;
+mod check;
+mod database;
+pub(crate) mod files;
+pub(crate) mod health;
+mod repair;
+mod salvage;
+
+use std::collections::BTreeMap;
+use std::ops::{Bound, Range};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use redb::{
+    Database, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition,
+    WriteTransaction,
+};
+
+use self::database::ArchiveDatabase;
+use self::files::{ARCHIVE, ArchiveFolder};
+use self::health::ArchiveStage;
+use crate::DiskSpace;
+use crate::StoreError;
+use crate::codec::{self, FolderSeed, KIND_ARCHIVED};
+use crate::file_system::durable_files::FileLock;
+
+pub use check::CheckCursor;
+
+/// Audit records that are kept, about 10 GB. Older ones are removed, 1,024 at a time.
+pub const AUDIT_KEPT_MAX: u64 = 100_000_000;
+/// The free space that a write needs: redb writes new pages for all that it changes.
+const FREE_BYTES_MIN: u64 = 6 * 1024 * 1024;
+/// The most free space that indexing needs in addition. Each key may change another page of the
+/// index.
+const INDEX_FREE_BYTES_MAX: u64 = 256 * 1024 * 1024;
+/// Older rows of each table that one write adds to the index, beside its own.
+const INDEXED_PER_WRITE: [(ArchiveTable, usize); 2] =
+    [(ArchiveTable::Invoices, 2_048), (ArchiveTable::Audit, 8)];
+/// The most audit rows that one write removes. That is more than one write usually adds.
+const AUDIT_REMOVED_PER_WRITE: usize = 32;
+const FREE_SPACE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Rows that one call of [`Archive::search_back`] reads.
+const ROWS_SEARCHED_MAX: usize = 10_000;
+/// Names that one call reads, to find those with a tag.
+const NAMES_READ_MAX: usize = 100_000;
+/// The pages that redb keeps in memory.
+const CACHE_BYTES: usize = 16 * 1024 * 1024;
+
+type RowTable = TableDefinition<'static, u64, &'static [u8]>;
+type NameTable = TableDefinition<'static, &'static [u8], u8>;
+type PositionTable = TableDefinition<'static, u8, u64>;
+const INVOICES: RowTable = TableDefinition::new("invoices");
+const AUDIT: RowTable = TableDefinition::new("audit");
+const AUDIT_FILTERS: RowTable = TableDefinition::new("audit filters");
+/// The tags of invoices. A key is the name, a zero byte and the number of the record.
+const NAMES: NameTable = TableDefinition::new("names");
+/// Like [`NAMES`], with one of [`Derived::keys`] and a zero byte before each name.
+const NAMES_BY_KEY: NameTable = TableDefinition::new("names by key");
+/// The [`ArchiveSum`] of each name in [`Derived::amounts`].
+const SUMS: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("sums");
+/// The number up to which each table is complete.
+const POSITION: PositionTable = TableDefinition::new("position");
+/// The last row of each table that [`NAMES_BY_KEY`] and [`SUMS`] include.
+const INDEXED: PositionTable = TableDefinition::new("indexed");
+
+/// The three kinds of rows in the archive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ArchiveTable {
+    Invoices,
+    Audit,
+    /// For each audit row, a Bloom filter of the invoices that it names.
+    AuditFilters,
+}
+
+impl ArchiveTable {
+    pub const ALL: [Self; 3] = [Self::Invoices, Self::Audit, Self::AuditFilters];
+
+    fn rows(self) -> RowTable {
+        match self {
+            Self::Invoices => INVOICES,
+            Self::Audit => AUDIT,
+            Self::AuditFilters => AUDIT_FILTERS,
+        }
+    }
+
+    /// The key for a record's checksum.
+    fn key(self, number: u64) -> [u8; 9] {
+        let mut key = [self as u8; 9];
+        key[1..].copy_from_slice(&number.to_be_bytes());
+        key
+    }
+}
+
+/// One stored record. Its table and its number identify it on every node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ArchiveRow {
+    pub table: ArchiveTable,
+    pub number: u64,
+    /// Only for invoices: the name by which they are sorted. Contains no zero byte.
+    pub name: Vec<u8>,
+    /// Only for invoices: selects names in [`Archive::names`].
+    pub tag: u8,
+    pub value: Vec<u8>,
+}
+
+impl ArchiveRow {
+    /// Returns the size of the name and the value together.
+    pub fn bytes(&self) -> usize {
+        self.name.len() + self.value.len()
+    }
+}
+
+/// The numbers up to which the archive is complete.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ArchivePosition {
+    pub invoices: u64,
+    pub audit: u64,
+}
+
+impl ArchivePosition {
+    /// The higher of each number.
+    fn max(self, other: Self) -> Self {
+        Self {
+            invoices: self.invoices.max(other.invoices),
+            audit: self.audit.max(other.audit),
+        }
+    }
+
+    /// Whether both numbers are at least those of `other`.
+    fn reaches(self, other: Self) -> bool {
+        self.max(other) == self
+    }
+}
+
+/// The fields that the index takes from one row.
+#[derive(Debug, Default)]
+pub struct Derived {
+    /// As in [`ArchiveRow`].
+    pub name: Vec<u8>,
+    pub tag: u8,
+    /// The row is found by each of these. None contains a zero byte.
+    pub keys: Vec<Vec<u8>>,
+    /// Each amount is added to the sum with this name.
+    pub amounts: Vec<(Vec<u8>, u64)>,
+}
+
+impl Derived {
+    /// The entries of the row with this number in [`NAMES_BY_KEY`].
+    fn names(&self, number: u64) -> impl Iterator<Item = (Vec<u8>, u8)> {
+        self.keys
+            .iter()
+            .map(move |key| (name_key(Some(key), &self.name, number), self.tag))
+    }
+}
+
+/// Computes the index fields from the value of a row, or returns `None` if the value is unreadable.
+/// Must give the same result every time.
+pub type Derive = fn(ArchiveTable, &[u8]) -> Option<Derived>;
+
+/// The number and the total of the amounts with one name, over all indexed rows.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ArchiveSum {
+    pub count: u64,
+    pub amount: u128,
+}
+
+/// All sums at one moment.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct ArchiveSums {
+    /// They include the invoices up to this number.
+    pub last: u64,
+    pub by_name: Vec<(Vec<u8>, ArchiveSum)>,
+}
+
+/// One node's archive. Clones share it.
+#[derive(Clone)]
+pub struct Archive {
+    database: Arc<ArchiveDatabase>,
+    repair: Arc<Mutex<repair::RepairProgress>>,
+    seed: FolderSeed,
+    location: Arc<str>,
+    /// An unreadable row has stopped the index, and that was logged.
+    is_stuck: Arc<AtomicBool>,
+    /// How long a simulated disk needs before it begins to write.
+    #[cfg(feature = "sim")]
+    delay: Option<(Arc<dyn billing_env::Clock>, Duration)>,
+}
+
+impl Archive {
+    /// Opens the archive in a node's folder, and creates it if the folder has none.
+    pub(crate) fn open_in(
+        folder: &Path,
+        seed: FolderSeed,
+        lock: Arc<FileLock>,
+    ) -> Result<Self, StoreError> {
+        let location = folder.join(ARCHIVE).display().to_string();
+        let files = Box::new(ArchiveFolder {
+            path: folder.to_owned(),
+            _lock: lock,
+        });
+        let database = ArchiveDatabase::open(files, location.into(), seed, CACHE_BYTES)?;
+        Ok(Self::new(database, seed))
+    }
+
+    /// Opens the archive of a simulated disk, on which each write first waits for `delay`.
+    #[cfg(feature = "sim")]
+    pub(crate) fn open_simulated(
+        files: Box<dyn files::ArchiveFiles>,
+        seed: FolderSeed,
+        delay: (Arc<dyn billing_env::Clock>, Duration),
+    ) -> Result<Self, StoreError> {
+        let database = ArchiveDatabase::open(files, "the simulated archive".into(), seed, 0)?;
+        Ok(Self {
+            delay: Some(delay),
+            ..Self::new(database, seed)
+        })
+    }
+
+    fn new(database: ArchiveDatabase, seed: FolderSeed) -> Self {
+        Self {
+            location: database.location.clone(),
+            database: Arc::new(database),
+            repair: Arc::default(),
+            seed,
+            is_stuck: Arc::default(),
+            #[cfg(feature = "sim")]
+            delay: None,
+        }
+    }
+
+    /// Waits until the disk has space for a megabyte of records. Await this before
+    /// [`Archive::append`], because the node exits after a failed write.
+    pub async fn until_writable(&self) {
+        let mut has_warned = false;
+        while DiskSpace::of(Path::new(&*self.location))
+            .is_some_and(|space| space.free < FREE_BYTES_MIN)
+        {
+            if !has_warned {
+                tracing::warn!("the disk is full: old invoices stay in memory until it has room");
+                has_warned = true;
+            }
+            tokio::time::sleep(FREE_SPACE_POLL_INTERVAL).await;
+        }
+        #[cfg(feature = "sim")]
+        if let Some((clock, delay)) = &self.delay {
+            clock.sleep(*delay).await;
+        }
+    }
+
+    /// Stores the rows durably, and raises the archive's position to `position`. A row that exists
+    /// already is replaced by the same one: after a restart, a node archives again what its newest
+    /// snapshot does not cover.
+    pub fn append(&self, rows: &[ArchiveRow], position: ArchivePosition) -> Result<(), StoreError> {
+        self.append_after(ArchivePosition::default(), rows, position)
+    }
+
+    /// Like [`Archive::append`], for rows that follow `after`. If the archive does not reach that far
+    /// any more because a repair has begun, its position stays.
+    pub fn append_after(
+        &self,
+        after: ArchivePosition,
+        rows: &[ArchiveRow],
+        position: ArchivePosition,
+    ) -> Result<(), StoreError> {
+        retry_after_damage(|| {
+            self.write(|transaction| {
+                self.insert(transaction, rows)?;
+                if advance(transaction, ArchivePosition::default())?.reaches(after) {
+                    advance(transaction, position).map(drop)
+                } else {
+                    Ok(())
+                }
+            })
+        })
+    }
+
+    /// Stores the rows like [`Archive::append`], and extends the index in the same transaction: by
+    /// as many rows, and by some more if it lags. Returns true if the index still lags; the caller
+    /// should then call again, with or without rows.
+    ///
+    /// The index stays behind while the disk is nearly full, and stops before an unreadable row.
+    pub fn append_and_index(
+        &self,
+        rows: &[ArchiveRow],
+        position: ArchivePosition,
+        derive: Derive,
+    ) -> Result<bool, StoreError> {
+        retry_after_damage(|| {
+            let may_index = self.has_space_to_index();
+            if rows.is_empty() && !(may_index && self.index_lags()?) {
+                return Ok(false);
+            }
+            self.write(|transaction| {
+                self.insert(transaction, rows)?;
+                if self.stage() < ArchiveStage::Indexing {
+                    // Position and index must not pass the rows that the repair has yet to store.
+                    self.repair.lock().note_appended(position);
+                    return Ok(false);
+                }
+                advance(transaction, position)?;
+                self.remove_old_audit(transaction, position.audit, derive)?;
+                let mut lags = false;
+                for (table, more) in INDEXED_PER_WRITE.into_iter().filter(|_| may_index) {
+                    let max = more + rows.iter().filter(|row| row.table == table).count();
+                    lags |= self.index(transaction, table, max, derive)? == max;
+                }
+                Ok(lags)
+            })
+        })
+    }
+
+    fn stage(&self) -> ArchiveStage {
+        self.database.health.borrow().stage
+    }
+
+    fn write<T>(
+        &self,
+        change: impl FnOnce(&WriteTransaction) -> Result<T, redb::Error>,
+    ) -> Result<T, StoreError> {
+        (self.database).shared("writing", |database| commit(database, change))
+    }
+
+    /// Runs `read` in a read transaction. Fails while a repair has not reached the stage `needed`.
+    fn read<T>(
+        &self,
+        needed: ArchiveStage,
+        read: impl FnOnce(&ReadTransaction) -> Result<T, redb::Error>,
+    ) -> Result<T, StoreError> {
+        self.database.shared("reading", |database| {
+            if self.stage() < needed {
+                return Err(redb::Error::Io(self.database.incomplete().into()));
+            }
+            read(&database.begin_read()?)
+        })
+    }
+
+    /// Verifies the checksum of a stored row, and returns its value.
+    fn unseal<'a>(
+        &self,
+        table: ArchiveTable,
+        number: u64,
+        record: &'a [u8],
+    ) -> Result<&'a [u8], redb::Error> {
+        let key = table.key(number);
+        let value = codec::open_record(self.seed, &key, KIND_ARCHIVED, record, &self.location);
+        value.map_err(|error| redb::Error::Io(error.into()))
+    }
+
+    fn insert(
+        &self,
+        transaction: &WriteTransaction,
+        rows: &[ArchiveRow],
+    ) -> Result<(), redb::Error> {
+        for table in ArchiveTable::ALL {
+            let mut stored = transaction.open_table(table.rows())?;
+            for row in rows.iter().filter(|row| row.table == table) {
+                let key = table.key(row.number);
+                let record = codec::seal_body(self.seed, &key, KIND_ARCHIVED, &row.value);
+                stored.insert(row.number, record.as_slice())?;
+            }
+        }
+        let named = rows
+            .iter()
+            .filter(|row| row.table == ArchiveTable::Invoices)
+            .map(|row| (name_key(None, &row.name, row.number), row.tag));
+        insert_names(transaction, NAMES, named.collect())
+    }
+
+    /// Removes the audit rows that are too far below `newest`, with their keys. A node that has
+    /// fetched many of them removes them over several writes.
+    fn remove_old_audit(
+        &self,
+        transaction: &WriteTransaction,
+        newest: u64,
+        derive: Derive,
+    ) -> Result<(), redb::Error> {
+        let oldest = newest.saturating_sub(AUDIT_KEPT_MAX);
+        let mut stored = transaction.open_table(AUDIT)?;
+        let mut filters = transaction.open_table(AUDIT_FILTERS)?;
+        let mut names = transaction.open_table(NAMES_BY_KEY)?;
+        for _ in 0..AUDIT_REMOVED_PER_WRITE {
+            let first = stored.first()?.map(|(number, _)| number.value());
+            let Some(number) = first.filter(|first| *first < oldest) else {
+                break;
+            };
+            filters.remove(number)?;
+            let table = ArchiveTable::Audit;
+            let derived = match stored.remove(number)? {
+                Some(record) => derive(table, self.unseal(table, number, record.value())?),
+                None => None,
+            };
+            for (name, _) in derived.unwrap_or_default().names(number) {
+                names.remove(name.as_slice())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds up to `max` further rows of the table to the index, and returns how many.
+    fn index(
+        &self,
+        transaction: &WriteTransaction,
+        table: ArchiveTable,
+        max: usize,
+        derive: Derive,
+    ) -> Result<usize, redb::Error> {
+        let mut indexed = transaction.open_table(INDEXED)?;
+        let mut last = indexed.get(table as u8)?.map_or(0, |last| last.value());
+        let mut count = 0;
+        let mut names = Vec::new();
+        let mut sums: BTreeMap<Vec<u8>, ArchiveSum> = BTreeMap::new();
+        let stored = transaction.open_table(table.rows())?;
+        for row in stored.range(last + 1..)?.take(max) {
+            let (number, record) = row?;
+            let number = number.value();
+            let Some(derived) = derive(table, self.unseal(table, number, record.value())?) else {
+                if !self.is_stuck.swap(true, Ordering::Relaxed) {
+                    let what = "the archive cannot be indexed: this release cannot read a record";
+                    tracing::error!(?table, after = last, "{what}");
+                }
+                break;
+            };
+            names.extend(derived.names(number));
+            for (name, amount) in derived.amounts {
+                let sum = sums.entry(name).or_default();
+                sum.count += 1;
+                sum.amount += u128::from(amount);
+            }
+            last = number;
+            count += 1;
+        }
+        // A backup leaves out the invoices that were replaced, so the last numbers may have no row.
+        if table == ArchiveTable::Invoices && stored.range(last + 1..)?.next().is_none() {
+            let complete = transaction.open_table(POSITION)?;
+            last = last.max(complete.get(0)?.map_or(0, |number| number.value()));
+        }
+        insert_names(transaction, NAMES_BY_KEY, names)?;
+        let mut stored = transaction.open_table(SUMS)?;
+        for (name, added) in sums {
+            let before = stored
+                .get(name.as_slice())?
+                .map(|record| self.open_sum(&name, record.value()))
+                .transpose()?
+                .unwrap_or_default();
+            let count = before.count + added.count;
+            let amount = before.amount + added.amount;
+            let body = [count.to_be_bytes().as_slice(), &amount.to_be_bytes()].concat();
+            let record = codec::seal_body(self.seed, &name, KIND_ARCHIVED, &body);
+            stored.insert(name.as_slice(), record.as_slice())?;
+        }
+        indexed.insert(table as u8, last)?;
+        Ok(count)
+    }
+
+    fn open_sum(&self, name: &[u8], record: &[u8]) -> Result<ArchiveSum, redb::Error> {
+        let read = || {
+            let body = codec::open_record(self.seed, name, KIND_ARCHIVED, record, &self.location);
+            let (count, amount) = body.ok()?.split_first_chunk()?;
+            Some(ArchiveSum {
+                count: u64::from_be_bytes(*count),
+                amount: u128::from_be_bytes(amount.try_into().ok()?),
+            })
+        };
+        read().ok_or_else(|| redb::Error::Corrupted("a sum is damaged".to_owned()))
+    }
+
+    /// Whether the disk has space for a write to the index. A write cannot change more pages than
+    /// the file has.
+    fn has_space_to_index(&self) -> bool {
+        let path = Path::new(&*self.location);
+        DiskSpace::of(path).is_none_or(|space| {
+            let size = path.metadata().map_or(0, |file| file.len());
+            space.free >= FREE_BYTES_MIN + size.min(INDEX_FREE_BYTES_MAX)
+        })
+    }
+
+    fn index_lags(&self) -> Result<bool, StoreError> {
+        self.read(ArchiveStage::Salvaging, |transaction| {
+            if self.stage() < ArchiveStage::Indexing {
+                return Ok(false);
+            }
+            let indexed = position_in(transaction, INDEXED)?;
+            let mut lags = indexed.invoices < position_in(transaction, POSITION)?.invoices;
+            for (rows, last) in [(INVOICES, indexed.invoices), (AUDIT, indexed.audit)] {
+                if let Some(stored) = open(transaction, rows)? {
+                    lags |= stored.range(last + 1..)?.next().is_some();
+                }
+            }
+            Ok(lags)
+        })
+    }
+
+    /// Returns the numbers up to which the archive has all rows. Also works during a repair.
+    pub fn position(&self) -> Result<ArchivePosition, StoreError> {
+        let read = |transaction: &ReadTransaction| position_in(transaction, POSITION);
+        retry_after_damage(|| self.read(ArchiveStage::Salvaging, read))
+    }
+
+    /// Returns the numbers up to which the index has all rows.
+    pub fn indexed(&self) -> Result<ArchivePosition, StoreError> {
+        self.read(ArchiveStage::Whole, |transaction| {
+            position_in(transaction, INDEXED)
+        })
+    }
+
+    /// Returns the index's sum of amounts for each name.
+    pub fn sums(&self) -> Result<ArchiveSums, StoreError> {
+        self.read(ArchiveStage::Whole, |transaction| {
+            let last = position_in(transaction, INDEXED)?.invoices;
+            let mut by_name = Vec::new();
+            if let Some(stored) = open(transaction, SUMS)? {
+                for row in stored.iter()? {
+                    let (name, record) = row?;
+                    let sum = self.open_sum(name.value(), record.value())?;
+                    by_name.push((name.value().to_vec(), sum));
+                }
+            }
+            Ok(ArchiveSums { last, by_name })
+        })
+    }
+
+    /// Returns the value of one row, or `None` if there is no such row.
+    pub fn get(&self, table: ArchiveTable, number: u64) -> Result<Option<Vec<u8>>, StoreError> {
+        let found = self.scan(table, number, number, 0)?;
+        Ok(found.into_iter().next().map(|(_, value)| value))
+    }
+
+    /// Returns the numbers and values of the rows `first..=last`. Stops after the row with which
+    /// they exceed `bytes_max`.
+    pub fn scan(
+        &self,
+        table: ArchiveTable,
+        first: u64,
+        last: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
+        self.read(ArchiveStage::Indexing, |transaction| {
+            let Some(stored) = open(transaction, table.rows())? else {
+                return Ok(Vec::new());
+            };
+            let mut records = Vec::new();
+            let mut bytes = 0;
+            for found in stored.range(first..=last)? {
+                let (number, record) = found?;
+                bytes += record.value().len();
+                let value = self.unseal(table, number.value(), record.value())?;
+                records.push((number.value(), value.to_vec()));
+                if bytes > bytes_max {
+                    break;
+                }
+            }
+            Ok(records)
+        })
+    }
+
+    /// Searches `range` from the highest number down, and returns the numbers of up to `max` rows
+    /// whose value `matches`. Also returns the number below which to continue, or `None` if there
+    /// are no further rows.
+    pub fn search_back(
+        &self,
+        table: ArchiveTable,
+        range: Range<u64>,
+        max: usize,
+        matches: impl Fn(&[u8]) -> bool,
+    ) -> Result<(Vec<u64>, Option<u64>), StoreError> {
+        self.read(ArchiveStage::Indexing, |transaction| {
+            let Some(stored) = open(transaction, table.rows())?.filter(|_| !range.is_empty())
+            else {
+                return Ok((Vec::new(), None));
+            };
+            let mut found = Vec::new();
+            let mut examined = range.end;
+            for (nth, row) in stored.range(range)?.rev().enumerate() {
+                let (number, record) = row?;
+                if nth == ROWS_SEARCHED_MAX || found.len() == max {
+                    return Ok((found, Some(examined)));
+                }
+                examined = number.value();
+                let value = record.value().get(codec::ENVELOPE_BYTES..);
+                if matches(value.unwrap_or_default()) {
+                    found.push(number.value());
+                }
+            }
+            Ok((found, None))
+        })
+    }
+
+    /// The numbers of up to `max` indexed audit rows below `before` that have this key, from the
+    /// highest down.
+    pub fn audit_with(&self, key: &[u8], before: u64, max: usize) -> Result<Vec<u64>, StoreError> {
+        self.read(ArchiveStage::Whole, |transaction| {
+            let tables = open(transaction, NAMES_BY_KEY)?.zip(open(transaction, AUDIT)?);
+            let Some((names, rows)) = tables else {
+                return Ok(Vec::new());
+            };
+            // An earlier release removes old rows without their keys.
+            let oldest = rows.first()?.map_or(0, |(number, _)| number.value());
+            let [from, to] = [oldest.min(before), before].map(|at| name_key(Some(key), &[], at));
+            let mut numbers = Vec::new();
+            for found in names.range(from.as_slice()..to.as_slice())?.rev().take(max) {
+                let (name, _) = found?;
+                numbers.extend(name.value().last_chunk().copied().map(u64::from_be_bytes));
+            }
+            Ok(numbers)
+        })
+    }
+
+    /// Up to `max` keys of indexed rows that begin with `prefix`, in order.
+    pub fn keys(&self, prefix: &[u8], max: usize) -> Result<Vec<Vec<u8>>, StoreError> {
+        self.read(ArchiveStage::Whole, |transaction| {
+            let Some(stored) = open(transaction, NAMES_BY_KEY)? else {
+                return Ok(Vec::new());
+            };
+            let mut keys = Vec::new();
+            let mut from = prefix.to_vec();
+            while keys.len() < max
+                && let Some((entry, _)) = stored.range(from.as_slice()..)?.next().transpose()?
+                && let Some(key) = entry.value().split(|byte| *byte == 0).next()
+                && key.starts_with(prefix)
+            {
+                from = [key, &[1]].concat();
+                keys.push(key.to_vec());
+            }
+            Ok(keys)
+        })
+    }
+
+    /// Names and numbers of up to `max` archived invoices, sorted by name, from the first one above
+    /// `after`. With `key`, only the indexed ones that have it. With `tag`, only those that have it.
+    pub fn names(
+        &self,
+        key: Option<&[u8]>,
+        after: &[u8],
+        tag: Option<u8>,
+        max: usize,
+    ) -> Result<ArchivedNames, StoreError> {
+        let after = name_key(key, after, u64::MAX);
+        let (table, prefix) = match key {
+            Some(key) => (NAMES_BY_KEY, [key, &[0]].concat()),
+            None => (NAMES, Vec::new()),
+        };
+        let needed = key.map_or(ArchiveStage::Indexing, |_| ArchiveStage::Whole);
+        self.read(needed, |transaction| {
+            let mut names = ArchivedNames::default();
+            let Some(stored) = open(transaction, table)? else {
+                return Ok(names);
+            };
+            let above = (Bound::Excluded(after.as_slice()), Bound::Unbounded);
+            for (nth, found) in stored.range::<&[u8]>(above)?.enumerate() {
+                let (entry, found_tag) = found?;
+                let Some(entry) = entry.value().strip_prefix(prefix.as_slice()) else {
+                    break;
+                };
+                let Some((name, number)) = entry.split_last_chunk::<8>() else {
+                    continue;
+                };
+                let name = name.strip_suffix(&[0]).unwrap_or(name).to_vec();
+                let full = names.found.len() >= max || nth >= NAMES_READ_MAX;
+                // An invoice may have several records, and they stay on one page.
+                if full && names.read_to.as_ref() != Some(&name) {
+                    return Ok(names);
+                }
+                names.read_to = Some(name.clone());
+                if tag.is_none_or(|tag| tag == found_tag.value()) {
+                    names.found.push((name, u64::from_be_bytes(*number)));
+                }
+            }
+            names.read_to = None;
+            Ok(names)
+        })
+    }
+
+    /// Returns the error for a record that must exist and is missing.
+    pub fn lacks(&self, number: u64) -> StoreError {
+        self.damaged(&format!("record {number} is missing"))
+    }
+
+    /// Returns a [`StoreError::Damaged`] that names this archive. Begins no repair.
+    pub fn damaged(&self, what: &str) -> StoreError {
+        StoreError::damaged(&*self.location, what.to_owned())
+    }
+}
+
+/// A page of [`Archive::names`].
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct ArchivedNames {
+    /// The name and the record number of each invoice.
+    pub found: Vec<(Vec<u8>, u64)>,
+    /// The next page begins after this name. `None`: there is none.
+    pub read_to: Option<Vec<u8>>,
+}
+
+fn name_key(key: Option<&[u8]>, name: &[u8], number: u64) -> Vec<u8> {
+    match key {
+        Some(key) => [key, &[0], name, &[0], &number.to_be_bytes()].concat(),
+        None => [name, &[0], &number.to_be_bytes()].concat(),
+    }
+}
+
+fn insert_names(
+    transaction: &WriteTransaction,
+    table: NameTable,
+    mut names: Vec<(Vec<u8>, u8)>,
+) -> Result<(), redb::Error> {
+    names.sort_unstable(); // Neighbours share a page.
+    let mut stored = transaction.open_table(table)?;
+    for (name, tag) in &names {
+        stored.insert(name.as_slice(), tag)?;
+    }
+    Ok(())
+}
+
+/// Opens a table for reading. Returns `None` if nothing was written to it yet.
+fn open<K: redb::Key, V: redb::Value>(
+    transaction: &ReadTransaction,
+    table: TableDefinition<'static, K, V>,
+) -> Result<Option<ReadOnlyTable<K, V>>, redb::Error> {
+    match transaction.open_table(table) {
+        Err(redb::TableError::TableDoesNotExist(_)) => Ok(None),
+        stored => Ok(Some(stored?)),
+    }
+}
+
+fn position_in(
+    transaction: &ReadTransaction,
+    table: PositionTable,
+) -> Result<ArchivePosition, redb::Error> {
+    let Some(stored) = open(transaction, table)? else {
+        return Ok(ArchivePosition::default());
+    };
+    Ok(ArchivePosition {
+        invoices: stored.get(0)?.map_or(0, |number| number.value()),
+        audit: stored.get(1)?.map_or(0, |number| number.value()),
+    })
+}
+
+/// Raises the position up to which the archive is complete, and returns it.
+fn advance(
+    transaction: &WriteTransaction,
+    position: ArchivePosition,
+) -> Result<ArchivePosition, redb::Error> {
+    let mut stored = transaction.open_table(POSITION)?;
+    let mut raise = |place: u8, number: u64| -> Result<u64, redb::Error> {
+        let number = number.max(stored.get(place)?.map_or(0, |before| before.value()));
+        stored.insert(place, number)?;
+        Ok(number)
+    };
+    Ok(ArchivePosition {
+        invoices: raise(0, position.invoices)?,
+        audit: raise(1, position.audit)?,
+    })
+}
+
+fn commit<T>(
+    database: &Database,
+    change: impl FnOnce(&WriteTransaction) -> Result<T, redb::Error>,
+) -> Result<T, redb::Error> {
+    let mut transaction = database.begin_write()?;
+    // Otherwise the first start after a crash would read the whole file.
+    transaction.set_quick_repair(true);
+    let result = change(&transaction)?;
+    transaction.commit()?;
+    Ok(result)
+}
+
+/// Repeats `call` if it meets damage, so that it runs on the new file. The loop ends, because only
+/// a few damaged files are replaced.
+fn retry_after_damage<T>(call: impl Fn() -> Result<T, StoreError>) -> Result<T, StoreError> {
+    loop {
+        match call() {
+            Err(StoreError::ArchiveDamaged { .. }) => {}
+            outcome => return outcome,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
