@@ -1,4 +1,6 @@
-//! The provider's own record of its charges, refunds, disputes and unpaid objects.
+//! The types of a provider account's transactions: its charges, refunds, disputes and unpaid
+//! payment objects (PaymentIntents), and the queries that read them. A "return" is a refund or a
+//! dispute.
 
 use std::ops::Deref;
 
@@ -12,11 +14,11 @@ pub struct ProviderCharge {
     pub object: Option<ObjectId>,
     /// Unix seconds by the provider's clock.
     pub created: u64,
-    /// From the metadata. May be a list: see [`crate::listed_ids`].
+    /// The invoice in the metadata. May be a list: see [`crate::listed_ids`].
     pub invoice: Option<InvoiceId>,
-    /// From the metadata.
+    /// The customer in the metadata.
     pub customer: Option<CustomerId>,
-    /// From the metadata.
+    /// The idempotency key in the metadata.
     pub idempotency_key: Option<Box<str>>,
     /// In ISO 4217's minor unit, before refunds.
     pub amount_minor: u64,
@@ -26,7 +28,8 @@ pub struct ProviderCharge {
 }
 
 impl ProviderCharge {
-    /// The id under which a worker records the charge in the ledger.
+    /// Returns the id under which a worker records the charge in the ledger: that of its object, or
+    /// else its own.
     pub fn reference(&self) -> &str {
         self.object.as_ref().unwrap_or(&self.id).as_str()
     }
@@ -36,24 +39,27 @@ impl ProviderCharge {
         self.reference() == reference || self.id.as_str() == reference
     }
 
-    /// Always true: the unit of every currency is known.
+    /// Whether the unit of the amounts is certain. Always true, because the gate knows the unit of
+    /// every currency.
     pub fn has_certain_unit(&self) -> bool {
         true
     }
 
-    /// The text of `invoice`, or empty.
+    /// Returns the text of `invoice`, or the empty string.
     pub(crate) fn named(&self) -> &str {
         self.invoice.as_ref().map_or("", InvoiceId::as_str)
     }
 
-    /// Whether it has a ledger's key of its invoice.
+    /// Whether a billingd cluster has made the charge: its metadata has a ledger's idempotency key
+    /// for the same invoice.
     pub(crate) fn is_by_billingd(&self) -> bool {
         let key = IdempotencyKey::parse(self.idempotency_key.as_deref().unwrap_or_default());
         key.is_ok_and(|key| key.invoice.as_str() == self.named())
     }
 
-    /// Turns all refunds and disputes of this charge into those that concern its payment, the
-    /// oldest first. Stripe lists the uncaptured rest of a charge as its first refund.
+    /// Sorts all refunds and disputes of this charge, the oldest first, and removes the refund that
+    /// only releases an uncaptured rest. Stripe lists that rest as the charge's first refund,
+    /// although the customer never paid it.
     pub fn own_returns(&self, mut returns: Vec<ProviderReturn>) -> Vec<ProviderReturn> {
         returns.sort_by_key(|returned| returned.created);
         let is_refund = |returned: &ProviderReturn| returned.is_final(ReturnKind::Refund);
@@ -68,7 +74,7 @@ impl ProviderCharge {
     }
 }
 
-/// A charge with all that it says about its invoice and its customer.
+/// A charge with all ids by which it names its invoice and its customer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NamedCharge {
@@ -101,16 +107,17 @@ impl PaidBy {
         }
     }
 
-    /// Whether the payment counts for an invoice whose payers have these ids.
+    /// Whether the payment counts for an invoice whose payers have these ids. It does if its
+    /// metadata names no customer, or if the metadata or the provider names one of those payers.
     ///
-    /// Two programs may both have an invoice 7 of 80, so Ben's 80 do not pay Ana's. A job's 80 with
-    /// `customer_id=42` do, if the provider has taken them from `cus_ana`. So do 80 without a name.
+    /// For example, two programs may both have an invoice 7 of 80, so Ben's 80 do not pay Ana's. 80
+    /// with `customer_id=42` do pay it if the provider has taken them from `cus_ana`.
     pub fn is_among(&self, payer_ids: &[impl AsRef<str>]) -> bool {
         let is_payer = |id: &str| payer_ids.iter().any(|payer| payer.as_ref() == id);
         self.in_metadata.as_deref().is_none_or(is_payer) || self.at_provider().is_some_and(is_payer)
     }
 
-    /// The provider's id of the customer. None: a guest.
+    /// Returns the provider's id of the customer. None: a guest has paid.
     pub fn at_provider(&self) -> Option<&str> {
         self.at_provider.as_deref()
     }
@@ -132,7 +139,7 @@ pub enum ChargeState {
 }
 
 impl ChargeState {
-    /// Whether the money went back to the customer.
+    /// Whether the money went back to the customer, by a full refund or a lost dispute.
     pub fn is_returned(self) -> bool {
         matches!(self, ChargeState::Refunded | ChargeState::Disputed)
     }
@@ -172,7 +179,7 @@ impl ProviderReturn {
         }
     }
 
-    /// Whether this is of that kind, and the customer has got the money back.
+    /// Whether this is a return of that kind, and the customer has got the money back.
     pub fn is_final(&self, kind: ReturnKind) -> bool {
         self.kind == kind && self.state == ReturnState::Final
     }
@@ -200,13 +207,13 @@ pub enum ReturnState {
     Void,
 }
 
-/// A single-use object that names an invoice, and has neither succeeded nor been cancelled.
+/// A single-use payment object that names an invoice, and has neither succeeded nor been cancelled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OpenObject {
     pub id: ObjectId,
     pub invoice: InvoiceId,
-    /// The key of the attempt that created it. None: another program or the first release did.
+    /// The key of the attempt that created it. None: another program or billingd 0.1 created it.
     pub key: Option<IdempotencyKey>,
 }
 
@@ -216,7 +223,7 @@ impl OpenObject {
     }
 }
 
-/// Why the provider's charges could not be read.
+/// Why the gate could not read the account's transactions (its "books") from the provider.
 #[derive(Debug, thiserror::Error)]
 pub enum BooksError {
     #[error(
@@ -229,7 +236,7 @@ pub enum BooksError {
     Unavailable(String),
 }
 
-/// One read of the provider's books.
+/// One read of the account's transactions.
 #[derive(Clone, Debug)]
 pub enum BooksQuery {
     Page(PageQuery),
@@ -274,7 +281,7 @@ impl PageQuery {
     };
 }
 
-/// The answer to a `BooksQuery`.
+/// The answer to a `TransactionsQuery`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BooksAnswer {
     Page(BooksPage),
@@ -284,7 +291,7 @@ pub enum BooksAnswer {
     NoDisputeList(String),
 }
 
-/// Has the items of one list. Leaves out failed charges, and objects that have ended.
+/// The items of one page of one list. Leaves out failed charges, and objects that have ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BooksPage {
     pub charges: Vec<NamedCharge>,

@@ -35,15 +35,16 @@ pub struct GateConfig {
     pub payers: Payers,
 }
 
-/// Where a gate looks for the payments of other programs.
+/// The settings of the search for earlier payments (the "look"), which the gate runs before a
+/// charge to find the payments of other programs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LookSettings {
-    /// Names an invoice, as `invoice_id` does.
+    /// A second metadata key that names an invoice, as `invoice_id` does.
     pub invoice_key: Option<MetadataKey>,
-    /// No search before a charge, so a guest's payment is not seen then.
+    /// Skips the provider's search by metadata. The gate then misses a guest's payment.
     pub skip_search: bool,
-    /// No look for charges without a PaymentIntent before a charge.
+    /// Skips the charges that have no PaymentIntent.
     pub skip_charges_api: bool,
 }
 
@@ -74,7 +75,8 @@ pub enum GateError {
 }
 
 impl GateConfig {
-    /// A live key needs TLS and the operator's `--live`.
+    /// Checks that the key and the URL fit the mode. A live key needs TLS and the operator's
+    /// `--live`, and `--live` refuses a test key.
     pub(crate) fn check_mode(&self) -> Result<(), GateError> {
         let mode = self.key.named_mode();
         match mode {
@@ -91,7 +93,8 @@ impl GateConfig {
         }
     }
 
-    /// Many providers' keys do not show their mode. Then only the URL can prove a test.
+    /// Checks the mode by the URL: `--live` refuses the profile's `test_url`. A key that does not
+    /// show its mode needs `--live`, that URL, or a provider on this machine.
     fn check_test_url(
         &self,
         api: &KeyedHttpApi,
@@ -120,7 +123,7 @@ impl GateConfig {
         Ok(())
     }
 
-    /// None: the provider is reached by plain HTTP.
+    /// Builds the TLS configuration. None: the provider is reached by plain HTTP.
     pub(crate) fn tls(&self) -> Result<Option<TlsHandshake>, TlsError> {
         match self.endpoint.tls {
             true => TlsHandshake::new(&self.endpoint.host, self.authority.as_deref()).map(Some),
@@ -128,6 +131,7 @@ impl GateConfig {
         }
     }
 
+    /// Returns the rate limits that the gate keeps to, from `rate` or else from the profile.
     pub(crate) fn rates(&self) -> Rates {
         let same = |rate| Rates {
             all: rate,
@@ -146,7 +150,8 @@ impl GateConfig {
     }
 }
 
-/// The terms that all charges of this gate share. `Gate::charge` replaces the fingerprint.
+/// Returns the terms that all attempts of this gate have in common: the account, the mode and the
+/// profile's guarantees. `Gate::charge` replaces the fingerprint.
 pub fn terms(config: &GateConfig) -> Result<Terms, OutOfBounds> {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let kind = if config.profile.single_use_object {

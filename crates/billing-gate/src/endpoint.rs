@@ -28,15 +28,16 @@ pub enum BadUrl {
 }
 
 impl Endpoint {
-    /// Plain HTTP to `host:port`, for tests and the simulation.
+    /// Returns an endpoint for plain HTTP to `host:port`, for tests and the simulation.
     ///
     /// # Errors
+    ///
     /// `address` is not of that form.
     pub fn plain(address: &str) -> Result<Endpoint, BadUrl> {
         format!("http://{address}").parse()
     }
 
-    /// `host:port`.
+    /// Returns `host:port`.
     #[must_use]
     pub fn address(&self) -> String {
         format!("{}:{}", self.host, self.port)
@@ -47,7 +48,7 @@ impl Endpoint {
         billing_env::loopback_or_insecure(&self.address(), false).is_ok()
     }
 
-    /// The value of the `Host` header, without the scheme's default port.
+    /// Returns the value of the `Host` header, without the scheme's default port.
     #[must_use]
     pub fn host_header(&self) -> String {
         if self.port == default_port(self.tls) {

@@ -30,7 +30,8 @@ static PROVIDERS: LazyLock<[Box<dyn Provider>; 2]> = LazyLock::new(|| {
     })
 });
 
-/// A charge of `AMOUNT`. Every response is interpreted for one.
+/// Returns the parameters of a charge of `AMOUNT`. The targets interpret every response as the
+/// answer to such a charge.
 pub(crate) fn charge(provider: &dyn Provider, invoice: &str, currency: &str) -> ChargeParams {
     let bill = Bill {
         invoice: InvoiceId::new(invoice).expect("an id"),
@@ -155,7 +156,7 @@ pub fn webhook(bytes: &[u8]) {
     }
 }
 
-/// Panics if a decoder breaks a promise.
+/// A fuzz target. It panics if a decoder breaks a promise.
 pub type Body = fn(&[u8]);
 
 /// All fuzz targets by name.

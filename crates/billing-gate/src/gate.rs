@@ -1,12 +1,23 @@
-//! Charges one invoice: begin an attempt, connect, check the lease, send, settle. Sends no charge
-//! once the lease may be lost or the send window is over.
+//! Charges one invoice: begins an attempt in the ledger, connects, checks the lease, sends the
+//! charge, and reports the outcome. The gate sends no charge once the lease may be lost, or once
+//! the attempt's send window (the time in which its idempotency key may be used) is over.
 //!
-//! `exchange.rs` sends the requests. `objects.rs` charges through single-use objects, `keys.rs`
-//! with idempotency keys alone. `looks.rs` finds other payments, and `earlier.rs` acts on them.
-//! `settle.rs` reports the outcome to the ledger. `entries.rs` records payments, refunds and
-//! disputes, and `events.rs` webhook events. `closing.rs` ends payments that are no longer wanted.
-//! `orders.rs` charges for applications, and `customer.rs` lets the customer pay. `several.rs`
-//! finds the invoices of a payment that may be meant for more than one.
+//! The parts, in the order of a charge:
+//!
+//! - `objects.rs` charges through single-use payment objects, such as Stripe's PaymentIntents.
+//!   `keys.rs` charges with idempotency keys alone.
+//! - `payment_search.rs` searches for earlier payments of the invoice, and `earlier.rs` acts on
+//!   them. `invoice_matching.rs` decides which invoice such a payment is for.
+//! - `exchange.rs` sends every request.
+//! - `settle.rs` reports the outcome to the ledger.
+//!
+//! Beside a charge:
+//!
+//! - `entries.rs` records payments, refunds and disputes, and `events.rs` handles webhook events.
+//! - `closing.rs` cancels payments that must no longer succeed.
+//! - `orders.rs` carries out an application's charge requests, and `customer.rs` lets the customer
+//!   pay in a form.
+//! - `transactions.rs` lists the account's charges, refunds and disputes.
 
 mod account_list;
 mod books;
@@ -61,12 +72,13 @@ use crate::provider::{
 };
 use crate::webhooks::WebhookSender;
 
-/// Sends with one idempotency key under one lease. After that the next lease holder continues, once
-/// the ledger's back-off is over.
+/// How often the gate sends a request with one idempotency key under one lease. After that the next
+/// lease holder continues the attempt, once the ledger's back-off is over.
 const SENDS_MAX: u32 = 3;
 /// The pause before the second send. It doubles before the third.
 const SEND_BACK_OFF: Duration = Duration::from_millis(100);
-/// Tries of a ledger command whose answer was lost, each with the client's own retries.
+/// How often the gate tries a ledger command whose answer was lost. Each try includes the client's
+/// own retries.
 const LEDGER_TRIES_MAX: u32 = 3;
 const LEDGER_BACK_OFF: Duration = Duration::from_millis(200);
 const LEDGER_BACK_OFF_MAX: Duration = Duration::from_secs(5);
@@ -82,10 +94,10 @@ pub struct Gate {
     headers: HeaderMap,
     pace: RequestPace,
     metrics: GateMetrics,
-    /// `GateMetrics` is released, so it takes no new field.
+    /// Kept apart from `metrics`, because a new field would break the public `GateMetrics`.
     searches_refused: Counter,
     payers: RwLock<Payers>,
-    /// By the kind of payment.
+    /// One cache for each `PaymentKind`.
     payments: [payments_cache::PaymentsCache; 2],
     account_lists: account_list::AccountLists,
     searches: shared_search::SharedSearches,
@@ -93,12 +105,13 @@ pub struct Gate {
     refusals: refusals::RecentRefusals,
 }
 
-/// Why the provider cannot be used.
+/// Why [`Gate::check_provider`] has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ProviderProblem {
-    /// Worth another try.
+    /// The request did not reach the provider. Another try may succeed.
     #[error("{0}")]
     NotReached(String),
+    /// The provider refuses the secret key.
     #[error("{0}")]
     KeyRefused(String),
     /// Another program listens at the address.
@@ -106,18 +119,21 @@ pub enum ProviderProblem {
     OtherServer { address: String, why: String },
 }
 
-/// What the gate has found out about an attempt.
+/// What the gate has found out about an attempt. `Gate::settle` reports it to the ledger.
 #[derive(Debug)]
 enum Finding {
     /// A request of this gate has moved the money a moment ago.
     JustCharged(Charged),
     /// The money has moved, perhaps long ago.
     Charged(Charged),
-    /// A payment that cannot become an entry: the ledger keeps no balances, or has struck it.
+    /// The gate has found another payment of the invoice and cannot record it as an entry: the
+    /// ledger keeps no balances, or has struck (voided) that payment.
     ChargedEarlier(Charged),
-    /// The gate has recorded a payment that ended the attempt, and the invoice has this status.
+    /// The gate has recorded another payment of the invoice, which ended the attempt. The invoice
+    /// now has this status.
     Adopted(Charged, InvoiceStatus),
-    /// The gate has recorded another payment, and has then found this about the withdrawn attempt.
+    /// The gate has recorded another payment, so the ledger has withdrawn the attempt. The inner
+    /// finding says what became of the attempt's own payment.
     AfterOtherPayment(Charged, Box<Finding>),
     /// Several charges with one key: the provider did not honour the key, or forgot it too early.
     ChargedTwice {
@@ -129,22 +145,28 @@ enum Finding {
     Refused(Refusal, Finality),
     /// The provider did not carry the request out. `Finality` as above.
     NotHandled(Obstacle, Finality),
+    /// The provider is processing the payment, which may still succeed.
     Processing,
     /// The attempt's object waits for 3-D Secure. It was created at this Unix second.
     AwaitsCustomer(ObjectId, u64),
-    /// The same for a bank transfer of which nothing has arrived.
+    /// The attempt's object waits for a bank transfer of which nothing has arrived. It was created
+    /// at this Unix second.
     AwaitsTransfer(ObjectId, u64),
     /// Nothing succeeded on the attempt's object, and it can be confirmed. Holds the decline of its
     /// last confirmation.
     Confirmable(Option<Refusal>),
+    /// A look-up has found no charge, or the attempt has no object to look up.
     NothingFound,
+    /// The attempt's object is cancelled and can never be paid.
     Cancelled(ObjectId),
-    /// The attempt stays in doubt.
+    /// The outcome is unknown for this reason, so the attempt stays in doubt.
     Unclear(String),
+    /// The lease may be lost, so the gate reports nothing.
     LeaseLost,
 }
 
-/// One charge of one bill, with its attempt.
+/// Everything that the steps of one charge share: the ledger, the lease, the invoice and its open
+/// attempt.
 struct ChargeJob<'a, L> {
     ledger: &'a L,
     lease: &'a dyn HeldLease,
@@ -154,11 +176,12 @@ struct ChargeJob<'a, L> {
     customer: Option<&'a str>,
 
     attempt: &'a Attempt,
+    /// The end of the send window. The gate sends no charge from this time on.
     send_until: BootTime,
 }
 
 impl<'a, L> ChargeJob<'a, L> {
-    /// A job whose send window is closed, so that it cannot move money.
+    /// Creates a job whose send window is closed, so that it cannot move money.
     fn without_sends(
         ledger: &'a L,
         lease: &'a dyn HeldLease,
@@ -191,26 +214,30 @@ enum Chargeable {
     Now(Payer, ChargeParams),
     /// The payment method or a setting is missing. Holds the reason and the wait.
     NotYet(String, Duration),
-    /// The provider could not be asked for the customer's payment method.
+    /// The gate could not ask the provider for the customer's payment method.
     Hindered(Obstacle),
+    /// This provider can never charge the amount.
     Never(Refusal),
 }
 
 /// Why a gate must not send the charge of an open attempt.
 #[derive(Clone, Copy)]
 enum NoSend<'a> {
-    /// The attempt's key must not be sent with other parameters.
+    /// The attempt began with another payment method, and its key must not be sent with other
+    /// parameters.
     PayerChanged,
     Because(&'a str),
 }
 
 impl Gate {
-    /// Connects to nothing yet. Reads the environment variables `HTTPS_PROXY` and `NO_PROXY`.
+    /// Checks the configuration and creates a gate, without connecting to the provider. Reads the
+    /// environment variables `HTTPS_PROXY` and `NO_PROXY`.
     pub fn new(env: Env, config: GateConfig) -> Result<Gate, GateError> {
         Gate::with_looks(env, config, LookSettings::default())
     }
 
-    /// As [`Gate::new`]. All gates of an account need the same `invoice_key`.
+    /// Creates a gate as [`Gate::new`] does, with settings for the search for earlier payments of
+    /// an invoice (the "looks"). All gates of an account need the same `invoice_key`.
     pub fn with_looks(
         env: Env,
         config: GateConfig,
@@ -247,12 +274,12 @@ impl Gate {
         })
     }
 
-    /// Where the gate looks for the payments of other programs.
+    /// Returns the settings of the search for earlier payments.
     pub fn looks(&self) -> &LookSettings {
         &self.looks
     }
 
-    /// Whether real money moves.
+    /// Whether the gate runs in live mode, in which real money moves.
     pub fn is_live(&self) -> bool {
         self.config.live
     }
@@ -262,32 +289,34 @@ impl Gate {
         matches!(self.config.profile.api, Api::PaymentIntents | Api::Charges)
     }
 
+    /// Returns the provider's name and signature header, for a server that receives its webhooks.
     /// None: the gate reads no webhooks of this provider.
     pub fn webhook_sender(&self) -> Option<WebhookSender> {
         self.provider.webhooks().map(|format| format.sender())
     }
 
-    /// What slows charges down at the moment. None: the provider does not.
+    /// Returns why requests to the provider are delayed at the moment. None: they are not.
     pub fn slowed(&self) -> Option<Slowed> {
         self.pace.slowed()
     }
 
-    /// Requests a second that the gate sends at most. None: there is no limit.
+    /// Returns the most requests per second that the gate sends. None: there is no limit.
     pub fn rate_limit(&self) -> Option<f64> {
         Some(self.config.rates().all).filter(|rate| rate.is_finite())
     }
 
-    /// What the gate has counted since its start.
+    /// Returns the gate's counts of requests and webhook events since its start.
     pub fn metrics(&self) -> &GateMetrics {
         &self.metrics
     }
 
-    /// How many searches the provider has refused. The gate lists the account's payments instead.
+    /// Returns how many searches the provider has refused. After such a refusal the gate lists the
+    /// account's payments instead.
     pub fn searches_refused(&self) -> u64 {
         self.searches_refused.get()
     }
 
-    /// Replaces the payers. Attempts that have begun keep their payment method.
+    /// Replaces the customers' payment methods. Attempts that have begun keep their payment method.
     pub fn set_payers(&self, payers: Payers) {
         *self.payers.write() = payers;
     }
@@ -324,9 +353,11 @@ impl Gate {
         }
     }
 
-    /// Charges the bill, or continues `open_attempt`, the attempt that came with the lease. The
-    /// bill's amount must be what is due. If `Outcome::ended_the_lease` is false, the caller has to
-    /// release the lease.
+    /// Charges the bill, or continues `open_attempt`, the attempt that came with the lease. Reports
+    /// the outcome to the ledger, and returns it.
+    ///
+    /// The bill's amount must be what is due. If [`Outcome::ended_the_lease`] is false, the caller
+    /// has to release the lease.
     pub async fn charge<L: LedgerPort, H: HeldLease>(
         &self,
         ledger: &L,
@@ -338,7 +369,7 @@ impl Gate {
             .await
     }
 
-    /// As [`Gate::charge`], for a caller that chooses the payer.
+    /// Charges as [`Gate::charge`] does, with the payment method that the caller chooses.
     pub async fn charge_payer<L: LedgerPort, H: HeldLease>(
         &self,
         ledger: &L,
@@ -351,7 +382,8 @@ impl Gate {
             .await
     }
 
-    /// `order`: the details of the invoice's order, if it has one.
+    /// Runs one charge from the first check to the report. All public ways to charge end here.
+    /// `order` has the details of the application's charge request, if the invoice has one.
     async fn charge_as<L: LedgerPort, H: HeldLease>(
         &self,
         ledger: &L,
@@ -394,8 +426,8 @@ impl Gate {
         }
         let (payer, mut params) = match (self.chargeable(bill, payer).await, open_attempt) {
             (Chargeable::Now(payer, params), _) => (payer, params),
-            // The gate that opened the attempt could charge this bill, so a charge may have
-            // succeeded.
+            // This gate cannot charge the bill, but the gate that opened the attempt could. Its
+            // charge may have succeeded, so look it up.
             (Chargeable::NotYet(why, _), Some(attempt)) => return look_up(attempt, &why).await,
             (Chargeable::Never(refusal), Some(attempt)) => {
                 return look_up(attempt, refusal.code.as_str()).await;
@@ -455,7 +487,7 @@ impl Gate {
         self.settle(&job, finding).await
     }
 
-    /// The error says why there is no payer.
+    /// Returns how the customer pays, or why that is not known.
     fn chosen_payer(&self, customer: &CustomerId, choice: PayerChoice) -> Result<Payer, String> {
         match choice {
             PayerChoice::Configured => self.payer(customer).ok_or_else(|| {
@@ -466,8 +498,9 @@ impl Gate {
         }
     }
 
-    /// Settles an attempt whose payment is running or has succeeded. That saves the read of the
-    /// customer's default payment method. None: the attempt has to be continued.
+    /// Looks the attempt's payment up, and reports it if it is processing or has succeeded. That
+    /// saves the request for the customer's default payment method. None: the caller has to
+    /// continue the attempt.
     async fn poll<L: LedgerPort, H: HeldLease>(
         &self,
         ledger: &L,
@@ -487,6 +520,8 @@ impl Gate {
         }
     }
 
+    /// Decides whether the bill can be charged now, and builds the parameters of the charge. Asks
+    /// the provider for the default payment method if the payer names none.
     async fn chargeable(&self, bill: &Bill, payer: Result<Payer, String>) -> Chargeable {
         if let Some(why) = self.provider.missing_setting(bill) {
             return Chargeable::NotYet(why, WAIT_MIN);
@@ -497,7 +532,7 @@ impl Gate {
         };
         if payer.uses_default_method() {
             match self.default_method(bill, &payer).await {
-                // A mandate may follow the empty method.
+                // The field may hold a mandate after the empty method, so keep its text.
                 Ok(method) => payer.payment_method.insert_str(0, &method),
                 Err(not_now) => return not_now,
             }
@@ -511,6 +546,7 @@ impl Gate {
         }
     }
 
+    /// Returns a refusal if the amount exceeds the profile's `amount_max`.
     fn above_maximum(&self, params: &ChargeParams) -> Option<Refusal> {
         let max = self.config.profile.amount_max()?;
         (params.amount > max).then(|| Refusal::above_maximum(params.amount, max))
@@ -601,7 +637,8 @@ impl Gate {
         }
     }
 
-    /// The proof for "not charged" when this gate has sent no charge.
+    /// Returns the proof that the attempt has charged nothing, for a job that has sent no charge.
+    /// `Finality::None`: another gate may have sent one.
     fn finality_unsent<L>(&self, job: &ChargeJob<'_, L>) -> Finality {
         match () {
             () if self.config.profile.single_use_object && job.attempt.object.is_none() => {
@@ -613,8 +650,8 @@ impl Gate {
         }
     }
 
-    /// The strongest proof that a decline is final, after `sends` requests of this gate with the
-    /// key. The ledger checks it.
+    /// Returns the strongest proof that a decline is final, after this gate has sent `sends`
+    /// requests with the attempt's key. The ledger checks the proof.
     fn finality<L>(&self, job: &ChargeJob<'_, L>, sends: u32) -> Finality {
         let profile = &self.config.profile;
         match () {
@@ -635,8 +672,8 @@ impl Gate {
             && (attempt.keeps_declines || !rule!(StickyNeedsLedgerTerms))
     }
 
-    /// Handles an attempt for which this gate must not send a charge. Looks up the payment, or
-    /// cancels it if the attempt is withdrawn.
+    /// Looks up the payment of an attempt for which this gate must not send a charge, and reports
+    /// the result. Cancels the payment instead if the ledger has withdrawn the attempt.
     async fn look_up_only<L: LedgerPort, H: HeldLease>(
         &self,
         ledger: &L,
@@ -683,8 +720,8 @@ impl Gate {
         self.settle(&job, finding).await
     }
 
-    /// For a bill that this provider can never charge: opens an attempt and settles it as refused,
-    /// without a request to the provider.
+    /// Opens an attempt and reports it as refused, without a request to the provider. For a bill
+    /// that this provider can never charge.
     async fn refuse_unsent<L: LedgerPort, H: HeldLease>(
         &self,
         ledger: &L,

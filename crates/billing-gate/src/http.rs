@@ -21,10 +21,10 @@ use crate::https_proxy::HttpsProxy;
 use crate::tls::TlsHandshake;
 use crate::urgent::is_urgent;
 
-/// Connections to the provider at once. The next charge waits up to `CONNECT_TIMEOUT` for a free
-/// one.
+/// The most connections to the provider for ordinary requests, and as many for urgent ones. A
+/// further request waits up to `CONNECT_TIMEOUT` for a free one.
 pub const CONNECTIONS_MAX: usize = 64;
-/// Bytes of a response body. The outcome of a request with a longer response is unknown.
+/// The most bytes of a response body. The outcome of a request with a longer response is unknown.
 pub const ANSWER_BYTES_MAX: usize = 1024 * 1024;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest idle time before a connection is closed instead of reused. Servers close idle
@@ -66,6 +66,7 @@ pub struct HttpResponse {
 }
 
 impl HttpResponse {
+    /// Builds a response without headers, for tests.
     #[cfg(any(test, fuzzing))]
     pub fn with(status: u16, body: impl AsRef<[u8]>) -> HttpResponse {
         HttpResponse {
@@ -75,7 +76,7 @@ impl HttpResponse {
         }
     }
 
-    /// None: the header is missing, or is not ASCII.
+    /// Returns the value of a header. None: the header is missing, or is not ASCII.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }
@@ -85,7 +86,8 @@ impl HttpResponse {
         serde_json::from_slice(&self.body).map_err(|_| self.describe_unreadable())
     }
 
-    /// The `Retry-After` header in seconds. Its other form, a date, is ignored.
+    /// Returns the wait in the `Retry-After` header if that is a number of seconds. Ignores its
+    /// other form, a date.
     pub fn retry_after(&self) -> Option<Duration> {
         self.header("retry-after")?
             .trim()
@@ -145,7 +147,7 @@ pub struct Connections {
     tls: Option<TlsHandshake>,
     proxy: Option<HttpsProxy>,
     slots: Semaphore,
-    /// As many again for urgent requests, so that they wait for no charge run.
+    /// Urgent requests have slots of their own, so that they do not wait behind a batch of charges.
     urgent_slots: Semaphore,
     idle: Mutex<Vec<(SendRequest<Full<Bytes>>, MonoTime)>>,
 }
@@ -158,7 +160,8 @@ pub struct ReadyConnection<'a> {
 }
 
 impl Connections {
-    /// Connects to nothing yet. `tls`: None speaks plain HTTP. `proxy`: None connects directly.
+    /// Creates an empty pool. Without `tls` it speaks plain HTTP, and without `proxy` it connects
+    /// directly.
     pub fn new(
         env: Env,
         endpoint: &Endpoint,
@@ -178,7 +181,8 @@ impl Connections {
         })
     }
 
-    /// Requests of the caller's urgency that are connecting or wait for their response.
+    /// Returns how many requests are connecting or wait for their response. Counts only the urgent
+    /// ones for an urgent caller, and only the ordinary ones otherwise.
     pub fn in_use(&self) -> usize {
         CONNECTIONS_MAX - self.slots().available_permits()
     }
@@ -245,7 +249,8 @@ impl Connections {
         idle.pop().map(|(sender, _)| sender)
     }
 
-    /// A server that expects TLS answers plain HTTP with a TLS alert, which hyper cannot parse.
+    /// Describes an error of the connection, with advice if the URL may lack `https`. A server that
+    /// expects TLS answers plain HTTP with a TLS alert, which hyper cannot parse.
     fn broke(&self, error: hyper::Error) -> NoResponse {
         if error.is_parse() && self.tls.is_none() {
             return NoResponse::Unreadable(
@@ -314,7 +319,7 @@ fn to_text(error: impl ToString) -> String {
     error.to_string()
 }
 
-/// The handshake's error, with a next step for the operator.
+/// Describes the handshake's error, with a next step for the operator.
 fn explain_tls_error(error: std::io::Error) -> String {
     let advice = match error.to_string() {
         known if known.contains("UnknownIssuer") => {

@@ -22,7 +22,7 @@ pub struct HttpsProxy {
     provider: Uri,
 }
 
-/// Does not contain the value, which may have a password.
+/// `HTTPS_PROXY` is malformed. The error does not repeat the value, which may have a password.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "HTTPS_PROXY is not of the form http://[USER:PASSWORD@]HOST:PORT, with special characters percent-encoded"
@@ -30,7 +30,8 @@ pub struct HttpsProxy {
 struct UnusableProxy;
 
 impl HttpsProxy {
-    /// The proxy that this process's environment names for the provider. None: connect directly.
+    /// Returns the proxy that this process's environment names for the provider. None: connect
+    /// directly.
     pub fn from_environment(provider: &Endpoint) -> Option<HttpsProxy> {
         let variable = |names: [&str; 2]| {
             let mut values = names.into_iter().flat_map(std::env::var);
@@ -86,7 +87,8 @@ impl HttpsProxy {
         }))
     }
 
-    /// Returns a stream to the provider, or why there is none.
+    /// Opens a tunnel through the proxy, and returns the stream to the provider. The error says why
+    /// there is none.
     pub async fn connect(&self, net: &dyn Net) -> Result<BoxIo, String> {
         let stream = net.connect(&self.address).await;
         let stream = stream.map_err(|error| error.to_string())?;
@@ -94,8 +96,8 @@ impl HttpsProxy {
         tunnel.map(TokioIo::into_inner)
     }
 
-    /// The future is boxed, because the compiler cannot prove that a task which holds the connector
-    /// across an `await` is `Send`.
+    /// Sends `CONNECT` on the stream. The future is boxed, because the compiler cannot prove that a
+    /// task which holds the connector across an `await` is `Send`.
     fn open_tunnel(&self, stream: BoxIo) -> BoxFuture<'static, Result<TokioIo<BoxIo>, String>> {
         let mut stream = Some(stream);
         let connector = tower::service_fn(move |_: Uri| {

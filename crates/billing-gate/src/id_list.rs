@@ -3,13 +3,14 @@
 
 use billing_core::InvoiceId;
 
-/// Stripe's 500 characters of a metadata value hold no more ids. Further ones are ignored.
+/// The most ids that the gate reads from one list. The 500 characters of a metadata value at Stripe
+/// hold no more.
 const LISTED_MAX: usize = 250;
 const PUNCTUATION: [char; 4] = [',', ';', '|', '\n'];
 const WORDS: [&str; 3] = [" and ", " + ", " & "];
 
-/// The ids in a text such as `a,b`, `RE 1; RE 2`, `a b` or `["a","b"]`. Empty if it has fewer than
-/// two.
+/// Returns the ids in a text such as `a,b`, `RE 1; RE 2`, `a b` or `["a","b"]`. The result is empty
+/// if the text has fewer than two.
 pub fn listed_ids(text: &str) -> Vec<InvoiceId> {
     let words = WORDS.into_iter();
     let text = words.fold(text.to_owned(), |text, word| text.replace(word, ","));
@@ -30,7 +31,8 @@ pub(crate) fn is_punctuated(text: &str) -> bool {
     text.contains(PUNCTUATION) || WORDS.iter().any(|word| text.contains(word))
 }
 
-/// The text in the form of one id. A list that is too long for that loses its last ids.
+/// Converts the text into one `InvoiceId`. A list that is too long for that loses its last ids.
+/// None: no valid id is left.
 pub(crate) fn as_one_id(text: &str) -> Option<InvoiceId> {
     InvoiceId::new(text).ok().or_else(|| {
         let ids = listed_ids(text);

@@ -1,8 +1,24 @@
-//! The gate sends the requests to the payment provider and decides what each response proves. It is
-//! the only component that holds the provider's secret key. The ledger decides whether an invoice
-//! may be charged.
+//! The gate is billingd's adapter for payment providers. It sends the requests to the provider and
+//! decides what each response proves. It is the only component that holds the provider's secret
+//! key. The ledger decides whether an invoice may be charged.
 //!
 //! docs/internals/providers.md explains how a request is sent and how to add a provider.
+//!
+//! # Terms
+//!
+//! - **bill**: an invoice as the gate charges it, with the amount that is due.
+//! - **payer**: a customer's id at the provider, with a payment method.
+//! - **attempt**: one try to charge an invoice, with one idempotency key. It is *taken over* if
+//!   another lease holder may have used that key. The ledger *withdraws* it if the invoice is
+//!   cancelled or the amount due changes.
+//! - **send window**: the time in which the gate may send an attempt's key.
+//! - **object**: a single-use payment object, such as Stripe's PaymentIntent.
+//! - **direct charge**: a charge without such an object.
+//! - **order**: an application's charge request, which the ledger stores with the invoice.
+//! - **return**: a refund or a dispute.
+//! - **to strike** an entry: to void it.
+//! - **look**, as in [`LookSettings`]: the search for earlier payments before a charge.
+//! - **books**, as in [`BooksError`]: the account's transactions at the provider.
 
 mod assumptions;
 mod books;

@@ -18,17 +18,18 @@ use crate::port::{Attempt, BegunAttempt, LedgerPort};
 
 /// A ledger that applies each command at once.
 pub trait LocalLedger: Send + Sync {
+    /// Applies the command, and returns the ledger's reply.
     fn execute(&self, command: Command) -> Result<Reply, Failure>;
 
-    /// None: the ledger does not know the invoice.
+    /// Returns the invoice's current state. None: the ledger does not know the invoice.
     fn view(&self, invoice: &InvoiceId) -> Option<InvoiceView>;
 
-    /// The invoice's audit records, the oldest first.
+    /// Returns the invoice's audit records, the oldest first.
     fn audit_records(&self, _invoice: &InvoiceId) -> Vec<AuditRecord> {
         Vec::new()
     }
 
-    /// The time on the gate's clock.
+    /// Returns the time on the gate's clock.
     fn boottime(&self) -> BootTime;
 }
 

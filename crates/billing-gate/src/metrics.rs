@@ -51,6 +51,7 @@ impl KindCounts {
         KindCounts(kinds.iter().map(|kind| (*kind, 0.into())).collect())
     }
 
+    /// Adds one to the count of `kind`, which must be one of the kinds given to `new`.
     pub(crate) fn count(&self, kind: &str) {
         let found = self.0.iter().find(|(known, _)| *known == kind);
         debug_assert!(found.is_some(), "{kind} is not listed");
@@ -59,7 +60,7 @@ impl KindCounts {
         }
     }
 
-    /// Each kind with its count.
+    /// Returns each kind with its count.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let counts = self.0.iter();
         counts.map(|(kind, count)| (*kind, count.load(Ordering::Relaxed)))

@@ -16,16 +16,21 @@ pub(crate) struct Obstacle {
 pub(crate) enum ObstacleKind {
     NotConnected,
     RateLimited,
+    /// The provider refuses the secret key.
     KeyRefused,
+    /// Another payment of the invoice may still succeed, or the gate could not check for one.
     EarlierPayments,
     AmountChanged,
+    /// The customer has not completed 3-D Secure yet.
     AwaitsCustomer,
+    /// The provider knows the attempt's idempotency key with other parameters.
     KeyUsed,
+    /// A customer attempt has ended before its payment object was recorded.
     NotPrepared,
 }
 
 impl ObstacleKind {
-    /// The code that the ledger stores with the attempt. `refusal_kind` must know it.
+    /// Returns the code that the ledger stores with the attempt. `refusal_kind` must know it.
     pub fn code(self) -> &'static str {
         match self {
             Self::NotConnected => "not_connected",
@@ -55,11 +60,13 @@ impl Obstacle {
         }
     }
 
-    /// An obstacle that concerns only this attempt, so the next one may begin at once.
+    /// Creates an obstacle without a wait. It concerns only this attempt, so the next one may begin
+    /// at once.
     pub fn brief(kind: ObstacleKind, why: &str) -> Obstacle {
         Obstacle::new(kind, why.to_owned(), Duration::ZERO)
     }
 
+    /// Whether the provider has refused the secret key.
     pub fn key_refused(&self) -> bool {
         self.kind == ObstacleKind::KeyRefused
     }

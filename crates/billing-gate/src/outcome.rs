@@ -3,6 +3,7 @@
 use billing_core::{Charged, DeclineCode, Detail, InvoiceStatus, Rejection};
 use billing_proto::Failure;
 
+/// How one charge has ended, and whether the ledger has recorded that.
 #[derive(Debug)]
 pub enum Outcome {
     /// Money moved, and the ledger has recorded it. `earlier`: the gate found a payment that was
@@ -28,7 +29,8 @@ pub enum Outcome {
     Pending { status: InvoiceStatus },
     /// A look-up found no charge. The ledger decided whether that ends the attempt.
     NothingFound { status: InvoiceStatus },
-    /// The attempt's object is cancelled. The next attempt creates another one.
+    /// The attempt's payment object (PaymentIntent) is cancelled. The next attempt creates another
+    /// one.
     ObjectCancelled { status: InvoiceStatus },
     /// The outcome is unknown. The next lease holder continues the attempt with the same key.
     /// `settled`: the ledger has recorded this, which ended the lease.
@@ -37,7 +39,7 @@ pub enum Outcome {
     LeaseLost,
     /// The ledger refused the attempt. Nothing was sent.
     Refused(Rejection),
-    /// BeginCharge got no usable answer. Nothing was sent.
+    /// The command that begins the attempt got no usable answer. Nothing was sent to the provider.
     NotBegun(Failure),
     /// Money moved, and the ledger has not recorded it. The next lease holder finds the payment by
     /// its object or its key.
@@ -45,7 +47,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// The name in traces.
+    /// Returns the outcome's name in traces.
     pub fn name(&self) -> &'static str {
         match self {
             Outcome::Charged { .. } => "charged",
@@ -73,12 +75,14 @@ impl Outcome {
         self.has_wrong_term("fingerprint")
     }
 
-    /// The released `Rejection` names the term only by its field in the gRPC API.
+    /// Whether the ledger has refused the attempt because the term `name` differs. `Rejection`
+    /// names a term only by its field in the gRPC API.
     fn has_wrong_term(&self, name: &str) -> bool {
         matches!(self, Outcome::Refused(Rejection::WrongTerms { field, .. }) if field == name)
     }
 
-    /// False: the caller has to release the lease.
+    /// Whether the ledger has ended the lease when it recorded this outcome. If not, the caller has
+    /// to release the lease.
     pub fn ended_the_lease(&self) -> bool {
         match self {
             Outcome::Declined { .. }
@@ -87,7 +91,8 @@ impl Outcome {
             | Outcome::Pending { .. }
             | Outcome::NothingFound { .. }
             | Outcome::InDoubt { settled: true, .. } => true,
-            // If a webhook has reported it first, or a part is still due, the lease may stand.
+            // The lease may still be held if a webhook has reported the outcome first, or if a part
+            // of the invoice is still due.
             Outcome::Charged { status, .. } | Outcome::ObjectCancelled { status } => {
                 *status != InvoiceStatus::Processing
             }

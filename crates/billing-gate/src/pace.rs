@@ -25,9 +25,9 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 /// A wait that is long enough to report in `slowed`. Concurrent requests always wait a little.
 const WAIT_NOTICED: Duration = Duration::from_millis(100);
-/// An urgent request may take each turn this much earlier than the others, and so gets it.
+/// An urgent request may be sent this much earlier than an ordinary one, so it wins each free slot.
 const HEAD_START: Duration = Duration::from_millis(2);
-/// How often `let_others_go` looks at the queues.
+/// How often `let_others_go` checks the queues.
 const QUEUES_CHECKED_EVERY: Duration = Duration::from_millis(50);
 
 /// The provider's limits as requests per second.
@@ -50,13 +50,14 @@ pub enum Slowed {
 
 /// Number of operations with rate limits of their own.
 pub const OPERATIONS: usize = 8;
-/// The operation of searches.
+/// The number of the operation that searches. See `ProviderCall::operation`.
 pub const SEARCH: usize = 6;
-/// Stripe allows 20 searches a second, and 25 requests to each other operation.
+/// The rate of searches as a fraction of `each_operation`. Stripe allows 20 searches a second, and
+/// 25 requests to each other operation.
 const SEARCH_SHARE: f64 = 0.8;
 const CHARGES_PER_SEARCH: f64 = 10.0;
 
-/// Decides when the next request may be sent.
+/// The gate's rate limiter. Decides when the next request may be sent.
 pub struct RequestPace {
     env: Env,
     /// `each_operation` is at most `all`.
@@ -73,6 +74,7 @@ struct Queues {
     common: tokio::sync::Mutex<()>,
 }
 
+/// What the rate limiter knows about recent requests and pauses.
 struct State {
     share: Share,
     all: Limit,
@@ -89,9 +91,9 @@ struct State {
 pub struct PacedRequest {
     operation: usize,
     at: MonoTime,
-    /// The share of the limits that the gate allowed itself.
+    /// The fraction of the limits that the gate allowed itself.
     allowed: f64,
-    /// The share of its busiest limit that it used in each of the last two `WINDOW`s.
+    /// The fraction of its busiest limit that the gate used in each of the last two `WINDOW`s.
     used: [f64; 2],
 }
 
@@ -119,8 +121,9 @@ impl RequestPace {
         }
     }
 
-    /// Returns when a request to this operation may be sent. The request joins the common queue
-    /// only when its operation allows it, so that it delays no other operation.
+    /// Waits until a request to this operation may be sent, and counts the request. It joins the
+    /// common queue only when its operation's limit allows it, so that it delays no other
+    /// operation.
     pub async fn wait(&self, operation: usize) -> PacedRequest {
         let (queues, head_start) = self.queues();
         self.sleep_until(|state, _| state.paused_until).await;
@@ -138,7 +141,8 @@ impl RequestPace {
 
             let (mut state, now) = (self.state.lock(), self.env.clock.monotonic());
             let allowed = state.share.at(now);
-            // A request of the other queues, or a 429, may have taken the turn meanwhile.
+            // A request of the other queues may have taken the slot meanwhile, or a 429 may have
+            // moved it.
             if own_turn(&state, allowed).max(common_turn(&state, allowed)) > now {
                 continue;
             }
@@ -160,7 +164,7 @@ impl RequestPace {
         }
     }
 
-    /// The queues of the current task, and their head start.
+    /// Returns the queues for the urgency of the current task, and their head start.
     fn queues(&self) -> (&Queues, Duration) {
         match is_urgent() {
             true => (&self.urgent, HEAD_START),
@@ -168,7 +172,7 @@ impl RequestPace {
         }
     }
 
-    /// Returns when no request of the same urgency waits. The caller must limit the time.
+    /// Waits until no other request of the same urgency is queued. The caller must limit the time.
     pub async fn let_others_go(&self) {
         let queues = &self.queues().0.of_operation;
         while queues.iter().any(|queue| queue.try_lock().is_err()) {
@@ -176,7 +180,8 @@ impl RequestPace {
         }
     }
 
-    /// `time` gets the gate's share. Asks it again after each sleep, because a 429 may have moved it.
+    /// Sleeps until the time that `time` computes from the state and the allowed fraction of the
+    /// limits. Computes it again after each sleep, because a 429 may have moved it.
     async fn sleep_until(&self, time: impl Fn(&State, f64) -> MonoTime) {
         loop {
             let left = {
@@ -190,8 +195,9 @@ impl RequestPace {
         }
     }
 
-    /// Lowers the rates, because the provider refused this request with 429. False: the gate has to
-    /// pause, because it knows no limit to lower or the provider has accepted no recent request.
+    /// Lowers the gate's rates, because the provider refused this request with 429. Returns false
+    /// if the gate has to pause instead: it knows no limit to lower, or the provider has accepted
+    /// no recent request.
     pub fn slow_down(&self, refused: &PacedRequest) -> bool {
         if self.rates.each_operation.is_infinite() {
             return false;
@@ -206,8 +212,8 @@ impl RequestPace {
         state.all.used(Duration::ZERO, now) > 0.0
     }
 
-    /// How many waiting charges keep the provider busy: those that one operation may send in a
-    /// second, and those that wait for a shared search. `usize::MAX` without a limit.
+    /// Returns how many waiting charges keep the provider busy: those that one operation may send
+    /// in a second, and those that wait for a shared search. `usize::MAX` without a limit.
     pub fn backlog_wanted(&self) -> usize {
         let share = self.state.lock().share.at(self.env.clock.monotonic());
         let per_second = self.rates.each_operation * share;
@@ -232,12 +238,12 @@ impl RequestPace {
         pause
     }
 
-    /// Makes the next pause short again. For every ordinary response.
+    /// Makes the next pause short again. The gate calls this after every ordinary response.
     pub fn reset_pauses(&self) {
         self.state.lock().pauses = 0;
     }
 
-    /// None: nothing holds requests back at the moment.
+    /// Returns why requests are delayed at the moment. None: they are not.
     pub fn slowed(&self) -> Option<Slowed> {
         let now = self.env.clock.monotonic();
         let state = self.state.lock();

@@ -17,14 +17,15 @@ pub struct Payer {
 }
 
 impl Payer {
-    /// For look-ups, which compare only the amount and the currency.
+    /// A payer without a customer or a method. For look-ups, which compare only the amount and the
+    /// currency.
     pub(crate) const NONE: Payer = Payer {
         provider_customer: None,
         payment_method: String::new(),
     };
 
-    /// Charges under this Stripe mandate, as Canadian bank debits require. Ignores a text that does
-    /// not begin with `mandate_`, such as an empty cell or a bank's own reference.
+    /// Returns the payer with this Stripe mandate, as Canadian bank debits require. Ignores a text
+    /// that does not begin with `mandate_`, such as an empty cell or a bank's own reference.
     #[must_use]
     pub fn with_mandate(mut self, mandate: &str) -> Payer {
         if mandate.starts_with(MANDATE_PREFIX) {
@@ -33,6 +34,7 @@ impl Payer {
         self
     }
 
+    /// Splits `payment_method` into the id of the method and that of its mandate.
     pub(crate) fn method_and_mandate(&self) -> (&str, Option<&str>) {
         match self.payment_method.split_once([' ', '+']) {
             Some((method, mandate)) if mandate.starts_with(MANDATE_PREFIX) => {
@@ -42,6 +44,7 @@ impl Payer {
         }
     }
 
+    /// Whether the payer names no method, so that the gate must read the customer's default one.
     pub(crate) fn uses_default_method(&self) -> bool {
         self.method_and_mandate().0.is_empty()
     }
@@ -58,6 +61,7 @@ pub enum PayerChoice {
     Withheld(String),
 }
 
+/// How each customer of the ledger pays.
 #[derive(Clone, Debug)]
 pub enum Payers {
     /// All customers pay in the same way, for tests and demos.
@@ -69,7 +73,7 @@ pub enum Payers {
 }
 
 impl Payers {
-    /// None: the customer is not listed and cannot be charged yet.
+    /// Returns how the customer pays. None: the customer is not listed and cannot be charged yet.
     pub fn of(&self, customer: &CustomerId) -> Option<Payer> {
         match self {
             Payers::Everyone(payer) => Some(payer.clone()),

@@ -23,6 +23,7 @@ pub struct Attempt {
     /// An operator has cancelled the invoice, or the amount due has changed. The gate cancels the
     /// payment at the provider and charges nothing.
     pub withdrawn: bool,
+    /// The single-use payment object (PaymentIntent) that the ledger has recorded.
     pub object: Option<ObjectId>,
     /// Another gate may have sent requests with this key.
     pub taken_over: bool,
@@ -46,7 +47,7 @@ pub struct Account {
 }
 
 impl Account {
-    /// The arguments are fields of the attempt's terms.
+    /// Creates the account of an attempt from the fields of its terms.
     pub fn new(
         provider: ProviderId,
         account: AccountId,
@@ -62,7 +63,7 @@ impl Account {
     }
 }
 
-/// A worker has met a ledger, an attempt or an event of the other mode.
+/// A worker in test mode has met a live ledger, attempt or event, or the other way round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ModeConflict {
@@ -73,7 +74,7 @@ pub enum ModeConflict {
 }
 
 impl ModeConflict {
-    /// None: both have the same mode.
+    /// Returns the conflict between the worker's mode and the other one. None: both are the same.
     pub fn between(worker_live: bool, other_live: bool) -> Option<ModeConflict> {
         match (worker_live, other_live) {
             (false, true) => Some(ModeConflict::TestOnLive),
@@ -108,7 +109,7 @@ impl From<&ChargeAttempt> for Attempt {
     }
 }
 
-/// An open attempt with its send window.
+/// An open attempt with its send window, the time in which the gate may use its idempotency key.
 #[derive(Clone, Debug)]
 pub struct BegunAttempt {
     pub attempt: Attempt,
@@ -130,7 +131,7 @@ pub trait LedgerPort: Send + Sync {
         terms: &Terms,
     ) -> impl Future<Output = Result<BegunAttempt, Failure>> + Send;
 
-    /// As `begin`, and refused unless `amount` is what is due.
+    /// Opens an attempt as `begin` does. The ledger refuses it unless `amount` is what is due.
     fn begin_payment(
         &self,
         invoice: &InvoiceId,
@@ -149,7 +150,8 @@ pub trait LedgerPort: Send + Sync {
         async { Ok(v1::InvoiceBalance::default()) }
     }
 
-    /// As `balance`, in the order of `invoices`. The balance of an unknown id is empty.
+    /// Reads several invoices as `balance` does, in the order of `invoices`. The balance of an
+    /// unknown id is empty.
     fn balances(
         &self,
         invoices: &[InvoiceId],
@@ -157,7 +159,7 @@ pub trait LedgerPort: Send + Sync {
         read_each(self, invoices)
     }
 
-    /// The invoice's audit records that the ledger still has, the oldest first.
+    /// Reads the invoice's audit records that the ledger still has, the oldest first.
     fn history(
         &self,
         _invoice: &InvoiceId,
@@ -183,7 +185,8 @@ pub trait LedgerPort: Send + Sync {
         }
     }
 
-    /// As `record`, for a payment that awaits its debt or lists other invoices.
+    /// Records an entry as `record` does, for a payment whose invoice is not submitted yet, or that
+    /// lists other invoices.
     fn record_money(
         &self,
         money: RecordMoney,
@@ -191,7 +194,7 @@ pub trait LedgerPort: Send + Sync {
         self.record(money.record)
     }
 
-    /// Strikes an entry, so that it no longer counts.
+    /// Strikes (voids) an entry, so that it no longer counts.
     fn strike(
         &self,
         _invoice: &InvoiceId,
@@ -201,7 +204,8 @@ pub trait LedgerPort: Send + Sync {
         async { Err(no_balances()) }
     }
 
-    /// Records the object unless another one is recorded already. Returns the recorded one.
+    /// Records the attempt's payment object unless another one is recorded already. Returns the
+    /// recorded one.
     fn attach(
         &self,
         invoice: &InvoiceId,
@@ -218,8 +222,8 @@ pub trait LedgerPort: Send + Sync {
         outcome: Outcome,
     ) -> impl Future<Output = Result<InvoiceStatus, Failure>> + Send;
 
-    /// Whether the payment was struck from the invoice. False is the safe answer: the gate then
-    /// reports the payment and charges nothing.
+    /// Whether the payment was struck (voided) from the invoice. False is the safe answer: the gate
+    /// then reports the payment and charges nothing.
     fn is_struck(
         &self,
         _invoice: &InvoiceId,
@@ -238,7 +242,8 @@ pub trait LedgerPort: Send + Sync {
     ) -> impl Future<Output = Result<InvoiceStatus, Failure>> + Send;
 }
 
-/// The balance is empty if the ledger lacks the invoice, as after a restore.
+/// Reads the invoice's balance. Returns an empty one if the ledger lacks the invoice, as after a
+/// restore.
 pub(crate) async fn read_or_empty(
     ledger: &(impl LedgerPort + ?Sized),
     invoice: &InvoiceId,
@@ -252,6 +257,8 @@ pub(crate) async fn read_or_empty(
     }
 }
 
+/// Reads the balances with one request each, in the order of `invoices`. The balance of an unknown
+/// id is empty.
 pub(crate) async fn read_each(
     ledger: &(impl LedgerPort + ?Sized),
     invoices: &[InvoiceId],
@@ -269,6 +276,7 @@ fn no_balances() -> Failure {
 
 /// The lease on the invoice that is charged.
 pub trait HeldLease: Send + Sync {
+    /// Returns the lease's fencing token.
     fn token(&self) -> FencingToken;
 
     /// False once the lease may have expired. Reads the local clock only.

@@ -165,8 +165,8 @@ impl TryFrom<Vec<String>> for Waits {
     }
 }
 
-/// The `amount_max` of every profile in the first release, which operators' copies still contain.
-/// It is ignored, because it refuses ordinary amounts in rupiah and forint.
+/// The `amount_max` of every profile in billingd 0.1, which operators' copies still contain. The
+/// gate ignores it, because it refuses ordinary amounts in rupiah and forint.
 const AMOUNT_MAX_ONCE_SHIPPED: u64 = 99_999_999;
 
 /// The schedule for decline codes without a schedule of their own.
@@ -183,7 +183,7 @@ impl Default for Retries {
 }
 
 impl Retries {
-    /// The schedule after a decline with this code.
+    /// Returns the waits between the retries after a decline with this code.
     #[must_use]
     pub fn after(&self, code: &str) -> RetryWaits {
         let waits = self.0.get(code).or_else(|| self.0.get(ANY_CODE));
@@ -211,7 +211,8 @@ pub enum ProfileError {
 }
 
 impl Profile {
-    /// Reads one profile from a TOML table and checks it.
+    /// Parses the TOML text `table`, and returns its profile `name`. Fails if that profile's fields
+    /// contradict each other.
     pub fn named(name: &str, table: &str) -> Result<Profile, ProfileError> {
         let mut profiles: BTreeMap<String, Profile> = toml::from_str(table)?;
         let Some(profile) = profiles.remove(name) else {
@@ -225,12 +226,14 @@ impl Profile {
         Ok(profile)
     }
 
-    /// False: the provider carries out every request that it gets, so the gate sends one at most.
+    /// Whether the provider remembers idempotency keys. If not, it carries out every request that
+    /// it gets, so the gate sends one at most.
     pub fn keeps_keys(&self) -> bool {
         !self.key_retention.is_zero()
     }
 
-    /// The operator's own limit, if there is one. The provider enforces its limits itself.
+    /// Returns the largest amount that the operator allows, if there is one. The provider enforces
+    /// its own limits itself.
     pub fn amount_max(&self) -> Option<u64> {
         self.amount_max
             .filter(|max| *max != AMOUNT_MAX_ONCE_SHIPPED)
@@ -242,7 +245,7 @@ impl Profile {
         self.look_up && !self.late_completion.unwrap_or(!self.single_use_object)
     }
 
-    /// The provider's rate limits in live or in test mode.
+    /// Returns the provider's rate limits in live or in test mode.
     pub fn rates(&self, live: bool) -> Rates {
         let rate = |limit: Option<u32>| limit.map_or(f64::INFINITY, f64::from);
         Rates {
@@ -251,6 +254,8 @@ impl Profile {
         }
     }
 
+    /// Fails if the profile's fields contradict each other. `name` is the profile's name, for the
+    /// error.
     pub(crate) fn check(&self, name: &str) -> Result<(), ProfileError> {
         let contradiction = |what: String| ProfileError::Contradiction {
             name: name.to_owned(),

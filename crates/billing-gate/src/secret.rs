@@ -63,7 +63,8 @@ impl SecretKey {
         self.0.starts_with(prefix)
     }
 
-    /// The mode that any provider's key names in its prefix, as in `live_...` or `sk_sbox_...`.
+    /// Returns the mode that any provider's key names in its prefix, as in `live_...` or
+    /// `sk_sbox_...`. None: it names none.
     pub(crate) fn named_mode(&self) -> Option<KeyMode> {
         let (prefix, _) = self.0.rsplit_once(['_', '-'])?;
         let mut words = prefix.split(['_', '-']).take(2);
@@ -74,14 +75,14 @@ impl SecretKey {
         })
     }
 
-    /// The `Authorization` header, marked as sensitive. Replaces `{key}` in the template.
+    /// Returns the `Authorization` header, marked as sensitive. Replaces `{key}` in the template.
     pub(crate) fn authorization(&self, template: &str) -> Result<HeaderValue, http::Error> {
         let mut value = HeaderValue::from_str(&template.replace("{key}", &self.0))?;
         value.set_sensitive(true);
         Ok(value)
     }
 
-    /// Replaces the key in the text by `[key]`.
+    /// Returns the text with each occurrence of the key replaced by `[key]`.
     pub(crate) fn hidden_in(&self, text: Bytes) -> Bytes {
         let key = self.0.as_bytes();
         if !text.windows(key.len()).any(|part| part == key) {

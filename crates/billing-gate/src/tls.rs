@@ -27,7 +27,8 @@ pub struct TlsHandshake {
 }
 
 impl TlsHandshake {
-    /// `authority`: a PEM file whose certificates are trusted instead of the public authorities.
+    /// Prepares the handshakes with `host`. `authority` is a PEM file whose certificates are
+    /// trusted instead of the public CAs.
     pub fn new(host: &str, authority: Option<&Path>) -> Result<TlsHandshake, TlsError> {
         let bare = host.trim_start_matches('[').trim_end_matches(']');
         let name = ServerName::try_from(bare.to_owned()).map_err(|_| TlsError::Name {
@@ -56,7 +57,8 @@ impl TlsHandshake {
         })
     }
 
-    /// Returns once the server has proven the host's name. Sends no byte of a request.
+    /// Performs the handshake, and returns the encrypted stream once the server has proven the
+    /// host's name. Sends no byte of a request.
     pub async fn run(&self, io: BoxIo) -> std::io::Result<BoxIo> {
         let stream = self.connector.connect(self.name.clone(), io).await?;
         Ok(Box::new(stream))

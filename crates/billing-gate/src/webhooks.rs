@@ -5,8 +5,10 @@ use billing_core::{IdempotencyKey, InvoiceId, ObjectId};
 use billing_proto::Failure;
 use ring::hmac;
 
-/// A provider's form of webhooks. Every method is a pure function of its arguments.
+/// Verifies and parses one provider's webhook events. Every method is a pure function of its
+/// arguments.
 pub trait WebhookFormat: Send + Sync {
+    /// Returns the provider's name and the header with its signature.
     fn sender(&self) -> WebhookSender;
 
     /// Checks that one of the secrets has signed `body` near `now_s` (Unix seconds).
@@ -18,7 +20,7 @@ pub trait WebhookFormat: Send + Sync {
         now_s: u64,
     ) -> Result<(), BadSignature>;
 
-    /// Reads a body that is verified. The error says why it is not an event.
+    /// Parses a body that is verified. The error says why it is not an event.
     fn read(&self, body: &[u8]) -> Result<Event, String>;
 }
 
@@ -77,11 +79,11 @@ pub struct ReportedPayment {
     pub invoice: InvoiceId,
     /// A different id under the second metadata key.
     pub second_invoice: Option<InvoiceId>,
-    /// The key of the attempt that created it. None: another program or the first release did.
+    /// The key of the attempt that created it. None: another program or billingd 0.1 created it.
     pub key: Option<IdempotencyKey>,
 }
 
-/// The provider need not send the event again.
+/// What the gate has done with an event. In both cases the provider need not send the event again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Receipt {
     /// The cluster has committed the fact.
@@ -105,7 +107,7 @@ pub enum EventError {
 }
 
 impl EventError {
-    /// The text without its words about an event, for callers that handle none.
+    /// Returns the cause without the words about an event, for callers that handle no event.
     pub(crate) fn reason(&self) -> String {
         match self {
             EventError::Signature(bad) => bad.to_string(),
@@ -128,10 +130,10 @@ impl From<Failure> for EventError {
     }
 }
 
-/// Reads the payers that only the rows of a table know.
+/// Reads the payer of an invoice from its row in the merchant's SQL table.
 pub trait RowPayers: Send + Sync {
-    /// The provider's id of the customer of this debt from `source`. None: no row names one. The
-    /// error says why the row cannot be read now.
+    /// Returns the provider's id of the customer of the invoice `debt`, from the table `source`.
+    /// None: no row names one. The error says why the row cannot be read now.
     fn provider_customer<'a>(
         &'a self,
         source: &'a str,

@@ -1,4 +1,4 @@
-//! Experiments with what the provider reports: charges, declines, look-ups and lists.
+//! Experiments that test what the provider reports: charges, declines, look-ups and lists.
 
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use crate::provider::{PaymentState, PaymentsQuery, ProviderAnswer, RetryAdvice, 
 /// The longest `look_up_lag` that the check waits for.
 const LAG_MAX: Duration = Duration::from_secs(10);
 
+/// Checks that a good card pays the amount and the currency that were asked for.
 pub async fn charge(probe: &Probe) -> Tested {
     let attempt = probe.prepare(Card::Good).await?;
     let (bill, reply) = (&attempt.bill, probe.send(&attempt).await?);
@@ -24,6 +25,7 @@ pub async fn charge(probe: &Probe) -> Tested {
     }
 }
 
+/// Checks that a look-up shows a charge within the profile's `look_up_lag`.
 pub async fn look_up(probe: &Probe) -> Tested {
     let profile = probe.profile();
     needs(profile.look_up, "the profile has look_up = false")?;
@@ -40,7 +42,8 @@ pub async fn look_up(probe: &Probe) -> Tested {
     }
 }
 
-/// Two ledgers see each other's objects only if the list shows one before it is confirmed.
+/// Checks that the customer's list shows a new payment object at once, before and after its
+/// confirmation. Only then do two ledgers see each other's objects.
 pub async fn list(probe: &Probe) -> Tested {
     needs(probe.profile().single_use_object, NO_OBJECTS)?;
     let attempt = probe.prepare(Card::Good).await?;
@@ -76,7 +79,8 @@ async fn expect_listed(probe: &Probe, attempt: &TestAttempt, state: PaymentState
     }
 }
 
-/// Sends the gate's largest query. Expects no hit, because Stripe's search lags by up to an hour.
+/// Checks that the provider accepts the gate's largest search query. Expects no hit, because
+/// Stripe's search lags by up to an hour.
 pub async fn search(probe: &Probe) -> Tested {
     needs(probe.is_stripe(), "the gate searches only at Stripe")?;
     let attempt = probe.begin(Card::Good)?;
@@ -99,6 +103,7 @@ pub async fn search(probe: &Probe) -> Tested {
     Ok(())
 }
 
+/// Checks that a payment shows its partial refund at once.
 pub async fn refund(probe: &Probe) -> Tested {
     needs(probe.is_stripe(), "the gate reads refunds only at Stripe")?;
     let (attempt, charged) = probe.paid().await?;
@@ -119,6 +124,8 @@ pub async fn refund(probe: &Probe) -> Tested {
     }
 }
 
+/// Checks that a bank's decline is reported as one. At Stripe, also checks its code and whether it
+/// allows a retry.
 pub async fn decline(probe: &Probe) -> Tested {
     if !probe.is_stripe() {
         return expect_decline(probe, Card::NoFunds, |_, _| true).await;
@@ -130,6 +137,7 @@ pub async fn decline(probe: &Probe) -> Tested {
     expect_decline(probe, Card::Lost, lost).await
 }
 
+/// Checks that a card that needs 3-D Secure is declined for good while the customer is absent.
 pub async fn authentication(probe: &Probe) -> Tested {
     needs(probe.profile().single_use_object, NO_OBJECTS)?;
     expect_decline(probe, Card::Challenged, |code, retry| {
@@ -139,7 +147,8 @@ pub async fn authentication(probe: &Probe) -> Tested {
     .await
 }
 
-/// The object must show the decline too, for a gate that has lost the response.
+/// Charges the card, and checks that the bank declines with a code and an advice that `fits`
+/// accepts. The object must show the decline too, for a gate that has lost the response.
 async fn expect_decline(probe: &Probe, card: Card, fits: fn(&str, RetryAdvice) -> bool) -> Tested {
     let attempt = probe.prepare(card).await?;
     let reply = probe.send(&attempt).await?;

@@ -1,4 +1,4 @@
-//! Experiments with idempotency keys.
+//! Experiments that test how the provider treats idempotency keys.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use crate::provider::test_mode::Card;
 
 const CONCURRENT_REQUESTS: usize = 4;
 
+/// Checks that a repeated request with the same key gets the same object or payment.
 pub async fn replay(probe: &Probe) -> Tested {
     needs_keys(probe)?;
     let mut attempt = probe.begin(Card::Good)?;
@@ -22,6 +23,7 @@ pub async fn replay(probe: &Probe) -> Tested {
     Ok(())
 }
 
+/// Checks that a used key with twice the amount makes no second payment.
 pub async fn other_parameters(probe: &Probe) -> Tested {
     needs_keys(probe)?;
     let attempt = probe.begin(Card::Good)?;
@@ -44,6 +46,7 @@ pub async fn other_parameters(probe: &Probe) -> Tested {
     }
 }
 
+/// Checks that concurrent requests with one key create one object or payment.
 pub async fn race(probe: &Probe) -> Tested {
     needs_keys(probe)?;
     let attempt = probe.begin(Card::Good)?;
@@ -60,6 +63,7 @@ pub async fn race(probe: &Probe) -> Tested {
     })
 }
 
+/// Checks that the provider stores a decline, and repeats it for the same key.
 pub async fn sticky_decline(probe: &Probe) -> Tested {
     let sticky = probe.profile().sticky_declines;
     needs(sticky, "the profile has sticky_declines = false")?;
@@ -91,6 +95,8 @@ async fn accepted(probe: &Probe, attempt: &TestAttempt) -> Tested<Reply> {
     }
 }
 
+/// Sends the attempt's next request twice, and returns the first answer. Fails if the second one
+/// names another object or payment.
 async fn send_twice(probe: &Probe, attempt: &TestAttempt) -> Tested<ProviderAnswer> {
     let first = accepted(probe, attempt).await?;
     let second = probe.send(attempt).await?;

@@ -21,7 +21,7 @@ use crate::config::GateConfig;
 
 type Experiment = for<'a> fn(&'a Probe) -> BoxFuture<'a, Tested>;
 
-/// Name, statement and experiment. Scripts may rely on the names.
+/// Each assumption's name, its description and its experiment. Scripts may rely on the names.
 #[rustfmt::skip]
 const ASSUMPTIONS: &[(&str, &str, Experiment)] = &[
     ("charge", "a good card pays the amount that was asked for",
@@ -62,6 +62,7 @@ const ASSUMPTIONS: &[(&str, &str, Experiment)] = &[
         |probe| Box::pin(answers::authentication(probe))),
 ];
 
+/// Tests the provider with test payments, and returns a report with one row for each assumption.
 /// Runs the experiments one after the other, then removes their objects at the provider. Begins no
 /// further experiment once `stopped` returns true.
 pub async fn check_assumptions(

@@ -1,5 +1,5 @@
-//! Experiments with single-use objects. Each attempt has a key of its own, so that only the object
-//! can prevent a second charge.
+//! Experiments that test single-use payment objects (PaymentIntents). Each attempt has an
+//! idempotency key of its own, so that only the object can prevent a second charge.
 
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ const CONCURRENT_CONFIRMATIONS: u32 = 4;
 /// Lets the cancellation arrive while the provider asks the bank.
 const CANCELLATION_DELAY: Duration = Duration::from_millis(50);
 
+/// Checks that a paid object cannot be paid again.
 pub async fn one_success(probe: &Probe) -> Tested {
     needs(probe.profile().single_use_object, NO_OBJECTS)?;
     let (first, _) = probe.paid().await?;
@@ -19,6 +20,7 @@ pub async fn one_success(probe: &Probe) -> Tested {
     expect_charges(probe, &first, 1).await
 }
 
+/// Checks that concurrent confirmations of one object make one charge.
 pub async fn confirm_race(probe: &Probe) -> Tested {
     needs(probe.profile().single_use_object, NO_OBJECTS)?;
     let first = probe.prepare(Card::Good).await?;
@@ -29,11 +31,13 @@ pub async fn confirm_race(probe: &Probe) -> Tested {
     race.judge(expect_charges(probe, &first, 1).await)
 }
 
+/// Checks that a cancelled object cannot be paid.
 pub async fn cancel(probe: &Probe) -> Tested {
     needs_cancel(probe)?;
     cancel_for_good(probe, &probe.prepare(Card::Good).await?).await
 }
 
+/// Checks that a paid object cannot be cancelled.
 pub async fn cancel_paid(probe: &Probe) -> Tested {
     needs_cancel(probe)?;
     let (attempt, _) = probe.paid().await?;
@@ -44,6 +48,7 @@ pub async fn cancel_paid(probe: &Probe) -> Tested {
     }
 }
 
+/// Checks that a confirmation and a concurrent cancellation do not both succeed.
 pub async fn cancel_race(probe: &Probe) -> Tested {
     needs_cancel(probe)?;
     // On a slow network the provider may finish before a delayed cancellation arrives, and the
@@ -67,6 +72,7 @@ async fn cancel_after(probe: &Probe, delay: Duration) -> Tested {
     race.judge(expect_charges(probe, &attempt, expected).await)
 }
 
+/// Checks that an object that waits for 3-D Secure can be cancelled.
 pub async fn cancel_challenge(probe: &Probe) -> Tested {
     needs_cancel(probe)?;
     let mut attempt = probe.prepare(Card::Challenged).await?;
@@ -78,6 +84,7 @@ pub async fn cancel_challenge(probe: &Probe) -> Tested {
     }
 }
 
+/// Checks that a declined object can be paid with another card.
 pub async fn retry(probe: &Probe) -> Tested {
     needs(probe.profile().single_use_object, NO_OBJECTS)?;
     let first = probe.prepare(Card::NoFunds).await?;
@@ -97,7 +104,7 @@ fn needs_cancel(probe: &Probe) -> Tested {
     needs(probe.profile().cancel, "the profile has cancel = false")
 }
 
-/// Cancels the object, then tries to pay it.
+/// Cancels the object, and checks that it cannot be paid afterwards.
 async fn cancel_for_good(probe: &Probe, attempt: &TestAttempt) -> Tested {
     let cancelled = probe.cancel(attempt).await?;
     if !matches!(cancelled.answer, ProviderAnswer::Cancelled(_)) {
@@ -112,7 +119,8 @@ async fn cancel_for_good(probe: &Probe, attempt: &TestAttempt) -> Tested {
     }
 }
 
-/// Fewer charges do not break the assumption, but show that the experiment did not work.
+/// Checks that the object has `expected` successful charges. More break the assumption. Fewer only
+/// show that the experiment did not work.
 async fn expect_charges(probe: &Probe, attempt: &TestAttempt, expected: usize) -> Tested {
     let (object, count) = (attempt.object()?, probe.count_charges(attempt).await?);
     let why = format!("successful charges of {object}: {count}, not {expected}");

@@ -33,7 +33,7 @@ const LEDGER_ID: &str = "check-provider";
 /// How often a request is repeated after a 429.
 const REPEATS_MAX: u32 = 5;
 
-/// The test payments of a check.
+/// The currency and the payment methods of a check's test payments.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct CheckOptions {
@@ -80,10 +80,13 @@ pub enum CheckError {
 /// Why an experiment did not confirm its assumption.
 #[derive(Debug, thiserror::Error)]
 pub enum Shortfall {
+    /// The provider did the opposite.
     #[error("{0}")]
     Broken(String),
+    /// The experiment did not get far enough to tell.
     #[error("{0}")]
     Unknown(String),
+    /// The assumption does not apply to this provider.
     #[error("{0}")]
     Skipped(&'static str),
 }
@@ -96,7 +99,7 @@ impl From<OutOfBounds> for Shortfall {
 
 pub type Tested<T = ()> = Result<T, Shortfall>;
 
-/// Skips the experiment unless it `applies`.
+/// Skips the experiment with the reason `otherwise`, unless it `applies`.
 pub fn needs(applies: bool, otherwise: &'static str) -> Tested {
     applies.then_some(()).ok_or(Shortfall::Skipped(otherwise))
 }
@@ -118,6 +121,7 @@ impl TestAttempt {
         }
     }
 
+    /// Returns the attempt's payment object. Skips the experiment if there is none.
     pub fn object(&self) -> Tested<&ObjectId> {
         let skipped = Shortfall::Skipped(NO_OBJECTS);
         self.object.as_ref().ok_or(skipped)
@@ -134,7 +138,7 @@ pub struct Reply {
 }
 
 impl Reply {
-    /// The payment or the object that the response describes.
+    /// Returns the id of the payment or the object that the response describes.
     pub fn id(&self) -> Option<&str> {
         match &self.answer {
             ProviderAnswer::Charged(charged) => Some(charged.reference.as_str()),
@@ -146,12 +150,12 @@ impl Reply {
         }
     }
 
-    /// The response to `request` contradicts the assumption.
+    /// Returns the error for a response to `request` that contradicts the assumption.
     pub fn broken(&self, request: &str) -> Shortfall {
         Shortfall::Broken(self.describe(request))
     }
 
-    /// The response to `request` keeps the experiment from going on.
+    /// Returns the error for a response to `request` that keeps the experiment from going on.
     pub fn unknown(&self, request: &str) -> Shortfall {
         Shortfall::Unknown(self.describe(request))
     }
@@ -213,7 +217,8 @@ pub struct Probe {
 }
 
 impl Probe {
-    /// Refuses a live key before it connects. Creates the check's customer.
+    /// Creates a probe, and with PaymentIntents also the check's customer at Stripe. Refuses a live
+    /// key before it connects.
     pub async fn open(
         env: Env,
         config: GateConfig,
@@ -272,7 +277,7 @@ impl Probe {
         matches!(self.profile().api, Api::PaymentIntents | Api::Charges)
     }
 
-    /// The first attempt of a new invoice. Sends nothing.
+    /// Builds the first attempt of a new test invoice. Sends nothing.
     pub fn begin(&self, card: Card) -> Tested<TestAttempt> {
         let id = format!("{LEDGER_ID}-{:016x}", self.env.random.next_u64());
         let bill = Bill {
@@ -286,7 +291,7 @@ impl Probe {
         self.attempt(&bill, 1, card)
     }
 
-    /// A later attempt with another key, for the same invoice and object.
+    /// Builds a later attempt with another key, for the same invoice and object.
     pub fn again(&self, first: &TestAttempt, number: u32, card: Card) -> Tested<TestAttempt> {
         Ok(TestAttempt {
             object: first.object.clone(),
@@ -294,6 +299,7 @@ impl Probe {
         })
     }
 
+    /// Builds the attempt `number` that charges the bill to the card. Sends nothing.
     pub fn attempt(&self, bill: &Bill, number: u32, card: Card) -> Tested<TestAttempt> {
         let method = match card {
             _ if self.is_stripe() => Some(card.name(self.profile().api == Api::Charges)),
@@ -316,7 +322,8 @@ impl Probe {
         })
     }
 
-    /// An attempt whose next request charges. Creates its object, if the provider has objects.
+    /// Returns a new attempt whose next request charges. Creates its object, if the provider has
+    /// objects.
     pub async fn prepare(&self, card: Card) -> Tested<TestAttempt> {
         let mut attempt = self.begin(card)?;
         if self.profile().single_use_object {
@@ -329,7 +336,7 @@ impl Probe {
         Ok(attempt)
     }
 
-    /// A new invoice that is paid, and its payment.
+    /// Charges a new test invoice to a good card, and returns the attempt and its payment.
     pub async fn paid(&self) -> Tested<(TestAttempt, Charged)> {
         let attempt = self.prepare(Card::Good).await?;
         let reply = self.send(&attempt).await?;
@@ -344,17 +351,19 @@ impl Probe {
         self.call(attempt, self.next_call(attempt)).await
     }
 
+    /// Sends a call that moves no money, such as a look-up.
     pub async fn ask(&self, attempt: &TestAttempt, call: SafeCall<'_>) -> Tested<Reply> {
         self.call(attempt, Safe(call)).await
     }
 
+    /// Asks the provider to cancel the attempt's object.
     pub async fn cancel(&self, attempt: &TestAttempt) -> Tested<Reply> {
         self.ask(attempt, SafeCall::CancelObject(attempt.object()?))
             .await
     }
 
-    /// How many charges of the attempt's object have moved money or still may. The status of an
-    /// object would not show a second one.
+    /// Returns how many charges of the attempt's object have moved money or still may. It lists the
+    /// charges, because the status of an object would not show a second one.
     pub async fn count_charges(&self, attempt: &TestAttempt) -> Tested<usize> {
         let query = BooksQuery::Page(PageQuery {
             // The newest ones, and more than an experiment makes.
@@ -369,13 +378,14 @@ impl Probe {
         Ok(charges.filter(|it| it.object == attempt.object).count())
     }
 
-    /// Sends a request that the gate has no call for. Returns the id in the response.
+    /// Sends a request that only the check needs, such as a refund. Returns the id in the response.
     pub async fn arrange(&self, request: HttpRequest) -> Tested<String> {
         let response = self.exchange(request).await?;
         test_mode::id_in(&response).ok_or_else(|| self.failed(&response))
     }
 
-    /// Cancels the open objects, refunds the payments and deletes the customer. Returns what stays.
+    /// Cancels the open objects, refunds the payments and deletes the customer. Returns what it
+    /// could not remove, each with the reason.
     pub async fn clean_up(&self) -> Vec<String> {
         let mut left = Vec::new();
         let open = std::mem::take(&mut self.created.lock().open);
@@ -402,7 +412,7 @@ impl Probe {
         left
     }
 
-    /// The request that [`Probe::send`] sends.
+    /// Returns the call that [`Probe::send`] would send for the attempt.
     pub fn next_call<'a>(&self, attempt: &'a TestAttempt) -> ProviderCall<'a> {
         Money(match &attempt.object {
             Some(object) => MoneyCall::ConfirmObject(object),
@@ -416,6 +426,8 @@ impl Probe {
         Ok(self.record(attempt, call, response))
     }
 
+    /// Builds the HTTP request of a call. Narrows a list of transactions to the check's own
+    /// customer.
     pub fn request(&self, attempt: &TestAttempt, call: ProviderCall<'_>) -> Tested<HttpRequest> {
         let request = self.provider.request(call, attempt.context());
         let mut request = request.ok_or(Shortfall::Skipped("the provider has no such request"))?;
@@ -456,6 +468,7 @@ impl Probe {
         reply
     }
 
+    /// Waits for the rate limit, and returns an open connection.
     pub async fn connect(&self) -> Tested<ReadyConnection<'_>> {
         // All requests wait in one queue, at the rate of a single operation.
         self.pace.wait(0).await;
@@ -463,7 +476,8 @@ impl Probe {
         connection.map_err(|error| Shortfall::Unknown(error.to_string()))
     }
 
-    /// Repeats the request after a 429. Fails for a response that says nothing about the request.
+    /// Sends the request, and repeats it after a 429. Fails for a response that says nothing about
+    /// the request.
     async fn exchange(&self, request: HttpRequest) -> Tested<HttpResponse> {
         let mut repeats = 0;
         loop {
@@ -478,7 +492,8 @@ impl Probe {
         }
     }
 
-    /// Fails if the provider does not answer, refuses the key, or has an internal error.
+    /// Sends the request once on this connection. Fails if the provider does not answer, refuses
+    /// the key, or has an internal error.
     pub async fn send_once(
         &self,
         connection: ReadyConnection<'_>,
@@ -495,6 +510,7 @@ impl Probe {
         }
     }
 
+    /// Turns the provider's error response into an `Unknown` result.
     pub fn failed(&self, response: &HttpResponse) -> Shortfall {
         let mut error = self.provider.error_text(response);
         error.extend((self.provider.hints(response).message).map(|it| format!(": {it}")));

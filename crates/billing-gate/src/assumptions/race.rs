@@ -9,8 +9,8 @@ use http::{HeaderValue, StatusCode};
 use super::probe::{Probe, Reply, Shortfall, TestAttempt, Tested};
 use crate::provider::ProviderCall;
 
-/// `COUNT NAME`. The sandbox answers too fast for requests to overlap, so it holds these until all
-/// have arrived. Other providers ignore the header.
+/// A header with the value `COUNT NAME`. The sandbox answers too fast for requests to overlap, so
+/// it holds the requests of one name until `COUNT` have arrived. Other providers ignore the header.
 const RACE_HEADER: &str = "sandbox-race";
 
 /// The replies of a race, in the order of its requests.
@@ -21,8 +21,8 @@ pub struct Race {
 }
 
 impl Race {
-    /// Opens all connections first. Then sends the requests in their order, `gap` apart. Repeats
-    /// none, because a repeated request would come too late.
+    /// Sends the requests in their order, `gap` apart, and returns all replies. Opens all
+    /// connections first. Repeats no request, because a repeat would come too late.
     pub async fn run(
         probe: &Probe,
         calls: Vec<(&TestAttempt, ProviderCall<'_>)>,
@@ -56,7 +56,8 @@ impl Race {
         })
     }
 
-    /// A good `result` counts only if the requests overlapped. A broken assumption always counts.
+    /// Returns `result`, or `Unknown` if the requests did not overlap. A broken assumption always
+    /// counts.
     pub fn judge(&self, result: Tested) -> Tested {
         let admitted = self.replies.iter().filter(|reply| !is_rate_limited(reply));
         let why = match result {
@@ -70,7 +71,8 @@ impl Race {
     }
 }
 
-/// Stripe also answers 429 while another request changes the same object. That request did race.
+/// Whether the rate limit has kept the request out of the race. Stripe also answers 429 while
+/// another request changes the same object, but such a request did overlap.
 fn is_rate_limited(reply: &Reply) -> bool {
     reply.response.status == StatusCode::TOO_MANY_REQUESTS && !reply.hints.object_locked
 }

@@ -58,7 +58,7 @@ impl Verdict {
 }
 
 impl CheckReport {
-    /// How many assumptions have this verdict.
+    /// Returns how many assumptions have this verdict.
     pub fn count(&self, verdict: Verdict) -> usize {
         let rows = self.assumptions.iter();
         rows.filter(|row| row.verdict == verdict).count()

@@ -1,5 +1,6 @@
-//! Follows the list of all payments of the account, where a search lags or is refused. Remembers only
-//! when other programs have made payments that name an invoice, and changes nothing.
+//! Reads the list of all payments of the provider account, to make up for a search that lags or is
+//! refused. Remembers only the time and the invoice of other programs' payments, and changes
+//! nothing. A direct charge is one without a PaymentIntent.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,28 +13,32 @@ use super::Gate;
 use super::lists::{LOOK_BACK_S, NotListed, PaymentKind, first_page};
 use crate::provider::{Payment, PaymentsQuery};
 
-/// A search may lack a charge of this age. Stripe's lag is under a minute, but an hour in outages.
+/// The search may still miss a charge of this age. Stripe's search usually lags by under a minute,
+/// but by an hour in outages.
 const SEARCH_LAG_S: u64 = 3_600;
 /// How often a busy gate reads the account's new charges.
 const READ_EVERY: Duration = Duration::from_secs(5);
-/// A charge does not rely on a reading that began longer ago.
+/// The gate does not rely on a reading that began longer ago than this.
 const READING_AGE_MAX: Duration = Duration::from_secs(8);
-/// One charge reads this many pages for the others. The next one continues.
+/// The most pages that one charge reads on behalf of all charges. The next charge continues the
+/// reading.
 const PAGES_IN_PASSING_MAX: usize = 4;
-/// Instead of a search, one reading goes back this many pages, and leaves older payments out.
+/// The most pages of a reading that replaces a search. The reading misses older payments.
 const PAGES_FOR_SEARCH_MAX: usize = 100;
 /// Each reading overlaps the one before, because a payment is listed a moment after its creation.
 const OVERLAP_S: u64 = 5;
-/// Beyond this the oldest payment is forgotten.
+/// The most payments that one list remembers. Beyond this it forgets the oldest.
 const NAMED_MAX: usize = 20_000;
 
+/// What the gate has read so far of the account's lists of payments.
 #[derive(Default)]
 pub(super) struct AccountLists {
+    /// The direct charges that are too new for the search.
     new_direct: tokio::sync::Mutex<AccountList>,
-    /// From `new_direct`, for charges that must not wait for its reader: when the last complete
-    /// reading began, and the Unix second of the newest direct charge.
+    /// When the last complete reading of `new_direct` began, and the Unix second of its newest
+    /// direct charge. This copy lets a charge go on while another one reads the list.
     seen_direct: Mutex<Option<(BootTime, u64)>>,
-    /// By [`PaymentKind`].
+    /// The lists that replace a search, one for each [`PaymentKind`].
     for_search: [tokio::sync::Mutex<AccountList>; 2],
 }
 
@@ -45,7 +50,8 @@ struct AccountList {
     unfinished: Option<(PaymentsQuery, BootTime)>,
     /// The Unix second of the newest payment that was read.
     newest: u64,
-    /// The Unix second and the invoice of each payment that billingd's objects have not made.
+    /// The Unix second and the invoice of each payment that names one. Leaves out billingd's own
+    /// payments of the kind that this gate makes.
     named: BTreeSet<(u64, String)>,
 }
 
@@ -66,7 +72,9 @@ impl AccountList {
 }
 
 impl Gate {
-    /// False only if a complete and recent reading shows no direct charge that a search may lack.
+    /// Whether the account may have a direct charge that is too new for the search. Returns false
+    /// only if a complete and recent reading shows none. Reads the account's new charges first if
+    /// that is due.
     pub(super) async fn may_have_new_direct_charges(&self) -> bool {
         let (lists, clock) = (&self.account_lists, &self.env.clock);
         if let Ok(mut list) = lists.new_direct.try_lock()
@@ -84,7 +92,8 @@ impl Gate {
         })
     }
 
-    /// Stands in for a search that is refused or too long. The result may have other invoices' payments.
+    /// Finds the invoice's payments by listing all payments of the account. Replaces a search that
+    /// is refused or has too many results. The result may include payments of other invoices.
     pub(super) async fn find_in_account(
         &self,
         kind: PaymentKind,
@@ -117,7 +126,8 @@ impl Gate {
         Ok(found)
     }
 
-    /// Begins or continues a reading of the payments since the last one, at most `back_s` old.
+    /// Reads up to `pages_max` pages of the payments that were created since the last reading, and
+    /// at most `back_s` seconds ago. Continues an unfinished reading first.
     async fn read_on(
         &self,
         list: &mut AccountList,

@@ -1,5 +1,6 @@
-//! Reads the account's books from the provider. Repeats a failed read, and ends with an error
-//! rather than with an incomplete list. Moves no money.
+//! Reads the account's transactions from the provider: charges, refunds, disputes and unpaid
+//! payment objects (PaymentIntents). Repeats a failed read, and returns an error rather than an
+//! incomplete list. Moves no money.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -17,16 +18,16 @@ use crate::obstacle::ObstacleKind;
 use crate::port::Account;
 use crate::provider::{CallContext, ProviderAnswer, SafeCall, bounded_detail};
 
-/// Ranges of time that are listed concurrently.
+/// How many ranges of time the gate lists concurrently.
 const LISTINGS_MAX: usize = 8;
-/// Tries of one read. A try that meets the rate limit does not count.
+/// How often the gate tries one read. A try that meets the rate limit does not count.
 const TRIES_MAX: u32 = 6;
 const BACK_OFF: Duration = Duration::from_millis(100);
 /// How long the rate limit may hold up one read before it fails.
 const RATE_LIMITED_MAX: Duration = Duration::from_secs(600);
 
 impl Gate {
-    /// The account through which this gate charges.
+    /// Returns the provider account through which this gate charges.
     pub fn account(&self) -> Account {
         Account::from(&self.terms)
     }
@@ -45,13 +46,14 @@ impl Gate {
         self.provider_has(SafeCall::ReadBooks(&query))
     }
 
-    /// The charge with this id, or the charge of the object with this id. None: the provider has
-    /// no such charge, or it failed.
+    /// Looks up the charge with this id, or the newest charge of the payment object with this id.
+    /// None: the provider has no such charge, or the charge has failed.
     pub async fn find_charge(&self, reference: &str) -> Result<Option<ProviderCharge>, BooksError> {
         Ok(self.find_named_charge(reference).await?.map(|it| it.charge))
     }
 
-    /// As [`Gate::find_charge`], with all of its names.
+    /// Looks a charge up as [`Gate::find_charge`] does, and also returns the ids of the invoice and
+    /// the customer that it names.
     pub async fn find_named_charge(
         &self,
         reference: &str,
@@ -63,7 +65,8 @@ impl Gate {
         Ok(self.read_charges(query).await?.charges.pop())
     }
 
-    /// The refunds and disputes of a charge, the oldest first. Sends nothing if it shows none.
+    /// Returns the refunds and disputes of a charge, the oldest first. Sends no request if the
+    /// charge shows neither.
     pub async fn returns_of(
         &self,
         charge: &ProviderCharge,
@@ -80,7 +83,8 @@ impl Gate {
         Ok(returns)
     }
 
-    /// Always asks, because a charge does not show a refund that has failed.
+    /// Returns the refunds of a charge. Always asks the provider, because a charge does not show a
+    /// refund that has failed.
     pub(super) async fn refunds_of(
         &self,
         charge: &ProviderCharge,
@@ -88,7 +92,8 @@ impl Gate {
         Ok(charge.own_returns(self.read_returns(ReturnKind::Refund, charge).await?))
     }
 
-    /// One page has more of them than the ledger can record for an invoice.
+    /// Returns the charge's refunds or disputes, the oldest first. Fails if they fill more than one
+    /// page, which is more than the ledger can record for an invoice.
     async fn read_returns(
         &self,
         kind: ReturnKind,
@@ -110,14 +115,15 @@ impl Gate {
         Ok(page.returns)
     }
 
-    /// None: the object has succeeded, is cancelled, or does not exist.
+    /// Looks up a payment object that can still be paid. None: it has succeeded, is cancelled,
+    /// names no invoice, or does not exist.
     pub async fn find_open_object(&self, id: &ObjectId) -> Result<Option<OpenObject>, BooksError> {
         let page = self.read_page(BooksQuery::Object(id.clone())).await;
         Ok(page?.objects.pop())
     }
 
-    /// Cancels an object that no ledger has recorded. Returns whether it has ended. It may have
-    /// succeeded instead, so look for its charge afterwards.
+    /// Cancels a payment object that no ledger has recorded, and returns whether it has ended. It
+    /// may have succeeded instead, so the caller must look up its charge afterwards.
     pub async fn cancel_stray_object(&self, id: &ObjectId) -> Result<bool, BooksError> {
         let call = SafeCall::CancelObject(id);
         let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
@@ -136,7 +142,8 @@ impl Gate {
             .await
     }
 
-    /// As [`Gate::list_charges`], with all of their names.
+    /// Lists charges as [`Gate::list_charges`] does, each with the ids of the invoice and the
+    /// customer that it names.
     pub async fn list_named_charges(
         &self,
         created: Range<u64>,
@@ -151,8 +158,9 @@ impl Gate {
         .await
     }
 
-    /// Like [`Gate::list_charges`], for refunds or disputes. Pass those of one charge through
-    /// [`ProviderCharge::own_returns`]. A test provider may also list those of other times.
+    /// Calls `found` with each refund or dispute that was created in this range of Unix seconds. A
+    /// test provider may also list those of other times. The caller should pass those of one charge
+    /// through [`ProviderCharge::own_returns`].
     pub async fn list_returns(
         &self,
         kind: ReturnKind,
@@ -163,7 +171,8 @@ impl Gate {
         self.list(List::Returns(kind), created, each).await
     }
 
-    /// Like [`Gate::list_returns`], for objects. Finds none if the profile charges without them.
+    /// Calls `found` with each payment object of this range of Unix seconds that names an invoice
+    /// and can still be paid. Finds none if the profile charges without objects.
     pub async fn list_open_objects(
         &self,
         created: Range<u64>,
@@ -176,8 +185,11 @@ impl Gate {
         self.list(List::Objects, created, each).await
     }
 
-    /// How long after a ledger's end a request of its workers can still charge without a trace in
-    /// the lists. Zero if each charge needs an object, because that is listed and can be cancelled.
+    /// Returns for how long after a cluster has stopped a request of its workers can still charge
+    /// without showing in the provider's lists.
+    ///
+    /// With payment objects that can be cancelled, this is only the profile's `look_up_lag`: each
+    /// charge needs an object, and the lists show that object.
     pub fn unseen_charge_possible_for(&self) -> Duration {
         let profile = &self.config.profile;
         match profile.single_use_object && profile.cancel {
@@ -186,6 +198,8 @@ impl Gate {
         }
     }
 
+    /// Calls `found` with each page of one list for this range of Unix seconds. Splits a long
+    /// range, and reads its parts concurrently.
     async fn list(
         &self,
         list: List,
@@ -206,8 +220,8 @@ impl Gate {
         };
         let mut listings = FuturesUnordered::from_iter([read(first)]);
         while let Some((page, mut query)) = listings.next().await {
-            // localstripe rejects a range of time, and fails on one for refunds. So all of its
-            // items are read.
+            // The test provider localstripe rejects a range of time, and fails on one for refunds.
+            // In that case, read the whole list.
             let has_no_ranges = match &page {
                 Err(BooksError::Unavailable(_)) => list == List::Returns(ReturnKind::Refund),
                 page => matches!(page, Err(BooksError::Rejected(_))),
@@ -245,6 +259,8 @@ impl Gate {
         Ok(())
     }
 
+    /// Reads one page, and asks for the disputes of each disputed charge to learn whether they are
+    /// open, won or lost.
     async fn read_charges(&self, query: BooksQuery) -> Result<BooksPage, BooksError> {
         let mut page = self.read_page(query).await?;
         for NamedCharge { charge, .. } in &mut page.charges {
@@ -262,6 +278,8 @@ impl Gate {
         Ok(page)
     }
 
+    /// Reads one page. Repeats a failed request up to `TRIES_MAX` times, with a smaller page each
+    /// time.
     async fn read_page(&self, mut query: BooksQuery) -> Result<BooksPage, BooksError> {
         let clock = &self.env.clock;
         let deadline = clock.monotonic() + RATE_LIMITED_MAX;

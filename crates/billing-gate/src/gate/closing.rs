@@ -1,6 +1,8 @@
-//! Ends payments that must not succeed any more: those of a withdrawn attempt, and objects whose
-//! invoice was closed or has another amount now. Never edits an object's amount, because a late
-//! confirmation could then take either sum.
+//! Cancels payments that must not succeed any more, because their invoice was closed or another
+//! amount is due now. The ledger then marks an open attempt as withdrawn, or lists the payment
+//! object (PaymentIntent) as one to close.
+//!
+//! The gate never edits an object's amount, because a late confirmation could then take either sum.
 
 use billing_core::{
     Charged, FencingToken, Finality, IdempotencyKey, InvoiceId, ObjectId, Outcome as Settlement,
@@ -16,7 +18,7 @@ use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::port::{Attempt, LedgerPort, read_or_empty};
 use crate::provider::{CallContext, ChargeParams, ProviderAnswer, Refusal};
 
-/// What became of an object that had to be closed.
+/// What became of a payment object that the gate had to cancel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Closed {
@@ -24,12 +26,12 @@ pub enum Closed {
     Cancelled,
     /// The money had moved already, and the ledger has recorded the payment.
     Paid,
-    /// It still stands, for this reason. Try again later.
+    /// It may still be paid, for this reason. Try again later.
     NotYet(String),
 }
 
 impl Gate {
-    /// The account through which this gate charges, as requests to the cluster name it.
+    /// Returns the account through which this gate charges, in the form of the cluster's gRPC API.
     pub fn provider_account(&self) -> v1::ProviderAccount {
         let terms = &self.terms;
         v1::ProviderAccount::new(terms.provider.as_str(), terms.account.as_str(), terms.live)
@@ -62,7 +64,8 @@ impl Gate {
                 }
                 let cancelled = Settlement::Cancelled { object };
                 match ledger.settle(&key.invoice, token, &key, cancelled).await {
-                    // Another worker has reported it first, and the next object stands already.
+                    // `OtherObject`: another worker has reported the cancellation first, and the
+                    // invoice has its next object already.
                     Ok(_) | Err(Failure::Rejected(Rejection::OtherObject { .. })) => {
                         Ok(Closed::Cancelled)
                     }
@@ -89,8 +92,8 @@ impl Gate {
         }
     }
 
-    /// As [`Gate::close_object`], for a customer who is back to pay the new amount. It does not wait
-    /// for a bank transfer of which nothing has arrived.
+    /// Cancels the object as [`Gate::close_object`] does, even if it waits for a bank transfer of
+    /// which nothing has arrived. For a customer who has come back to pay the new amount.
     pub async fn replace_object(
         &self,
         ledger: &impl LedgerPort,
@@ -105,8 +108,11 @@ impl Gate {
         self.close_object(ledger, object).await
     }
 
-    /// Fails if the attempt has ended or was withdrawn since it began, and then ends its payment.
-    /// Only for a job that has sent no charge. `other`: a payment that this job has just recorded.
+    /// Checks that the ledger has neither ended nor withdrawn the job's attempt since it began. If
+    /// the attempt is withdrawn, cancels its payment. The error is the finding to report.
+    ///
+    /// Call it only for a job that has sent no charge. `other` is another payment of the invoice
+    /// that this job has just recorded.
     pub(super) async fn check_still_due(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -134,7 +140,8 @@ impl Gate {
         })
     }
 
-    /// Whether the ledger shows that the attempt may still be sent.
+    /// Whether the ledger shows the attempt as still open and not withdrawn. False if the ledger
+    /// cannot be read.
     pub(super) async fn may_send_again(&self, job: &ChargeJob<'_, impl LedgerPort>) -> bool {
         let read = self.read_balance(job).await;
         read.is_ok_and(|recorded| {
@@ -145,7 +152,8 @@ impl Gate {
         })
     }
 
-    /// Handles an attempt that was withdrawn before this lease began.
+    /// Cancels or looks up the payment of an attempt that was withdrawn before this lease began,
+    /// and returns what became of it.
     pub(super) async fn continue_withdrawn(&self, job: &ChargeJob<'_, impl LedgerPort>) -> Finding {
         let completed = self.complete_balance(job.ledger, &job.bill.invoice).await;
         let outdated = completed == Ok(true);
@@ -156,9 +164,13 @@ impl Gate {
         }
     }
 
-    /// Must succeed before an outdated attempt ends, because its end decides the status. Its last
-    /// holder may have recorded a payment and died before the dispute. Returns whether the attempt
-    /// is outdated.
+    /// Returns whether the open attempt is outdated, which means withdrawn because the amount due
+    /// has changed. If so, first records the missing refunds and disputes of the invoice's
+    /// payments.
+    ///
+    /// This must succeed before an outdated attempt ends, because the ledger decides the invoice's
+    /// status at that moment. The last lease holder may have recorded a payment and exited before
+    /// it recorded the payment's dispute.
     async fn complete_balance(
         &self,
         ledger: &impl LedgerPort,
@@ -174,8 +186,11 @@ impl Gate {
         Ok(recorded.attempt_outdated)
     }
 
-    /// `outdated`: the amount has changed; otherwise an operator has cancelled the invoice. `sole`:
-    /// this job has opened the attempt, so no gate has sent its charge.
+    /// Cancels the object of a withdrawn attempt, or looks up its key if a charge may have been
+    /// sent with it. Returns the finding to report.
+    ///
+    /// - `outdated`: the amount due has changed. Otherwise an operator has cancelled the invoice.
+    /// - `sole`: this job has opened the attempt, so no gate has sent its charge.
     async fn end_withdrawn(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -215,10 +230,12 @@ impl Gate {
         }
     }
 
-    /// Cancels the object, unless something is still due and a bank transfer may be on its way.
+    /// Cancels the object, unless something is still due and a bank transfer may be on its way. In
+    /// that case returns `Processing`.
     ///
-    /// The customer has sent 80, or 30 of them, and gets a credit note of 10. A cancellation would
-    /// put that money into their balance at the provider, and a worker would charge 70.
+    /// For example, the customer has sent 80, or 30 of them, and gets a credit note of 10. A
+    /// cancellation would put that money into their balance at the provider, and a worker would
+    /// charge 70.
     async fn cancel_withdrawn(
         &self,
         ledger: &impl LedgerPort,
@@ -247,11 +264,11 @@ impl Gate {
         self.cancel(object, CallContext::NO_CHARGE).await
     }
 
-    /// Records the decline of a cancelled object. Must succeed before the cancellation is reported,
-    /// because that ends the attempt.
+    /// Records the decline of a cancelled object, if the open attempt may lack it. This must
+    /// succeed before the gate reports the cancellation, because that report ends the attempt.
     ///
-    /// A credit note of 10 withdraws a running debit of 80, and the bank then returns the debit as
-    /// not authorized. Without that decline, a worker would present the remaining 70.
+    /// For example, a credit note of 10 withdraws a running debit of 80, and the bank then returns
+    /// the debit as not authorized. Without that decline, a worker would present the remaining 70.
     pub(super) async fn keep_decline(
         &self,
         ledger: &impl LedgerPort,
@@ -274,7 +291,7 @@ impl Gate {
         }
     }
 
-    /// Needs no lease, and does not end the attempt.
+    /// Records a decline on the attempt. Needs no lease, and does not end the attempt.
     async fn record_decline(
         &self,
         ledger: &impl LedgerPort,
@@ -299,7 +316,8 @@ impl Gate {
     }
 }
 
-/// The attempt to which a decline on this object would belong.
+/// Returns the open attempt if a decline on this object would belong to it. None: such a decline
+/// may be an earlier attempt's, or no worker has confirmed the object.
 fn may_lack_decline(recorded: &v1::InvoiceBalance, object: &ObjectId) -> Option<Attempt> {
     let read = recorded.invoice.as_ref()?;
     let open = read.open_attempt.as_ref()?;
@@ -314,7 +332,7 @@ fn may_lack_decline(recorded: &v1::InvoiceBalance, object: &ObjectId) -> Option<
     (has_object && by_worker && is_its_own).then_some(attempt)
 }
 
-/// The ledger's view of the job's attempt. None: it has ended.
+/// Returns the ledger's view of the job's attempt. None: the attempt has ended.
 fn open_attempt_of<'a, L>(
     job: &ChargeJob<'_, L>,
     read: &'a v1::GetInvoiceResponse,

@@ -1,5 +1,7 @@
-//! Attempts in which the customer confirms the payment. The gate prepares the invoice's own object
-//! and hands out its secret, and later cancels it. It never confirms in such an attempt.
+//! Handles customer attempts, in which the customer confirms the payment in a form. The gate
+//! prepares the invoice's payment object (PaymentIntent) and hands out its client secret. It
+//! cancels the object if the customer does not pay in time, and never confirms it in such an
+//! attempt.
 
 use std::fmt;
 
@@ -27,14 +29,14 @@ impl fmt::Debug for PaymentForm {
     }
 }
 
-/// Whether a gate has opened this attempt for the customer.
+/// Whether a gate has opened this attempt so that the customer can pay in a form.
 pub fn is_customer_attempt(attempt: &v1::ChargeAttempt) -> bool {
     let terms = attempt.terms.as_ref();
     terms.is_some_and(|terms| terms.fingerprint == CUSTOMER_FINGERPRINT)
 }
 
 impl Gate {
-    /// The terms with which to open a customer attempt.
+    /// Returns the terms with which the ledger opens a customer attempt.
     pub fn customer_terms(&self) -> Terms {
         Terms {
             fingerprint: Fingerprint::new(CUSTOMER_FINGERPRINT).expect("a short word"),
@@ -42,15 +44,15 @@ impl Gate {
         }
     }
 
-    /// The provider's id of the customer who pays this bill. None: a test card without a customer. The
-    /// error says why no payer is known.
+    /// Returns the provider's id of the customer who pays this bill. None: the payer is a test card
+    /// without a customer. Fails if no payer is known, or if the payer has no such id in live mode.
     pub fn provider_customer(
         &self,
         bill: &Bill,
         payer: PayerChoice,
     ) -> Result<Option<String>, String> {
         match self.chosen_payer(&bill.customer, payer)?.provider_customer {
-            // The gate could not look for the customer's other payments.
+            // Without the id, the gate could not search for the customer's earlier payments.
             None if self.is_live() => Err(format!(
                 "customer {} has no id at the provider: add it to the payers file",
                 bill.customer
@@ -59,9 +61,12 @@ impl Gate {
         }
     }
 
-    /// Continues the open customer attempt up to the point at which only the customer's confirmation
-    /// is missing. `customer`: the provider's id. `details`: those of the invoice's order. With a
-    /// form, the caller releases the lease. An outcome is handled as that of [`Gate::charge`].
+    /// Prepares the open customer attempt until only the customer's confirmation is missing, and
+    /// returns what the payment form needs. `customer` is the provider's id. `details` are those of
+    /// the application's charge request (the order).
+    ///
+    /// After `Ok` the caller releases the lease. It handles an `Err` like the outcome of
+    /// [`Gate::charge`].
     pub async fn offer_to_customer<L: LedgerPort, H: HeldLease>(
         &self,
         ledger: &L,
@@ -103,14 +108,16 @@ impl Gate {
         Err(self.settle(&job, finding).await)
     }
 
+    /// Prepares the attempt's object, and reads its client secret.
     async fn payment_form(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
     ) -> Result<PaymentForm, Finding> {
         let object = match (self.prepare_object(job).await, &job.attempt.object) {
             (Ok((object, _)), _) => object,
-            // The customer is back: at a challenge, after the send window, or to pay in another
-            // way than by transfer. The same object takes at most one of the two payments.
+            // The customer has come back: during 3-D Secure, after the send window, or to pay in
+            // another way than by transfer. Offer the same object again, because at most one
+            // payment succeeds on it.
             (
                 Err(
                     Finding::AwaitsCustomer(..)
@@ -137,8 +144,8 @@ impl Gate {
         })
     }
 
-    /// Ends a customer attempt whose time is over: records its payment, or else cancels its object. A
-    /// bank debit that has begun goes on, and a bank transfer gets a week.
+    /// Ends a customer attempt whose time is over: records its payment, or else cancels its object.
+    /// A bank debit that has begun continues, and the gate waits a week for a bank transfer.
     pub async fn end_customer_attempt<L: LedgerPort, H: HeldLease>(
         &self,
         ledger: &L,
@@ -167,7 +174,8 @@ impl Gate {
     }
 }
 
-/// For an attempt without a recorded object. No secret was handed out then, so no customer can pay.
+/// Returns the finding for a customer attempt without a recorded object. No gate has handed out a
+/// client secret then, so no customer can pay.
 fn without_object() -> Finding {
     let why = "the customer's payment was not prepared in time";
     Finding::NotHandled(

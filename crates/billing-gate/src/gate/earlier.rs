@@ -1,9 +1,11 @@
-//! Records payments of the invoice that the ledger may lack: those of another ledger on the same
-//! account, of the shop, or of this ledger before a restore. Runs before every attempt.
+//! Records earlier payments of the invoice that the ledger may lack, before every attempt. They
+//! come from another ledger on the same account, from the merchant's own programs, or from this
+//! ledger before a restore. `payment_search.rs` finds them.
 //!
-//! With single-use objects, two ledgers that check at the same time cannot both charge: each gate
-//! creates its object before it lists the payments, so the later one sees the earlier object and
-//! cancels it. With keys alone both can charge, see docs/guarantees.md.
+//! With single-use payment objects (PaymentIntents), two ledgers that check at the same time cannot
+//! both charge: each gate creates its object before it lists the payments, so the later one sees
+//! the earlier object and cancels it. With idempotency keys alone both can charge, see
+//! docs/guarantees.md.
 
 use std::time::Duration;
 
@@ -25,10 +27,10 @@ use crate::provider::{CallContext, Payment, PaymentState};
 use crate::recorded::{debt, entries};
 use crate::webhooks::{EventError, try_later};
 
-/// The looks beside a creation are repeated if they began longer ago than this.
+/// The gate repeats a search that ran during an object's creation if it began longer ago than this.
 const LOOK_AGE_MAX: Duration = Duration::from_secs(30);
 
-/// What a look at one customer's payments has shown about an invoice.
+/// What a search of one customer's payments has shown about an invoice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PayerPayments {
@@ -41,10 +43,11 @@ pub enum PayerPayments {
 }
 
 impl Gate {
-    /// Records what this customer of the provider or a guest has paid for the bill. Needs no lease.
+    /// Searches for the bill's payments by this customer of the provider or by a guest, and records
+    /// those that the ledger lacks. Needs no lease.
     ///
-    /// Call it before the invoice gets another payer. If Ana has just paid 80 in the shop, a charge
-    /// of Ben does not list her payment, and would take the 80 again.
+    /// Call it before the invoice gets another payer. For example, Ana has just paid 80 in the
+    /// shop. A charge of Ben does not list her payment, and would take the 80 again.
     pub async fn record_payments_of(
         &self,
         ledger: &impl LedgerPort,
@@ -62,6 +65,7 @@ impl Gate {
     }
 
     /// Records those of a customer's payments that may be for the bill, each on its own invoice.
+    /// Returns `Running` if one of them may still succeed.
     async fn record_meant(
         &self,
         ledger: &impl LedgerPort,
@@ -72,7 +76,7 @@ impl Gate {
             PaymentState::Charged(_) | PaymentState::Processing | PaymentState::AwaitsTransfer => {
                 true
             }
-            // A correction of the invoice closes billingd's own object.
+            // Do not wait for billingd's own object: a correction of the invoice cancels it.
             PaymentState::AwaitsCustomer => !payment.by_billingd && self.is_recent(payment),
             PaymentState::Confirmable | PaymentState::Ended => false,
         });
@@ -104,7 +108,7 @@ impl Gate {
         self.age_s(payment.created) < CUSTOMER_PRESENT_S
     }
 
-    /// Whether the payment may succeed without a request of a ledger.
+    /// Whether the payment may still succeed without a further request from a gate.
     async fn is_running(&self, payment: &Payment) -> bool {
         match payment.state {
             PaymentState::Processing => true,
@@ -116,14 +120,18 @@ impl Gate {
         }
     }
 
-    /// The provider lists payments by customer. Only test cards are charged without one.
+    /// Returns the customer whose payments the gate must check before this charge. None: the check
+    /// is off, or the payer has no customer at the provider, as with a test card.
     fn customer_to_check<'a, L>(&self, job: &ChargeJob<'a, L>) -> Option<&'a str> {
         job.customer
             .filter(|_| self.looks_for_payments() && rule!(EarlierPaymentsChecked))
     }
 
-    /// Awaits the creation of the attempt's object, and returns it with the result of
-    /// `check_no_other_payment`. Only the list of objects has to follow the creation.
+    /// Awaits `creation` of the attempt's object, and meanwhile searches for other payments.
+    /// Returns the object, and the result that `check_no_other_payment` would give.
+    ///
+    /// Only the list of the customer's objects waits for the creation, so that two ledgers see each
+    /// other's objects.
     pub(super) async fn check_around(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -150,9 +158,11 @@ impl Gate {
         Ok((ours, checked))
     }
 
-    /// Records the invoice's other payments. Fails if that changes what is due, or if one is being
-    /// processed. `ours` is this attempt's object. With one, cancels the invoice's other
-    /// unconfirmed objects if billingd created them.
+    /// Searches for the invoice's other payments and records them. Fails if that changes what is
+    /// due, or if one of them may still succeed. The error is the finding to report.
+    ///
+    /// `ours` is this attempt's object. If there is one, the gate also cancels the invoice's other
+    /// unconfirmed objects that billingd has created.
     pub(super) async fn check_no_other_payment(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -163,7 +173,7 @@ impl Gate {
         };
         let listed = self.payments_of(PaymentKind::Usual, customer, job.bill);
         let (listed, beside) = match ours.is_none() && self.config.profile.single_use_object {
-            // The other looks run beside the creation of the object.
+            // The other searches follow later, during the creation of the object.
             true => (listed.await, Ok(Vec::new())),
             false => join(listed, self.look_beside(job.ledger, job.bill, customer)).await,
         };
@@ -171,6 +181,7 @@ impl Gate {
         self.check_payments(job, ours, payments).await
     }
 
+    /// Does the work of `check_no_other_payment` for payments that the caller has found.
     async fn check_payments(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -240,7 +251,8 @@ impl Gate {
         Ok(())
     }
 
-    /// Records the payment with its refunds and disputes. False: the ledger had all of it.
+    /// Records another payment of the invoice with its refunds and disputes. Returns whether the
+    /// ledger has learned anything new. Fails if the gate must not charge now.
     async fn record_other(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -264,7 +276,8 @@ impl Gate {
         let recorded = job.ledger.balance(invoice).await;
         let recorded = recorded.map_err(|failure| self.unreadable(job, failure.to_string()))?;
         if self.is_struck(job, &recorded, &found).await? {
-            // An operator may strike an outside payment because the table counts it already.
+            // An operator may strike (void) an outside payment because the merchant's SQL table
+            // counts it already.
             let by_table = !recorded.source.is_empty()
                 && charge.state == ChargeState::Succeeded
                 && entries(&recorded)
@@ -273,7 +286,7 @@ impl Gate {
                 || found.is_returned_by(&[ReturnKind::Refund, ReturnKind::Dispute])
             {
                 true => Ok(false),
-                // The merchant still has the money, so an operator must look again.
+                // The merchant still has the money, so an operator must review it again.
                 false => Err(Finding::ChargedEarlier(charged.clone())),
             };
         }
@@ -311,7 +324,8 @@ impl Gate {
         self.try_later(job, format!("cannot check another payment: {why}"))
     }
 
-    /// Whether the ledger has struck the payment, and counts it under neither of its ids.
+    /// Whether the ledger has struck (voided) the payment, and counts it neither under the id of
+    /// its charge nor under that of its object.
     async fn is_struck(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -331,6 +345,8 @@ impl Gate {
         Ok(false)
     }
 
+    /// Cancels another unconfirmed object of the invoice, or records its payment if that has just
+    /// succeeded. Fails if the object may still be paid.
     async fn cancel_other_payment(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -355,12 +371,14 @@ impl Gate {
         }
     }
 
-    /// Waits without using up an attempt, because a bank debit takes days.
+    /// Returns a finding that makes the invoice wait for the payment `other`. That uses up no
+    /// attempt, because a bank debit takes days.
     fn other_payment_processing<L>(&self, job: &ChargeJob<'_, L>, other: &ObjectId) -> Finding {
         let why = format!("{other}, another payment of this invoice, is being processed");
         self.held_back(job, obstacle(why, self.pending_wait(job.bill)))
     }
 
+    /// Returns a finding that puts the charge off for this reason, without using up an attempt.
     pub(super) fn try_later<L>(&self, job: &ChargeJob<'_, L>, why: String) -> Finding {
         self.held_back(job, obstacle(why, waits::after_uncounted(job.attempt)))
     }
@@ -369,8 +387,9 @@ impl Gate {
         Finding::NotHandled(obstacle, self.finality_held_back(job))
     }
 
-    /// An attempt that another gate may have confirmed stays open. Ending it here would lose its
-    /// decline.
+    /// Returns the proof of "not charged" for a charge that the gate puts off. An attempt that
+    /// another gate may have confirmed gets none and stays open, because ending it here would lose
+    /// its decline.
     fn finality_held_back<L>(&self, job: &ChargeJob<'_, L>) -> Finality {
         match job.attempt.taken_over && job.attempt.object.is_some() {
             true => Finality::None,
@@ -379,7 +398,10 @@ impl Gate {
     }
 }
 
-/// The shop has taken 80, and a clerk has recorded that payment's id with 30. No 50 are due.
+/// Whether an operator has recorded this payment by hand with less than it has paid.
+///
+/// For example, the shop has taken 80, and an operator has recorded that payment's id with 30. The
+/// ledger then shows 50 as due, which the gate must not charge.
 fn is_understated(recorded: &v1::InvoiceBalance, charge: &ProviderCharge) -> bool {
     let typed =
         || entries(recorded).filter(|it| it.kind() == v1::EntryKind::Transfer && !it.struck);

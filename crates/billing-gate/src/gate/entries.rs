@@ -1,6 +1,7 @@
-//! Records a payment in its invoice's balance, with its refunds and lost disputes. Webhooks, the
-//! search before a charge and reconciliation all use this file. It sends no charge, and each step
-//! can be repeated. The ledger decides what the entries mean.
+//! Records a payment as an entry in its invoice's balance, with its refunds and lost disputes
+//! (together: its returns). Webhooks, the search before a charge and reconciliation all use this
+//! file. It sends no charge, and each step can be repeated. The ledger decides what the entries
+//! mean.
 
 use billing_core::limits::LISTED_INVOICES_MAX;
 use billing_core::{
@@ -30,6 +31,7 @@ pub(super) enum Ignored {
 }
 
 impl Ignored {
+    /// Returns the reason as a sentence for logs and receipts.
     pub fn why(self) -> &'static str {
         match self {
             Ignored::NotOurs => "the payment does not belong to this ledger",
@@ -40,19 +42,20 @@ impl Ignored {
         }
     }
 
+    /// Returns the answer to a webhook event that is ignored for this reason.
     pub fn receipt(self) -> Receipt {
         Receipt::Ignored(self.why())
     }
 }
 
-/// A payment as the provider shows it now.
+/// A payment with its refunds and disputes, as the provider shows it now.
 pub(super) struct FoundPayment {
     pub charge: ProviderCharge,
     pub returns: Vec<ProviderReturn>,
 }
 
 impl FoundPayment {
-    /// Whether returns of these kinds have given all of the money back.
+    /// Whether the refunds or disputes of these kinds have given all of the money back.
     pub fn is_returned_by(&self, kinds: &[ReturnKind]) -> bool {
         let returned = (self.returns.iter())
             .filter(|back| back.state == ReturnState::Final && kinds.contains(&back.kind))
@@ -60,7 +63,8 @@ impl FoundPayment {
         returned >= self.charge.amount_minor
     }
 
-    /// The id under which the ledger counts the payment, or has struck it with good reason.
+    /// Returns the id under which the ledger counts the payment. A struck (voided) payment has such
+    /// an id only if all of its money went back to the customer.
     fn accounted_for_as<'a>(&self, read: &'a v1::GetInvoiceResponse) -> Option<&'a str> {
         let returned = self.is_returned_by(&[ReturnKind::Refund, ReturnKind::Dispute]);
         let struck = id_among(&read.struck_references, &self.charge).filter(|_| returned);
@@ -68,7 +72,7 @@ impl FoundPayment {
     }
 }
 
-/// A payment that this ledger has started.
+/// A payment that an attempt of this ledger has made.
 pub(super) struct OwnPayment<'a> {
     pub key: &'a IdempotencyKey,
     /// `FencingToken::NONE`: the caller holds no lease.
@@ -80,7 +84,8 @@ pub(super) struct OwnPayment<'a> {
 
 impl Gate {
     /// Looks one payment up at the provider, and records it as [`Gate::record_charge`] does, for
-    /// the invoice that [`Gate::invoice_of`] finds. Ignores it if another customer has paid.
+    /// the invoice that [`Gate::invoice_of`] finds. Ignores a new payment that names another
+    /// customer.
     pub async fn record_payment(
         &self,
         ledger: &impl LedgerPort,
@@ -89,6 +94,8 @@ impl Gate {
         self.record_payment_with(ledger, payment, None).await
     }
 
+    /// Records a payment as [`Gate::record_payment`] does. `rows` can also tell the invoice's payer
+    /// from the merchant's SQL table.
     pub(super) async fn record_payment_with(
         &self,
         ledger: &impl LedgerPort,
@@ -117,10 +124,13 @@ impl Gate {
             .await
     }
 
-    /// Whether a payment of this customer counts for the invoice.
+    /// Whether the customer who has paid is a payer of the invoice, so that the payment counts for
+    /// it. Compares the ids that the ledger knows, then the id in the invoice's table row, and
+    /// those of our own payments of the invoice.
     ///
-    /// A job's 80 carry its own `customer_id`, and only the invoice's row names Stripe's `cus_ana`.
-    /// Once we have charged 80 too, that row is closed, but our payment shows the same customer.
+    /// For example, a merchant's job has charged 80 with a `customer_id` of its own, and only the
+    /// row names Stripe's `cus_ana`. Once we have charged 80 too, that row is closed, but our
+    /// payment shows the same customer.
     async fn is_payer(
         &self,
         paid_by: &PaidBy,
@@ -143,9 +153,9 @@ impl Gate {
         Ok(paid_by.is_among(&payer_ids))
     }
 
-    /// Records the payment with its date, refunds and lost disputes, and strikes a recorded refund
-    /// that has failed since. An invoice that the ledger lacks gets only a payment with this
-    /// ledger's key, and then awaits its debt.
+    /// Records the payment with its date, refunds and lost disputes, and strikes (voids) a recorded
+    /// refund that has failed since. If the ledger lacks the invoice, it records only a payment
+    /// with its own idempotency key, and then waits for the invoice's amount to be submitted.
     ///
     /// Needs no lease. After `TryLater` a part may be recorded, and a repeat completes it. After
     /// `Unusable` nothing has changed.
@@ -173,8 +183,9 @@ impl Gate {
         Ok(ignored.await?.map_or(Receipt::Recorded, Ignored::receipt))
     }
 
-    /// As [`Gate::record_charge`], for a caller that has read the invoice and may hold its lease.
-    /// None: something new is recorded.
+    /// Records a payment as [`Gate::record_charge`] does, for a caller that has read the invoice
+    /// and may hold its lease. Returns why nothing has changed, or None if something new is
+    /// recorded.
     pub(super) async fn record_as(
         &self,
         ledger: &impl LedgerPort,
@@ -197,7 +208,9 @@ impl Gate {
             return Ok(Some(Ignored::Struck));
         }
         let id = Reference::new(known.unwrap_or(charge.reference())).map_err(unusable)?;
-        // 130 for "a,b" are recorded on a, and b is stated afterwards. A repeat stops b's charge.
+        // A known payment that lists other invoices is sent again, because the ledger may have
+        // learned of those since. For example, 130 for "a,b" are recorded on a, and b is submitted
+        // afterwards. The repeat stops b's charge.
         let is_payment =
             |it: &v1::Entry| it.entry_id == id.as_str() && it.kind() == v1::EntryKind::Payment;
         if known.is_none() || (!target.others.is_empty() && entries(recorded).any(is_payment)) {
@@ -206,8 +219,9 @@ impl Gate {
                 amount: Some(AmountMinor::new(charge.amount_minor).map_err(unusable)?),
                 currency: Some(charge.currency),
             };
-            // With its key, the payment could end the holder's attempt and close the invoice before
-            // the dispute is recorded. Without, the attempt stays for the next holder to complete.
+            // Leave out the key of a disputed payment. With its key, the payment could end the
+            // holder's attempt and close the invoice before the dispute is recorded. Without it,
+            // the attempt stays open for the next holder to complete.
             let disputed = returns
                 .iter()
                 .any(|back| back.is_final(ReturnKind::Dispute));
@@ -228,7 +242,8 @@ impl Gate {
         Ok((known.is_some() && changed.is_none()).then_some(Ignored::Known))
     }
 
-    /// Records a payment that was made under the key. Safe to repeat.
+    /// Records the payment of an attempt with its refunds and lost disputes, and returns the
+    /// invoice's new status. Safe to repeat.
     pub(super) async fn record_own(
         &self,
         ledger: &impl LedgerPort,
@@ -289,7 +304,8 @@ impl Gate {
         Ok(())
     }
 
-    /// None: the provider shows no such payment, or cannot look payments up.
+    /// Reads a payment with its refunds and disputes from the provider. None: the provider shows no
+    /// such payment, or cannot look payments up.
     pub(super) async fn look_up_payment(
         &self,
         payment: &str,
@@ -301,7 +317,7 @@ impl Gate {
         Ok(Some(FoundPayment { charge, returns }))
     }
 
-    /// Whether this is a test gate, and the invoice is charged with real money.
+    /// Whether this gate runs in test mode while the invoice is charged with real money.
     pub(super) fn is_other_mode(&self, read: &v1::GetInvoiceResponse) -> bool {
         let is_live = read.last_terms.as_ref().is_some_and(|terms| terms.live);
         ModeConflict::between(self.is_live(), is_live) == Some(ModeConflict::TestOnLive)
@@ -322,7 +338,9 @@ impl Gate {
         }
     }
 
-    /// `payment` is the id under which the ledger has the charge. None: nothing has changed.
+    /// Records the charge's new refunds and lost disputes, and strikes those that have failed or
+    /// were won since. `payment` is the id under which the ledger has the charge. Returns the
+    /// invoice's new status, or None if nothing has changed.
     async fn record_returns(
         &self,
         ledger: &impl LedgerPort,
@@ -388,8 +406,8 @@ impl Gate {
     }
 }
 
-/// Records a payment that the ledger lacks. With another ledger's key it is an outside payment.
-/// False: it is an outside payment of an unknown invoice.
+/// Records a payment in the ledger. A payment with another ledger's key is recorded as an outside
+/// payment. Returns false, and records nothing, for an outside payment of an unknown invoice.
 async fn record_new(
     ledger: &impl LedgerPort,
     mut entry: RecordEntry,
@@ -423,7 +441,9 @@ async fn record_new(
     }
 }
 
-/// Uses the command of older releases if that says all. A long list takes several commands.
+/// Sends the entry to the ledger. Uses `RecordEntry`, which older clusters know too, unless the
+/// entry needs the further fields of `RecordMoney`. A long list of other invoices takes several
+/// commands.
 async fn send_entry(
     ledger: &impl LedgerPort,
     entry: &RecordEntry,
@@ -448,7 +468,8 @@ async fn send_entry(
     Ok(status)
 }
 
-/// The first lost dispute. A payment rarely has more, and those follow as entries of their own.
+/// Returns the first lost dispute. A payment rarely has more, and the gate records those as entries
+/// of their own.
 fn lost_dispute(returns: &[ProviderReturn]) -> Option<LostDispute> {
     let lost = returns.iter().find(|it| it.is_final(ReturnKind::Dispute))?;
     Some(LostDispute {
@@ -458,7 +479,8 @@ fn lost_dispute(returns: &[ProviderReturn]) -> Option<LostDispute> {
     })
 }
 
-/// The key under which the payment was made, if a ledger made it.
+/// Returns the idempotency key of the attempt that made the payment. None: no ledger made it for
+/// this invoice.
 fn key_of(
     charge: &ProviderCharge,
     invoice: &InvoiceId,
@@ -473,7 +495,8 @@ fn key_of(
     key.filter(|key| key.invoice == *invoice)
 }
 
-/// The id under which `references` has the payment: that of its object, or that of its charge.
+/// Returns the id under which `references` has the payment: that of its object, or that of its
+/// charge.
 pub(super) fn id_among<'a>(references: &'a [String], charge: &ProviderCharge) -> Option<&'a str> {
     let mut ids = references.iter().map(String::as_str);
     ids.find(|id| charge.has_reference(id))

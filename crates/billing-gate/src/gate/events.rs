@@ -34,13 +34,14 @@ pub struct EventRecorder {
 }
 
 impl EventRecorder {
-    /// Handles one delivery. `signature` is the header that [`Gate::webhook_sender`] names. Safe to
-    /// cancel.
+    /// Verifies one webhook event, and records in the ledger what it proves. `signature` is the
+    /// value of the header that [`Gate::webhook_sender`] names. The future is safe to drop.
     pub async fn receive(&self, signature: &str, body: &[u8]) -> Result<Receipt, EventError> {
         self.receive_with(signature, body, None).await
     }
 
-    /// As [`EventRecorder::receive`], for a worker that may have a table.
+    /// Handles an event as [`EventRecorder::receive`] does. `rows` can also tell an invoice's payer
+    /// from the merchant's SQL table.
     pub async fn receive_with(
         &self,
         signature: &str,
@@ -67,7 +68,8 @@ impl EventRecorder {
         let Some(change) = change.map_err(EventError::Unusable)? else {
             return Ok(Receipt::Ignored("the event changes no invoice"));
         };
-        // The provider repeats the event, and by then the restored ledger may have its invoice.
+        // Refuse events while a restored cluster does not allow charges. The provider repeats the
+        // event, and by then the ledger may have its invoice again.
         if !self.client.ledger(false).await?.charges_allowed && rule!(WorkerWaitsForAllowCharges) {
             return Err(try_later("the cluster does not allow charges yet"));
         }
@@ -111,14 +113,16 @@ impl EventRecorder {
         }
     }
 
-    /// Asks the provider, because the event may be older than a refund or a dispute.
+    /// Records a payment that an event reports as succeeded. Reads its current state from the
+    /// provider, because the event may be older than a refund or a dispute.
     async fn succeeded(
         &self,
         payment: &ReportedPayment,
         invoice: &GetInvoiceResponse,
         rows: Option<&dyn RowPayers>,
     ) -> Result<Receipt, EventError> {
-        // Most events are of this kind, and cost no request. Refunds and disputes have their own.
+        // Most events are about a payment that the ledger has, and cost no request. Refunds and
+        // disputes have events of their own.
         if lists(&invoice.charge_references, payment) {
             return Ok(Ignored::Known.receipt());
         }
@@ -135,8 +139,12 @@ impl EventRecorder {
         recorded.await
     }
 
-    /// The event proves nothing, because it may be about an earlier attempt on the same object. So
-    /// this asks the provider, under a lease that keeps the next attempt from beginning meanwhile.
+    /// Looks up a payment that an event reports as failed, and reports its current state to the
+    /// ledger.
+    ///
+    /// The event itself proves nothing, because it may be about an earlier attempt on the same
+    /// payment object. The look-up runs under a lease, which keeps the next attempt from beginning
+    /// meanwhile.
     async fn failed(
         &self,
         payment: &ReportedPayment,
@@ -212,7 +220,8 @@ impl EventRecorder {
         }
     }
 
-    /// A cancellation is final, so its report needs no lease.
+    /// Reports to the ledger that a payment object is cancelled. That needs no lease, because a
+    /// cancellation is final.
     async fn cancelled(
         &self,
         payment: &ReportedPayment,

@@ -62,15 +62,18 @@ fn request_span(request: &HttpRequest) -> tracing::Span {
 }
 
 impl Gate {
-    /// How many concurrent charges use up the rate limit at the moment. Further ones would only
-    /// wait, while their checks grow old. `usize::MAX`: there is no limit.
+    /// Returns how many concurrent charges use up the rate limit at the moment. Further ones would
+    /// only wait, while their checks for earlier payments grow old. `usize::MAX`: there is no
+    /// limit.
     pub fn concurrency_wanted(&self) -> usize {
         self.pace
             .backlog_wanted()
             .saturating_add(self.connections.in_use())
     }
 
-    /// For every request that can lead to a charge. Needs a valid lease and an open send window.
+    /// Sends a request that can lead to a charge, and returns the provider's answer. Sends nothing
+    /// unless the lease is valid and the attempt's send window is open, which it checks directly
+    /// before the send.
     pub(super) async fn send_under_lease(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -88,7 +91,8 @@ impl Gate {
         .await
     }
 
-    /// For requests that only read, or that cancel a payment. They need no lease.
+    /// Sends a request that only reads or that cancels a payment, and returns the provider's
+    /// answer. Such a request needs no lease.
     pub(super) async fn send_without_lease(
         &self,
         call: SafeCall<'_>,
@@ -98,7 +102,8 @@ impl Gate {
             .await
     }
 
-    /// Whether the provider has this call, which must not need an attempt. Sends nothing.
+    /// Whether the provider supports this call, which must be one that needs no attempt. Sends
+    /// nothing.
     pub(super) fn provider_has(&self, call: SafeCall<'_>) -> bool {
         let call = ProviderCall::Safe(call);
         self.provider
@@ -106,7 +111,11 @@ impl Gate {
             .is_some()
     }
 
-    /// Must stay private, so that no other file can send a `MoneyCall` with a check of its own.
+    /// Waits for the rate limit, sends the request if `check` allows it, and interprets the
+    /// response. Repeats the request after a 429, up to `REPEATS_MAX` times.
+    ///
+    /// This must stay private, so that no other file can send a `MoneyCall` with a check of its
+    /// own.
     async fn exchange<E: From<Obstacle>>(
         &self,
         call: ProviderCall<'_>,
@@ -175,7 +184,8 @@ impl Gate {
         })
     }
 
-    /// The outer error says why nothing was sent.
+    /// Connects, runs `check`, and sends the request once. The outer error says why nothing was
+    /// sent. After the inner error the provider may have carried the request out.
     async fn connect_check_send<E: From<Obstacle>>(
         &self,
         call: ProviderCall<'_>,
@@ -229,8 +239,8 @@ impl Gate {
         }))
     }
 
-    /// Lowers the rate if it caused the 429. True: the request may be repeated after `WINDOW`, and
-    /// other requests need no pause.
+    /// Lowers the gate's rate if that caused the 429. Returns true if the request may be repeated
+    /// after `WINDOW`, and other requests need no pause.
     fn adapt_to_429(
         &self,
         request: &PacedRequest,
@@ -241,7 +251,8 @@ impl Gate {
         hints.object_locked || (self.pace.slow_down(request) && short)
     }
 
-    /// A provider that refuses the credential or limits the rate has not carried the request out.
+    /// Returns the obstacle if the provider has refused the secret key or limited the rate. It has
+    /// not carried out such a request. A rate limit also pauses the gate's other requests.
     fn turned_away(&self, response: &HttpResponse, hints: &ResponseHints) -> Option<Obstacle> {
         let error = self.provider.error_text(response);
         match response.status {

@@ -1,4 +1,4 @@
-//! Charges at a provider without single-use objects. Every request charges again unless the
+//! Charges at a provider without single-use payment objects. Every request charges again unless the
 //! provider remembers its idempotency key. If the provider keeps no keys, the gate sends one
 //! request at most.
 
@@ -10,6 +10,9 @@ use crate::port::{Attempt, LedgerPort};
 use crate::provider::{CallContext, MoneyCall, ProviderAnswer, RetryAdvice, SafeCall};
 
 impl Gate {
+    /// Carries out the job's attempt, and returns the finding to report. Looks the key up if
+    /// another gate may have used it, checks for other payments and that the amount is still due,
+    /// and then sends the charge.
     pub(super) async fn charge_by_key(&self, job: &ChargeJob<'_, impl LedgerPort>) -> Finding {
         let profile = &self.config.profile;
         if let Some(object) = &job.attempt.object {
@@ -137,12 +140,13 @@ impl Gate {
         Finding::Unclear(why)
     }
 
-    /// Looks for charges made with the attempt's key.
+    /// Searches the provider for charges that were made with the attempt's key. A decline counts
+    /// only if the provider stores declines. Otherwise the result is `NothingFound`.
     pub(super) async fn look_up_key(&self, attempt: &Attempt, context: CallContext<'_>) -> Finding {
         without_unproven_decline(self.find_by_key(attempt, context).await)
     }
 
-    /// As `look_up_key`, but also returns a decline that proves nothing.
+    /// Searches as `look_up_key` does, but also returns a decline that is not final.
     pub(super) async fn find_by_key(&self, attempt: &Attempt, context: CallContext<'_>) -> Finding {
         if !self.config.profile.look_up {
             return Finding::Unclear("the provider cannot look up a key".to_owned());
@@ -174,7 +178,8 @@ impl Gate {
     }
 }
 
-/// If the provider does not store declines, a request after the declined one may still succeed.
+/// Turns a decline that is not final into `NothingFound`. If the provider does not store declines,
+/// a request after the declined one may still succeed.
 fn without_unproven_decline(finding: Finding) -> Finding {
     match finding {
         Finding::Refused(_, Finality::None) => Finding::NothingFound,

@@ -7,13 +7,14 @@ use super::Gate;
 use crate::obstacle::Obstacle;
 use crate::provider::{CallContext, Payment, PaymentsQuery, ProviderAnswer, Refusal, SafeCall};
 
-/// How long before the due date to look. An invoice without a due date is due when it is submitted,
-/// and another ledger may have charged it long before.
+/// How long before the due date the search for earlier payments begins. An invoice without a due
+/// date is due when it is submitted, and another ledger may have charged it long before.
 pub(super) const LOOK_BACK_S: u64 = 366 * 86_400;
-/// Payments of one listing. A customer with more is only charged with --skip-earlier-payments.
+/// The most payments of one listing. A customer with more is only charged with
+/// `--skip-earlier-payments`.
 const PAYMENTS_MAX: usize = 20_000;
-/// Stripe's largest page first. The next size follows a page that could not be read, because it
-/// may have exceeded `ANSWER_BYTES_MAX`.
+/// The page sizes to try, Stripe's largest first. The gate takes the next size after a page that it
+/// could not read, because that page may have exceeded `ANSWER_BYTES_MAX`.
 pub(super) const PAGE_SIZES: [u32; 3] = [100, 25, 5];
 
 pub(super) type Listed = Result<Vec<Payment>, NotListed>;
@@ -31,16 +32,20 @@ pub(super) enum NotListed {
     Unreadable(String),
 }
 
-/// The provider lists and searches each kind apart.
+/// The kinds of payments that the provider lists and searches separately.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum PaymentKind {
-    /// The kind that this gate makes.
+    /// The kind that this gate makes: PaymentIntents, or charges with a profile for the Charges
+    /// API.
     Usual,
-    /// A charge without a single-use object, as older jobs make through Stripe's Charges API.
+    /// A charge without a PaymentIntent, as a merchant's older programs make through Stripe's
+    /// Charges API.
     Direct,
 }
 
 impl PaymentKind {
+    /// Returns the call that searches for at most `size` payments of this kind that name one of the
+    /// invoices.
     pub fn search(self, invoices: &[InvoiceId], size: u32) -> SafeCall<'_> {
         match self {
             PaymentKind::Usual => SafeCall::FindPayments(invoices, size),
@@ -50,6 +55,8 @@ impl PaymentKind {
 }
 
 impl Gate {
+    /// Returns the payments of all pages of the query. Fails if the list goes on after
+    /// `PAYMENTS_MAX` payments.
     pub(super) async fn all_pages(&self, kind: PaymentKind, mut query: PaymentsQuery) -> Listed {
         let mut listed = Vec::new();
         while listed.len() < PAYMENTS_MAX {
@@ -64,7 +71,8 @@ impl Gate {
         )))
     }
 
-    /// Moves `query` on. After the last page its `after` is None.
+    /// Returns the payments of one page, and advances `query` to the next. After the last page,
+    /// `query.after` is None.
     pub(super) async fn next_page(&self, kind: PaymentKind, query: &mut PaymentsQuery) -> Listed {
         loop {
             let call = match kind {
@@ -90,7 +98,8 @@ impl Gate {
     }
 }
 
-/// `customer`: empty for the whole account.
+/// Returns the query for the first page of a customer's payments since the Unix second
+/// `created_from`. An empty `customer` selects the whole account.
 pub(super) fn first_page(customer: &str, created_from: u64) -> PaymentsQuery {
     PaymentsQuery {
         customer: customer.to_owned(),

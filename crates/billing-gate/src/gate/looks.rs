@@ -1,5 +1,6 @@
-//! Asks the provider for the payments that may be for a bill, and changes nothing. The lists of a
-//! customer's payments never lag. The searches do, and add the payments of guests.
+//! Searches the provider for earlier payments that may be for a bill, and changes nothing. It
+//! combines two sources. The lists of a customer's payments never lag. The provider's search by
+//! metadata lags, but also finds the payments of guests, who have no customer at the provider.
 
 use std::collections::BTreeSet;
 use std::slice;
@@ -19,8 +20,8 @@ const SEARCH_REFUSED: &str = "the provider refuses the search, so the worker lis
     payments to find those of guests. That is slower: let the key search, or pass --skip-search";
 
 impl Gate {
-    /// The ids by which a payment may name a payer of the invoice, present or former: those of the
-    /// ledger, of the provider and of the application.
+    /// Returns all ids by which a payment may name a present or former payer of the invoice: the
+    /// ledger's, the provider's and the application's.
     pub fn payer_ids(&self, recorded: &v1::InvoiceBalance) -> Vec<String> {
         let former = recorded.former_payers.iter().map(|it| &it.customer_id);
         let mut ids = Vec::new();
@@ -35,16 +36,20 @@ impl Gate {
         ids
     }
 
-    /// The provider's id of a customer of the ledger, if the payers have it.
+    /// Returns the provider's id of a customer of the ledger. None: the gate's payers do not have
+    /// it.
     pub fn id_at_provider(&self, customer: &str) -> Option<String> {
         self.payer(&customer.parse().ok()?)?.provider_customer
     }
 
+    /// Whether the gate checks for earlier payments before a charge. The operator can switch that
+    /// off, and some providers cannot list payments.
     pub(super) fn looks_for_payments(&self) -> bool {
         self.config.look_for_earlier_payments
             && self.provider_has(SafeCall::ListPayments(&first_page("", 0)))
     }
 
+    /// Returns the kinds of payments that the gate searches for.
     pub(super) fn payment_kinds(&self) -> &'static [PaymentKind] {
         match !self.looks.skip_charges_api && self.provider_has(PaymentKind::Direct.search(&[], 1))
         {
@@ -53,10 +58,12 @@ impl Gate {
         }
     }
 
-    /// All looks but the list of the customer's usual payments. They run concurrently.
+    /// Finds the bill's payments that the customer's list of `PaymentKind::Usual` payments does not
+    /// show: their direct charges, the payments of former payers, and those of guests. The requests
+    /// run concurrently.
     ///
-    /// An invoice of 80 has moved from Ana to Ben, and Ana pays it in the shop. Her list shows
-    /// that, so Ben is not charged.
+    /// For example, an invoice of 80 has moved from Ana to Ben, and Ana pays it in the shop. Her
+    /// list shows that, so Ben is not charged.
     pub(super) async fn look_beside(
         &self,
         ledger: &impl LedgerPort,
@@ -95,8 +102,11 @@ impl Gate {
         Ok([direct, former, found].concat())
     }
 
-    /// Charges share searches only at the rate limit, where a list for each would cost a fifth of
-    /// the pace. They do without it, unless there are direct charges that a search may lack.
+    /// Returns the results of the search for the bill, and the customer's direct charges.
+    ///
+    /// Charges share a search only at the rate limit, where a list for each of them would cost a
+    /// fifth of the throughput. So they skip the list, unless the account may have direct charges
+    /// that are too new for the search.
     async fn search_and_list_direct(
         &self,
         bill: &Bill,
@@ -125,6 +135,8 @@ impl Gate {
         Ok((found.concat(), direct))
     }
 
+    /// Searches for the payments of one invoice. Lists the account's payments instead if the
+    /// provider refuses the search, or if the results fill more than one page.
     async fn search_alone(&self, kind: PaymentKind, invoice: &InvoiceId) -> Listed {
         let mut why = String::new();
         for size in PAGE_SIZES {
@@ -138,7 +150,8 @@ impl Gate {
                 }
                 Ok(ProviderAnswer::Payments(page)) => return Ok(page.payments),
                 Ok(ProviderAnswer::Refused(refusal)) => refusal.message.map(|it| it.to_string()),
-                // If the key lacks more than the right to search, the list stops the charge.
+                // The key may lack only the right to search. If it is refused altogether, the
+                // listing fails too, which stops the charge.
                 Err(obstacle) if obstacle.key_refused() => Some(obstacle.why),
                 Err(obstacle) => return Err(NotListed::Hindered(obstacle)),
                 Ok(other) => {
@@ -156,12 +169,14 @@ impl Gate {
         )))
     }
 
-    /// The Unix second from which payments of the bill are looked for.
+    /// Returns the Unix second from which the gate searches for payments of the bill.
     fn look_from(&self, bill: &Bill) -> u64 {
         (self.env.clock.wall_ms().min(bill.due_at.0) / 1_000).saturating_sub(LOOK_BACK_S)
     }
 
-    /// The customer's payments that name the bill, or may list or cover it.
+    /// Returns the customer's payments that name the bill, may list it among other invoices, or are
+    /// large enough to cover it too. Asks the provider only for the time that the cache does not
+    /// cover.
     pub(super) async fn payments_of(
         &self,
         kind: PaymentKind,
@@ -182,7 +197,8 @@ impl Gate {
     }
 }
 
-/// A customer whom the provider does not know has no payments.
+/// Turns the provider's refusal of an unknown customer into an empty list. Such a customer has no
+/// payments.
 pub(super) fn or_unknown_customer(listed: Listed) -> Listed {
     match listed {
         Err(NotListed::Refused(it)) if it.retry == RetryAdvice::CorrectPayer => Ok(Vec::new()),
@@ -190,7 +206,8 @@ pub(super) fn or_unknown_customer(listed: Listed) -> Listed {
     }
 }
 
-/// Each payment once, under the invoice that it pays. The list has the newer state.
+/// Joins the customer's list with the payments found elsewhere. A payment that is in both keeps the
+/// list's state, which is newer. A payment that names two ids gets the invoice that it pays.
 pub(super) async fn merged(ledger: &impl LedgerPort, listed: Listed, beside: Listed) -> Listed {
     let (mut payments, mut seen) = (listed?, BTreeSet::new());
     payments.extend(beside?);

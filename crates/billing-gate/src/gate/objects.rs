@@ -1,6 +1,6 @@
-//! Charges through single-use objects, such as Stripe's PaymentIntents: creates one, records it in
-//! the ledger, and confirms the recorded one. Never confirms an object that the ledger has not
-//! recorded.
+//! Charges through single-use payment objects, such as Stripe's PaymentIntents: creates one,
+//! records it in the ledger, and confirms the recorded one. Never confirms an object that the
+//! ledger has not recorded.
 
 use billing_core::{AttemptNumber, Charged, Finality, ObjectId, Rejection, rule};
 use billing_proto::Failure;
@@ -14,6 +14,8 @@ use crate::provider::{CallContext, MoneyCall, ProviderAnswer, Refusal, RetryAdvi
 const KEY_USED: &str = "the attempt's key was used for another request, as after a restore";
 
 impl Gate {
+    /// Carries out the job's attempt: prepares its object and confirms it. Returns the finding to
+    /// report.
     pub(super) async fn charge_by_object(&self, job: &ChargeJob<'_, impl LedgerPort>) -> Finding {
         let (object, refused) = match self.prepare_object(job).await {
             Ok(prepared) => prepared,
@@ -23,8 +25,9 @@ impl Gate {
         self.confirm(job, &object, refused).await
     }
 
+    /// Creates or looks up the attempt's object, and checks for other payments of the invoice.
     /// Returns the object to confirm, and its decline if another gate has confirmed it in this
-    /// attempt.
+    /// attempt. The error is the finding to report instead.
     pub(super) async fn prepare_object(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -53,8 +56,8 @@ impl Gate {
             Finding::Confirmable(last) => last.filter(|_| job.attempt.taken_over),
             finding => return Err(finding),
         };
-        // `create_and_attach` has looked for other payments. For a recorded object, that may have
-        // been days ago.
+        // For a new object, `create_and_attach` has just searched for other payments. For one that
+        // was recorded before, that search may be days old.
         if job.attempt.object.is_some() {
             if self.env.clock.boottime() >= job.send_until {
                 return Err(Finding::Confirmable(refused));
@@ -65,8 +68,9 @@ impl Gate {
         Ok((object, refused))
     }
 
-    /// Cancels an object of the payer's former customer, so that the next attempt creates a new
-    /// one. Later attempts do not know that customer, so this looks for its payments first.
+    /// Cancels an object that belongs to the payer's former customer at the provider, so that the
+    /// next attempt creates a new one. Searches for that customer's payments first, because later
+    /// attempts do not know the customer.
     async fn leave_customer(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -86,8 +90,11 @@ impl Gate {
         self.cancel(object, job.context()).await
     }
 
-    /// Cancels the recorded object before another payment ends the invoice. Otherwise the customer
-    /// or a late confirmation could still complete it, and no gate would look at it again.
+    /// Cancels the attempt's object before the gate reports `other`, another payment that ends the
+    /// invoice. Returns the finding to report.
+    ///
+    /// Otherwise the customer or a late confirmation could still pay the object, and no gate would
+    /// look it up again.
     pub(super) async fn adopt<L>(&self, job: &ChargeJob<'_, L>, other: Charged) -> Finding {
         let object = job.attempt.object.as_ref();
         let Some(object) = object.filter(|_| self.config.profile.cancel) else {
@@ -103,13 +110,14 @@ impl Gate {
         }
     }
 
-    /// Returns the object that the ledger has recorded. If another gate's object was recorded
-    /// first, ours is cancelled.
+    /// Creates an object, checks for other payments, and records the object in the ledger. Returns
+    /// the recorded object. If another gate's object was recorded first, cancels ours.
     async fn create_and_attach(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
     ) -> Result<ObjectId, Finding> {
-        // The invoice may be waiting for another payment. Each try would leave a cancelled object.
+        // Check before the creation too. The invoice may be waiting for another payment, and each
+        // try would then leave a cancelled object.
         if job.attempt.key.number != AttemptNumber::FIRST {
             self.check_no_other_payment(job, None).await?;
         }
@@ -124,6 +132,7 @@ impl Gate {
         self.attach(job, object).await
     }
 
+    /// Creates an object under the attempt's key. Repeats the request after an unclear answer.
     async fn create(&self, job: &ChargeJob<'_, impl LedgerPort>) -> Result<ObjectId, Finding> {
         let mut params = job.params.clone();
         let mut why = String::new();
@@ -177,6 +186,8 @@ impl Gate {
         )))
     }
 
+    /// Records our object in the ledger, and returns the object that the ledger has. If that is
+    /// another one, cancels ours.
     async fn attach(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -231,7 +242,11 @@ impl Gate {
         }
     }
 
-    /// `refused`: the decline of the last confirmation, if another gate made it in this attempt.
+    /// Confirms the object, which moves the money, and returns the finding to report. After an
+    /// unclear answer, looks the object up and sends again with the same key, up to `SENDS_MAX`
+    /// sends.
+    ///
+    /// `refused` is the decline of the last confirmation, if another gate made it in this attempt.
     async fn confirm(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -280,8 +295,8 @@ impl Gate {
                 {
                     return self.cancel(object, job.context()).await;
                 }
-                // The object may have succeeded already: that is one reason for a rejection, and a
-                // stored decline may be older than the success.
+                // Look the object up, because it may have succeeded already. That is one reason for
+                // a rejection, and a stored decline may be older than the success.
                 ProviderAnswer::Refused(refusal) => {
                     return match self.look_up_object(object, job.context()).await {
                         Finding::Confirmable(_) => Finding::Refused(refusal, Finality::Object),
@@ -327,8 +342,9 @@ impl Gate {
         Finding::Unclear(why)
     }
 
-    /// The first send with this key started the payment. If the object can be confirmed again, that
-    /// payment has failed since.
+    /// Looks the object up after the provider has repeated a stored answer. The first send with
+    /// this key started the payment. So if the object can be confirmed again, that payment has
+    /// failed since.
     async fn look_up_after_replay(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -343,6 +359,7 @@ impl Gate {
         }
     }
 
+    /// Reads the object from the provider, and returns its state as a finding.
     pub(super) async fn look_up_object(
         &self,
         object: &ObjectId,
@@ -354,6 +371,8 @@ impl Gate {
         }
     }
 
+    /// Reads the object from the provider. Fails if the request was not carried out, or if the
+    /// provider does not know the object.
     pub(super) async fn retrieve(
         &self,
         object: &ObjectId,
@@ -372,7 +391,8 @@ impl Gate {
         }
     }
 
-    /// Looks up the object that the ledger has recorded for the attempt.
+    /// Looks up the object that the ledger has recorded for the attempt. `NothingFound` if there is
+    /// none.
     pub(super) async fn look_up_recorded(
         &self,
         attempt: &Attempt,
@@ -385,7 +405,8 @@ impl Gate {
         }
     }
 
-    /// Cancels a recorded object. If that fails, looks up whether it was charged.
+    /// Cancels an object, and returns its state afterwards. If the cancellation fails, looks up
+    /// whether the object was charged.
     pub(super) async fn cancel(&self, object: &ObjectId, context: CallContext<'_>) -> Finding {
         let call = SafeCall::CancelObject(object);
         let answer = match self.send_without_lease(call, context).await {

@@ -1,5 +1,6 @@
-//! Charges an invoice as its order says, and reads at the provider for the application that has
-//! placed the order. See docs/internals/orders.md.
+//! Charges an invoice as its order says. An order is an application's charge request, which the
+//! ledger stores with the invoice: a payment method, and details such as a description. Also
+//! forwards the application's reads to the provider. See docs/internals/orders.md.
 
 use billing_core::{Bill, Fingerprint, ORDER_FINGERPRINT_PREFIX};
 use billing_proto::v1;
@@ -24,20 +25,23 @@ pub enum NoDefaultMethod {
     KeyRefused(String),
 }
 
-/// Tells the ledger that the gate has read the order.
+/// Returns the fingerprint of an attempt for an order. Its prefix tells the ledger that the gate
+/// has read the order.
 pub(super) fn order_fingerprint(of_params: &Fingerprint) -> Fingerprint {
     Fingerprint::new(&[ORDER_FINGERPRINT_PREFIX, of_params.as_bytes()].concat())
         .expect("a prefix and a hash are within the bound of 64 bytes")
 }
 
 impl Gate {
-    /// Whether the provider has what orders and customer attempts need: Stripe's PaymentIntents.
+    /// Whether the provider supports orders and customer attempts. They need Stripe's
+    /// PaymentIntents.
     pub fn takes_orders(&self) -> bool {
         let profile = &self.config.profile;
         profile.api == Api::PaymentIntents && profile.single_use_object && profile.cancel
     }
 
-    /// As [`Gate::charge`], for an invoice with an order. Read the order under the lease.
+    /// Charges as [`Gate::charge`] does, with the payment method and the details of the invoice's
+    /// order. The caller must read the order while it holds the lease.
     pub async fn charge_order<L: LedgerPort, H: HeldLease>(
         &self,
         ledger: &L,
@@ -62,7 +66,7 @@ impl Gate {
             .await
     }
 
-    /// The default payment method of the provider's customer.
+    /// Reads the default payment method of the provider's customer.
     pub async fn default_method_of(&self, customer: &str) -> Result<String, NoDefaultMethod> {
         let call = SafeCall::DefaultMethod(customer);
         let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
@@ -90,6 +94,8 @@ impl Gate {
         Ok(read)
     }
 
+    /// Sends a GET request to Stripe as [`Gate::read`] does, but leaves the client secrets in the
+    /// answer.
     pub(super) async fn read_with_secrets(
         &self,
         query: &ReadQuery,
@@ -103,7 +109,8 @@ impl Gate {
     }
 }
 
-/// serde_json has limited the depth.
+/// Sets every field that has a client secret to null. The recursion is bounded, because serde_json
+/// limits the depth of what it parses.
 fn remove_secrets(value: &mut Value) {
     match value {
         Value::Object(fields) => {

@@ -1,5 +1,5 @@
-//! Caches the payments that the provider has listed. Without it, a customer's payments would be
-//! listed from the start for each invoice.
+//! Caches the payments that the provider has listed. Without it, the gate would list a customer's
+//! payments from the start for each of their invoices.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,13 +13,13 @@ use crate::provider::{Payment, PaymentState};
 /// Each listing overlaps the one before, because the provider may list two payments of the same
 /// second in either order.
 const OVERLAP_S: u64 = 10;
-/// After this a customer's payments are listed from the start again, because a shop may add the
-/// invoice to the metadata of an old payment.
+/// After this time the gate lists a customer's payments from the start again, because the merchant
+/// may add the invoice to the metadata of an old payment.
 const KEPT_FOR: Duration = Duration::from_secs(3_600);
-/// Customers and payments together. Above this the cache is emptied.
+/// The most customers and payments together. Above this the cache is emptied.
 const ENTRIES_MAX: usize = 200_000;
-/// The same for customers alone. The cache saves requests only for a customer with more than a page
-/// of payments, and fewer than this many of those fit.
+/// The most customers. Above this the cache is emptied too. It saves requests only for a customer
+/// with more than a page of payments, and `ENTRIES_MAX` holds fewer than this many of those.
 const CUSTOMERS_MAX: usize = 4_096;
 
 #[derive(Default)]
@@ -43,7 +43,8 @@ struct CustomerPayments {
 }
 
 impl CustomerPayments {
-    /// The payments that name the bill, and those of other programs that may list or cover it.
+    /// Returns the payments that name the bill. Adds those of other programs whose text contains
+    /// the bill's id, or that are large enough to cover the bill too.
     fn of_bill(&self, bill: &Bill) -> Vec<&Payment> {
         let invoice = bill.invoice.as_str();
         let naming = |text: &str| {
@@ -65,8 +66,9 @@ impl CustomerPayments {
 }
 
 impl PaymentsCache {
-    /// Where the next listing must begin, so that the cache then holds the current state of all the
-    /// invoice's payments since `wanted`. All times are Unix seconds by the provider's clock.
+    /// Returns the time from which the caller must list the customer's payments, so that the cache
+    /// then holds the current state of all the bill's payments since `wanted`. Both times are Unix
+    /// seconds by the provider's clock.
     pub fn list_from(&self, customer: &str, bill: &Bill, wanted: u64, now: BootTime) -> u64 {
         let mut entries = self.0.lock();
         let outdated = |cached: &CustomerPayments| cached.kept_until <= now;
@@ -94,7 +96,8 @@ impl PaymentsCache {
             .unwrap_or(wanted)
     }
 
-    /// Adds every payment of the customer that was created from `from` on.
+    /// Stores `listed`, which must hold every payment of the customer from the Unix second `from`
+    /// on.
     pub fn add(&self, customer: &str, from: u64, listed: Vec<Payment>, now: BootTime) {
         let mut entries = self.0.lock();
         if entries.count > ENTRIES_MAX || entries.customers.len() > CUSTOMERS_MAX {
@@ -131,7 +134,8 @@ impl PaymentsCache {
         }
     }
 
-    /// The payments that may be for the bill. None: the cache lacks some since `wanted`.
+    /// Returns the cached payments that may be for the bill. None: the cache does not reach back to
+    /// the Unix second `wanted`.
     pub fn of_bill(&self, customer: &str, bill: &Bill, wanted: u64) -> Option<Vec<Payment>> {
         let entries = self.0.lock();
         let cached = entries.customers.get(customer);

@@ -1,5 +1,5 @@
-//! Remembers what the provider has refused lately: its own words for the caller, and whether the
-//! refusals concern the whole account. No money depends on this memory.
+//! Remembers the provider's recent refusals. They give an application the provider's own error
+//! message, and show whether the whole account is refused. No money depends on this memory.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -12,7 +12,7 @@ use crate::provider::{ProviderError, Refusal, ResponseHints, RetryAdvice};
 
 /// Unexplained rejections of this many customers in a row count as an error of the account.
 const CUSTOMERS_IN_A_ROW_MAX: usize = 10;
-/// Beyond this the oldest error is forgotten.
+/// The most errors that the gate remembers. Beyond this it forgets the oldest.
 const ERRORS_KEPT_MAX: usize = 1_024;
 
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub(super) struct RecentRefusals {
 }
 
 impl RecentRefusals {
-    /// Logs the provider's words about an error, unless they repeat the last ones.
+    /// Logs the provider's error message, unless it equals the last one that was logged.
     pub fn log_message(&self, status: StatusCode, hints: &ResponseHints) {
         if let Some(words) = &hints.message
             && self.logged.lock().replace(words.clone()).as_ref() != Some(words)
@@ -33,12 +33,14 @@ impl RecentRefusals {
         }
     }
 
-    /// A charge has reached a bank, so the account works.
+    /// Forgets the run of rejected customers. Call it when a charge has reached a bank, which shows
+    /// that the account works.
     pub fn end_row(&self) {
         self.customers_in_a_row.lock().clear();
     }
 
-    /// Returns whether other customers' charges would be refused too.
+    /// Remembers a refusal, and returns whether the provider would refuse other customers' charges
+    /// too.
     pub fn add<L>(&self, job: &ChargeJob<'_, L>, refusal: &Refusal) -> bool {
         let number = job.attempt.key.number;
         if let Some(error) = refusal.error.clone().filter(|_| job.params.by_application) {
@@ -50,7 +52,8 @@ impl RecentRefusals {
             errors.truncate(ERRORS_KEPT_MAX);
         }
         let mut customers = self.customers_in_a_row.lock();
-        // Retries of bad invoices come one after the other. An application's input may be wrong.
+        // Only first attempts count, because the retries of bad invoices come one after the other.
+        // An application's charge does not count, because its input may be wrong.
         let may_be_account = number == AttemptNumber::FIRST && !job.params.by_application;
         if refusal.retry == RetryAdvice::Unexplained && may_be_account {
             customers.insert(job.bill.customer.clone());
@@ -64,8 +67,9 @@ impl RecentRefusals {
 }
 
 impl Gate {
-    /// The provider's newest refusal of an order or a customer attempt, if this gate has received
-    /// it. Its message may quote personal data, so neither store nor log it.
+    /// Returns the provider's newest refusal of an application's charge request or of a customer
+    /// attempt for the invoice, if this gate has received it. Its message may quote personal data,
+    /// so neither store nor log it.
     pub fn last_error(&self, invoice: &InvoiceId) -> Option<ProviderError> {
         let errors = self.refusals.errors.lock();
         let (_, error) = errors.iter().find(|(id, _)| id == invoice)?;

@@ -19,7 +19,8 @@ use crate::outcome::Outcome;
 use crate::port::{Attempt, LedgerPort};
 use crate::provider::{Refusal, RetryAdvice, bounded_detail, decline_code};
 
-/// Tries to report a charge. A cluster without a leader usually has one again within seconds.
+/// How often the gate tries to report a successful charge. A cluster without a leader usually has
+/// one again within seconds.
 const CHARGED_TRIES_MAX: u32 = 12;
 
 /// What the gate tells the ledger about an attempt.
@@ -30,6 +31,8 @@ enum Report<'a> {
 }
 
 impl Gate {
+    /// Reports the finding to the ledger, and returns the outcome for the worker. If the payment
+    /// has waited too long for 3-D Secure or a bank transfer, cancels it first.
     pub(super) async fn settle(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -65,8 +68,11 @@ impl Gate {
         self.settle_finding(job, finding, other).await
     }
 
-    /// Waits for a customer who may still be at the 3-D Secure page, and cancels the object after
-    /// that. The clock only stops a payment here: the next one needs the provider's cancellation.
+    /// Returns the finding for an object that waits for 3-D Secure. The invoice waits while the
+    /// customer may still be at that page. After that the gate cancels the object.
+    ///
+    /// A wrong clock can only stop a payment here: the next payment needs the provider's
+    /// cancellation of this one.
     async fn challenged<L>(
         &self,
         job: &ChargeJob<'_, L>,
@@ -94,7 +100,8 @@ impl Gate {
         Finding::NotHandled(obstacle, Finality::Object)
     }
 
-    /// `other`: another payment of the invoice that this job has recorded.
+    /// Sends the ledger command that fits the finding. `other` is another payment of the invoice
+    /// that this job has recorded.
     async fn settle_finding(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -216,6 +223,8 @@ impl Gate {
         }
     }
 
+    /// Reports a decline or a rejection. Returns `NotHandled` instead of `Declined` if the provider
+    /// refuses the whole account.
     async fn settle_refused(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -253,7 +262,7 @@ impl Gate {
         .await
     }
 
-    /// The report of a refusal, with the schedule of further attempts.
+    /// Builds the ledger's report of a refusal, with the schedule of further attempts.
     pub(super) fn not_charged(
         &self,
         attempt: &Attempt,
@@ -284,6 +293,7 @@ impl Gate {
         }))
     }
 
+    /// Reports that the outcome is unknown, so that the attempt stays in doubt.
     async fn settle_unclear(&self, job: &ChargeJob<'_, impl LedgerPort>, why: String) -> Outcome {
         let detail = bounded_detail(&why);
         self.report(job, Settlement::Unknown { detail }, |_| Outcome::InDoubt {
@@ -307,8 +317,10 @@ impl Gate {
         self.settle_charged(job, charged, report).await
     }
 
-    /// None: the provider will not show the payment. It has succeeded, so it is recorded anyway.
-    /// Fails if a later look may show it, because the bank may have taken it back.
+    /// Reads the date, refunds and disputes of a payment that has succeeded. None: the provider
+    /// will not show them, and the caller records the payment without them.
+    ///
+    /// Fails if a later read may show them, because the bank may have taken the money back.
     pub(super) async fn look_up_own(
         &self,
         charged: &Charged,
@@ -326,6 +338,7 @@ impl Gate {
         }
     }
 
+    /// Reports a successful payment, with up to `CHARGED_TRIES_MAX` tries.
     async fn settle_charged(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -352,8 +365,8 @@ impl Gate {
         }
     }
 
-    /// Reports an outcome other than a charge. `outcome` makes the result after the ledger has
-    /// recorded it.
+    /// Reports an outcome other than a charge. Once the ledger has recorded it, `outcome` builds
+    /// the result from the invoice's new status.
     async fn report(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,

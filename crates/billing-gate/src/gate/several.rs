@@ -1,5 +1,6 @@
-//! Finds the invoices of a payment that may be meant for several. The payment is recorded whole on
-//! one of them, and the ledger asks an operator about the others. The gate never splits it.
+//! Decides which invoice a payment is for, also if its metadata lists several or its amount covers
+//! several. The gate records the payment whole on one invoice, and the ledger asks an operator
+//! about the others. The gate never splits a payment.
 
 use std::collections::BTreeMap;
 
@@ -13,18 +14,20 @@ use crate::port::LedgerPort;
 use crate::provider::Payment;
 use crate::recorded::{debt, entries, is_known};
 
-/// The invoice that has a payment or gets it, as the ledger showed it.
+/// The invoice on which a payment is or will be recorded, with its balance as the ledger showed it.
 pub(super) struct Target {
     pub invoice: InvoiceId,
     pub recorded: v1::InvoiceBalance,
     /// The other ids that the payment lists.
     pub others: Vec<InvoiceId>,
-    /// The provider's id of the customer who has paid. A debt that is stated later may name it.
+    /// The provider's id of the customer who has paid. An invoice that is submitted later may name
+    /// it.
     pub provider_customer: Option<CustomerId>,
 }
 
 impl Target {
-    /// `named`: the payment's `metadata[invoice_id]`.
+    /// Creates the target for a payment whose `metadata[invoice_id]` is `named`. If that is a list
+    /// with `invoice`, its other ids become `others`.
     pub fn new(invoice: &InvoiceId, recorded: v1::InvoiceBalance, named: &str) -> Target {
         let mut others = listed_ids(named);
         let is_listed = others.contains(invoice);
@@ -38,11 +41,12 @@ impl Target {
     }
 }
 
-/// Those of some payments' invoices that the ledger knows.
+/// The invoices that some payments name and that the ledger knows, with their balances.
 pub(super) struct KnownInvoices(BTreeMap<InvoiceId, v1::InvoiceBalance>);
 
 impl KnownInvoices {
-    /// Reads each text as one id and as a list.
+    /// Reads the named invoices from the ledger. Tries each text both as one id and as a list of
+    /// ids.
     pub async fn read(ledger: &impl LedgerPort, named: &[&str]) -> Result<Self, Failure> {
         let mut ids = Vec::new();
         for text in named {
@@ -55,10 +59,12 @@ impl KnownInvoices {
         Ok(Self(read.filter(|(_, it)| is_known(it)).collect()))
     }
 
-    /// None: `named` is no known id and no list of them.
+    /// Chooses the invoice for the payment with the id `payment` and the `metadata[invoice_id]`
+    /// `named`. None: `named` is neither a known id nor a list with one.
     ///
-    /// A payment of 80 for the unknown `RE 17` must not pay the invoice `17`. So a list needs two
-    /// known invoices of one customer, or punctuation.
+    /// A text that is a known id is never a list. Of a list, the invoice that has the payment
+    /// already wins, or else the first known one. A list needs punctuation, or two known invoices
+    /// of one customer: a payment of 80 for the unknown `RE 17` must not pay the invoice `17`.
     pub fn target(&self, named: &str, payment: &str) -> Option<Target> {
         let whole = InvoiceId::new(named).ok();
         let whole = whole.and_then(|id| self.0.get_key_value(&id));
@@ -79,8 +85,11 @@ impl KnownInvoices {
         Some(Target::new(invoice, recorded.clone(), named))
     }
 
-    /// 80 from anyone for `shop|17` may be another program's, and must not pay the invoice 17 of 80.
-    /// 130 are recorded, because the ledger then asks an operator.
+    /// Whether the charge's metadata really is a list of our invoices. It is if the ledger knows a
+    /// second id of it, has the payment already, or shows less as due than the payment has paid.
+    ///
+    /// For example, `shop|17` may be another program's id, so 80 for it must not pay the invoice 17
+    /// of 80. 130 are recorded, because the ledger then asks an operator.
     fn proves_list(&self, target: &Target, charge: &ProviderCharge) -> bool {
         let due = target.recorded.balance.as_ref().map(|it| it.due_minor);
         target.others.iter().any(|other| self.0.contains_key(other))
@@ -89,10 +98,12 @@ impl KnownInvoices {
     }
 }
 
-/// What a payment with two ids names. None: its first id.
+/// Chooses the invoice of a payment that has different ids under the two metadata keys. Returns
+/// `second` if the ledger knows only that one, and a list of both if they are invoices of one
+/// customer. None: `first` counts.
 ///
-/// 80 with `invoice_id=in_9` and `order_id=17` pay the known invoice 17. If the customer owes `in_9`
-/// too, they may be one debt or two, so the payment lists both and an operator decides.
+/// For example, 80 with `invoice_id=in_9` and `order_id=17` pay the known invoice 17. If the
+/// customer owes `in_9` too, the two may be one debt or two, so an operator decides.
 pub(super) async fn named_by_both(
     ledger: &impl LedgerPort,
     first: &str,
@@ -113,7 +124,8 @@ pub(super) async fn named_by_both(
 }
 
 impl NamedCharge {
-    /// If the charge names two ids, makes `invoice` the one that it pays, or a list of both.
+    /// If the charge names different ids under the two metadata keys, asks the ledger about both.
+    /// Then sets `invoice` to the one that the charge pays, or to a list of both.
     pub async fn choose_invoice(&mut self, ledger: &impl LedgerPort) -> Result<(), Failure> {
         if let Some(second) = self.second_invoice.take()
             && let Some(named) = named_by_both(ledger, self.named(), &second).await?
@@ -125,8 +137,9 @@ impl NamedCharge {
 }
 
 impl Gate {
-    /// The invoice that has the charge or would get it: an invoice that its metadata lists, or
-    /// else the invoice that it names, which the ledger may lack.
+    /// Returns the invoice on which the charge is or would be recorded. That is an invoice that its
+    /// metadata lists, or else the invoice that it names, which the ledger may lack. None: the
+    /// charge names no invoice.
     pub async fn invoice_of(
         &self,
         ledger: &impl LedgerPort,
@@ -137,7 +150,7 @@ impl Gate {
     }
 }
 
-/// As [`Gate::invoice_of`].
+/// Returns the invoice that [`Gate::invoice_of`] describes, with its balance.
 pub(super) async fn target_of(
     ledger: &impl LedgerPort,
     charge: &ProviderCharge,
@@ -152,7 +165,8 @@ pub(super) async fn target_of(
     Ok(target.or_else(|| charge.invoice.as_ref().map(unknown)))
 }
 
-/// Selects the customer's payments that name the bill, list it, or leave enough over to pay it.
+/// Returns the customer's payments that name the bill, list it, or overpay another invoice by
+/// enough to pay it. Each comes with the invoice on which to record it.
 pub(super) async fn meant_for(
     ledger: &impl LedgerPort,
     bill: &Bill,
@@ -178,9 +192,11 @@ pub(super) async fn meant_for(
     Ok(meant)
 }
 
-/// By how much the unrecorded ones of these payments overpay another invoice of the bill's customer.
-/// 130 for an open invoice of 80 leave 50. 80 as its only money leave nothing, even if the shop
-/// has cancelled it because of that payment.
+/// Returns by how much the unrecorded ones of these payments overpay `recorded`, another invoice of
+/// the bill's customer.
+///
+/// For example, 130 for an open invoice of 80 leave 50. If 80 are its only money they leave
+/// nothing, even if the merchant has cancelled the invoice because of that payment.
 fn excess(recorded: &v1::InvoiceBalance, payments: &[&Payment], bill: &Bill) -> u64 {
     let (Some(debt), Some(balance)) = (debt(recorded), &recorded.balance) else {
         return 0;

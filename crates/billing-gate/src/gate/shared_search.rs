@@ -1,5 +1,6 @@
-//! Lets charges share one search for their invoices' payments while the rate limit delays requests.
-//! A charge joins only a search that is not sent yet, so the answer is as fresh as its own.
+//! Lets several charges send one search for their invoices' earlier payments while the rate limit
+//! delays requests. A charge joins only a search that is not sent yet, so the answer is as fresh as
+//! that of a search of its own.
 
 use std::pin::pin;
 use std::sync::{Arc, Weak};
@@ -22,7 +23,8 @@ const JOIN_WAIT_MAX: Duration = Duration::from_millis(1_500);
 /// Stripe's largest page.
 const PAGE_SIZE: u32 = 100;
 
-/// The newest ordinary and the newest urgent search. Only its charges keep a search alive.
+/// The newest search of ordinary charges and that of urgent ones. The references are weak, so a
+/// search ends when all of its charges are dropped.
 #[derive(Default)]
 pub(super) struct SharedSearches([Mutex<Weak<Search>>; 2]);
 
@@ -41,6 +43,8 @@ struct Members {
 }
 
 impl SharedSearches {
+    /// Adds the invoice to the newest search, or to a new one if that is closed. Returns that
+    /// search.
     fn join(&self, invoice: &InvoiceId, invoices_max: usize) -> Arc<Search> {
         let mut newest = self.0[usize::from(is_urgent())].lock();
         let mut search = newest.upgrade().unwrap_or_default();
@@ -53,7 +57,7 @@ impl SharedSearches {
 }
 
 impl Search {
-    /// False: the search is full, or may have been sent.
+    /// Adds the invoice to the query. Returns false if the search is full or may have been sent.
     fn add(&self, invoice: &InvoiceId, invoices_max: usize) -> bool {
         let mut members = self.members.lock();
         if members.closed {
@@ -67,6 +71,7 @@ impl Search {
         true
     }
 
+    /// Lets no further charge join, and returns the invoices to search for.
     fn close(&self) -> Vec<InvoiceId> {
         let mut members = self.members.lock();
         members.closed = true;
@@ -75,8 +80,9 @@ impl Search {
 }
 
 impl Gate {
-    /// All payments that name this invoice or another one of the same search. None: the caller must
-    /// search alone, because no other charge has joined or the answer is not complete.
+    /// Joins a shared search, and returns all payments that name this invoice or another one of
+    /// that search. None: the caller must search alone, because no other charge has joined or the
+    /// answer is not complete.
     pub(super) async fn search_with_others(&self, invoice: &InvoiceId) -> Option<Vec<Payment>> {
         let keys = 1 + usize::from(self.looks.invoice_key.is_some());
         let search = self.searches.join(invoice, CLAUSES_MAX / keys);
@@ -108,6 +114,7 @@ impl Gate {
         Some(found)
     }
 
+    /// Waits until the search is full, no other request waits, or `JOIN_WAIT_MAX` has passed.
     async fn wait_for_members(&self, search: &Search) {
         let full = pin!(search.full.notified());
         let others_sent = pin!(self.pace.let_others_go());

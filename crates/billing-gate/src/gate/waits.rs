@@ -14,9 +14,10 @@ use crate::port::{Attempt, LedgerPort};
 use crate::provider::{ReadQuery, Refusal, RetryAdvice};
 
 pub(super) const WAIT_MIN: Duration = Duration::from_secs(60);
-/// Allows 120 look-ups in 30 days.
+/// The longest wait between two look-ups. Allows 120 of them in 30 days.
 const WAIT_MAX: Duration = Duration::from_secs(6 * 3_600);
-/// Allows 45 attempts in 30 days. An attempt usually takes five to seven reads.
+/// The longest wait after an attempt that does not count. Allows 45 attempts in 30 days, and an
+/// attempt usually takes five to seven reads.
 const ATTEMPT_WAIT_MAX: Duration = Duration::from_secs(16 * 3_600);
 /// A running payment is looked up after at most this many times `pending_every`.
 const PENDING_FACTOR_MAX: u32 = 6;
@@ -24,26 +25,30 @@ const PENDING_FACTOR_MAX: u32 = 6;
 /// For this long after a payment's creation, the customer may be at its 3-D Secure page. Later the
 /// gate cancels such a payment if it is billingd's, and otherwise no longer waits for it.
 pub(super) const CUSTOMER_PRESENT_S: u64 = 3_600;
-/// The same for a bank transfer, from when the customer has chosen it.
+/// How long the gate waits for a bank transfer, from when the customer has chosen it.
 const TRANSFER_AWAITED_S: u64 = 7 * 86_400;
-/// An invoice waits this long for a correction of its payer, as it does for a bank that declines.
+/// How long an invoice waits for an operator to correct a refused customer or payment method. The
+/// default retries after a bank's decline take as long.
 const PAYER_AWAITED: Duration = Duration::from_secs(14 * 86_400);
 
-/// The wait after an attempt that does not count. Doubles with each attempt of the invoice.
+/// Returns the wait after an attempt that does not count against the retry schedule. It doubles
+/// with each attempt of the invoice.
 pub(super) fn after_uncounted(attempt: &Attempt) -> Duration {
     doubled(WAIT_MIN, attempt.key.number.get() - 1, ATTEMPT_WAIT_MAX)
 }
 
-/// The nearest wait that the ledger accepts.
+/// Returns the nearest wait that the ledger accepts.
 pub(super) fn bounded(wait: Duration) -> RetryInMs {
     let ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
     RetryInMs::new(ms.max(1_000)).unwrap_or(RetryInMs::MAX)
 }
 
-/// How long the provider has refused the invoice with this code, up to the newest record.
+/// Returns for how long the provider has refused the invoice with this code without a break, up to
+/// the newest audit record.
 ///
-/// A card lacks 80 for twelve days, and is then removed. Its refusals begin on the twelfth day. A
-/// rate limit does not interrupt them. A requeue, a correction or a new charge call does.
+/// Another refusal, a pending payment, a requeue, a correction or a new charge request is a break.
+/// A rate limit is none. For example, a card lacks 80 for twelve days and is then removed. The
+/// refusals of the removed card count from the twelfth day.
 fn refused_for(history: &[AuditRecord], refused: &DeclineCode) -> Duration {
     let interrupts = |what: &What| match what {
         What::NotCharged { code, counted, .. } => {
@@ -67,7 +72,8 @@ fn refused_for(history: &[AuditRecord], refused: &DeclineCode) -> Duration {
 }
 
 impl Gate {
-    /// Whether the provider has refused the customer or the method in this way for `PAYER_AWAITED`.
+    /// Whether the provider has refused the customer or the payment method with this code for
+    /// `PAYER_AWAITED`. The invoice then fails.
     pub(super) async fn has_waited_for_payer(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -82,27 +88,31 @@ impl Gate {
         history.is_ok_and(|history| refused_for(&history, &refusal.code) >= PAYER_AWAITED)
     }
 
-    /// The wait for a customer who has no default payment method at the provider.
+    /// Returns the wait for a customer who has no default payment method at the provider: a quarter
+    /// of the time since the due date, between `WAIT_MIN` and `WAIT_MAX`.
     pub(super) fn default_method_wait(&self, bill: &Bill) -> Duration {
         (self.overdue(bill) / 4).clamp(WAIT_MIN, WAIT_MAX)
     }
 
-    /// The wait for a payment that the provider still processes. Grows by `pending_every` a day.
+    /// Returns the wait before the next look-up of a payment that the provider still processes. It
+    /// grows by the profile's `pending_every` with each day after the due date.
     pub(super) fn pending_wait(&self, bill: &Bill) -> Duration {
         let every = self.config.profile.pending_every;
         let day = u32::try_from(self.overdue(bill).as_secs() / 86_400 + 1).unwrap_or(u32::MAX);
         (every * day.min(PENDING_FACTOR_MAX)).min(WAIT_MAX.max(every))
     }
 
-    /// Seconds since this Unix second.
+    /// Returns the seconds that have passed since the Unix second `created`.
     pub(super) fn age_s(&self, created: u64) -> u64 {
         (self.env.clock.wall_ms() / 1_000).saturating_sub(created)
     }
 
-    /// Whether a bank transfer for the object may still be on its way.
+    /// Whether a bank transfer for the payment object may still be on its way. It may for a week
+    /// after the customer chose it, and once a part has arrived. True also if the object cannot be
+    /// read.
     ///
-    /// A card was declined for 80 on 1 May, and the customer chooses a transfer on 20 May. The week
-    /// counts from the 20th, which only the object's payment method shows.
+    /// For example, a card was declined for 80 on 1 May, and the customer chooses a transfer on 20
+    /// May. The week counts from the 20th, which only the object's payment method shows.
     pub(super) async fn is_transfer_awaited(&self, object: &ObjectId, created: u64) -> bool {
         if self.age_s(created) < TRANSFER_AWAITED_S {
             return true;

@@ -7,26 +7,28 @@ use billing_env::MonoTime;
 
 /// The period over which the provider counts requests.
 pub const WINDOW: Duration = Duration::from_secs(1);
-/// Leaves 10 ms of each second for requests that the network delays unevenly.
+/// The fraction of a limit that the gate uses at most. Leaves 10 ms of each second for requests
+/// that the network delays unevenly.
 const USABLE: f64 = 0.99;
 /// How far requests may run ahead of even spacing. The requests of one charge can then leave
-/// together, and a request that waits for another limit costs this one no turn. It shrinks with
-/// the share, because uneven requests of several gates collide.
+/// together, and a request that waits for another limit wastes no slot of this one. The lead
+/// shrinks with the gate's allowance, because uneven requests of several gates collide.
 const AHEAD_MAX: Duration = Duration::from_millis(50);
 
-/// Spaces requests almost evenly, and never lets a `WINDOW` hold more than the gate's share.
+/// Spaces requests almost evenly, and never lets a `WINDOW` hold more than the gate's fraction of
+/// the limit.
 pub struct Limit {
     /// Infinite: there is no limit.
     per_second: f64,
     /// The time of the next request at even spacing.
     next: MonoTime,
-    /// After a refusal, the provider has no room before this time.
+    /// After a 429, the provider accepts no request before this time.
     full_until: MonoTime,
     /// When the recent requests were sent, except those that the provider refused.
     sent: VecDeque<MonoTime>,
 }
 
-/// `time`, moved back.
+/// Returns `time` minus `by`, and zero at the least.
 pub fn earlier(time: MonoTime, by: Duration) -> MonoTime {
     MonoTime(time.0.saturating_sub(by.as_nanos() as u64))
 }
@@ -41,7 +43,8 @@ impl Limit {
         }
     }
 
-    /// The earliest time for the next request of a gate with this share of the limit.
+    /// Returns the earliest time for the next request of a gate that may use this fraction of the
+    /// limit.
     pub fn turn(&self, share: f64) -> MonoTime {
         let spaced = earlier(self.next, AHEAD_MAX.mul_f64(share)).max(self.full_until);
         let room = (self.per_second * share).ceil().max(1.0);
@@ -49,36 +52,38 @@ impl Limit {
         crowding.map_or(spaced, |at| spaced.max(*at + self.time_for(room, share)))
     }
 
-    /// Counts a request.
+    /// Counts a request that is sent now.
     pub fn count(&mut self, now: MonoTime, share: f64) {
         self.next = self.next.max(now) + self.time_for(1.0, share);
         self.sent.drain(..self.older_than(2 * WINDOW, now));
         self.sent.push_back(now);
     }
 
-    /// The share of the limit that the gate used in the `WINDOW` that ended `ago`.
+    /// Returns the fraction of the limit that the gate used in the `WINDOW` that ended `ago`.
     pub fn used(&self, ago: Duration, now: MonoTime) -> f64 {
         (self.older_than(ago, now) - self.older_than(ago + WINDOW, now)) as f64 / self.per_second
     }
 
-    /// Takes back the request that was sent `at`, because the provider has refused it.
+    /// Stops counting the request that was sent `at`, because the provider has refused it.
     pub fn forget(&mut self, at: MonoTime) {
         if let Ok(position) = self.sent.binary_search(&at) {
             self.sent.remove(position);
         }
     }
 
-    /// Gives no turn until the oldest of our requests has left the provider's window.
+    /// Allows no request until the oldest of our requests has left the provider's window.
     pub fn wait_for_room(&mut self, now: MonoTime) {
         if let Some(&oldest) = self.sent.get(self.older_than(WINDOW, now)) {
             self.full_until = oldest + WINDOW;
         }
     }
 
+    /// Returns how many of the remembered requests are at least this old.
     fn older_than(&self, age: Duration, now: MonoTime) -> usize {
         self.sent.partition_point(|at| now.since(*at) >= age)
     }
 
+    /// Returns how long this many requests take at even spacing.
     fn time_for(&self, requests: f64, share: f64) -> Duration {
         let seconds = requests / (self.per_second * share * USABLE);
         Duration::try_from_secs_f64(seconds).unwrap_or(Duration::ZERO)

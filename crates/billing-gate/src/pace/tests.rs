@@ -1,4 +1,4 @@
-//! Single requests. tests/gate/pace.rs has whole runs.
+//! Tests of the rate limiter with single requests. tests/gate/pace.rs tests it with many charges.
 
 use billing_testkit::clock::IdleClock;
 use futures::future::join_all;

@@ -20,40 +20,41 @@ use crate::webhooks::WebhookFormat;
 
 /// A payment provider. Every method is a pure function of its arguments.
 pub trait Provider: Send + Sync {
-    /// Headers of every request. The one with the credential is marked as sensitive.
+    /// Returns the headers of every request. The one with the credential is marked as sensitive.
     fn headers(&self, key: &SecretKey) -> Result<HeaderMap, http::Error>;
 
-    /// The exact parameters of a charge. They depend on the arguments alone, because every gate
-    /// that continues the attempt must send the same ones. `Err`: the provider can never charge
-    /// this bill.
+    /// Returns the exact parameters of a charge. They depend on the arguments alone, because every
+    /// gate that continues the attempt must send the same ones. `Err`: the provider can never
+    /// charge this bill.
     fn params(&self, bill: &Bill, payer: &Payer) -> Result<ChargeParams, Refusal>;
 
-    /// What an operator must add to the profile before the gate may charge this bill. The gate
-    /// still looks up its open attempt.
+    /// Returns what an operator must add to the profile before the gate may charge this bill. The
+    /// gate still looks up its open attempt.
     fn missing_setting(&self, _bill: &Bill) -> Option<String> {
         None
     }
 
-    /// None: this provider has no such call.
+    /// Builds the HTTP request of a call. None: this provider has no such call.
     fn request(&self, call: ProviderCall<'_>, context: CallContext<'_>) -> Option<HttpRequest>;
 
-    /// The error in a response, for operators. The ledger may store it.
+    /// Describes the error in a response, for operators. The ledger may store the text.
     fn error_text(&self, response: &HttpResponse) -> String {
         response.describe_unreadable()
     }
 
-    /// What the response says about repeating its request.
+    /// Returns what the response says about repeating its request.
     fn hints(&self, _response: &HttpResponse) -> ResponseHints {
         ResponseHints::default()
     }
 
-    /// None: the gate reads no webhooks of this provider.
+    /// Returns the parser of the provider's webhooks. None: the gate reads no webhooks of this
+    /// provider.
     fn webhooks(&self) -> Option<&dyn WebhookFormat> {
         None
     }
 
-    /// What the response proves. The gate handles the statuses 401, 403 and 429 itself, because the
-    /// provider did not carry out such a request.
+    /// Returns what the response proves. The gate handles the statuses 401, 403 and 429 itself,
+    /// because the provider did not carry out such a request.
     fn interpret(
         &self,
         call: ProviderCall<'_>,
@@ -122,14 +123,15 @@ pub enum SafeCall<'a> {
     FindDirectCharges(&'a [InvoiceId], u32),
     /// Reads the default payment method of the provider's customer.
     DefaultMethod(&'a str),
-    /// Reads charges of the whole account, for a reconciliation.
+    /// Reads the account's charges, refunds, disputes or unpaid objects.
     ReadBooks(&'a BooksQuery),
-    /// Reads objects for an application.
+    /// Forwards an application's GET request.
     Read(&'a ReadQuery),
 }
 
 impl ProviderCall<'_> {
-    /// Calls with the same number share one of the provider's rate limits.
+    /// Returns the number of the call's operation. Calls with the same number count against the
+    /// same one of the provider's rate limits.
     pub(crate) fn operation(self) -> usize {
         match self {
             Safe(SafeCall::Ping | SafeCall::ListPayments(_) | SafeCall::ReadBooks(_)) => 0,
@@ -173,6 +175,7 @@ impl ReadQuery {
         }
     }
 
+    /// Returns the query that reads the PaymentIntent with this id.
     pub fn payment_intent(id: &str) -> ReadQuery {
         ReadQuery::new(format!("/v1/payment_intents/{}", path_segment(id)))
     }
@@ -281,7 +284,8 @@ pub enum ProviderAnswer {
 }
 
 impl ProviderAnswer {
-    /// What all charges with one idempotency key prove together.
+    /// Combines the states of all charges with one idempotency key into one answer. A success wins
+    /// over an undecided charge, and that wins over a decline.
     pub(super) fn of_all_charges(
         charges: impl IntoIterator<Item = ProviderAnswer>,
     ) -> ProviderAnswer {
@@ -339,8 +343,8 @@ pub struct ProviderError {
 }
 
 impl Refusal {
-    /// The text for the ledger. The provider's message may quote personal data, which the audit log
-    /// could never forget.
+    /// Returns the text that the ledger stores. It leaves out the message of a `ProviderError`,
+    /// because that may quote personal data, which the audit log could never forget.
     pub fn reason(&self) -> Option<Detail> {
         let Some(error) = &self.error else {
             return self.message.clone();
@@ -361,29 +365,31 @@ impl Refusal {
         param == Some("customer") && self.code.as_str() == "resource_missing"
     }
 
-    /// An operator cancelled the invoice before anything was charged.
+    /// Returns the refusal for an invoice that an operator cancelled before anything was charged.
     pub fn withdrawn() -> Refusal {
         Refusal::new("withdrawn", RetryAdvice::Stop)
     }
 
-    /// Takes a missing response for a decline. Only a sabotage test uses it.
+    /// Returns a refusal that wrongly takes a missing response for a decline. Only a test that
+    /// breaks this rule on purpose uses it.
     pub fn silence() -> Refusal {
         Refusal::new("no_answer", RetryAdvice::TryLater)
     }
 
-    /// The amount exceeds the operator's `amount_max`.
+    /// Returns the refusal for an amount that exceeds the operator's `amount_max`.
     pub fn above_maximum(amount: u64, max: u64) -> Refusal {
         let what = format!("{amount} is more than amount_max {max} in the provider's profile");
         Refusal::new("amount_too_large", RetryAdvice::Stop).with_message(&what)
     }
 
-    /// The provider's unit cannot express the amount.
+    /// Returns the refusal for an amount that the provider's unit cannot express.
     pub fn not_chargeable(why: &str) -> Refusal {
         Refusal::new("amount_not_chargeable", RetryAdvice::Stop).with_message(why)
     }
 
-    /// A payment has failed, and the provider no longer shows why. The account's holder may have
-    /// refused the debit of 80, so only an operator presents it again.
+    /// Returns a final decline for a payment that has failed for a reason that the provider no
+    /// longer shows. The account's holder may have refused the debit, so only an operator presents
+    /// it again.
     pub fn without_reason() -> Refusal {
         Refusal {
             message: bounded_detail("the payment has failed, and the provider shows no reason"),
@@ -397,7 +403,7 @@ impl Refusal {
         self
     }
 
-    /// Without a message, and not by a bank.
+    /// Creates a refusal that has no message and does not come from a bank.
     pub fn new(code: &str, retry: RetryAdvice) -> Refusal {
         Refusal {
             code: decline_code(code),
@@ -442,7 +448,7 @@ pub struct PaymentsPage {
     pub more_after: Option<String>,
 }
 
-/// A payment in the provider's books.
+/// A payment as the provider's lists and searches show it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Payment {
     pub id: ObjectId,
@@ -460,6 +466,7 @@ pub struct Payment {
     pub state: PaymentState,
 }
 
+/// Whether a listed payment has moved money, or still may.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PaymentState {
     /// Money moved. A refund or a dispute may have taken it back since.

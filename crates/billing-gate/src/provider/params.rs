@@ -17,7 +17,7 @@ pub enum ChargeKind {
 }
 
 impl ChargeKind {
-    /// The kind of the attempt with this fingerprint.
+    /// Returns the kind of the attempt with this fingerprint.
     pub fn of(fingerprint: &Fingerprint) -> ChargeKind {
         let bytes = fingerprint.as_bytes();
         // A bare hash may begin with the prefix by chance.
@@ -28,7 +28,7 @@ impl ChargeKind {
         }
     }
 
-    /// The fingerprint of an attempt that fails before anything is sent.
+    /// Returns the fingerprint of an attempt that fails before anything is sent.
     pub fn unsent_fingerprint(self) -> Fingerprint {
         self.fingerprint(b"nothing is sent")
     }
@@ -48,9 +48,9 @@ impl ChargeKind {
 pub struct ChargeParams {
     /// Creates the object. Empty: the provider has no objects.
     pub create: String,
-    /// The same as versions 0.1 and 0.2 sent it. The fingerprint covers this body and not `create`,
-    /// so that workers of all releases continue each other's attempts. The two must not differ in
-    /// who pays how much.
+    /// The body with which versions 0.1 and 0.2 created the object. The fingerprint covers this
+    /// body and not `create`, so that workers of all releases continue each other's attempts. The
+    /// two must not differ in who pays how much.
     pub released_create: String,
     /// Moves the money: confirms the object, or charges at once.
     pub confirm: String,
@@ -73,7 +73,8 @@ impl ChargeParams {
         by_application: false,
     };
 
-    /// For looking up or cancelling a payment whose amount may not be the bill's. Charges nothing.
+    /// Returns parameters for looking up or cancelling a payment whose amount may not be the
+    /// bill's. They charge nothing.
     pub fn of_any_amount(bill: &Bill) -> ChargeParams {
         ChargeParams {
             currency: bill.currency.to_string(),
@@ -81,7 +82,7 @@ impl ChargeParams {
         }
     }
 
-    /// Parameters for a provider that charges with one request and has no objects.
+    /// Returns the parameters for a provider that charges with one request and has no objects.
     pub fn without_object(body: String, amount: u64, currency: &str) -> ChargeParams {
         ChargeParams {
             create: String::new(),
@@ -93,8 +94,8 @@ impl ChargeParams {
         }
     }
 
-    /// A hash over both bodies and their lengths. The lengths keep two different pairs of bodies
-    /// from being the same input.
+    /// Returns the fingerprint that the ledger stores with the attempt: a hash of both bodies and
+    /// their lengths. The lengths keep two different pairs of bodies from being the same input.
     pub fn fingerprint(&self) -> Fingerprint {
         let mut hasher = blake3::Hasher::new();
         for body in [&self.released_create, &self.confirm] {

@@ -13,9 +13,11 @@ pub struct EchoedField {
 }
 
 impl EchoedField {
-    /// If the profile has not `named` the field, it is expected where the request has `placeholder`
-    /// as a whole value: from the top of the response, or from the object with the payment's id.
-    /// The empty name finds nothing.
+    /// Locates a field at the JSON pointer `named` from the profile. The empty pointer finds
+    /// nothing.
+    ///
+    /// Without `named`, the field is expected where the request has `placeholder` as a whole value:
+    /// from the top of the response, or from the object with the payment's id.
     pub fn new(api: &KeyedHttpApi, named: Option<&str>, placeholder: &str) -> EchoedField {
         let mut pointers = Vec::new();
         match named {
@@ -35,13 +37,15 @@ impl EchoedField {
         }
     }
 
-    /// None: the payment has no value that `read` accepts.
+    /// Returns the field's value in the payment, converted by `read`. None: the payment has no
+    /// value that `read` accepts.
     pub fn find<T>(&self, payment: &Value, read: impl Fn(&Value) -> Option<T>) -> Option<T> {
         let mut pointers = self.pointers.iter();
         pointers.find_map(|pointer| payment.pointer(pointer).and_then(&read))
     }
 
-    /// As `find`, but fails if the profile names the field and the payment lacks it.
+    /// Returns the value as `find` does, but fails if the profile names the field and the payment
+    /// lacks it.
     pub fn require<T>(
         &self,
         payment: &Value,
@@ -54,6 +58,7 @@ impl EchoedField {
     }
 }
 
+/// Returns the JSON pointers to all strings in the template that equal the placeholder.
 fn pointers_to(template: &Value, placeholder: &str) -> Vec<String> {
     let below = |name: String, value| {
         let rests = pointers_to(value, placeholder).into_iter();

@@ -41,7 +41,8 @@ pub struct KeyedHttp {
 }
 
 impl KeyedHttp {
-    /// `hints` reads the response headers, which the profile does not describe.
+    /// Creates the provider from the profile's table `http`, and checks that table. `hints` reads
+    /// the response headers, which the profile does not describe.
     pub fn new(
         name: &str,
         profile: &Profile,
@@ -107,7 +108,7 @@ impl KeyedHttp {
         }
     }
 
-    /// The invoice or the key that the payment names, if it is not that of this attempt.
+    /// Returns the invoice or the key that the payment names, if it is not that of this attempt.
     fn other_reference(&self, payment: &Value, context: CallContext<'_>) -> Option<String> {
         let key = context.key?;
         let other = |field: &EchoedField, ours: &str| {

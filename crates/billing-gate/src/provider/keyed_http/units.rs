@@ -14,7 +14,7 @@ const DECIMALS_MAX: u32 = 4;
 pub struct ProviderUnits(BTreeMap<Currency, u32>);
 
 impl ProviderUnits {
-    /// The error names the wrong entry of `http.decimals`.
+    /// Checks and stores the profile's `http.decimals`. The error names the wrong entry.
     pub fn new(decimals: &BTreeMap<String, u32>) -> Result<ProviderUnits, String> {
         let mut units = BTreeMap::new();
         for (code, &places) in decimals {
@@ -29,21 +29,26 @@ impl ProviderUnits {
         Ok(ProviderUnits(units))
     }
 
+    /// Whether the provider's unit of the currency is certain: the profile states it, or providers
+    /// are not known to differ in it.
     pub fn knows(&self, currency: Currency) -> bool {
         self.0.contains_key(&currency) || !DISPUTED.contains(&currency.as_str())
     }
 
+    /// Returns the provider's decimals of the currency: those in the profile, or else ISO 4217's.
     pub fn decimals(&self, currency: Currency) -> u32 {
         let stated = self.0.get(&currency).copied();
         stated.unwrap_or_else(|| currency.decimals())
     }
 
-    /// None: the provider cannot express the amount exactly.
+    /// Converts minor units into the provider's unit. None: the provider cannot express the amount
+    /// exactly.
     pub fn to_provider(&self, amount_minor: u64, currency: Currency) -> Option<u64> {
         rescale(amount_minor, currency.decimals(), self.decimals(currency))
     }
 
-    /// None: the amount is not a whole number of minor units.
+    /// Converts the provider's unit into minor units. None: the amount is not a whole number of
+    /// them.
     pub fn to_minor(&self, amount: u64, currency: Currency) -> Option<u64> {
         rescale(amount, self.decimals(currency), currency.decimals())
     }

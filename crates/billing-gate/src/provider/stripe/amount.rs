@@ -9,7 +9,7 @@ const BY_HUNDRED: &[&str] = &["MGA"];
 /// Three decimals, and Stripe requires the last one to be zero.
 const TENS_ONLY: &[&str] = &["BHD", "JOD", "KWD", "OMR", "TND"];
 
-/// The amount in Stripe's unit, or why Stripe cannot charge it.
+/// Converts minor units into Stripe's unit. The error says why Stripe cannot charge the amount.
 pub fn to_stripe(amount_minor: u64, currency: &str) -> Result<u64, String> {
     if TIMES_HUNDRED.contains(&currency) {
         return amount_minor
@@ -33,7 +33,8 @@ pub fn to_stripe(amount_minor: u64, currency: &str) -> Result<u64, String> {
     })
 }
 
-/// The amount in ISO 4217's minor unit. None: it is not a whole number.
+/// Converts Stripe's unit into ISO 4217's minor unit. None: the result is not a whole number, or
+/// overflows.
 pub fn from_stripe(amount: u64, currency: &str) -> Option<u64> {
     if TIMES_HUNDRED.contains(&currency) {
         return amount.is_multiple_of(100).then_some(amount / 100);

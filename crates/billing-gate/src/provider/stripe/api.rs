@@ -1,4 +1,5 @@
-//! The requests and responses that Stripe's two APIs, its books and its events have in common.
+//! Builds the requests and parses the responses that Stripe's PaymentIntents, charges, lists and
+//! events have in common.
 
 use billing_core::{AmountMinor, Charged, Currency, IdempotencyKey, ObjectId, Reference};
 use bytes::Bytes;
@@ -27,7 +28,7 @@ pub(super) struct RawList<T> {
     pub has_more: bool,
 }
 
-/// The headers of every request to Stripe.
+/// Returns the headers of every request to Stripe.
 pub(super) fn headers(key: &SecretKey, api_version: &str) -> Result<HeaderMap, http::Error> {
     let authorization = key.authorization("Bearer {key}")?;
     let mut headers = HeaderMap::from_iter([(AUTHORIZATION, authorization)]);
@@ -37,7 +38,8 @@ pub(super) fn headers(key: &SecretKey, api_version: &str) -> Result<HeaderMap, h
     Ok(headers)
 }
 
-/// What Stripe says about a response in its headers, and in its error.
+/// Reads the hints in a response's headers and in its error, such as whether Stripe has replayed a
+/// stored response.
 pub fn hints(response: &HttpResponse) -> ResponseHints {
     let body = match response.status.is_success() {
         true => serde_json::Value::Null,
@@ -61,14 +63,15 @@ fn request_id(response: &HttpResponse) -> Option<&str> {
     response.header("request-id").filter(|id| id.len() <= 64)
 }
 
-/// Adds the attempt's idempotency key to the payment's metadata.
+/// Returns the form `body` with the attempt's idempotency key added to the payment's metadata.
 pub(super) fn with_key(body: &str, key: &IdempotencyKey) -> String {
     let mut body = Serializer::new(body.to_owned());
     body.append_pair(&format!("metadata[{KEY_IN_METADATA}]"), &key.to_string());
     body.finish()
 }
 
-/// None: the key cannot be a header's value. The ledger issues no such key.
+/// Builds a POST of a form with the header `Idempotency-Key: KEY:SUFFIX`. None: the key cannot be a
+/// header's value. The ledger issues no such key.
 pub(super) fn post(
     path: &str,
     body: &str,
@@ -81,6 +84,7 @@ pub(super) fn post(
     Some(form(path, body, headers))
 }
 
+/// Builds a POST whose body is a URL-encoded form.
 pub(super) fn form(path: &str, body: &str, mut headers: HeaderMap) -> HttpRequest {
     let kind = HeaderValue::from_static("application/x-www-form-urlencoded");
     headers.insert(CONTENT_TYPE, kind);
@@ -92,7 +96,7 @@ pub(super) fn form(path: &str, body: &str, mut headers: HeaderMap) -> HttpReques
     }
 }
 
-/// The path and query of one page of a customer's payments.
+/// Returns the path and query of one page of a customer's payments.
 pub(super) fn payments_path(path: &str, payments: &PaymentsQuery) -> String {
     let mut query = Serializer::new(String::new());
     if !payments.customer.is_empty() {
@@ -110,7 +114,8 @@ pub(super) fn payments_path(path: &str, payments: &PaymentsQuery) -> String {
     format!("{path}?{}", query.finish())
 }
 
-/// The path and query of a search for objects with one of these values in their metadata.
+/// Returns the path and query of a search for objects with one of these values in one of these
+/// metadata fields.
 pub(super) fn search_path(
     path: &str,
     fields: &[&str],
@@ -128,11 +133,13 @@ pub(super) fn search_path(
     format!("{path}/search?limit={limit}&query={}", path_segment(&query))
 }
 
+/// Returns the answer for a search that Stripe has rejected.
 pub(super) fn search_refused(response: &HttpResponse) -> ProviderAnswer {
     let refusal = Refusal::new("search_refused", RetryAdvice::Unexplained);
     ProviderAnswer::Refused(refusal.with_message(&error_text(response)))
 }
 
+/// Builds the GET request of an application's read, with its API version if it names one.
 pub(super) fn read(query: &ReadQuery) -> HttpRequest {
     let mut request = HttpRequest::get(query.path.clone());
     let version = query.version.clone();
@@ -142,6 +149,8 @@ pub(super) fn read(query: &ReadQuery) -> HttpRequest {
     request
 }
 
+/// Returns the status and the body of an application's read. Fails unless the body is a JSON
+/// object.
 pub(super) fn interpret_read(response: &HttpResponse) -> Result<ProviderAnswer, String> {
     let (status, body) = (response.status, response.json::<serde_json::Value>()?);
     match body.is_object() {
@@ -150,12 +159,14 @@ pub(super) fn interpret_read(response: &HttpResponse) -> Result<ProviderAnswer, 
     }
 }
 
-/// Any JSON object proves that Stripe answered.
+/// Returns `Ready` for any JSON object, which proves that Stripe has answered.
 pub(super) fn interpret_ping(response: &HttpResponse) -> Result<ProviderAnswer, String> {
     response.json::<serde_json::Map<String, serde_json::Value>>()?;
     Ok(ProviderAnswer::Ready)
 }
 
+/// Reads the default payment method from the response with a customer. A deleted customer has none,
+/// and an unknown one is a refusal.
 pub(super) fn default_method(
     response: &HttpResponse,
     customer: &str,
@@ -195,7 +206,8 @@ pub(super) fn default_method(
     ))
 }
 
-/// Stripe shows a related object by its id, or whole if the request expanded it.
+/// Returns the id of a related object. Stripe shows only that id, or the whole object if the
+/// request expanded it.
 pub(super) fn id_of(value: &serde_json::Value) -> Option<String> {
     let id = value.as_str().or_else(|| value.get("id")?.as_str())?;
     Some(id.to_owned())
@@ -225,11 +237,13 @@ pub(super) fn interpret_payments<T: serde::de::DeserializeOwned>(
     }))
 }
 
+/// Checks an id from Stripe against the ledger's bounds.
 pub(super) fn object_id(id: &str) -> Result<ObjectId, String> {
     ObjectId::new(id).map_err(|error| format!("the provider's id is unusable: {error}"))
 }
 
-/// `Err` says why the response does not prove that nothing was charged.
+/// Reads an error response as a decline or a rejection. `Err` says why the response does not prove
+/// that nothing was charged.
 pub(super) fn interpret_refusal(response: &HttpResponse) -> Result<Refusal, String> {
     let RawEnvelope { error } = response.json()?;
     let refusal = match response.status {
@@ -241,6 +255,7 @@ pub(super) fn interpret_refusal(response: &HttpResponse) -> Result<Refusal, Stri
     refusal.ok_or_else(|| error_text(response))
 }
 
+/// Describes an error response in one line, without Stripe's message.
 pub(super) fn error_text(response: &HttpResponse) -> String {
     match serde_json::from_slice(&response.body) {
         Ok(RawEnvelope { error }) => error.to_text(response.status.as_u16(), request_id(response)),
@@ -248,8 +263,8 @@ pub(super) fn error_text(response: &HttpResponse) -> String {
     }
 }
 
-/// Reports the amount that Stripe received, even if it differs from the requested one. `currency`
-/// is in upper case.
+/// Builds the report of a successful payment, with the amount that Stripe received, even if that
+/// differs from the requested one. `currency` is in upper case.
 pub(super) fn charged(id: &str, received: u64, currency: &str) -> Result<Charged, String> {
     let unusable = |what: String| format!("{id} succeeded, but {what}");
     let reference = Reference::new(id).map_err(|error| unusable(error.to_string()))?;

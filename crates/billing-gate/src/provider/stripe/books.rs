@@ -83,7 +83,8 @@ struct RawReturn {
     status: String,
 }
 
-/// None: the query names a payment by a text that is no id at Stripe.
+/// Builds the GET request of a query. None: the query names a payment by a text that is no id at
+/// Stripe.
 pub(super) fn request(query: &BooksQuery) -> Option<HttpRequest> {
     Some(HttpRequest::get(match query {
         BooksQuery::Page(page) => {
@@ -119,6 +120,7 @@ pub(super) fn request(query: &BooksQuery) -> Option<HttpRequest> {
     }))
 }
 
+/// Parses the response to a query. The error says why the response proves nothing.
 pub(super) fn interpret(
     query: &BooksQuery,
     response: &HttpResponse,
@@ -194,6 +196,7 @@ fn read_all<Raw: DeserializeOwned, T>(
         .collect()
 }
 
+/// Converts a PaymentIntent that can still be paid. None: it has ended, or names no invoice.
 fn open_object(raw: &RawObject, keys: &InvoiceKeys) -> Result<Option<OpenObject>, String> {
     let RawIntent { id, metadata } = &raw.intent;
     let names = keys.names(metadata, None);
@@ -204,7 +207,7 @@ fn open_object(raw: &RawObject, keys: &InvoiceKeys) -> Result<Option<OpenObject>
     Ok(Some(OpenObject::new(object_id(id)?, invoice, names.key)))
 }
 
-/// None: it belongs to no charge.
+/// Converts a refund or a dispute. None: it belongs to no charge.
 fn returned(raw: &RawReturn, kind: ReturnKind) -> Result<Option<ProviderReturn>, String> {
     let (id, amount) = (object_id(&raw.id)?, raw.amount);
     let Some(charge) = &raw.charge else {
@@ -235,6 +238,8 @@ fn returned(raw: &RawReturn, kind: ReturnKind) -> Result<Option<ProviderReturn>,
     }))
 }
 
+/// Parses the response with one charge, or with one PaymentIntent and its newest charge. Fails if
+/// it describes another payment than `id`.
 fn single(id: &str, response: &HttpResponse, keys: &InvoiceKeys) -> Result<BooksPage, String> {
     let found = if id.starts_with(INTENT_PREFIX) {
         let raw: IntentWithCharge = response.json()?;
@@ -261,7 +266,8 @@ struct RawBalanceTransaction {
     amount: i64,
 }
 
-/// None: the charge moved no money and never will.
+/// Converts a charge, with the metadata of its PaymentIntent. None: the charge moved no money and
+/// never will.
 fn charge(
     raw: &RawCharge,
     intent: Option<&RawIntent>,

@@ -49,7 +49,7 @@ struct RawOutcome {
     network_advice_code: Option<String>,
 }
 
-/// `amount` is in Stripe's unit.
+/// Builds the form of a charge. `amount` is in Stripe's unit.
 pub(super) fn params(bill: &Bill, payer: &Payer, amount: u64) -> ChargeParams {
     let currency = bill.currency.as_str();
     let mut charge = Serializer::new(String::new());
@@ -87,7 +87,8 @@ impl RawCharge {
                 .is_some_and(|recorded| *recorded == key.to_string())
     }
 
-    /// Reports any amount. The ledger compares it with the invoice.
+    /// Returns what the charge's status proves. Accepts any amount, because the ledger compares it
+    /// with the invoice.
     fn state(&self) -> Result<ProviderAnswer, String> {
         match self.status.as_str() {
             "succeeded" => {
@@ -106,7 +107,7 @@ impl RawCharge {
         self.status == "failed"
     }
 
-    /// Why a failed charge has failed. None: Stripe does not say.
+    /// Returns why a failed charge has failed. None: Stripe does not say.
     pub fn decline(&self) -> Option<Refusal> {
         let outcome = self.outcome.clone().unwrap_or_default();
         let error = RawError {
@@ -120,7 +121,8 @@ impl RawCharge {
         Some(error.declined_with(outcome.reason.as_ref().or(error.code.as_ref())?))
     }
 
-    /// A charge of a PaymentIntent names no invoice here, because the PaymentIntent stands for it.
+    /// Converts a listed charge as `payment` does if it has no PaymentIntent. Any other charge
+    /// becomes an ended payment without an invoice, because its PaymentIntent is listed too.
     pub fn direct_payment(&self, keys: &InvoiceKeys) -> Result<Payment, String> {
         if self.payment_intent.is_null() {
             return self.payment(keys);
@@ -129,6 +131,7 @@ impl RawCharge {
         unnamed.payment(&self.id, self.created, None, PaymentState::Ended)
     }
 
+    /// Converts a listed charge into a `Payment`. One that names no invoice counts as ended.
     pub fn payment(&self, keys: &InvoiceKeys) -> Result<Payment, String> {
         let names = keys.names(&self.metadata, id_of(&self.customer).as_deref());
         let state = match self.state() {

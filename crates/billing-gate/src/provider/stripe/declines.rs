@@ -131,7 +131,7 @@ pub struct RawEnvelope {
 }
 
 impl RawError {
-    /// The decline of the customer's bank. None: this is another kind of error.
+    /// Reads the error as a decline of a charge. None: this is another kind of error.
     pub fn declined(&self) -> Option<Refusal> {
         // A returned bank debit is not always a `card_error`, and may have no code.
         let code = self.decline_code.as_deref().or(self.code.as_deref());
@@ -144,7 +144,8 @@ impl RawError {
         declined.then(|| self.declined_with(code))
     }
 
-    /// For an error that is known to be a decline.
+    /// Builds the refusal for an error that is known to be a decline with this code, and decides
+    /// whether the charge may be tried again.
     pub fn declined_with(&self, code: &str) -> Refusal {
         if let Some(advice) = self.merchant_advice() {
             return self.refusal(code, false, advice);
@@ -162,7 +163,8 @@ impl RawError {
         self.refusal(code, true, retry)
     }
 
-    /// None: the cause is not in the merchant's account.
+    /// Returns the advice for an error whose cause is in the merchant's account. None: the cause is
+    /// elsewhere.
     pub fn merchant_advice(&self) -> Option<RetryAdvice> {
         let mut codes = self.code.iter().chain(&self.decline_code);
         codes.find_map(|code| match code.as_str() {
@@ -175,7 +177,8 @@ impl RawError {
         })
     }
 
-    /// Such as `sepa_debit`, `bacs_debit`, `us_bank_account` and the older `bank_account`.
+    /// Whether the payment method is a bank debit, such as `sepa_debit`, `bacs_debit`,
+    /// `us_bank_account` or the older `bank_account`.
     fn is_debit(&self) -> bool {
         [
             &self.payment_method["type"],
@@ -187,7 +190,8 @@ impl RawError {
         .any(|kind| kind.ends_with("_debit") || kind.ends_with("bank_account"))
     }
 
-    /// Stripe rejected the request and carried nothing out. None: this is another kind of error.
+    /// Reads the error as a request that Stripe has rejected without moving money. None: this is
+    /// another kind of error.
     pub fn refused_request(&self) -> Option<Refusal> {
         if self.kind != "invalid_request_error" {
             return None;
@@ -233,7 +237,7 @@ impl RawError {
         }
     }
 
-    /// How long the card's network fines another try. None: for ever.
+    /// Returns for how long the card's network fines another try. None: for ever.
     fn network_wait(&self) -> Option<Duration> {
         let brand = self.payment_method["card"]["brand"].as_str();
         let advice = self
@@ -250,6 +254,8 @@ impl RawError {
         Some(Duration::from_secs(hours * 3_600))
     }
 
+    /// Decides whether a declined charge may be tried again: by the card network's advice, else by
+    /// Stripe's, else by the codes.
     fn advice(&self, decline_code: &str) -> RetryAdvice {
         match self.advice_code.as_deref() {
             _ if self.network_wait().is_none() => RetryAdvice::Stop,
@@ -264,7 +270,7 @@ impl RawError {
         }
     }
 
-    /// One line for operators, without the message.
+    /// Describes the error in one line for operators, without Stripe's message.
     pub fn to_text(&self, status: u16, request_id: Option<&str>) -> String {
         let request = request_id.map_or(String::new(), |id| format!(", request {id}"));
         let code = self.code.as_deref().unwrap_or("no code");
@@ -272,8 +278,8 @@ impl RawError {
     }
 }
 
-/// The advice for a code. An unknown code may be tried again, because the schedule limits the
-/// tries.
+/// Returns the advice for a code. An unknown code may be tried again, because the schedule limits
+/// the tries.
 fn advice_on(code: &str) -> RetryAdvice {
     match FINAL.binary_search(&code) {
         Ok(_) => RetryAdvice::Stop,

@@ -9,7 +9,8 @@ use form_urlencoded::Serializer;
 use super::metadata::{MetadataKey, OWN_CUSTOMER, OWN_KEYS};
 use crate::provider::params::ChargeParams;
 
-/// An application may take this key over. The gate's customer then moves to `OWN_CUSTOMER`.
+/// An application may set this key itself. The gate then writes the ledger's customer under
+/// `OWN_CUSTOMER`.
 const CUSTOMER_ID: &str = "metadata[customer_id]";
 /// Stripe allows 50 keys, and the gate sets three.
 const METADATA_KEYS_MAX: usize = 47;
@@ -92,26 +93,28 @@ impl ChargeDetails {
         }
     }
 
-    /// The value of this metadata key.
+    /// Returns the value of this metadata key.
     pub fn metadata(&self, key: &MetadataKey) -> Option<&str> {
         let name = format!("metadata[{}]", key.as_str());
         self.0.get(&name).map(String::as_str)
     }
 
-    /// The form in which the ledger stores them.
+    /// Returns the details as a URL-encoded form, which is how the ledger stores them.
     pub fn encode(&self) -> String {
         Serializer::new(String::new())
             .extend_pairs(&self.0)
             .finish()
     }
 
-    /// Stripe refuses line items that do not add up to the amount, as after a part payment.
+    /// Returns the details without their `level3` line items. Stripe refuses line items that do not
+    /// add up to the amount, as after a part payment.
     pub(crate) fn without_line_items(mut self) -> ChargeDetails {
         self.0.retain(|name, _| !name.starts_with(LEVEL3));
         self
     }
 
-    /// Checks each parameter again, because any client of the ledger may have stored them.
+    /// Parses what `encode` has written. Checks each parameter again, because any client of the
+    /// ledger may have stored them.
     pub(crate) fn decode(form: &str) -> Result<ChargeDetails, BadDetail> {
         let mut details = ChargeDetails::default();
         for (name, value) in form_urlencoded::parse(form.as_bytes()) {
@@ -120,7 +123,8 @@ impl ChargeDetails {
         Ok(details)
     }
 
-    /// Adds them to the request that creates the object, and so to the fingerprint.
+    /// Adds the details to the request that creates the PaymentIntent, and so to the attempt's
+    /// fingerprint.
     pub(crate) fn add_to(&self, params: &mut ChargeParams) {
         let has_types = self.0.keys().any(|name| name.starts_with(METHOD_TYPES));
         let mut create = Serializer::new(String::new());
@@ -139,7 +143,8 @@ impl ChargeDetails {
     }
 }
 
-/// `field`: the text between the outer brackets of `shipping[address][city]`.
+/// Whether Stripe's `shipping` has this field. `field` is the text between the outer brackets of a
+/// name such as `shipping[address][city]`.
 fn is_shipping_field(field: &str) -> bool {
     match field.strip_prefix("address][") {
         Some(part) => ["city", "country", "line1", "line2", "postal_code", "state"].contains(&part),

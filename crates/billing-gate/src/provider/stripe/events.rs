@@ -71,7 +71,7 @@ struct RawPayment {
 }
 
 impl RawEvent {
-    /// None: the event changes no invoice.
+    /// Returns what the event says about a payment. None: the event changes no invoice.
     fn change(&self, keys: &InvoiceKeys) -> Result<Option<PaymentChange>, String> {
         // A connected account can write any metadata, and we do not receive its money.
         if self.account.is_some() {
@@ -104,13 +104,14 @@ impl RawEvent {
     }
 }
 
-/// None: the money belongs to no charge, as with the refund of a customer's balance.
+/// Returns the change for a refund or a dispute of this charge. None: the money belongs to no
+/// charge, as with the refund of a customer's balance.
 fn returned(charge: &Value) -> Result<Option<PaymentChange>, String> {
     let charge = charge.as_str().map(object_id).transpose()?;
     Ok(charge.map(PaymentChange::Returned))
 }
 
-/// None: the payment names no invoice.
+/// Reads the payment in an event. None: the payment names no invoice.
 fn reported_payment(object: &Value, keys: &InvoiceKeys) -> Result<Option<ReportedPayment>, String> {
     let raw = RawPayment::deserialize(object).map_err(|error| error.to_string())?;
     let names = keys.names(&raw.metadata, None);

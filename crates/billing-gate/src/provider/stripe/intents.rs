@@ -43,7 +43,7 @@ pub(super) struct RawIntent {
     latest_charge: serde_json::Value,
 }
 
-/// `amount` is in Stripe's unit.
+/// Builds the forms that create and confirm a PaymentIntent. `amount` is in Stripe's unit.
 pub(super) fn params(bill: &Bill, payer: &Payer, amount: u64) -> ChargeParams {
     let currency = bill.currency.as_str();
     let create = |name: &str, value: &str| {
@@ -93,7 +93,8 @@ impl RawIntent {
         self.next_action["type"] == TRANSFER
     }
 
-    /// Also true if Stripe does not say how much of the transfer is missing.
+    /// Whether a part of the bank transfer has arrived. Also true if Stripe does not say how much
+    /// is missing.
     fn is_part_paid(&self) -> bool {
         let remaining = self.next_action[TRANSFER]["amount_remaining"].as_u64();
         remaining.is_none_or(|remaining| remaining < self.amount)
@@ -105,7 +106,8 @@ impl RawIntent {
             .filter(RawCharge::has_failed)
     }
 
-    /// Any update of a PaymentIntent clears its error, but its charge keeps the reason.
+    /// Returns the decline of the last confirmation. Any update of a PaymentIntent clears its
+    /// error, so this falls back on its charge, which keeps the reason.
     fn decline(&self) -> Option<Refusal> {
         match &self.last_payment_error {
             Some(error) => error.declined(),
@@ -116,6 +118,7 @@ impl RawIntent {
         }
     }
 
+    /// Converts a listed PaymentIntent into a `Payment`. Fails for an unknown status.
     pub fn payment(&self, keys: &InvoiceKeys) -> Result<Payment, String> {
         let names = keys.names(&self.metadata, self.customer.as_deref());
         let state = match self.status.as_str() {
@@ -141,13 +144,16 @@ impl RawIntent {
     }
 }
 
+/// Whether Stripe has rejected the request because its idempotency key was used with other
+/// parameters.
 pub(super) fn key_has_other_parameters(response: &HttpResponse) -> bool {
     response.status == StatusCode::BAD_REQUEST
         && serde_json::from_slice(&response.body)
             .is_ok_and(|RawEnvelope { error }| error.kind == "idempotency_error")
 }
 
-/// `object`: the PaymentIntent that the response must describe.
+/// Returns what a response with a PaymentIntent or an error proves. Fails if it describes another
+/// PaymentIntent than `object`, or another sum than `charge`.
 pub(super) fn interpret(
     response: &HttpResponse,
     object: Option<&ObjectId>,

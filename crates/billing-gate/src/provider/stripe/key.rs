@@ -12,7 +12,8 @@ impl SecretKey {
         Ok(key)
     }
 
-    /// None: the key does not have Stripe's form.
+    /// Returns whether this is a live or a test key of Stripe. None: the key does not have Stripe's
+    /// form.
     pub fn mode(&self) -> Option<KeyMode> {
         let starts = |prefixes: [&str; 2]| prefixes.iter().any(|prefix| self.starts_with(prefix));
         if starts(["sk_live_", "rk_live_"]) {

@@ -1,4 +1,5 @@
-//! Reads which invoice and customer a payment names. Lists, searches, books and events all use it.
+//! Reads which invoice and customer a payment names in its metadata. Lists, searches,
+//! reconciliation and webhook events all use it.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -11,7 +12,7 @@ use crate::provider::interface::{Payment, PaymentState};
 
 const INVOICE: &str = "invoice_id";
 const CUSTOMER: &str = "customer_id";
-/// Has the ledger's customer if the application uses `customer_id` itself.
+/// The key with the ledger's customer if the application uses `customer_id` itself.
 pub(super) const OWN_CUSTOMER: &str = "billingd_customer_id";
 /// The gate sets these, and finds its payments by them.
 pub(super) const OWN_KEYS: [&str; 4] = [INVOICE, CUSTOMER, OWN_CUSTOMER, KEY_IN_METADATA];
@@ -46,7 +47,7 @@ impl FromStr for MetadataKey {
 #[derive(Default)]
 pub struct InvoiceKeys(pub Option<MetadataKey>);
 
-/// What a payment says about its purpose.
+/// The invoice, the customer and the attempt that a payment names.
 pub(super) struct Names {
     /// May be a list. Empty: none.
     pub invoice: String,
@@ -58,7 +59,8 @@ pub(super) struct Names {
 }
 
 impl InvoiceKeys {
-    /// `customer`: Stripe's field of that name.
+    /// Reads the invoice, the customer and the idempotency key from a payment's metadata.
+    /// `customer` is Stripe's field of that name.
     pub(super) fn names(
         &self,
         metadata: &BTreeMap<String, String>,
@@ -81,7 +83,7 @@ impl InvoiceKeys {
         }
     }
 
-    /// The search for payments that name one of the invoices.
+    /// Returns the path and query of a search for payments that name one of the invoices.
     pub(super) fn search_path(&self, path: &str, invoices: &[InvoiceId], limit: u32) -> String {
         search_path(path, &Vec::from_iter(self.iter()), invoices, limit)
     }
@@ -94,6 +96,7 @@ impl InvoiceKeys {
 }
 
 impl Names {
+    /// Builds the `Payment` that has this metadata. An unreadable amount becomes 0.
     pub fn payment(
         self,
         id: &str,

@@ -1,5 +1,14 @@
-//! Everything that knows Stripe: its two APIs, its books, its webhooks and the form of its keys.
-//! The rest of the gate reaches it through `Provider`.
+//! Implements `Provider` for Stripe's PaymentIntents and for its older Charges API: builds their
+//! requests and parses their responses, lists and webhook events. Also knows the form of Stripe's
+//! keys.
+//!
+//! Other code depends on Stripe too:
+//!
+//! - In this crate, `gate/customer.rs`, `gate/orders.rs` and `gate/waits.rs` read fields of a
+//!   PaymentIntent, and `interface.rs` knows its path and one error code. The rate limits in
+//!   `pace.rs`, the sizes of pages and searches, and `assumptions/` follow Stripe.
+//! - The ledger stores Stripe's decline codes as text. `billing-core`, `billing-worker` and
+//!   `billing-explain` compare some of them, such as `insufficient_funds`.
 
 mod amount;
 mod api;
@@ -43,8 +52,8 @@ pub use signature::BadSecrets;
 
 const INTENTS: &str = "/v1/payment_intents";
 const CHARGES: &str = "/v1/charges";
-/// Stripe's largest page. More charges with one key make the answer unclear, so that an operator
-/// looks.
+/// The most charges that a look-up of one key reads: Stripe's largest page. More make the answer
+/// unclear, so that an operator reviews the invoice.
 const FOUND_MAX: u32 = 100;
 
 /// The provider for `api = "payment_intents"` and for `api = "charges"`.

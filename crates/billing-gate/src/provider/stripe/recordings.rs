@@ -46,7 +46,7 @@ impl Table {
         toml::from_str(include_str!("recordings.toml")).expect("a table")
     }
 
-    /// The path and the value of each compared field.
+    /// Returns the path and the value of each compared field.
     fn facts(&self, answer: &Answer) -> BTreeSet<(String, String)> {
         let mut facts = BTreeSet::from([("HTTP".to_owned(), answer.status.to_string())]);
         let retry = answer.headers.get("stripe-should-retry");
@@ -115,7 +115,8 @@ async fn sandbox_answer(situation: &Situation) -> Answer {
     answer
 }
 
-/// The gate reads the books as lists, with each `payment_intent` expanded.
+/// Wraps an answer into a list with each `payment_intent` expanded, which is how the gate reads
+/// transactions.
 fn as_page(body: &Value) -> Value {
     let mut items = body["data"]
         .as_array()
@@ -130,7 +131,8 @@ fn as_page(body: &Value) -> Value {
     json!({ "data": items, "has_more": body["has_more"] == true })
 }
 
-/// The first word of `name` says which call of the gate would get this answer.
+/// Describes what the gate concludes from the answer. The first word of `name` says which call of
+/// the gate would get it.
 fn gate_reads(name: &str, answer: &Answer) -> String {
     let profile = Profile::named("stripe", SHIPPED).expect("shipped");
     let stripe = for_profile("stripe", &profile, None).expect("a provider");
@@ -193,7 +195,7 @@ fn describe(answer: ProviderAnswer) -> String {
     }
 }
 
-/// None: the gate reads the answer as the table says.
+/// Returns a message if the gate reads the answer differently than the table says.
 fn misread(name: &str, situation: &Situation, answer: &Answer) -> Option<String> {
     let read = gate_reads(name, answer);
     (read != situation.reads).then(|| format!("{name}: the gate reads {read}"))

@@ -18,8 +18,8 @@ pub enum Card {
 }
 
 impl Card {
-    /// Stripe makes a new payment method for each request with this name. The Charges API takes a
-    /// token instead.
+    /// Returns Stripe's name of the test card, for which Stripe makes a new payment method in each
+    /// request. `as_token` selects the token that the Charges API takes instead.
     pub fn name(self, as_token: bool) -> String {
         let prefix = if as_token { "tok" } else { "pm_card" };
         let name = match self {
@@ -31,8 +31,8 @@ impl Card {
         format!("{prefix}_{name}")
     }
 
-    /// The body of a confirmation with the customer present. Stripe demands a `return_url`, to
-    /// which only a browser would go.
+    /// Returns the body of a confirmation with the customer present. Stripe demands a `return_url`,
+    /// to which only a browser would go.
     pub fn on_session(self) -> String {
         let method = self.name(false);
         format!("payment_method={method}&return_url=https://example.com/")
@@ -57,7 +57,8 @@ pub fn of_customer(mut page: HttpRequest, customer: &str) -> HttpRequest {
     page
 }
 
-/// Refunds a PaymentIntent or a charge. `amount` is in Stripe's unit; None: all that is left.
+/// Builds the request that refunds a PaymentIntent or a charge. `amount` is in Stripe's unit. None
+/// refunds all that is left.
 pub fn refund(payment: &str, amount: Option<u64>) -> HttpRequest {
     let name = match payment.starts_with("pi_") {
         true => "payment_intent",
@@ -68,7 +69,7 @@ pub fn refund(payment: &str, amount: Option<u64>) -> HttpRequest {
     form("/v1/refunds", &body, HeaderMap::new())
 }
 
-/// The id of the object in a successful response.
+/// Returns the id of the object in a successful response.
 pub fn id_in(response: &HttpResponse) -> Option<String> {
     let object: serde_json::Value = serde_json::from_slice(&response.body).ok()?;
     Some(object["id"].as_str()?.to_owned()).filter(|_| response.status.is_success())
