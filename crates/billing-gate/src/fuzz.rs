@@ -9,7 +9,6 @@ use billing_core::{
     WallTime,
 };
 
-use crate::books::BooksQuery;
 use crate::http::HttpResponse;
 use crate::payers::Payer;
 use crate::profile::{Profile, SHIPPED};
@@ -18,6 +17,7 @@ use crate::provider::{
     self, CallContext, ChargeParams, MoneyCall, PaymentsQuery, Provider, ProviderAnswer, SafeCall,
 };
 use crate::secret::SecretKey;
+use crate::transactions::TransactionsQuery;
 use crate::webhooks::WebhookSecrets;
 
 const AMOUNT: u64 = 1_500;
@@ -79,8 +79,12 @@ pub fn answer(bytes: &[u8]) {
                 Safe(SafeCall::ListPayments(&query)),
                 Safe(SafeCall::ListDirectCharges(&query)),
                 Safe(SafeCall::DefaultMethod("cus_1")),
-                Safe(SafeCall::ReadBooks(&BooksQuery::Charge("ch_1".to_owned()))),
-                Safe(SafeCall::ReadBooks(&BooksQuery::Charge("pi_1".to_owned()))),
+                Safe(SafeCall::ReadTransactions(&TransactionsQuery::Charge(
+                    "ch_1".to_owned(),
+                ))),
+                Safe(SafeCall::ReadTransactions(&TransactionsQuery::Charge(
+                    "pi_1".to_owned(),
+                ))),
             ] {
                 for status in [200, 302, 400, 402, 500] {
                     let response = HttpResponse::with(status, bytes);

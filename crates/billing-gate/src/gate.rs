@@ -20,23 +20,23 @@
 //! - `transactions.rs` lists the account's charges, refunds and disputes.
 
 mod account_list;
-mod books;
 mod closing;
 mod customer;
 mod earlier;
 mod entries;
 pub(crate) mod events;
 mod exchange;
+mod invoice_matching;
 mod keys;
 mod lists;
-mod looks;
 mod objects;
 mod orders;
+mod payment_search;
 mod payments_cache;
 mod refusals;
 mod settle;
-mod several;
 mod shared_search;
+mod transactions;
 mod waits;
 
 use std::time::Duration;
@@ -87,7 +87,7 @@ const LEDGER_BACK_OFF_MAX: Duration = Duration::from_secs(5);
 pub struct Gate {
     env: Env,
     config: GateConfig,
-    looks: LookSettings,
+    search_settings: LookSettings,
     provider: Box<dyn Provider>,
     connections: Connections,
     /// Headers of every request, with the credential.
@@ -215,7 +215,7 @@ enum Chargeable {
     /// The payment method or a setting is missing. Holds the reason and the wait.
     NotYet(String, Duration),
     /// The gate could not ask the provider for the customer's payment method.
-    Hindered(Obstacle),
+    Blocked(Obstacle),
     /// This provider can never charge the amount.
     Never(Refusal),
 }
@@ -266,7 +266,7 @@ impl Gate {
             searches: shared_search::SharedSearches::default(),
             account_lists: account_list::AccountLists::default(),
             refusals: refusals::RecentRefusals::default(),
-            looks,
+            search_settings: looks,
             env,
             config,
             provider,
@@ -276,7 +276,7 @@ impl Gate {
 
     /// Returns the settings of the search for earlier payments.
     pub fn looks(&self) -> &LookSettings {
-        &self.looks
+        &self.search_settings
     }
 
     /// Whether the gate runs in live mode, in which real money moves.
@@ -432,13 +432,13 @@ impl Gate {
             (Chargeable::Never(refusal), Some(attempt)) => {
                 return look_up(attempt, refusal.code.as_str()).await;
             }
-            (Chargeable::Hindered(obstacle), Some(attempt)) => {
+            (Chargeable::Blocked(obstacle), Some(attempt)) => {
                 return look_up(attempt, &obstacle.why).await;
             }
             (Chargeable::NotYet(why, wait), None) => {
                 return self.postpone(ledger, lease, bill, why, wait).await;
             }
-            (Chargeable::Hindered(obstacle), None) => {
+            (Chargeable::Blocked(obstacle), None) => {
                 let key_refused = obstacle.key_refused();
                 return match self
                     .postpone(ledger, lease, bill, obstacle.why, WAIT_MIN)
@@ -563,7 +563,7 @@ impl Gate {
         };
         let call = SafeCall::DefaultMethod(customer);
         let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
-        let why = match reply.map_err(Chargeable::Hindered)?.answer {
+        let why = match reply.map_err(Chargeable::Blocked)?.answer {
             ProviderAnswer::DefaultMethod(Some(method)) => return Ok(method),
             ProviderAnswer::DefaultMethod(None) => {
                 format!("customer {customer} has no default payment method at the provider")

@@ -21,7 +21,6 @@
 //! - **books**, as in [`BooksError`]: the account's transactions at the provider.
 
 mod assumptions;
-mod books;
 mod client;
 mod config;
 mod endpoint;
@@ -43,6 +42,7 @@ mod provider;
 mod recorded;
 mod secret;
 mod tls;
+mod transactions;
 mod urgent;
 mod webhooks;
 
@@ -50,10 +50,6 @@ pub use assumptions::{
     CheckError, CheckOptions, CheckReport, CheckRow, Verdict, check_assumptions,
 };
 pub use billing_core::{RefusalKind, UNKNOWN_CUSTOMER, refusal_kind};
-pub use books::{
-    BooksError, ChargeState, NamedCharge, OpenObject, PaidBy, ProviderCharge, ProviderReturn,
-    ReturnKind, ReturnState,
-};
 pub use client::bill_of;
 pub use config::{GateConfig, GateError, LookSettings};
 pub use endpoint::{BadUrl, Endpoint};
@@ -77,5 +73,9 @@ pub use provider::{
     amount_from_stripe,
 };
 pub use secret::{KeyMode, SecretError, SecretKey};
+pub use transactions::{
+    BooksError, ChargeState, NamedCharge, OpenObject, PaidBy, ProviderCharge, ProviderReturn,
+    ReturnKind, ReturnState,
+};
 pub use urgent::urgently;
 pub use webhooks::{BadSignature, EventError, Receipt, RowPayers, WebhookSecrets, WebhookSender};

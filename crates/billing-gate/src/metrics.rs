@@ -96,7 +96,7 @@ impl GateMetrics {
             | ProviderAnswer::CancelledAfterDecline(..)
             | ProviderAnswer::NothingFound
             | ProviderAnswer::Payments(_)
-            | ProviderAnswer::Books(_)
+            | ProviderAnswer::Transactions(_)
             | ProviderAnswer::Read(_)
             | ProviderAnswer::DefaultMethod(_) => "ok",
         });

@@ -1,8 +1,8 @@
 //! Delays requests to the provider, so that they stay below its rate limits and stop while it asks
 //! for a pause. All charges of one gate share the limits. A request waits; it is never refused.
 
+mod allowance;
 mod limit;
-mod share;
 #[cfg(test)]
 mod tests;
 
@@ -12,9 +12,9 @@ use billing_env::{Env, MonoTime, doubled};
 use parking_lot::Mutex;
 
 use crate::urgent::is_urgent;
+use allowance::RateAllowance;
 pub use limit::WINDOW;
-use limit::{Limit, earlier};
-use share::Share;
+use limit::{RateLimit, earlier};
 
 /// The longest pause after a 429 without `Retry-After`. The pauses begin with `PAUSE_MIN` and
 /// double.
@@ -54,7 +54,7 @@ pub const OPERATIONS: usize = 8;
 pub const SEARCH: usize = 6;
 /// The rate of searches as a fraction of `each_operation`. Stripe allows 20 searches a second, and
 /// 25 requests to each other operation.
-const SEARCH_SHARE: f64 = 0.8;
+const SEARCH_FRACTION: f64 = 0.8;
 const CHARGES_PER_SEARCH: f64 = 10.0;
 
 /// The gate's rate limiter. Decides when the next request may be sent.
@@ -64,7 +64,7 @@ pub struct RequestPace {
     rates: Rates,
     ordinary: Queues,
     urgent: Queues,
-    state: Mutex<State>,
+    state: Mutex<PaceState>,
 }
 
 /// Tokio's mutex is fair, so requests leave each queue in the order of their arrival.
@@ -75,10 +75,10 @@ struct Queues {
 }
 
 /// What the rate limiter knows about recent requests and pauses.
-struct State {
-    share: Share,
-    all: Limit,
-    of_operation: [Limit; OPERATIONS],
+struct PaceState {
+    allowance: RateAllowance,
+    all: RateLimit,
+    of_operation: [RateLimit; OPERATIONS],
     paused_until: MonoTime,
     why: String,
     /// Consecutive pauses. An ordinary response resets the count.
@@ -105,12 +105,12 @@ impl RequestPace {
             rates,
             ordinary: Queues::default(),
             urgent: Queues::default(),
-            state: Mutex::new(State {
-                share: Share::whole(now, rates.each_operation),
-                all: Limit::new(rates.all),
+            state: Mutex::new(PaceState {
+                allowance: RateAllowance::whole(now, rates.each_operation),
+                all: RateLimit::new(rates.all),
                 of_operation: std::array::from_fn(|operation| match operation {
-                    SEARCH => Limit::new(rates.each_operation * SEARCH_SHARE),
-                    _ => Limit::new(rates.each_operation),
+                    SEARCH => RateLimit::new(rates.each_operation * SEARCH_FRACTION),
+                    _ => RateLimit::new(rates.each_operation),
                 }),
                 paused_until: now,
                 why: String::new(),
@@ -128,22 +128,26 @@ impl RequestPace {
         let (queues, head_start) = self.queues();
         self.sleep_until(|state, _| state.paused_until).await;
         let queued_at = self.env.clock.monotonic();
-        let own_turn =
-            |state: &State, share| earlier(state.of_operation[operation].turn(share), head_start);
-        let common_turn = |state: &State, share| {
-            earlier(state.all.turn(share), head_start).max(state.paused_until)
+        let operation_slot = |state: &PaceState, fraction| {
+            earlier(
+                state.of_operation[operation].next_slot(fraction),
+                head_start,
+            )
+        };
+        let common_slot = |state: &PaceState, fraction| {
+            earlier(state.all.next_slot(fraction), head_start).max(state.paused_until)
         };
         let _first_of_operation = queues.of_operation[operation].lock().await;
         loop {
-            self.sleep_until(own_turn).await;
+            self.sleep_until(operation_slot).await;
             let _first_of_all = queues.common.lock().await;
-            self.sleep_until(common_turn).await;
+            self.sleep_until(common_slot).await;
 
             let (mut state, now) = (self.state.lock(), self.env.clock.monotonic());
-            let allowed = state.share.at(now);
+            let allowed = state.allowance.at(now);
             // A request of the other queues may have taken the slot meanwhile, or a 429 may have
             // moved it.
-            if own_turn(&state, allowed).max(common_turn(&state, allowed)) > now {
+            if operation_slot(&state, allowed).max(common_slot(&state, allowed)) > now {
                 continue;
             }
             if now.since(queued_at) > WAIT_NOTICED {
@@ -182,11 +186,11 @@ impl RequestPace {
 
     /// Sleeps until the time that `time` computes from the state and the allowed fraction of the
     /// limits. Computes it again after each sleep, because a 429 may have moved it.
-    async fn sleep_until(&self, time: impl Fn(&State, f64) -> MonoTime) {
+    async fn sleep_until(&self, time: impl Fn(&PaceState, f64) -> MonoTime) {
         loop {
             let left = {
                 let (state, now) = (self.state.lock(), self.env.clock.monotonic());
-                time(&state, state.share.at(now)).since(now)
+                time(&state, state.allowance.at(now)).since(now)
             };
             if left.is_zero() {
                 return;
@@ -204,10 +208,10 @@ impl RequestPace {
         }
         let now = self.env.clock.monotonic();
         let mut state = self.state.lock();
-        state.share.lower(now, refused.allowed, refused.used);
+        state.allowance.lower(now, refused.allowed, refused.used);
         let of_operation = &mut state.of_operation[refused.operation];
         of_operation.forget(refused.at);
-        of_operation.wait_for_room(now);
+        of_operation.block_until_window_frees(now);
         state.all.forget(refused.at);
         state.all.used(Duration::ZERO, now) > 0.0
     }
@@ -215,8 +219,8 @@ impl RequestPace {
     /// Returns how many waiting charges keep the provider busy: those that one operation may send
     /// in a second, and those that wait for a shared search. `usize::MAX` without a limit.
     pub fn backlog_wanted(&self) -> usize {
-        let share = self.state.lock().share.at(self.env.clock.monotonic());
-        let per_second = self.rates.each_operation * share;
+        let fraction = self.state.lock().allowance.at(self.env.clock.monotonic());
+        let per_second = self.rates.each_operation * fraction;
         ((per_second + per_second.min(CHARGES_PER_SEARCH)).ceil() as usize).max(1)
     }
 

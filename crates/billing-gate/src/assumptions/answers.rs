@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use super::probe::{NO_OBJECTS, Probe, Shortfall, TestAttempt, Tested, needs};
-use crate::books::{BooksAnswer, BooksQuery};
+use super::probe::{ExperimentResult, NO_OBJECTS, NotConfirmed, Probe, TestAttempt, needs};
 use crate::provider::test_mode::{self, Card};
 use crate::provider::{PaymentState, PaymentsQuery, ProviderAnswer, RetryAdvice, SafeCall};
+use crate::transactions::{TransactionsAnswer, TransactionsQuery};
 
 /// The longest `look_up_lag` that the check waits for.
 const LAG_MAX: Duration = Duration::from_secs(10);
 
 /// Checks that a good card pays the amount and the currency that were asked for.
-pub async fn charge(probe: &Probe) -> Tested {
+pub async fn charge(probe: &Probe) -> ExperimentResult {
     let attempt = probe.prepare(Card::Good).await?;
     let (bill, reply) = (&attempt.bill, probe.send(&attempt).await?);
     match &reply.answer {
@@ -26,7 +26,7 @@ pub async fn charge(probe: &Probe) -> Tested {
 }
 
 /// Checks that a look-up shows a charge within the profile's `look_up_lag`.
-pub async fn look_up(probe: &Probe) -> Tested {
+pub async fn look_up(probe: &Probe) -> ExperimentResult {
     let profile = probe.profile();
     needs(profile.look_up, "the profile has look_up = false")?;
     let short = profile.look_up_lag <= LAG_MAX;
@@ -35,7 +35,7 @@ pub async fn look_up(probe: &Probe) -> Tested {
     probe.env.clock.sleep(profile.look_up_lag).await;
     let object = attempt.object.as_ref();
     let call = object.map_or(SafeCall::FindByKey, SafeCall::Retrieve);
-    let reply = probe.ask(&attempt, call).await?;
+    let reply = probe.send_safe(&attempt, call).await?;
     match reply.answer == ProviderAnswer::Charged(charged) {
         true => Ok(()),
         false => Err(reply.broken("the look-up after the charge")),
@@ -44,7 +44,7 @@ pub async fn look_up(probe: &Probe) -> Tested {
 
 /// Checks that the customer's list shows a new payment object at once, before and after its
 /// confirmation. Only then do two ledgers see each other's objects.
-pub async fn list(probe: &Probe) -> Tested {
+pub async fn list(probe: &Probe) -> ExperimentResult {
     needs(probe.profile().single_use_object, NO_OBJECTS)?;
     let attempt = probe.prepare(Card::Good).await?;
     expect_listed(probe, &attempt, PaymentState::Confirmable).await?;
@@ -57,7 +57,11 @@ pub async fn list(probe: &Probe) -> Tested {
     }
 }
 
-async fn expect_listed(probe: &Probe, attempt: &TestAttempt, state: PaymentState) -> Tested {
+async fn expect_listed(
+    probe: &Probe,
+    attempt: &TestAttempt,
+    state: PaymentState,
+) -> ExperimentResult {
     let (object, invoice) = (attempt.object()?, attempt.bill.invoice.as_str());
     let query = PaymentsQuery {
         customer: probe.customer.clone().unwrap_or_default(),
@@ -66,7 +70,9 @@ async fn expect_listed(probe: &Probe, attempt: &TestAttempt, state: PaymentState
         after: None,
         size: 10,
     };
-    let reply = probe.ask(attempt, SafeCall::ListPayments(&query)).await?;
+    let reply = probe
+        .send_safe(attempt, SafeCall::ListPayments(&query))
+        .await?;
     match &reply.answer {
         ProviderAnswer::Payments(page)
             if page.payments.iter().any(|it| {
@@ -81,7 +87,7 @@ async fn expect_listed(probe: &Probe, attempt: &TestAttempt, state: PaymentState
 
 /// Checks that the provider accepts the gate's largest search query. Expects no hit, because
 /// Stripe's search lags by up to an hour.
-pub async fn search(probe: &Probe) -> Tested {
+pub async fn search(probe: &Probe) -> ExperimentResult {
     needs(probe.is_stripe(), "the gate searches only at Stripe")?;
     let attempt = probe.begin(Card::Good)?;
     // The quote and the backslash must be escaped.
@@ -92,10 +98,10 @@ pub async fn search(probe: &Probe) -> Tested {
         searches.push(SafeCall::FindDirectCharges(&invoices, 100));
     }
     for search in searches {
-        let reply = probe.ask(&attempt, search).await?;
+        let reply = probe.send_safe(&attempt, search).await?;
         if !matches!(reply.answer, ProviderAnswer::Payments(_)) {
             let error = probe.failed(&reply.response);
-            return Err(Shortfall::Broken(format!(
+            return Err(NotConfirmed::Broken(format!(
                 "the worker would miss the payments of guests: {error}"
             )));
         }
@@ -104,18 +110,20 @@ pub async fn search(probe: &Probe) -> Tested {
 }
 
 /// Checks that a payment shows its partial refund at once.
-pub async fn refund(probe: &Probe) -> Tested {
+pub async fn refund(probe: &Probe) -> ExperimentResult {
     needs(probe.is_stripe(), "the gate reads refunds only at Stripe")?;
     let (attempt, charged) = probe.paid().await?;
     let id = charged.reference.as_str();
     let half = test_mode::refund(id, Some(attempt.params.amount / 2));
-    let not_refunded = |why| Shortfall::Unknown(format!("the refund of {id}: {why}"));
-    probe.arrange(half).await.map_err(not_refunded)?;
-    let query = BooksQuery::Charge(id.to_owned());
-    let reply = probe.ask(&attempt, SafeCall::ReadBooks(&query)).await?;
+    let not_refunded = |why| NotConfirmed::Unknown(format!("the refund of {id}: {why}"));
+    probe.send_setup(half).await.map_err(not_refunded)?;
+    let query = TransactionsQuery::Charge(id.to_owned());
+    let reply = probe
+        .send_safe(&attempt, SafeCall::ReadTransactions(&query))
+        .await?;
     let half = attempt.bill.amount.get() / 2;
     match &reply.answer {
-        ProviderAnswer::Books(BooksAnswer::Page(page))
+        ProviderAnswer::Transactions(TransactionsAnswer::Page(page))
             if page.charges.iter().any(|it| it.refunded_minor == half) =>
         {
             Ok(())
@@ -126,7 +134,7 @@ pub async fn refund(probe: &Probe) -> Tested {
 
 /// Checks that a bank's decline is reported as one. At Stripe, also checks its code and whether it
 /// allows a retry.
-pub async fn decline(probe: &Probe) -> Tested {
+pub async fn decline(probe: &Probe) -> ExperimentResult {
     if !probe.is_stripe() {
         return expect_decline(probe, Card::NoFunds, |_, _| true).await;
     }
@@ -138,7 +146,7 @@ pub async fn decline(probe: &Probe) -> Tested {
 }
 
 /// Checks that a card that needs 3-D Secure is declined for good while the customer is absent.
-pub async fn authentication(probe: &Probe) -> Tested {
+pub async fn authentication(probe: &Probe) -> ExperimentResult {
     needs(probe.profile().single_use_object, NO_OBJECTS)?;
     expect_decline(probe, Card::Challenged, |code, retry| {
         let codes = ["authentication_required", "authentication_not_handled"];
@@ -149,7 +157,11 @@ pub async fn authentication(probe: &Probe) -> Tested {
 
 /// Charges the card, and checks that the bank declines with a code and an advice that `fits`
 /// accepts. The object must show the decline too, for a gate that has lost the response.
-async fn expect_decline(probe: &Probe, card: Card, fits: fn(&str, RetryAdvice) -> bool) -> Tested {
+async fn expect_decline(
+    probe: &Probe,
+    card: Card,
+    fits: fn(&str, RetryAdvice) -> bool,
+) -> ExperimentResult {
     let attempt = probe.prepare(card).await?;
     let reply = probe.send(&attempt).await?;
     let refusal = match &reply.answer {
@@ -161,7 +173,9 @@ async fn expect_decline(probe: &Probe, card: Card, fits: fn(&str, RetryAdvice) -
     let Some(object) = &attempt.object else {
         return Ok(());
     };
-    let read = probe.ask(&attempt, SafeCall::Retrieve(object)).await?;
+    let read = probe
+        .send_safe(&attempt, SafeCall::Retrieve(object))
+        .await?;
     match &read.answer {
         ProviderAnswer::Confirmable {
             refused: Some(shown),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use billing_core::{AmountMinor, Bill};
 
-use super::probe::{Probe, Reply, Shortfall, TestAttempt, Tested, needs};
+use super::probe::{ExperimentResult, NotConfirmed, Probe, ProbeReply, TestAttempt, needs};
 use super::race::Race;
 use crate::provider::ProviderAnswer;
 use crate::provider::test_mode::Card;
@@ -13,7 +13,7 @@ use crate::provider::test_mode::Card;
 const CONCURRENT_REQUESTS: usize = 4;
 
 /// Checks that a repeated request with the same key gets the same object or payment.
-pub async fn replay(probe: &Probe) -> Tested {
+pub async fn replay(probe: &Probe) -> ExperimentResult {
     needs_keys(probe)?;
     let mut attempt = probe.begin(Card::Good)?;
     if let ProviderAnswer::Confirmable { object, .. } = send_twice(probe, &attempt).await? {
@@ -24,7 +24,7 @@ pub async fn replay(probe: &Probe) -> Tested {
 }
 
 /// Checks that a used key with twice the amount makes no second payment.
-pub async fn other_parameters(probe: &Probe) -> Tested {
+pub async fn other_parameters(probe: &Probe) -> ExperimentResult {
     needs_keys(probe)?;
     let attempt = probe.begin(Card::Good)?;
     let first = accepted(probe, &attempt).await?;
@@ -47,16 +47,16 @@ pub async fn other_parameters(probe: &Probe) -> Tested {
 }
 
 /// Checks that concurrent requests with one key create one object or payment.
-pub async fn race(probe: &Probe) -> Tested {
+pub async fn race(probe: &Probe) -> ExperimentResult {
     needs_keys(probe)?;
     let attempt = probe.begin(Card::Good)?;
     let calls = vec![(&attempt, probe.next_call(&attempt)); CONCURRENT_REQUESTS];
     let race = Race::run(probe, calls, Duration::ZERO).await?;
-    let ids = BTreeSet::from_iter(race.replies.iter().filter_map(Reply::id));
+    let ids = BTreeSet::from_iter(race.replies.iter().filter_map(ProbeReply::id));
     race.judge(match ids.len() {
         0 => Err(race.replies[0].unknown("each request")),
         1 => Ok(()),
-        _ => Err(Shortfall::Broken(format!(
+        _ => Err(NotConfirmed::Broken(format!(
             "one key has created {}",
             Vec::from_iter(ids).join(", ")
         ))),
@@ -64,7 +64,7 @@ pub async fn race(probe: &Probe) -> Tested {
 }
 
 /// Checks that the provider stores a decline, and repeats it for the same key.
-pub async fn sticky_decline(probe: &Probe) -> Tested {
+pub async fn sticky_decline(probe: &Probe) -> ExperimentResult {
     let sticky = probe.profile().sticky_declines;
     needs(sticky, "the profile has sticky_declines = false")?;
     let attempt = probe.prepare(Card::NoFunds).await?;
@@ -81,13 +81,13 @@ pub async fn sticky_decline(probe: &Probe) -> Tested {
     }
 }
 
-fn needs_keys(probe: &Probe) -> Tested {
+fn needs_keys(probe: &Probe) -> ExperimentResult {
     let keeps_keys = probe.profile().keeps_keys();
     needs(keeps_keys, "the profile has key_retention = \"0s\"")
 }
 
 /// Sends a request that must create an object or a payment.
-async fn accepted(probe: &Probe, attempt: &TestAttempt) -> Tested<Reply> {
+async fn accepted(probe: &Probe, attempt: &TestAttempt) -> ExperimentResult<ProbeReply> {
     let reply = probe.send(attempt).await?;
     match reply.id() {
         Some(_) => Ok(reply),
@@ -97,7 +97,7 @@ async fn accepted(probe: &Probe, attempt: &TestAttempt) -> Tested<Reply> {
 
 /// Sends the attempt's next request twice, and returns the first answer. Fails if the second one
 /// names another object or payment.
-async fn send_twice(probe: &Probe, attempt: &TestAttempt) -> Tested<ProviderAnswer> {
+async fn send_twice(probe: &Probe, attempt: &TestAttempt) -> ExperimentResult<ProviderAnswer> {
     let first = accepted(probe, attempt).await?;
     let second = probe.send(attempt).await?;
     match first.id() {

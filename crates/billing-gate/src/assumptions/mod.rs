@@ -15,11 +15,11 @@ use billing_env::Env;
 use futures::future::BoxFuture;
 
 pub use self::probe::{CheckError, CheckOptions};
-use self::probe::{Probe, Shortfall, Tested};
+use self::probe::{ExperimentResult, NotConfirmed, Probe};
 pub use self::report::{CheckReport, CheckRow, Verdict};
 use crate::config::GateConfig;
 
-type Experiment = for<'a> fn(&'a Probe) -> BoxFuture<'a, Tested>;
+type Experiment = for<'a> fn(&'a Probe) -> BoxFuture<'a, ExperimentResult>;
 
 /// Each assumption's name, its description and its experiment. Scripts may rely on the names.
 #[rustfmt::skip]
@@ -77,14 +77,14 @@ pub async fn check_assumptions(
     let mut assumptions = Vec::new();
     for &(name, statement, experiment) in ASSUMPTIONS {
         let tested = match stopped() {
-            true => Err(Shortfall::Unknown("the check was stopped".to_owned())),
+            true => Err(NotConfirmed::Unknown("the check was stopped".to_owned())),
             false => experiment(&probe).await,
         };
         let (verdict, detail) = match tested {
             Ok(()) => (Verdict::Ok, None),
-            Err(Shortfall::Broken(why)) => (Verdict::Fail, Some(why)),
-            Err(Shortfall::Unknown(why)) => (Verdict::Unknown, Some(why)),
-            Err(Shortfall::Skipped(why)) => (Verdict::Skipped, Some(why.to_owned())),
+            Err(NotConfirmed::Broken(why)) => (Verdict::Fail, Some(why)),
+            Err(NotConfirmed::Unknown(why)) => (Verdict::Unknown, Some(why)),
+            Err(NotConfirmed::Skipped(why)) => (Verdict::Skipped, Some(why.to_owned())),
         };
 
         assumptions.push(CheckRow {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::probe::{NO_OBJECTS, Probe, Shortfall, TestAttempt, Tested, needs};
+use super::probe::{ExperimentResult, NO_OBJECTS, NotConfirmed, Probe, TestAttempt, needs};
 use super::race::Race;
 use crate::provider::test_mode::Card;
 use crate::provider::{ProviderAnswer, ProviderCall, SafeCall};
@@ -13,7 +13,7 @@ const CONCURRENT_CONFIRMATIONS: u32 = 4;
 const CANCELLATION_DELAY: Duration = Duration::from_millis(50);
 
 /// Checks that a paid object cannot be paid again.
-pub async fn one_success(probe: &Probe) -> Tested {
+pub async fn one_success(probe: &Probe) -> ExperimentResult {
     needs(probe.profile().single_use_object, NO_OBJECTS)?;
     let (first, _) = probe.paid().await?;
     probe.send(&probe.again(&first, 2, Card::Good)?).await?;
@@ -21,24 +21,24 @@ pub async fn one_success(probe: &Probe) -> Tested {
 }
 
 /// Checks that concurrent confirmations of one object make one charge.
-pub async fn confirm_race(probe: &Probe) -> Tested {
+pub async fn confirm_race(probe: &Probe) -> ExperimentResult {
     needs(probe.profile().single_use_object, NO_OBJECTS)?;
     let first = probe.prepare(Card::Good).await?;
     let attempts = (1..=CONCURRENT_CONFIRMATIONS).map(|n| probe.again(&first, n, Card::Good));
-    let attempts = attempts.collect::<Tested<Vec<_>>>()?;
+    let attempts = attempts.collect::<ExperimentResult<Vec<_>>>()?;
     let calls = Vec::from_iter(attempts.iter().map(|it| (it, probe.next_call(it))));
     let race = Race::run(probe, calls, Duration::ZERO).await?;
     race.judge(expect_charges(probe, &first, 1).await)
 }
 
 /// Checks that a cancelled object cannot be paid.
-pub async fn cancel(probe: &Probe) -> Tested {
+pub async fn cancel(probe: &Probe) -> ExperimentResult {
     needs_cancel(probe)?;
     cancel_for_good(probe, &probe.prepare(Card::Good).await?).await
 }
 
 /// Checks that a paid object cannot be cancelled.
-pub async fn cancel_paid(probe: &Probe) -> Tested {
+pub async fn cancel_paid(probe: &Probe) -> ExperimentResult {
     needs_cancel(probe)?;
     let (attempt, _) = probe.paid().await?;
     let reply = probe.cancel(&attempt).await?;
@@ -49,18 +49,18 @@ pub async fn cancel_paid(probe: &Probe) -> Tested {
 }
 
 /// Checks that a confirmation and a concurrent cancellation do not both succeed.
-pub async fn cancel_race(probe: &Probe) -> Tested {
+pub async fn cancel_race(probe: &Probe) -> ExperimentResult {
     needs_cancel(probe)?;
     // On a slow network the provider may finish before a delayed cancellation arrives, and the
     // client cannot tell. So only a failure of that race counts.
-    if let broken @ Err(Shortfall::Broken(_)) = cancel_after(probe, CANCELLATION_DELAY).await {
+    if let broken @ Err(NotConfirmed::Broken(_)) = cancel_after(probe, CANCELLATION_DELAY).await {
         return broken;
     }
     cancel_after(probe, Duration::ZERO).await
 }
 
 /// Confirms a new object, and cancels it `delay` later.
-async fn cancel_after(probe: &Probe, delay: Duration) -> Tested {
+async fn cancel_after(probe: &Probe, delay: Duration) -> ExperimentResult {
     let attempt = probe.prepare(Card::Good).await?;
     let cancel = ProviderCall::Safe(SafeCall::CancelObject(attempt.object()?));
     let calls = vec![(&attempt, probe.next_call(&attempt)), (&attempt, cancel)];
@@ -73,7 +73,7 @@ async fn cancel_after(probe: &Probe, delay: Duration) -> Tested {
 }
 
 /// Checks that an object that waits for 3-D Secure can be cancelled.
-pub async fn cancel_challenge(probe: &Probe) -> Tested {
+pub async fn cancel_challenge(probe: &Probe) -> ExperimentResult {
     needs_cancel(probe)?;
     let mut attempt = probe.prepare(Card::Challenged).await?;
     attempt.params.confirm = Card::Challenged.on_session();
@@ -85,7 +85,7 @@ pub async fn cancel_challenge(probe: &Probe) -> Tested {
 }
 
 /// Checks that a declined object can be paid with another card.
-pub async fn retry(probe: &Probe) -> Tested {
+pub async fn retry(probe: &Probe) -> ExperimentResult {
     needs(probe.profile().single_use_object, NO_OBJECTS)?;
     let first = probe.prepare(Card::NoFunds).await?;
     let declined = probe.send(&first).await?;
@@ -99,13 +99,13 @@ pub async fn retry(probe: &Probe) -> Tested {
     }
 }
 
-fn needs_cancel(probe: &Probe) -> Tested {
+fn needs_cancel(probe: &Probe) -> ExperimentResult {
     needs(probe.profile().single_use_object, NO_OBJECTS)?;
     needs(probe.profile().cancel, "the profile has cancel = false")
 }
 
 /// Cancels the object, and checks that it cannot be paid afterwards.
-async fn cancel_for_good(probe: &Probe, attempt: &TestAttempt) -> Tested {
+async fn cancel_for_good(probe: &Probe, attempt: &TestAttempt) -> ExperimentResult {
     let cancelled = probe.cancel(attempt).await?;
     if !matches!(cancelled.answer, ProviderAnswer::Cancelled(_)) {
         return Err(cancelled.broken("the cancellation"));
@@ -121,12 +121,12 @@ async fn cancel_for_good(probe: &Probe, attempt: &TestAttempt) -> Tested {
 
 /// Checks that the object has `expected` successful charges. More break the assumption. Fewer only
 /// show that the experiment did not work.
-async fn expect_charges(probe: &Probe, attempt: &TestAttempt, expected: usize) -> Tested {
+async fn expect_charges(probe: &Probe, attempt: &TestAttempt, expected: usize) -> ExperimentResult {
     let (object, count) = (attempt.object()?, probe.count_charges(attempt).await?);
     let why = format!("successful charges of {object}: {count}, not {expected}");
     match count.cmp(&expected) {
-        std::cmp::Ordering::Less => Err(Shortfall::Unknown(why)),
+        std::cmp::Ordering::Less => Err(NotConfirmed::Unknown(why)),
         std::cmp::Ordering::Equal => Ok(()),
-        std::cmp::Ordering::Greater => Err(Shortfall::Broken(why)),
+        std::cmp::Ordering::Greater => Err(NotConfirmed::Broken(why)),
     }
 }

@@ -11,7 +11,6 @@ use http::StatusCode;
 use http::header::HeaderMap;
 use parking_lot::Mutex;
 
-use crate::books::{BooksAnswer, BooksQuery, PageQuery};
 use crate::config::{GateConfig, GateError};
 use crate::http::{Connections, HttpRequest, HttpResponse, ReadyConnection};
 use crate::https_proxy::HttpsProxy;
@@ -25,6 +24,7 @@ use crate::provider::{
     ResponseHints, SafeCall,
 };
 use crate::secret::KeyMode;
+use crate::transactions::{PageQuery, TransactionsAnswer, TransactionsQuery};
 
 /// Above Stripe's minimum in every common currency.
 const AMOUNT_MINOR: u64 = 50_000;
@@ -79,7 +79,7 @@ pub enum CheckError {
 
 /// Why an experiment did not confirm its assumption.
 #[derive(Debug, thiserror::Error)]
-pub enum Shortfall {
+pub enum NotConfirmed {
     /// The provider did the opposite.
     #[error("{0}")]
     Broken(String),
@@ -91,17 +91,19 @@ pub enum Shortfall {
     Skipped(&'static str),
 }
 
-impl From<OutOfBounds> for Shortfall {
-    fn from(error: OutOfBounds) -> Shortfall {
-        Shortfall::Unknown(error.to_string())
+impl From<OutOfBounds> for NotConfirmed {
+    fn from(error: OutOfBounds) -> NotConfirmed {
+        NotConfirmed::Unknown(error.to_string())
     }
 }
 
-pub type Tested<T = ()> = Result<T, Shortfall>;
+pub type ExperimentResult<T = ()> = Result<T, NotConfirmed>;
 
 /// Skips the experiment with the reason `otherwise`, unless it `applies`.
-pub fn needs(applies: bool, otherwise: &'static str) -> Tested {
-    applies.then_some(()).ok_or(Shortfall::Skipped(otherwise))
+pub fn needs(applies: bool, otherwise: &'static str) -> ExperimentResult {
+    applies
+        .then_some(())
+        .ok_or(NotConfirmed::Skipped(otherwise))
 }
 
 /// A charge attempt for a test invoice.
@@ -122,8 +124,8 @@ impl TestAttempt {
     }
 
     /// Returns the attempt's payment object. Skips the experiment if there is none.
-    pub fn object(&self) -> Tested<&ObjectId> {
-        let skipped = Shortfall::Skipped(NO_OBJECTS);
+    pub fn object(&self) -> ExperimentResult<&ObjectId> {
+        let skipped = NotConfirmed::Skipped(NO_OBJECTS);
         self.object.as_ref().ok_or(skipped)
     }
 }
@@ -131,13 +133,13 @@ impl TestAttempt {
 pub const NO_OBJECTS: &str = "this check needs single-use objects";
 
 /// A response, and what the gate concludes from it.
-pub struct Reply {
+pub struct ProbeReply {
     pub answer: ProviderAnswer,
     pub hints: ResponseHints,
     pub response: HttpResponse,
 }
 
-impl Reply {
+impl ProbeReply {
     /// Returns the id of the payment or the object that the response describes.
     pub fn id(&self) -> Option<&str> {
         match &self.answer {
@@ -151,13 +153,13 @@ impl Reply {
     }
 
     /// Returns the error for a response to `request` that contradicts the assumption.
-    pub fn broken(&self, request: &str) -> Shortfall {
-        Shortfall::Broken(self.describe(request))
+    pub fn broken(&self, request: &str) -> NotConfirmed {
+        NotConfirmed::Broken(self.describe(request))
     }
 
     /// Returns the error for a response to `request` that keeps the experiment from going on.
-    pub fn unknown(&self, request: &str) -> Shortfall {
-        Shortfall::Unknown(self.describe(request))
+    pub fn unknown(&self, request: &str) -> NotConfirmed {
+        NotConfirmed::Unknown(self.describe(request))
     }
 
     fn describe(&self, request: &str) -> String {
@@ -180,11 +182,10 @@ impl Reply {
                 let (code, retry) = (refusal.code.as_str(), refusal.retry);
                 format!("refused with {code} ({retry:?}) {message}")
             }
-            ProviderAnswer::Unclear(why) | ProviderAnswer::Books(BooksAnswer::Rejected(why)) => {
-                why.clone()
-            }
+            ProviderAnswer::Unclear(why)
+            | ProviderAnswer::Transactions(TransactionsAnswer::Rejected(why)) => why.clone(),
             ProviderAnswer::NothingFound => "nothing was found".to_owned(),
-            ProviderAnswer::Payments(_) | ProviderAnswer::Books(_) => {
+            ProviderAnswer::Payments(_) | ProviderAnswer::Transactions(_) => {
                 "the payment is missing, or out of date".to_owned()
             }
             other => format!("{other:?}"),
@@ -196,7 +197,7 @@ impl Reply {
 
 /// What `clean_up` has to remove.
 #[derive(Default)]
-struct Created {
+struct CreatedObjects {
     /// The objects that can still be paid.
     open: BTreeMap<ObjectId, TestAttempt>,
     paid: BTreeSet<String>,
@@ -213,7 +214,7 @@ pub struct Probe {
     pace: RequestPace,
     /// The check's own customer at Stripe. Only PaymentIntents take a test card with a customer.
     pub customer: Option<String>,
-    created: Mutex<Created>,
+    created: Mutex<CreatedObjects>,
 }
 
 impl Probe {
@@ -240,7 +241,7 @@ impl Probe {
             _ => Ok(()),
         }?;
         if probe.profile().api == Api::PaymentIntents {
-            let created = probe.arrange(test_mode::create_customer()).await;
+            let created = probe.send_setup(test_mode::create_customer()).await;
             let not_created = |why| CheckError::Provider(format!("creating a customer: {why}"));
             probe.customer = Some(created.map_err(not_created)?);
         }
@@ -278,7 +279,7 @@ impl Probe {
     }
 
     /// Builds the first attempt of a new test invoice. Sends nothing.
-    pub fn begin(&self, card: Card) -> Tested<TestAttempt> {
+    pub fn begin(&self, card: Card) -> ExperimentResult<TestAttempt> {
         let id = format!("{LEDGER_ID}-{:016x}", self.env.random.next_u64());
         let bill = Bill {
             invoice: id.parse()?,
@@ -292,7 +293,12 @@ impl Probe {
     }
 
     /// Builds a later attempt with another key, for the same invoice and object.
-    pub fn again(&self, first: &TestAttempt, number: u32, card: Card) -> Tested<TestAttempt> {
+    pub fn again(
+        &self,
+        first: &TestAttempt,
+        number: u32,
+        card: Card,
+    ) -> ExperimentResult<TestAttempt> {
         Ok(TestAttempt {
             object: first.object.clone(),
             ..self.attempt(&first.bill, number, card)?
@@ -300,7 +306,7 @@ impl Probe {
     }
 
     /// Builds the attempt `number` that charges the bill to the card. Sends nothing.
-    pub fn attempt(&self, bill: &Bill, number: u32, card: Card) -> Tested<TestAttempt> {
+    pub fn attempt(&self, bill: &Bill, number: u32, card: Card) -> ExperimentResult<TestAttempt> {
         let method = match card {
             _ if self.is_stripe() => Some(card.name(self.profile().api == Api::Charges)),
             Card::Good => self.options.good_method.clone(),
@@ -308,23 +314,23 @@ impl Probe {
         };
         let payer = Payer {
             provider_customer: self.customer.clone().or(self.options.customer.clone()),
-            payment_method: method.ok_or(Shortfall::Skipped("pass --declined-method"))?,
+            payment_method: method.ok_or(NotConfirmed::Skipped("pass --declined-method"))?,
         };
         if let Some(missing) = self.provider.missing_setting(bill) {
-            return Err(Shortfall::Unknown(missing));
+            return Err(NotConfirmed::Unknown(missing));
         }
         let params = self.provider.params(bill, &payer);
         Ok(TestAttempt {
             bill: bill.clone(),
             key: format!("{LEDGER_ID}.{number}.{}", bill.invoice).parse()?,
-            params: params.map_err(|refusal| Shortfall::Unknown(refusal.code.to_string()))?,
+            params: params.map_err(|refusal| NotConfirmed::Unknown(refusal.code.to_string()))?,
             object: None,
         })
     }
 
     /// Returns a new attempt whose next request charges. Creates its object, if the provider has
     /// objects.
-    pub async fn prepare(&self, card: Card) -> Tested<TestAttempt> {
+    pub async fn prepare(&self, card: Card) -> ExperimentResult<TestAttempt> {
         let mut attempt = self.begin(card)?;
         if self.profile().single_use_object {
             let created = self.send(&attempt).await?;
@@ -337,7 +343,7 @@ impl Probe {
     }
 
     /// Charges a new test invoice to a good card, and returns the attempt and its payment.
-    pub async fn paid(&self) -> Tested<(TestAttempt, Charged)> {
+    pub async fn paid(&self) -> ExperimentResult<(TestAttempt, Charged)> {
         let attempt = self.prepare(Card::Good).await?;
         let reply = self.send(&attempt).await?;
         match &reply.answer {
@@ -347,31 +353,37 @@ impl Probe {
     }
 
     /// Sends the attempt's next request: it creates the object, confirms it, or charges by key.
-    pub async fn send(&self, attempt: &TestAttempt) -> Tested<Reply> {
+    pub async fn send(&self, attempt: &TestAttempt) -> ExperimentResult<ProbeReply> {
         self.call(attempt, self.next_call(attempt)).await
     }
 
     /// Sends a call that moves no money, such as a look-up.
-    pub async fn ask(&self, attempt: &TestAttempt, call: SafeCall<'_>) -> Tested<Reply> {
+    pub async fn send_safe(
+        &self,
+        attempt: &TestAttempt,
+        call: SafeCall<'_>,
+    ) -> ExperimentResult<ProbeReply> {
         self.call(attempt, Safe(call)).await
     }
 
     /// Asks the provider to cancel the attempt's object.
-    pub async fn cancel(&self, attempt: &TestAttempt) -> Tested<Reply> {
-        self.ask(attempt, SafeCall::CancelObject(attempt.object()?))
+    pub async fn cancel(&self, attempt: &TestAttempt) -> ExperimentResult<ProbeReply> {
+        self.send_safe(attempt, SafeCall::CancelObject(attempt.object()?))
             .await
     }
 
     /// Returns how many charges of the attempt's object have moved money or still may. It lists the
     /// charges, because the status of an object would not show a second one.
-    pub async fn count_charges(&self, attempt: &TestAttempt) -> Tested<usize> {
-        let query = BooksQuery::Page(PageQuery {
+    pub async fn count_charges(&self, attempt: &TestAttempt) -> ExperimentResult<usize> {
+        let query = TransactionsQuery::Page(PageQuery {
             // The newest ones, and more than an experiment makes.
             size: 10,
             ..PageQuery::FIRST
         });
-        let reply = self.ask(attempt, SafeCall::ReadBooks(&query)).await?;
-        let ProviderAnswer::Books(BooksAnswer::Page(page)) = &reply.answer else {
+        let reply = self
+            .send_safe(attempt, SafeCall::ReadTransactions(&query))
+            .await?;
+        let ProviderAnswer::Transactions(TransactionsAnswer::Page(page)) = &reply.answer else {
             return Err(reply.unknown("the list of charges"));
         };
         let charges = page.charges.iter();
@@ -379,7 +391,7 @@ impl Probe {
     }
 
     /// Sends a request that only the check needs, such as a refund. Returns the id in the response.
-    pub async fn arrange(&self, request: HttpRequest) -> Tested<String> {
+    pub async fn send_setup(&self, request: HttpRequest) -> ExperimentResult<String> {
         let response = self.exchange(request).await?;
         test_mode::id_in(&response).ok_or_else(|| self.failed(&response))
     }
@@ -405,7 +417,7 @@ impl Probe {
         let customer = self.customer.iter();
         for (id, request) in refunds.chain(customer.map(|id| (id, test_mode::delete_customer(id))))
         {
-            if let Err(why) = self.arrange(request).await {
+            if let Err(why) = self.send_setup(request).await {
                 left.push(format!("{id}: {why}"));
             }
         }
@@ -421,17 +433,28 @@ impl Probe {
         })
     }
 
-    async fn call(&self, attempt: &TestAttempt, call: ProviderCall<'_>) -> Tested<Reply> {
+    async fn call(
+        &self,
+        attempt: &TestAttempt,
+        call: ProviderCall<'_>,
+    ) -> ExperimentResult<ProbeReply> {
         let response = self.exchange(self.request(attempt, call)?).await?;
         Ok(self.record(attempt, call, response))
     }
 
     /// Builds the HTTP request of a call. Narrows a list of transactions to the check's own
     /// customer.
-    pub fn request(&self, attempt: &TestAttempt, call: ProviderCall<'_>) -> Tested<HttpRequest> {
+    pub fn request(
+        &self,
+        attempt: &TestAttempt,
+        call: ProviderCall<'_>,
+    ) -> ExperimentResult<HttpRequest> {
         let request = self.provider.request(call, attempt.context());
-        let mut request = request.ok_or(Shortfall::Skipped("the provider has no such request"))?;
-        if let (Safe(SafeCall::ReadBooks(BooksQuery::Page(_))), Some(id)) = (call, &self.customer) {
+        let mut request =
+            request.ok_or(NotConfirmed::Skipped("the provider has no such request"))?;
+        if let (Safe(SafeCall::ReadTransactions(TransactionsQuery::Page(_))), Some(id)) =
+            (call, &self.customer)
+        {
             request = test_mode::of_customer(request, id);
         }
         Ok(request)
@@ -443,8 +466,8 @@ impl Probe {
         attempt: &TestAttempt,
         call: ProviderCall<'_>,
         response: HttpResponse,
-    ) -> Reply {
-        let reply = Reply {
+    ) -> ProbeReply {
+        let reply = ProbeReply {
             answer: self.provider.interpret(call, attempt.context(), &response),
             hints: self.provider.hints(&response),
             response,
@@ -469,16 +492,16 @@ impl Probe {
     }
 
     /// Waits for the rate limit, and returns an open connection.
-    pub async fn connect(&self) -> Tested<ReadyConnection<'_>> {
+    pub async fn connect(&self) -> ExperimentResult<ReadyConnection<'_>> {
         // All requests wait in one queue, at the rate of a single operation.
         self.pace.wait(0).await;
         let connection = self.connections.connect().await;
-        connection.map_err(|error| Shortfall::Unknown(error.to_string()))
+        connection.map_err(|error| NotConfirmed::Unknown(error.to_string()))
     }
 
     /// Sends the request, and repeats it after a 429. Fails for a response that says nothing about
     /// the request.
-    async fn exchange(&self, request: HttpRequest) -> Tested<HttpResponse> {
+    async fn exchange(&self, request: HttpRequest) -> ExperimentResult<HttpResponse> {
         let mut repeats = 0;
         loop {
             let connection = self.connect().await?;
@@ -498,10 +521,11 @@ impl Probe {
         &self,
         connection: ReadyConnection<'_>,
         mut request: HttpRequest,
-    ) -> Tested<HttpResponse> {
+    ) -> ExperimentResult<HttpResponse> {
         request.headers.extend(self.headers.clone());
         let sent = connection.send(request, self.profile().request_timeout);
-        let mut response = (sent.await).map_err(|error| Shortfall::Unknown(error.to_string()))?;
+        let mut response =
+            (sent.await).map_err(|error| NotConfirmed::Unknown(error.to_string()))?;
         response.body = self.config.key.hidden_in(response.body);
         match response.status {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(self.failed(&response)),
@@ -511,9 +535,9 @@ impl Probe {
     }
 
     /// Turns the provider's error response into an `Unknown` result.
-    pub fn failed(&self, response: &HttpResponse) -> Shortfall {
+    pub fn failed(&self, response: &HttpResponse) -> NotConfirmed {
         let mut error = self.provider.error_text(response);
         error.extend((self.provider.hints(response).message).map(|it| format!(": {it}")));
-        Shortfall::Unknown(error.replace(char::is_control, " "))
+        NotConfirmed::Unknown(error.replace(char::is_control, " "))
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::{join_all, try_join_all};
 use http::{HeaderValue, StatusCode};
 
-use super::probe::{Probe, Reply, Shortfall, TestAttempt, Tested};
+use super::probe::{ExperimentResult, NotConfirmed, Probe, ProbeReply, TestAttempt};
 use crate::provider::ProviderCall;
 
 /// A header with the value `COUNT NAME`. The sandbox answers too fast for requests to overlap, so
@@ -15,7 +15,7 @@ const RACE_HEADER: &str = "sandbox-race";
 
 /// The replies of a race, in the order of its requests.
 pub struct Race {
-    pub replies: Vec<Reply>,
+    pub replies: Vec<ProbeReply>,
     /// The provider answered one request before the last one was sent.
     answered_early: bool,
 }
@@ -27,9 +27,10 @@ impl Race {
         probe: &Probe,
         calls: Vec<(&TestAttempt, ProviderCall<'_>)>,
         gap: Duration,
-    ) -> Tested<Race> {
+    ) -> ExperimentResult<Race> {
         let name = format!("{} {:016x}", calls.len(), probe.env.random.next_u64());
-        let name = HeaderValue::try_from(name).map_err(|it| Shortfall::Unknown(it.to_string()))?;
+        let name =
+            HeaderValue::try_from(name).map_err(|it| NotConfirmed::Unknown(it.to_string()))?;
         let connections = try_join_all(calls.iter().map(|_| probe.connect())).await?;
         let (answered, answered_early) = (&AtomicBool::new(false), &AtomicBool::new(false));
         let mut exchanges = Vec::new();
@@ -51,28 +52,28 @@ impl Race {
         // Waits for all responses, so that `clean_up` knows of each payment.
         let replies = join_all(exchanges).await;
         Ok(Race {
-            replies: replies.into_iter().collect::<Tested<_>>()?,
+            replies: replies.into_iter().collect::<ExperimentResult<_>>()?,
             answered_early: answered_early.load(Ordering::Relaxed),
         })
     }
 
     /// Returns `result`, or `Unknown` if the requests did not overlap. A broken assumption always
     /// counts.
-    pub fn judge(&self, result: Tested) -> Tested {
+    pub fn judge(&self, result: ExperimentResult) -> ExperimentResult {
         let admitted = self.replies.iter().filter(|reply| !is_rate_limited(reply));
         let why = match result {
-            Err(Shortfall::Broken(_)) => return result,
+            Err(NotConfirmed::Broken(_)) => return result,
             _ if admitted.count() < 2 => "the provider's rate limit let at most one through",
             _ if self.answered_early => "the provider answered one before the last was sent",
             _ => return result,
         };
         let why = format!("the requests did not overlap: {why}");
-        Err(Shortfall::Unknown(why))
+        Err(NotConfirmed::Unknown(why))
     }
 }
 
 /// Whether the rate limit has kept the request out of the race. Stripe also answers 429 while
 /// another request changes the same object, but such a request did overlap.
-fn is_rate_limited(reply: &Reply) -> bool {
+fn is_rate_limited(reply: &ProbeReply) -> bool {
     reply.response.status == StatusCode::TOO_MANY_REQUESTS && !reply.hints.object_locked
 }

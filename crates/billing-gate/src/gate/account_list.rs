@@ -22,7 +22,7 @@ const READ_EVERY: Duration = Duration::from_secs(5);
 const READING_AGE_MAX: Duration = Duration::from_secs(8);
 /// The most pages that one charge reads on behalf of all charges. The next charge continues the
 /// reading.
-const PAGES_IN_PASSING_MAX: usize = 4;
+const PAGES_PER_CHARGE_MAX: usize = 4;
 /// The most pages of a reading that replaces a search. The reading misses older payments.
 const PAGES_FOR_SEARCH_MAX: usize = 100;
 /// Each reading overlaps the one before, because a payment is listed a moment after its creation.
@@ -80,8 +80,11 @@ impl Gate {
         if let Ok(mut list) = lists.new_direct.try_lock()
             && (list.read_at).is_none_or(|at| clock.boottime() >= at + READ_EVERY)
         {
-            let (kind, pages) = (PaymentKind::Direct, PAGES_IN_PASSING_MAX);
-            if let Err(error) = self.read_on(&mut list, kind, SEARCH_LAG_S, pages).await {
+            let (kind, pages) = (PaymentKind::Direct, PAGES_PER_CHARGE_MAX);
+            if let Err(error) = self
+                .continue_reading(&mut list, kind, SEARCH_LAG_S, pages)
+                .await
+            {
                 tracing::debug!(%error, "cannot list the account's new charges");
             }
             let newest = list.named.last().map_or(0, |(created, _)| *created);
@@ -103,7 +106,7 @@ impl Gate {
         let mut list = self.account_lists.for_search[kind as usize].lock().await;
         // Charges that have waited together share one reading.
         while list.read_at.is_none_or(|at| at < asked_at) {
-            self.read_on(&mut list, kind, LOOK_BACK_S, PAGES_FOR_SEARCH_MAX)
+            self.continue_reading(&mut list, kind, LOOK_BACK_S, PAGES_FOR_SEARCH_MAX)
                 .await?;
             if let Some((unread, began_at)) = list.unfinished.take() {
                 tracing::warn!(
@@ -128,7 +131,7 @@ impl Gate {
 
     /// Reads up to `pages_max` pages of the payments that were created since the last reading, and
     /// at most `back_s` seconds ago. Continues an unfinished reading first.
-    async fn read_on(
+    async fn continue_reading(
         &self,
         list: &mut AccountList,
         kind: PaymentKind,

@@ -103,7 +103,7 @@ impl Gate {
         if let Ok(id) = ObjectId::new(&object.provider_object)
             && let Finding::AwaitsTransfer(..) = self.look_up_object(&id, context).await
         {
-            self.cancel(&id, context).await; // The next look shows the result.
+            self.cancel(&id, context).await; // The look-up below shows the result.
         }
         self.close_object(ledger, object).await
     }

@@ -130,7 +130,9 @@ impl Gate {
                 self.check_still_due(job, None).await?;
                 object.clone()
             }
-            (Err(Finding::ChargedEarlier(other)), _) => return Err(self.adopt(job, other).await),
+            (Err(Finding::ChargedEarlier(other)), _) => {
+                return Err(self.cancel_for_other_payment(job, other).await);
+            }
             (Err(Finding::NothingFound), None) => return Err(without_object()),
             (Err(finding), _) => return Err(finding),
         };

@@ -14,21 +14,21 @@ use billing_proto::v1;
 use futures::FutureExt;
 use futures::future::{join, try_join};
 
-use super::entries::{FoundPayment, Ignored, id_among};
+use super::entries::{FoundPayment, IgnoreReason, id_among};
+use super::invoice_matching::{PaymentTarget, payments_meant_for};
 use super::lists::{NotListed, PaymentKind};
-use super::looks::{merged, or_unknown_customer};
-use super::several::{Target, meant_for};
+use super::payment_search::{merge_payments, or_unknown_customer};
 use super::waits::{self, CUSTOMER_PRESENT_S};
 use super::{ChargeJob, Finding, Gate};
-use crate::books::{ChargeState, ProviderCharge, ReturnKind};
 use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::port::LedgerPort;
 use crate::provider::{CallContext, Payment, PaymentState};
 use crate::recorded::{debt, entries};
+use crate::transactions::{ChargeState, ProviderCharge, ReturnKind};
 use crate::webhooks::{EventError, try_later};
 
 /// The gate repeats a search that ran during an object's creation if it began longer ago than this.
-const LOOK_AGE_MAX: Duration = Duration::from_secs(30);
+const SEARCH_AGE_MAX: Duration = Duration::from_secs(30);
 
 /// What a search of one customer's payments has shown about an invoice.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,19 +54,20 @@ impl Gate {
         bill: &Bill,
         customer: &str,
     ) -> Result<PayerPayments, EventError> {
-        if !self.looks_for_payments() {
+        if !self.checks_earlier_payments() {
             return Ok(PayerPayments::Nothing);
         }
         let listed = self.payments_of(PaymentKind::Usual, customer, bill);
-        let (listed, beside) = join(listed, self.look_beside(ledger, bill, customer)).await;
-        let payments = merged(ledger, or_unknown_customer(listed), beside).await;
-        self.record_meant(ledger, bill, payments.map_err(try_later)?)
+        let (listed, elsewhere) =
+            join(listed, self.find_payments_elsewhere(ledger, bill, customer)).await;
+        let payments = merge_payments(ledger, or_unknown_customer(listed), elsewhere).await;
+        self.record_payments_meant_for(ledger, bill, payments.map_err(try_later)?)
             .await
     }
 
     /// Records those of a customer's payments that may be for the bill, each on its own invoice.
     /// Returns `Running` if one of them may still succeed.
-    async fn record_meant(
+    async fn record_payments_meant_for(
         &self,
         ledger: &impl LedgerPort,
         bill: &Bill,
@@ -81,7 +82,7 @@ impl Gate {
             PaymentState::Confirmable | PaymentState::Ended => false,
         });
         let (mut seen, mut running) = (PayerPayments::Nothing, None);
-        for (payment, target) in meant_for(ledger, bill, &payments).await? {
+        for (payment, target) in payments_meant_for(ledger, bill, &payments).await? {
             let PaymentState::Charged(charged) = &payment.state else {
                 if self.is_running(&payment).await {
                     running = Some(payment.id);
@@ -95,8 +96,8 @@ impl Gate {
             let ignored = self.record_as(ledger, FencingToken::NONE, &target, &charge, &returns);
             match ignored.await? {
                 None => seen = PayerPayments::Recorded,
-                Some(Ignored::Known | Ignored::Struck) => {}
-                Some(Ignored::Pending) => running = Some(payment.id),
+                Some(IgnoreReason::Known | IgnoreReason::Struck) => {}
+                Some(IgnoreReason::Pending) => running = Some(payment.id),
                 Some(ignored) => return Err(try_later(not_recorded(charged, ignored.why()))),
             }
         }
@@ -124,7 +125,7 @@ impl Gate {
     /// is off, or the payer has no customer at the provider, as with a test card.
     fn customer_to_check<'a, L>(&self, job: &ChargeJob<'a, L>) -> Option<&'a str> {
         job.customer
-            .filter(|_| self.looks_for_payments() && rule!(EarlierPaymentsChecked))
+            .filter(|_| self.checks_earlier_payments() && rule!(EarlierPaymentsChecked))
     }
 
     /// Awaits `creation` of the attempt's object, and meanwhile searches for other payments.
@@ -132,7 +133,7 @@ impl Gate {
     ///
     /// Only the list of the customer's objects waits for the creation, so that two ledgers see each
     /// other's objects.
-    pub(super) async fn check_around(
+    pub(super) async fn create_and_check(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
         creation: impl Future<Output = Result<ObjectId, Finding>>,
@@ -141,15 +142,15 @@ impl Gate {
         let Some(customer) = self.customer_to_check(job) else {
             return Ok((creation.await?, Ok(())));
         };
-        let fresh_until = self.env.clock.boottime() + LOOK_AGE_MAX;
+        let fresh_until = self.env.clock.boottime() + SEARCH_AGE_MAX;
         let create_then_list = async {
             let ours = creation.await?;
             let listed = self.payments_of(PaymentKind::Usual, customer, job.bill);
             Ok::<_, Finding>((ours, listed.await))
         };
-        let beside = self.look_beside(job.ledger, job.bill, customer);
-        let ((ours, listed), beside) = try_join(create_then_list, beside.map(Ok)).await?;
-        let checked = match merged(job.ledger, listed, beside).await {
+        let elsewhere = self.find_payments_elsewhere(job.ledger, job.bill, customer);
+        let ((ours, listed), elsewhere) = try_join(create_then_list, elsewhere.map(Ok)).await?;
+        let checked = match merge_payments(job.ledger, listed, elsewhere).await {
             Ok(_) if self.env.clock.boottime() > fresh_until => {
                 self.check_no_other_payment(job, Some(&ours)).await
             }
@@ -172,12 +173,18 @@ impl Gate {
             return Ok(());
         };
         let listed = self.payments_of(PaymentKind::Usual, customer, job.bill);
-        let (listed, beside) = match ours.is_none() && self.config.profile.single_use_object {
+        let (listed, elsewhere) = match ours.is_none() && self.config.profile.single_use_object {
             // The other searches follow later, during the creation of the object.
             true => (listed.await, Ok(Vec::new())),
-            false => join(listed, self.look_beside(job.ledger, job.bill, customer)).await,
+            false => {
+                join(
+                    listed,
+                    self.find_payments_elsewhere(job.ledger, job.bill, customer),
+                )
+                .await
+            }
         };
-        let payments = merged(job.ledger, listed, beside).await;
+        let payments = merge_payments(job.ledger, listed, elsewhere).await;
         self.check_payments(job, ours, payments).await
     }
 
@@ -189,7 +196,7 @@ impl Gate {
         payments: Result<Vec<Payment>, NotListed>,
     ) -> Result<(), Finding> {
         let listed = payments.map_err(|why| match why {
-            NotListed::Hindered(obstacle) => self.held_back(job, obstacle),
+            NotListed::Blocked(obstacle) => self.held_back(job, obstacle),
             NotListed::Refused(refusal) => Finding::Refused(refusal, self.finality_held_back(job)),
             NotListed::Unreadable(why) => self.try_later(job, why),
             NotListed::Ledger(failure) => self.unreadable(job, failure.to_string()),
@@ -211,7 +218,10 @@ impl Gate {
             self.check_still_due(job, new).await?;
         }
         if !for_several.is_empty() {
-            match self.record_meant(job.ledger, job.bill, for_several).await {
+            match self
+                .record_payments_meant_for(job.ledger, job.bill, for_several)
+                .await
+            {
                 Ok(PayerPayments::Running(id)) => {
                     return Err(self.other_payment_processing(job, &id));
                 }
@@ -304,14 +314,14 @@ impl Gate {
             return Err(self.try_later(job, why));
         }
         let token = job.lease.token();
-        let target = Target::new(invoice, recorded, invoice.as_str());
+        let target = PaymentTarget::new(invoice, recorded, invoice.as_str());
         let ignored = self.record_as(job.ledger, token, &target, charge, returns);
         match ignored.await {
             Ok(None) => {
                 tracing::warn!(%invoice, reference = %id, "recorded another payment of the invoice");
                 Ok(true)
             }
-            Ok(Some(Ignored::Known | Ignored::Struck)) => Ok(false),
+            Ok(Some(IgnoreReason::Known | IgnoreReason::Struck)) => Ok(false),
             Ok(Some(ignored)) => Err(self.try_later(job, not_recorded(charged, ignored.why()))),
             Err(EventError::Unusable(why)) => Err(self.try_later(job, not_recorded(charged, &why))),
             // The payment may be recorded without its dispute. The attempt stays open, so that the

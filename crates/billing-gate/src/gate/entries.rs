@@ -12,17 +12,17 @@ use billing_core::{
 use billing_proto::{Failure, v1};
 
 use super::Gate;
-use super::several::{Target, target_of};
-use crate::books::{
-    BooksError, ChargeState, PaidBy, ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
-};
+use super::invoice_matching::{PaymentTarget, target_of};
 use crate::port::{LedgerPort, ModeConflict, read_or_empty};
 use crate::recorded::{debt, entries, is_known};
+use crate::transactions::{
+    BooksError, ChargeState, PaidBy, ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
+};
 use crate::webhooks::{EventError, Receipt, RowPayers, try_later, unusable};
 
 /// Why a payment or an event has changed nothing in the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ignored {
+pub(super) enum IgnoreReason {
     NotOurs,
     Known,
     Struck,
@@ -30,15 +30,15 @@ pub(super) enum Ignored {
     Pending,
 }
 
-impl Ignored {
+impl IgnoreReason {
     /// Returns the reason as a sentence for logs and receipts.
     pub fn why(self) -> &'static str {
         match self {
-            Ignored::NotOurs => "the payment does not belong to this ledger",
-            Ignored::Known => "the ledger has recorded this already",
-            Ignored::Struck => "the payment was struck",
-            Ignored::Live => "the invoice is charged in live mode",
-            Ignored::Pending => "the payment has not succeeded yet",
+            IgnoreReason::NotOurs => "the payment does not belong to this ledger",
+            IgnoreReason::Known => "the ledger has recorded this already",
+            IgnoreReason::Struck => "the payment was struck",
+            IgnoreReason::Live => "the invoice is charged in live mode",
+            IgnoreReason::Pending => "the payment has not succeeded yet",
         }
     }
 
@@ -107,7 +107,7 @@ impl Gate {
         };
         charge.choose_invoice(ledger).await?;
         let Some(mut target) = target_of(ledger, &charge).await? else {
-            return Ok(Ignored::NotOurs.receipt());
+            return Ok(IgnoreReason::NotOurs.receipt());
         };
         target.provider_customer = charge.paid_by.at_provider().and_then(|it| it.parse().ok());
         let mut read = target.recorded.invoice.iter();
@@ -167,7 +167,7 @@ impl Gate {
         returns: &[ProviderReturn],
     ) -> Result<Receipt, EventError> {
         let recorded = read_or_empty(ledger, invoice).await?;
-        let target = Target::new(invoice, recorded, charge.named());
+        let target = PaymentTarget::new(invoice, recorded, charge.named());
         self.record_without_lease(ledger, &target, charge, returns)
             .await
     }
@@ -175,12 +175,14 @@ impl Gate {
     async fn record_without_lease(
         &self,
         ledger: &impl LedgerPort,
-        target: &Target,
+        target: &PaymentTarget,
         charge: &ProviderCharge,
         returns: &[ProviderReturn],
     ) -> Result<Receipt, EventError> {
         let ignored = self.record_as(ledger, FencingToken::NONE, target, charge, returns);
-        Ok(ignored.await?.map_or(Receipt::Recorded, Ignored::receipt))
+        Ok(ignored
+            .await?
+            .map_or(Receipt::Recorded, IgnoreReason::receipt))
     }
 
     /// Records a payment as [`Gate::record_charge`] does, for a caller that has read the invoice
@@ -190,22 +192,22 @@ impl Gate {
         &self,
         ledger: &impl LedgerPort,
         token: FencingToken,
-        target: &Target,
+        target: &PaymentTarget,
         charge: &ProviderCharge,
         returns: &[ProviderReturn],
-    ) -> Result<Option<Ignored>, EventError> {
+    ) -> Result<Option<IgnoreReason>, EventError> {
         let (invoice, recorded) = (&target.invoice, &target.recorded);
         let unknown = v1::GetInvoiceResponse::default();
         let read = recorded.invoice.as_ref().unwrap_or(&unknown);
         if self.is_other_mode(read) {
-            return Ok(Some(Ignored::Live));
+            return Ok(Some(IgnoreReason::Live));
         }
         if charge.state == ChargeState::Pending {
-            return Ok(Some(Ignored::Pending));
+            return Ok(Some(IgnoreReason::Pending));
         }
         let known = id_among(&read.charge_references, charge);
         if known.is_none() && id_among(&read.struck_references, charge).is_some() {
-            return Ok(Some(Ignored::Struck));
+            return Ok(Some(IgnoreReason::Struck));
         }
         let id = Reference::new(known.unwrap_or(charge.reference())).map_err(unusable)?;
         // A known payment that lists other invoices is sent again, because the ledger may have
@@ -233,13 +235,13 @@ impl Gate {
                 ..self.payment_entry(invoice, &charged, Some(charge))
             };
             if !record_new(ledger, entry, target, charge).await? {
-                return Ok(Some(Ignored::NotOurs));
+                return Ok(Some(IgnoreReason::NotOurs));
             }
         }
         let changed = self
             .record_returns(ledger, invoice, recorded, &id, charge, returns)
             .await?;
-        Ok((known.is_some() && changed.is_none()).then_some(Ignored::Known))
+        Ok((known.is_some() && changed.is_none()).then_some(IgnoreReason::Known))
     }
 
     /// Records the payment of an attempt with its refunds and lost disputes, and returns the
@@ -411,7 +413,7 @@ impl Gate {
 async fn record_new(
     ledger: &impl LedgerPort,
     mut entry: RecordEntry,
-    target: &Target,
+    target: &PaymentTarget,
     charge: &ProviderCharge,
 ) -> Result<bool, EventError> {
     let awaited = debt(&target.recorded).is_none().then(|| Awaited {

@@ -9,8 +9,8 @@ use billing_core::{FencingToken, Outcome as Settlement, Rejection, rule};
 use billing_proto::Failure;
 use billing_proto::v1::{GetInvoiceResponse, InvoiceStatus};
 
-use super::entries::Ignored;
-use super::several::KnownInvoices;
+use super::entries::IgnoreReason;
+use super::invoice_matching::KnownInvoices;
 use super::{ChargeJob, Finding, Gate, is_customer_attempt};
 use crate::client::bill_of;
 use crate::port::{Account, Attempt, ModeConflict, read_or_empty};
@@ -103,8 +103,8 @@ impl EventRecorder {
         let recorded = read_or_empty(&self.client, &payment.invoice).await?;
         let invoice = recorded.invoice.unwrap_or_default();
         match change {
-            _ if self.gate.is_other_mode(&invoice) => Ok(Ignored::Live.receipt()),
-            _ if lists(&invoice.struck_references, payment) => Ok(Ignored::Struck.receipt()),
+            _ if self.gate.is_other_mode(&invoice) => Ok(IgnoreReason::Live.receipt()),
+            _ if lists(&invoice.struck_references, payment) => Ok(IgnoreReason::Struck.receipt()),
             PaymentChange::Failed(_) => self.failed(payment, &invoice).await,
             PaymentChange::Cancelled(_) => self.cancelled(payment, &invoice).await,
             PaymentChange::Succeeded(_) | PaymentChange::Returned(_) => {
@@ -124,14 +124,14 @@ impl EventRecorder {
         // Most events are about a payment that the ledger has, and cost no request. Refunds and
         // disputes have events of their own.
         if lists(&invoice.charge_references, payment) {
-            return Ok(Ignored::Known.receipt());
+            return Ok(IgnoreReason::Known.receipt());
         }
         let named = payment.invoice.as_str();
         let known = KnownInvoices::read(&self.client, &[named]).await?;
         let is_known = known.target(named, payment.id.as_str()).is_some();
         let may_be_known = is_known || payment.second_invoice.is_some();
         if payment.key.is_none() && !(may_be_known && rule!(OutsidePaymentsRecorded)) {
-            return Ok(Ignored::NotOurs.receipt());
+            return Ok(IgnoreReason::NotOurs.receipt());
         }
         let recorded = self
             .gate
@@ -238,7 +238,7 @@ impl EventRecorder {
                 open.idempotency_key.clone()
             }
             (_, Some(key)) => key.to_string(),
-            (_, None) => return Ok(Ignored::NotOurs.receipt()),
+            (_, None) => return Ok(IgnoreReason::NotOurs.receipt()),
         };
         let (id, token) = (payment.invoice.as_str(), FencingToken::NONE);
         match self
@@ -248,7 +248,7 @@ impl EventRecorder {
         {
             Ok(_) => Ok(Receipt::Recorded),
             Err(Failure::Rejected(Rejection::ForeignKey { .. } | Rejection::NotFound { .. })) => {
-                Ok(Ignored::NotOurs.receipt())
+                Ok(IgnoreReason::NotOurs.receipt())
             }
             Err(Failure::Rejected(
                 Rejection::OtherObject { .. } | Rejection::ChargeRecorded { .. },

@@ -17,7 +17,7 @@ const PAYMENTS_MAX: usize = 20_000;
 /// could not read, because that page may have exceeded `ANSWER_BYTES_MAX`.
 pub(super) const PAGE_SIZES: [u32; 3] = [100, 25, 5];
 
-pub(super) type Listed = Result<Vec<Payment>, NotListed>;
+pub(super) type ListedPayments = Result<Vec<Payment>, NotListed>;
 
 /// Why the gate has no list of a customer's payments.
 #[derive(Debug, thiserror::Error)]
@@ -25,7 +25,7 @@ pub(super) enum NotListed {
     #[error(transparent)]
     Ledger(#[from] Failure),
     #[error("{}", .0.why)]
-    Hindered(Obstacle),
+    Blocked(Obstacle),
     #[error("the provider refuses to list payments: {}", .0.code)]
     Refused(Refusal),
     #[error("{0}")]
@@ -57,7 +57,11 @@ impl PaymentKind {
 impl Gate {
     /// Returns the payments of all pages of the query. Fails if the list goes on after
     /// `PAYMENTS_MAX` payments.
-    pub(super) async fn all_pages(&self, kind: PaymentKind, mut query: PaymentsQuery) -> Listed {
+    pub(super) async fn all_pages(
+        &self,
+        kind: PaymentKind,
+        mut query: PaymentsQuery,
+    ) -> ListedPayments {
         let mut listed = Vec::new();
         while listed.len() < PAYMENTS_MAX {
             listed.extend(self.next_page(kind, &mut query).await?);
@@ -73,14 +77,18 @@ impl Gate {
 
     /// Returns the payments of one page, and advances `query` to the next. After the last page,
     /// `query.after` is None.
-    pub(super) async fn next_page(&self, kind: PaymentKind, query: &mut PaymentsQuery) -> Listed {
+    pub(super) async fn next_page(
+        &self,
+        kind: PaymentKind,
+        query: &mut PaymentsQuery,
+    ) -> ListedPayments {
         loop {
             let call = match kind {
                 PaymentKind::Usual => SafeCall::ListPayments(query),
                 PaymentKind::Direct => SafeCall::ListDirectCharges(query),
             };
             let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
-            let other = match reply.map_err(NotListed::Hindered)?.answer {
+            let other = match reply.map_err(NotListed::Blocked)?.answer {
                 ProviderAnswer::Payments(page) => {
                     query.after = page.more_after;
                     return Ok(page.payments);

@@ -19,7 +19,9 @@ impl Gate {
     pub(super) async fn charge_by_object(&self, job: &ChargeJob<'_, impl LedgerPort>) -> Finding {
         let (object, refused) = match self.prepare_object(job).await {
             Ok(prepared) => prepared,
-            Err(Finding::ChargedEarlier(other)) => return self.adopt(job, other).await,
+            Err(Finding::ChargedEarlier(other)) => {
+                return self.cancel_for_other_payment(job, other).await;
+            }
             Err(finding) => return finding,
         };
         self.confirm(job, &object, refused).await
@@ -49,7 +51,9 @@ impl Gate {
             && job.attempt.object.is_some()
             && rule!(NewCustomerGetsNewObject)
         {
-            return Err(self.leave_customer(job, &object, customer.as_deref()).await);
+            return Err(self
+                .cancel_for_former_customer(job, &object, customer.as_deref())
+                .await);
         }
         let refused = match finding_of_object(answer) {
             // In an attempt that was not taken over, the decline belongs to an earlier attempt.
@@ -71,7 +75,7 @@ impl Gate {
     /// Cancels an object that belongs to the payer's former customer at the provider, so that the
     /// next attempt creates a new one. Searches for that customer's payments first, because later
     /// attempts do not know the customer.
-    async fn leave_customer(
+    async fn cancel_for_former_customer(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
         object: &ObjectId,
@@ -95,7 +99,11 @@ impl Gate {
     ///
     /// Otherwise the customer or a late confirmation could still pay the object, and no gate would
     /// look it up again.
-    pub(super) async fn adopt<L>(&self, job: &ChargeJob<'_, L>, other: Charged) -> Finding {
+    pub(super) async fn cancel_for_other_payment<L>(
+        &self,
+        job: &ChargeJob<'_, L>,
+        other: Charged,
+    ) -> Finding {
         let object = job.attempt.object.as_ref();
         let Some(object) = object.filter(|_| self.config.profile.cancel) else {
             return Finding::ChargedEarlier(other);
@@ -121,7 +129,7 @@ impl Gate {
         if job.attempt.key.number != AttemptNumber::FIRST {
             self.check_no_other_payment(job, None).await?;
         }
-        let (object, checked) = self.check_around(job, self.create(job)).await?;
+        let (object, checked) = self.create_and_check(job, self.create(job)).await?;
         if let Err(finding) = checked {
             self.cancel_unused(&object, job.context()).await;
             return Err(finding);

@@ -23,10 +23,10 @@ const ENTRIES_MAX: usize = 200_000;
 const CUSTOMERS_MAX: usize = 4_096;
 
 #[derive(Default)]
-pub(super) struct PaymentsCache(Mutex<Entries>);
+pub(super) struct PaymentsCache(Mutex<CacheEntries>);
 
 #[derive(Default)]
-struct Entries {
+struct CacheEntries {
     customers: BTreeMap<String, CustomerPayments>,
     /// Customers and payments that were added since the cache was last emptied.
     count: usize,
@@ -101,9 +101,9 @@ impl PaymentsCache {
     pub fn add(&self, customer: &str, from: u64, listed: Vec<Payment>, now: BootTime) {
         let mut entries = self.0.lock();
         if entries.count > ENTRIES_MAX || entries.customers.len() > CUSTOMERS_MAX {
-            *entries = Entries::default();
+            *entries = CacheEntries::default();
         }
-        let Entries { customers, count } = &mut *entries;
+        let CacheEntries { customers, count } = &mut *entries;
         let cached = customers.entry(customer.to_owned()).or_insert_with(|| {
             *count += 1;
             CustomerPayments {

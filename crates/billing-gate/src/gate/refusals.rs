@@ -35,7 +35,7 @@ impl RecentRefusals {
 
     /// Forgets the run of rejected customers. Call it when a charge has reached a bank, which shows
     /// that the account works.
-    pub fn end_row(&self) {
+    pub fn reset_streak(&self) {
         self.customers_in_a_row.lock().clear();
     }
 
@@ -58,11 +58,11 @@ impl RecentRefusals {
         if refusal.retry == RetryAdvice::Unexplained && may_be_account {
             customers.insert(job.bill.customer.clone());
         }
-        let is_row = customers.len() >= CUSTOMERS_IN_A_ROW_MAX;
-        if is_row || refusal.by_bank {
+        let is_streak = customers.len() >= CUSTOMERS_IN_A_ROW_MAX;
+        if is_streak || refusal.by_bank {
             customers.clear();
         }
-        is_row || refusal.retry == RetryAdvice::CorrectAccount
+        is_streak || refusal.retry == RetryAdvice::CorrectAccount
     }
 }
 

@@ -13,18 +13,18 @@ use billing_proto::{Failure, convert};
 use super::entries::{FoundPayment, OwnPayment};
 use super::waits::{self, CUSTOMER_PRESENT_S};
 use super::{ChargeJob, Finding, Gate, LEDGER_TRIES_MAX, ledger_back_off};
-use crate::books::BooksError;
 use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::outcome::Outcome;
 use crate::port::{Attempt, LedgerPort};
 use crate::provider::{Refusal, RetryAdvice, bounded_detail, decline_code};
+use crate::transactions::BooksError;
 
 /// How often the gate tries to report a successful charge. A cluster without a leader usually has
 /// one again within seconds.
 const CHARGED_TRIES_MAX: u32 = 12;
 
 /// What the gate tells the ledger about an attempt.
-enum Report<'a> {
+enum LedgerReport<'a> {
     Outcome(Settlement),
     /// The attempt's payment, with the provider's record of it if the gate has read that.
     Payment(&'a Charged, Option<&'a FoundPayment>),
@@ -48,7 +48,7 @@ impl Gate {
                 Finding::Refused(Refusal::silence(), self.finality(job, 1))
             }
             Finding::AwaitsCustomer(object, created) => {
-                self.challenged(job, &object, created).await
+                self.await_authentication(job, &object, created).await
             }
             Finding::AwaitsTransfer(object, created) => {
                 match self.is_transfer_awaited(&object, created).await {
@@ -73,7 +73,7 @@ impl Gate {
     ///
     /// A wrong clock can only stop a payment here: the next payment needs the provider's
     /// cancellation of this one.
-    async fn challenged<L>(
+    async fn await_authentication<L>(
         &self,
         job: &ChargeJob<'_, L>,
         object: &ObjectId,
@@ -120,12 +120,12 @@ impl Gate {
         };
         match finding {
             Finding::JustCharged(charged) => {
-                let report = Report::Payment(&charged, None);
+                let report = LedgerReport::Payment(&charged, None);
                 self.settle_charged(job, &charged, report).await
             }
             Finding::Charged(charged) => self.settle_found(job, &charged).await,
             Finding::ChargedEarlier(charged) => {
-                let report = Report::Outcome(Settlement::Charged(charged.clone()));
+                let report = LedgerReport::Outcome(Settlement::Charged(charged.clone()));
                 self.settle_charged(job, &charged, report).await
             }
 
@@ -179,10 +179,10 @@ impl Gate {
                 .await
             }
             Finding::Processing => {
-                self.refusals.end_row();
-                let look_again =
+                self.refusals.reset_streak();
+                let wait_ms =
                     u64::try_from(self.pending_wait(job.bill).as_millis()).unwrap_or(u64::MAX);
-                let expected_by = WallTime(self.env.clock.wall_ms()).plus(look_again);
+                let expected_by = WallTime(self.env.clock.wall_ms()).plus(wait_ms);
                 self.report(job, Settlement::Pending { expected_by }, |status| {
                     Outcome::Pending { status }
                 })
@@ -313,7 +313,7 @@ impl Gate {
             Ok(found) => found,
             Err(why) => return self.settle_unclear(job, why).await,
         };
-        let report = Report::Payment(charged, found.as_ref());
+        let report = LedgerReport::Payment(charged, found.as_ref());
         self.settle_charged(job, charged, report).await
     }
 
@@ -343,12 +343,12 @@ impl Gate {
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
         charged: &Charged,
-        report: Report<'_>,
+        report: LedgerReport<'_>,
     ) -> Outcome {
         let key = &job.attempt.key;
         let invoice = &job.bill.invoice;
-        self.refusals.end_row();
-        let (charged, earlier) = (charged.clone(), matches!(report, Report::Outcome(_)));
+        self.refusals.reset_streak();
+        let (charged, earlier) = (charged.clone(), matches!(report, LedgerReport::Outcome(_)));
         match self.repeat_settle(job, report, CHARGED_TRIES_MAX).await {
             Ok(status) => {
                 tracing::debug!(%invoice, %key, reference = %charged.reference, %status, "settled");
@@ -374,7 +374,7 @@ impl Gate {
         outcome: impl FnOnce(InvoiceStatus) -> Outcome,
     ) -> Outcome {
         match self
-            .repeat_settle(job, Report::Outcome(settlement), LEDGER_TRIES_MAX)
+            .repeat_settle(job, LedgerReport::Outcome(settlement), LEDGER_TRIES_MAX)
             .await
         {
             Ok(status) => outcome(status),
@@ -393,7 +393,7 @@ impl Gate {
     async fn repeat_settle(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
-        report: Report<'_>,
+        report: LedgerReport<'_>,
         tries_max: u32,
     ) -> Result<InvoiceStatus, Failure> {
         let mut tries = 0;
@@ -402,12 +402,12 @@ impl Gate {
             let key = wrong_key.as_ref().unwrap_or(&job.attempt.key);
             let token = job.lease.token();
             let reported = match report {
-                Report::Outcome(ref outcome) => {
+                LedgerReport::Outcome(ref outcome) => {
                     job.ledger
                         .settle(&job.bill.invoice, token, key, outcome.clone())
                         .await
                 }
-                Report::Payment(charged, found) => {
+                LedgerReport::Payment(charged, found) => {
                     let own = OwnPayment {
                         key,
                         token,

@@ -26,18 +26,18 @@ const PAGE_SIZE: u32 = 100;
 /// The newest search of ordinary charges and that of urgent ones. The references are weak, so a
 /// search ends when all of its charges are dropped.
 #[derive(Default)]
-pub(super) struct SharedSearches([Mutex<Weak<Search>>; 2]);
+pub(super) struct SharedSearches([Mutex<Weak<SharedSearch>>; 2]);
 
 #[derive(Default)]
-struct Search {
-    members: Mutex<Members>,
+struct SharedSearch {
+    members: Mutex<SearchMembers>,
     full: Notify,
     /// One charge sends the request. If that charge is dropped, the next one sends it again.
     found: OnceCell<Option<Vec<Payment>>>,
 }
 
 #[derive(Default)]
-struct Members {
+struct SearchMembers {
     invoices: Vec<InvoiceId>,
     closed: bool,
 }
@@ -45,7 +45,7 @@ struct Members {
 impl SharedSearches {
     /// Adds the invoice to the newest search, or to a new one if that is closed. Returns that
     /// search.
-    fn join(&self, invoice: &InvoiceId, invoices_max: usize) -> Arc<Search> {
+    fn join(&self, invoice: &InvoiceId, invoices_max: usize) -> Arc<SharedSearch> {
         let mut newest = self.0[usize::from(is_urgent())].lock();
         let mut search = newest.upgrade().unwrap_or_default();
         while !search.add(invoice, invoices_max) {
@@ -56,7 +56,7 @@ impl SharedSearches {
     }
 }
 
-impl Search {
+impl SharedSearch {
     /// Adds the invoice to the query. Returns false if the search is full or may have been sent.
     fn add(&self, invoice: &InvoiceId, invoices_max: usize) -> bool {
         let mut members = self.members.lock();
@@ -84,13 +84,13 @@ impl Gate {
     /// that search. None: the caller must search alone, because no other charge has joined or the
     /// answer is not complete.
     pub(super) async fn search_with_others(&self, invoice: &InvoiceId) -> Option<Vec<Payment>> {
-        let keys = 1 + usize::from(self.looks.invoice_key.is_some());
+        let keys = 1 + usize::from(self.search_settings.invoice_key.is_some());
         let search = self.searches.join(invoice, CLAUSES_MAX / keys);
         let found = search.found.get_or_init(|| self.send_shared(&search));
         found.await.clone()
     }
 
-    async fn send_shared(&self, search: &Search) -> Option<Vec<Payment>> {
+    async fn send_shared(&self, search: &SharedSearch) -> Option<Vec<Payment>> {
         self.wait_for_members(search).await;
         let invoices = search.close();
         if invoices.len() == 1 {
@@ -115,7 +115,7 @@ impl Gate {
     }
 
     /// Waits until the search is full, no other request waits, or `JOIN_WAIT_MAX` has passed.
-    async fn wait_for_members(&self, search: &Search) {
+    async fn wait_for_members(&self, search: &SharedSearch) {
         let full = pin!(search.full.notified());
         let others_sent = pin!(self.pace.let_others_go());
         within(&*self.env.clock, JOIN_WAIT_MAX, select(full, others_sent)).await;

@@ -17,7 +17,7 @@ const AHEAD_MAX: Duration = Duration::from_millis(50);
 
 /// Spaces requests almost evenly, and never lets a `WINDOW` hold more than the gate's fraction of
 /// the limit.
-pub struct Limit {
+pub struct RateLimit {
     /// Infinite: there is no limit.
     per_second: f64,
     /// The time of the next request at even spacing.
@@ -33,9 +33,9 @@ pub fn earlier(time: MonoTime, by: Duration) -> MonoTime {
     MonoTime(time.0.saturating_sub(by.as_nanos() as u64))
 }
 
-impl Limit {
-    pub fn new(per_second: f64) -> Limit {
-        Limit {
+impl RateLimit {
+    pub fn new(per_second: f64) -> RateLimit {
+        RateLimit {
             per_second,
             next: MonoTime(0),
             full_until: MonoTime(0),
@@ -45,16 +45,18 @@ impl Limit {
 
     /// Returns the earliest time for the next request of a gate that may use this fraction of the
     /// limit.
-    pub fn turn(&self, share: f64) -> MonoTime {
-        let spaced = earlier(self.next, AHEAD_MAX.mul_f64(share)).max(self.full_until);
-        let room = (self.per_second * share).ceil().max(1.0);
-        let crowding = self.sent.iter().nth_back(room as usize - 1);
-        crowding.map_or(spaced, |at| spaced.max(*at + self.time_for(room, share)))
+    pub fn next_slot(&self, fraction: f64) -> MonoTime {
+        let spaced = earlier(self.next, AHEAD_MAX.mul_f64(fraction)).max(self.full_until);
+        let capacity = (self.per_second * fraction).ceil().max(1.0);
+        let crowding = self.sent.iter().nth_back(capacity as usize - 1);
+        crowding.map_or(spaced, |at| {
+            spaced.max(*at + self.time_for(capacity, fraction))
+        })
     }
 
     /// Counts a request that is sent now.
-    pub fn count(&mut self, now: MonoTime, share: f64) {
-        self.next = self.next.max(now) + self.time_for(1.0, share);
+    pub fn count(&mut self, now: MonoTime, fraction: f64) {
+        self.next = self.next.max(now) + self.time_for(1.0, fraction);
         self.sent.drain(..self.older_than(2 * WINDOW, now));
         self.sent.push_back(now);
     }
@@ -72,7 +74,7 @@ impl Limit {
     }
 
     /// Allows no request until the oldest of our requests has left the provider's window.
-    pub fn wait_for_room(&mut self, now: MonoTime) {
+    pub fn block_until_window_frees(&mut self, now: MonoTime) {
         if let Some(&oldest) = self.sent.get(self.older_than(WINDOW, now)) {
             self.full_until = oldest + WINDOW;
         }
@@ -84,8 +86,8 @@ impl Limit {
     }
 
     /// Returns how long this many requests take at even spacing.
-    fn time_for(&self, requests: f64, share: f64) -> Duration {
-        let seconds = requests / (self.per_second * share * USABLE);
+    fn time_for(&self, requests: f64, fraction: f64) -> Duration {
+        let seconds = requests / (self.per_second * fraction * USABLE);
         Duration::try_from_secs_f64(seconds).unwrap_or(Duration::ZERO)
     }
 }

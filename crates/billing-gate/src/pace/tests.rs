@@ -54,20 +54,20 @@ async fn an_urgent_request_takes_the_next_turn_and_the_limit_holds() {
 }
 
 #[test]
-fn the_gates_of_a_burst_get_equal_shares_and_a_gate_at_full_speed_keeps_most() {
+fn the_gates_of_a_burst_get_equal_allowances_and_a_gate_at_full_speed_keeps_most() {
     let [late, early, alone, stalled] =
         [[0.0, 0.1], [0.0, 0.6], [0.0, 1.0], [1.0, 0.5]].map(|used| {
-            let mut share = Share::whole(MonoTime(0), LIVE.each_operation);
-            share.lower(MonoTime(0), 1.0, used);
-            share.at(MonoTime(0))
+            let mut allowance = RateAllowance::whole(MonoTime(0), LIVE.each_operation);
+            allowance.lower(MonoTime(0), 1.0, used);
+            allowance.at(MonoTime(0))
         });
     assert!(late == early && alone > 0.95 && stalled > 0.95);
 }
 
 #[test]
-fn a_gate_takes_over_the_shares_of_gates_that_have_exited() {
-    let mut share = Share::whole(MonoTime(0), LIVE.each_operation);
-    share.lower(MonoTime(0), 1.0, [0.33; 2]);
-    let after = |seconds| share.at(MonoTime(0) + Duration::from_secs(seconds));
+fn a_gate_takes_over_the_allowances_of_gates_that_have_exited() {
+    let mut allowance = RateAllowance::whole(MonoTime(0), LIVE.each_operation);
+    allowance.lower(MonoTime(0), 1.0, [0.33; 2]);
+    let after = |seconds| allowance.at(MonoTime(0) + Duration::from_secs(seconds));
     assert!(after(5) < 0.33 && after(35) == 1.0);
 }

@@ -11,11 +11,11 @@ use http::header::{HeaderMap, HeaderValue};
 
 use self::ProviderCall::{Money, Safe};
 use super::params::ChargeParams;
-use crate::books::{BooksAnswer, BooksQuery, PaidBy};
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::pace::SEARCH;
 use crate::payers::Payer;
 use crate::secret::SecretKey;
+use crate::transactions::{PaidBy, TransactionsAnswer, TransactionsQuery};
 use crate::webhooks::WebhookFormat;
 
 /// A payment provider. Every method is a pure function of its arguments.
@@ -124,7 +124,7 @@ pub enum SafeCall<'a> {
     /// Reads the default payment method of the provider's customer.
     DefaultMethod(&'a str),
     /// Reads the account's charges, refunds, disputes or unpaid objects.
-    ReadBooks(&'a BooksQuery),
+    ReadTransactions(&'a TransactionsQuery),
     /// Forwards an application's GET request.
     Read(&'a ReadQuery),
 }
@@ -134,7 +134,7 @@ impl ProviderCall<'_> {
     /// same one of the provider's rate limits.
     pub(crate) fn operation(self) -> usize {
         match self {
-            Safe(SafeCall::Ping | SafeCall::ListPayments(_) | SafeCall::ReadBooks(_)) => 0,
+            Safe(SafeCall::Ping | SafeCall::ListPayments(_) | SafeCall::ReadTransactions(_)) => 0,
             Money(MoneyCall::CreateObject) => 1,
             Money(MoneyCall::ConfirmObject(_)) => 2,
             // No provider has both.
@@ -273,7 +273,7 @@ pub enum ProviderAnswer {
     /// A look-up found no charge that succeeded or still may.
     NothingFound,
     Payments(PaymentsPage),
-    Books(BooksAnswer),
+    Transactions(TransactionsAnswer),
     Read(ProviderRead),
     /// None: the customer has no default payment method.
     DefaultMethod(Option<String>),

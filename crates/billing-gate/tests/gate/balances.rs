@@ -36,7 +36,7 @@ pub async fn lose_dispute(world: &World, payment: &str, amount: u64) {
     world.create(&path, &format!("amount={amount}")).await;
 }
 
-/// Charges `inv-1` until it has ended. Returns its status and the amounts in the provider's books.
+/// Charges `inv-1` until it has ended. Returns its status and the amounts in the provider's records.
 pub async fn collect(world: &World, gate: &Gate) -> (Status, Vec<u64>) {
     for _ in 0..5 {
         if matches!(world.status("inv-1"), Status::Pending | Status::InDoubt) {
@@ -64,7 +64,7 @@ pub fn retry(world: &World) {
 #[tokio::test]
 async fn the_remainder_is_charged_once_after_part_payments() {
     for profile in ["stripe", "stripe-charges"] {
-        for (parts, status, books) in [
+        for (parts, status, at_provider) in [
             (&[400][..], Status::Paid, &[400, 1100][..]),
             (&[400, 600], Status::Paid, &[400, 600, 500]),
             (&[750, 750], Status::Paid, &[750, 750]),
@@ -76,7 +76,7 @@ async fn the_remainder_is_charged_once_after_part_payments() {
             }
             let proxy = Proxy::start(&world, Script::Forward).await;
             let gate = proxy.gate(&world, profile, &customer, VISA);
-            let expected = (status, books.to_vec());
+            let expected = (status, at_provider.to_vec());
             assert_eq!(
                 collect(&world, &gate).await,
                 expected,
@@ -100,10 +100,10 @@ async fn a_part_payment_after_a_decline_replaces_the_object() {
 
 #[tokio::test]
 async fn a_guests_payment_counts_unless_it_names_another_customer() {
-    for (named, books) in [("ana", vec![1500]), ("ben", vec![1500, 1500])] {
+    for (named, at_provider) in [("ana", vec![1500]), ("ben", vec![1500, 1500])] {
         let (world, _, gate) = invoiced(false).await;
         let paid = pay(&world, "", 1500, &format!("&metadata[customer_id]={named}")).await;
-        assert_eq!(collect(&world, &gate).await, (Status::Paid, books));
+        assert_eq!(collect(&world, &gate).await, (Status::Paid, at_provider));
         assert!(matches!(record(&world, &paid).await, Receipt::Ignored(_)));
     }
 }
@@ -131,7 +131,7 @@ async fn a_refunded_payment_pays_the_invoice_until_an_operator_strikes_it() {
 
 #[tokio::test]
 async fn what_the_bank_took_back_pays_nothing_even_if_the_holder_dies_before_it_records_that() {
-    for (lost, books) in [(1500, vec![1500]), (300, vec![1500, 300])] {
+    for (lost, at_provider) in [(1500, vec![1500]), (300, vec![1500, 300])] {
         for (declined, dies) in [(false, false), (false, true), (true, true)] {
             let (world, customer, gate) = invoiced(declined).await;
             let paid = pay(&world, &customer, 1500, "").await;
@@ -140,7 +140,7 @@ async fn what_the_bank_took_back_pays_nothing_even_if_the_holder_dies_before_it_
                 world.dies_at("before_return", &gate, "inv-1").await;
                 assert_eq!(world.view("inv-1").balance.due, 0);
             }
-            let expected = (Status::Paid, books.clone());
+            let expected = (Status::Paid, at_provider.clone());
             assert_eq!(collect(&world, &gate).await, expected, "{declined} {dies}");
             assert_eq!(world.view("inv-1").balance.disputed, lost);
         }
@@ -388,7 +388,7 @@ impl LedgerPort for Released<'_> {
 
 #[tokio::test]
 async fn a_port_without_balances_charges_and_hands_a_part_payment_to_an_operator() {
-    for (paid, expected, books) in [
+    for (paid, expected, at_provider) in [
         (0, "charged: PAID", 1500),
         (400, "charged earlier: REVIEW", 400),
         (1500, "charged earlier: PAID", 1500),
@@ -403,7 +403,7 @@ async fn a_port_without_balances_charges_and_hands_a_part_payment_to_an_operator
             .await;
         assert_eq!(
             (summary(&outcome).as_str(), world.amounts()),
-            (expected, vec![books])
+            (expected, vec![at_provider])
         );
     }
 }

@@ -26,10 +26,10 @@ async fn shop(search_lag_s: u64, rate: Option<f64>) -> (World, Gate) {
         };
         payers.push((name.parse().expect("an id"), payer));
     }
-    let (mut config, mut looks) = (world.config(VISA), LookSettings::default());
+    let (mut config, mut settings) = (world.config(VISA), LookSettings::default());
     (config.payers, config.rate) = (Payers::Listed(payers.into_iter().collect()), rate);
-    looks.invoice_key = "order_id".parse().ok();
-    let gate = Gate::with_looks(world.env.clone(), config, looks).expect("a gate");
+    settings.invoice_key = "order_id".parse().ok();
+    let gate = Gate::with_looks(world.env.clone(), config, settings).expect("a gate");
     (world, gate)
 }
 
@@ -51,7 +51,7 @@ async fn pay(world: &World, api: &str, fields: &str) -> String {
 }
 
 #[tokio::test]
-async fn the_look_and_an_event_agree_on_which_payment_counts() {
+async fn the_search_and_an_event_agree_on_which_payment_counts() {
     for (fields, counts) in [
         ("cus_ana invoice_id=inv-1", true),
         ("cus_ana order_id=inv-1 customer_id=42", true),
@@ -201,10 +201,10 @@ async fn a_refused_search_is_counted_and_a_failing_one_can_be_skipped() {
     ] {
         let (world, _) = shop(0, None).await;
         let proxy = Proxy::start(&world, Script::Reject("/search", status, json!({}))).await;
-        let (mut config, mut looks) = (world.config(VISA), LookSettings::default());
+        let (mut config, mut settings) = (world.config(VISA), LookSettings::default());
         proxy.configure(&mut config, "stripe", "cus_ana", VISA);
-        looks.skip_search = skip_search;
-        let gate = Gate::with_looks(world.env.clone(), config, looks).expect("a gate");
+        settings.skip_search = skip_search;
+        let gate = Gate::with_looks(world.env.clone(), config, settings).expect("a gate");
         world.check(&gate, "inv-1", outcome).await;
         assert_eq!(gate.searches_refused(), refused);
     }

@@ -3,7 +3,6 @@
 //! each invoice was charged.
 
 mod balances;
-mod books;
 mod chaos;
 mod charges;
 mod closing;
@@ -22,6 +21,7 @@ mod searches;
 mod several;
 mod stripe_types;
 mod tls;
+mod transactions;
 mod transfers;
 mod waits;
 mod world;

@@ -88,7 +88,7 @@ impl Net for MemoryNet {
 }
 
 /// Charges one invoice of each customer, to `method` or else to their default. Returns the used
-/// share of Stripe's limit, from the first charge to the last, and the share of refused requests.
+/// fraction of Stripe's limit, from the first charge to the last, and the fraction of refused requests.
 async fn charge_all(gates: usize, method: &str) -> (f64, f64) {
     let (world, mut env) = (World::new().await, Env::real());
     env.clock = Arc::new(PausedClock(Instant::now(), env.clock.boottime()));

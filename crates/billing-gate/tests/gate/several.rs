@@ -123,21 +123,21 @@ async fn a_charge_takes_three_round_trips_despite_payments_of_other_invoices() {
 }
 
 #[tokio::test]
-async fn the_last_look_at_a_payer_records_payments_and_names_a_running_one() {
+async fn the_last_search_for_a_payer_records_payments_and_names_a_running_one() {
     let (world, customer, gate) = invoiced(true).await;
     let bill = world.view("inv-1").bill.expect("submitted");
-    let look = async |customer| {
+    let search = async |customer| {
         let seen = gate.record_payments_of(&world.desk, &bill, customer).await;
         seen.expect("listed")
     };
-    assert_eq!(look("cus_unknown").await, PayerPayments::Nothing);
-    assert_eq!(look(&customer).await, PayerPayments::Nothing);
+    assert_eq!(search("cus_unknown").await, PayerPayments::Nothing);
+    assert_eq!(search(&customer).await, PayerPayments::Nothing);
     let guest = world.customer("").await;
     pay(&world, &guest, "inv-1", 100, BY_CARD).await;
     pay(&world, &customer, "inv-1", 300, BY_CARD).await;
-    assert_eq!(look(&customer).await, PayerPayments::Recorded);
+    assert_eq!(search(&customer).await, PayerPayments::Recorded);
     assert_eq!(world.view("inv-1").balance.due, 1100);
     let debit = pay(&world, &customer, "inv-1", 1100, BY_DEBIT).await;
     let running = PayerPayments::Running(debit.parse().expect("an id"));
-    assert_eq!(look(&customer).await, running);
+    assert_eq!(search(&customer).await, running);
 }

@@ -22,7 +22,7 @@ async fn pay_now(world: &World, gate: &Gate, customer: &str) -> String {
     form.map_or_else(|outcome| summary(&outcome), |form| form.object.to_string())
 }
 
-async fn look_after(days: u32, world: &World, gate: &Gate) -> String {
+async fn end_after(days: u32, world: &World, gate: &Gate) -> String {
     world.clock.advance(days * DAY);
     let held = world.lease("inv-1");
     let attempt = held.known.as_ref().expect("an open attempt");
@@ -38,7 +38,7 @@ async fn a_transfer_has_a_week_from_its_choice_and_a_part_payment_has_no_end() {
         let object = pay_now(&world, &gate, &customer).await;
         let confirm = format!("/v1/payment_intents/{object}/confirm");
         world.create(&confirm, TRANSFER).await;
-        assert_eq!(look_after(6, &world, &gate).await, "pending: WAITING");
+        assert_eq!(end_after(6, &world, &gate).await, "pending: WAITING");
         let mut expected = [&object, "cancelled: PENDING"];
         if part_paid {
             let bank = format!("/_config/transfer/{object}");
@@ -47,8 +47,8 @@ async fn a_transfer_has_a_week_from_its_choice_and_a_part_payment_has_no_end() {
         }
         assert_eq!(pay_now(&world, &gate, &customer).await, expected[0]);
         world.transfer("t-1", 100);
-        assert_eq!(look_after(0, &world, &gate).await, "pending: WAITING");
-        assert_eq!(look_after(2, &world, &gate).await, expected[1]);
+        assert_eq!(end_after(0, &world, &gate).await, "pending: WAITING");
+        assert_eq!(end_after(2, &world, &gate).await, expected[1]);
     }
 }
 

@@ -340,7 +340,7 @@ impl Provider for KeyedHttp {
                 | SafeCall::ListDirectCharges(_)
                 | SafeCall::Retrieve(_)
                 | SafeCall::ListPayments(_)
-                | SafeCall::ReadBooks(_)
+                | SafeCall::ReadTransactions(_)
                 | SafeCall::Read(_)
                 | SafeCall::DefaultMethod(_),
             ) => None,

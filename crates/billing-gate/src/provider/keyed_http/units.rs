@@ -7,7 +7,7 @@ use billing_core::Currency;
 
 /// Adyen, Checkout.com or Stripe count these with other decimals than ISO 4217. The gate charges
 /// them only if the profile states their decimals.
-const DISPUTED: &[&str] = &["CLF", "CLP", "CVE", "IDR", "ISK", "MGA", "UGX"];
+const AMBIGUOUS_DECIMALS: &[&str] = &["CLF", "CLP", "CVE", "IDR", "ISK", "MGA", "UGX"];
 const DECIMALS_MAX: u32 = 4;
 
 /// The decimals that a profile states, by currency.
@@ -32,7 +32,7 @@ impl ProviderUnits {
     /// Whether the provider's unit of the currency is certain: the profile states it, or providers
     /// are not known to differ in it.
     pub fn knows(&self, currency: Currency) -> bool {
-        self.0.contains_key(&currency) || !DISPUTED.contains(&currency.as_str())
+        self.0.contains_key(&currency) || !AMBIGUOUS_DECIMALS.contains(&currency.as_str())
     }
 
     /// Returns the provider's decimals of the currency: those in the profile, or else ISO 4217's.

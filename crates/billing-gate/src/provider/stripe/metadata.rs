@@ -7,8 +7,8 @@ use std::str::FromStr;
 use billing_core::{IdempotencyKey, InvoiceId};
 
 use super::api::{KEY_IN_METADATA, object_id, search_path};
-use crate::books::PaidBy;
 use crate::provider::interface::{Payment, PaymentState};
+use crate::transactions::PaidBy;
 
 const INVOICE: &str = "invoice_id";
 const CUSTOMER: &str = "customer_id";
@@ -48,7 +48,7 @@ impl FromStr for MetadataKey {
 pub struct InvoiceKeys(pub Option<MetadataKey>);
 
 /// The invoice, the customer and the attempt that a payment names.
-pub(super) struct Names {
+pub(super) struct PaymentMetadata {
     /// May be a list. Empty: none.
     pub invoice: String,
     /// Another program has put a different id under the second key.
@@ -65,7 +65,7 @@ impl InvoiceKeys {
         &self,
         metadata: &BTreeMap<String, String>,
         customer: Option<&str>,
-    ) -> Names {
+    ) -> PaymentMetadata {
         let get = |key: &str| metadata.get(key).filter(|text| !text.is_empty());
         let invoices = self.iter().filter_map(get);
         let mut invoices = invoices.map(|it| InvoiceId::respell(it.trim()));
@@ -75,7 +75,7 @@ impl InvoiceKeys {
         let key = key.filter(|key| key.invoice.as_str() == invoice);
         let second = invoices.find(|second| *second != invoice && key.is_none());
         let named = get(OWN_CUSTOMER).or(get(CUSTOMER));
-        Names {
+        PaymentMetadata {
             invoice,
             second_invoice: second.and_then(|id| id.parse().ok()),
             key,
@@ -95,7 +95,7 @@ impl InvoiceKeys {
     }
 }
 
-impl Names {
+impl PaymentMetadata {
     /// Builds the `Payment` that has this metadata. An unreadable amount becomes 0.
     pub fn payment(
         self,

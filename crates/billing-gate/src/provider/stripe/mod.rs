@@ -12,7 +12,6 @@
 
 mod amount;
 mod api;
-mod books;
 mod charges;
 mod declines;
 mod details;
@@ -24,6 +23,7 @@ mod metadata;
 mod recordings;
 mod signature;
 pub mod test_mode;
+mod transactions;
 
 use billing_core::{Bill, ObjectId};
 use http::header::HeaderMap;
@@ -124,7 +124,7 @@ impl Provider for Stripe {
             Safe(SafeCall::DefaultMethod(customer)) => {
                 get(format!("/v1/customers/{}", path_segment(customer)))
             }
-            Safe(SafeCall::ReadBooks(query)) => books::request(query),
+            Safe(SafeCall::ReadTransactions(query)) => transactions::request(query),
             Safe(SafeCall::Read(query)) if has_intents => Some(api::read(query)),
             // Only the other API has these.
             Money(
@@ -157,8 +157,8 @@ impl Provider for Stripe {
         let answer = match call {
             Safe(SafeCall::Ping) => api::interpret_ping(response),
             Safe(SafeCall::Read(_)) => api::interpret_read(response),
-            Safe(SafeCall::ReadBooks(query)) => {
-                books::interpret(query, response, keys).map(ProviderAnswer::Books)
+            Safe(SafeCall::ReadTransactions(query)) => {
+                transactions::interpret(query, response, keys).map(ProviderAnswer::Transactions)
             }
             Safe(SafeCall::DefaultMethod(id)) => api::default_method(response, id, has_intents),
             // Stripe offers no search to accounts in India, and test providers may have none.

@@ -10,12 +10,14 @@ use http_body_util::BodyExt;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::books::{BooksAnswer, BooksQuery, List, PageQuery, ReturnKind};
 use crate::http::HttpResponse;
 use crate::profile::{Profile, SHIPPED};
 use crate::provider::ProviderCall::{Money, Safe};
 use crate::provider::{
     CallContext, MoneyCall, ProviderAnswer, ProviderCall, SafeCall, for_profile,
+};
+use crate::transactions::{
+    PageQuery, ReturnKind, TransactionList, TransactionsAnswer, TransactionsQuery,
 };
 
 #[derive(Deserialize)]
@@ -140,7 +142,7 @@ fn gate_reads(name: &str, answer: &Answer) -> String {
     let read = |call: ProviderCall<'_>, body: &Value| {
         describe(stripe.interpret(call, CallContext::NO_CHARGE, &response(body)))
     };
-    let books = |query, body: &Value| read(Safe(SafeCall::ReadBooks(&query)), body);
+    let transactions = |query, body: &Value| read(Safe(SafeCall::ReadTransactions(&query)), body);
     let body = &answer.body;
     let message = stripe.hints(&response(body)).message;
     let list = match (name.split('-').next().unwrap_or(name), answer.status) {
@@ -148,10 +150,10 @@ fn gate_reads(name: &str, answer: &Answer) -> String {
         (_, 401) if message.is_some_and(|it| it.as_str().contains("Invalid API Key")) => {
             return "turned away".to_owned();
         }
-        ("charge" | "charges", 200) => List::Charges,
-        ("dispute", 200) => List::Returns(ReturnKind::Dispute),
-        ("refund", 200) => List::Returns(ReturnKind::Refund),
-        ("charge", _) => return books(BooksQuery::Charge("ch_1".to_owned()), body),
+        ("charge" | "charges", 200) => TransactionList::Charges,
+        ("dispute", 200) => TransactionList::Returns(ReturnKind::Dispute),
+        ("refund", 200) => TransactionList::Returns(ReturnKind::Refund),
+        ("charge", _) => return transactions(TransactionsQuery::Charge("ch_1".to_owned()), body),
         ("customer", _) => return read(Safe(SafeCall::DefaultMethod("cus_1")), body),
         _ => {
             let id = body["id"]
@@ -162,7 +164,7 @@ fn gate_reads(name: &str, answer: &Answer) -> String {
             return read(Money(MoneyCall::ConfirmObject(&id)), body);
         }
     };
-    if list == List::Charges {
+    if list == TransactionList::Charges {
         let page = json!({ "data": body.get("data").unwrap_or(&json!([body])), "has_more": false });
         let before_a_charge = read(Safe(SafeCall::FindDirectCharges(&[], 100)), &page);
         assert_eq!(before_a_charge, "Payments", "{name}");
@@ -171,7 +173,7 @@ fn gate_reads(name: &str, answer: &Answer) -> String {
         list,
         ..PageQuery::FIRST
     };
-    books(BooksQuery::Page(query), &as_page(body))
+    transactions(TransactionsQuery::Page(query), &as_page(body))
 }
 
 fn describe(answer: ProviderAnswer) -> String {
@@ -179,7 +181,7 @@ fn describe(answer: ProviderAnswer) -> String {
         ProviderAnswer::Refused(it) if it.by_bank => format!("declined {} {:?}", it.code, it.retry),
         ProviderAnswer::Refused(it) => format!("rejected {} {:?}", it.code, it.retry),
         ProviderAnswer::Charged(it) => format!("Charged {}", it.amount.expect("an amount").get()),
-        ProviderAnswer::Books(BooksAnswer::Page(page)) => {
+        ProviderAnswer::Transactions(TransactionsAnswer::Page(page)) => {
             let (charges, returns) = (page.charges.iter(), page.returns.iter());
             let charges = charges
                 .map(|it| format!("{:?} {}-{}", it.state, it.amount_minor, it.refunded_minor));

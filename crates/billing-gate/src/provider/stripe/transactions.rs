@@ -12,12 +12,12 @@ use super::amount::from_stripe;
 use super::api::{KEY_IN_METADATA, RawList, error_text, id_of, object_id};
 use super::declines::RawEnvelope;
 use super::metadata::InvoiceKeys;
-use crate::books::{
-    BooksAnswer, BooksPage, BooksQuery, ChargeState, List, NamedCharge, OpenObject, ProviderCharge,
-    ProviderReturn, ReturnKind, ReturnState,
-};
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::id_list::as_one_id;
+use crate::transactions::{
+    ChargeState, NamedCharge, OpenObject, ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
+    TransactionList, TransactionsAnswer, TransactionsPage, TransactionsQuery,
+};
 
 const INTENT_PREFIX: &str = "pi_";
 /// `py_` begins the id of a charge without a card.
@@ -85,14 +85,14 @@ struct RawReturn {
 
 /// Builds the GET request of a query. None: the query names a payment by a text that is no id at
 /// Stripe.
-pub(super) fn request(query: &BooksQuery) -> Option<HttpRequest> {
+pub(super) fn request(query: &TransactionsQuery) -> Option<HttpRequest> {
     Some(HttpRequest::get(match query {
-        BooksQuery::Page(page) => {
+        TransactionsQuery::Page(page) => {
             let list = match page.list {
-                List::Charges => "charges?expand[]=data.payment_intent&",
-                List::Returns(ReturnKind::Refund) => "refunds?",
-                List::Returns(ReturnKind::Dispute) => "disputes?",
-                List::Objects => "payment_intents?",
+                TransactionList::Charges => "charges?expand[]=data.payment_intent&",
+                TransactionList::Returns(ReturnKind::Refund) => "refunds?",
+                TransactionList::Returns(ReturnKind::Dispute) => "disputes?",
+                TransactionList::Objects => "payment_intents?",
             };
             let mut path = format!("/v1/{list}limit={}", page.size);
             if let Some(charge) = &page.charge {
@@ -106,81 +106,96 @@ pub(super) fn request(query: &BooksQuery) -> Option<HttpRequest> {
             }
             path
         }
-        BooksQuery::Charge(id) if id.starts_with(INTENT_PREFIX) => {
+        TransactionsQuery::Charge(id) if id.starts_with(INTENT_PREFIX) => {
             format!(
                 "/v1/payment_intents/{}?expand[]=latest_charge",
                 path_segment(id)
             )
         }
-        BooksQuery::Charge(id) if CHARGE_PREFIXES.iter().any(|prefix| id.starts_with(prefix)) => {
+        TransactionsQuery::Charge(id)
+            if CHARGE_PREFIXES.iter().any(|prefix| id.starts_with(prefix)) =>
+        {
             format!("/v1/charges/{}?expand[]=payment_intent", path_segment(id))
         }
-        BooksQuery::Charge(_) => return None,
-        BooksQuery::Object(id) => format!("/v1/payment_intents/{}", path_segment(id.as_str())),
+        TransactionsQuery::Charge(_) => return None,
+        TransactionsQuery::Object(id) => {
+            format!("/v1/payment_intents/{}", path_segment(id.as_str()))
+        }
     }))
 }
 
 /// Parses the response to a query. The error says why the response proves nothing.
 pub(super) fn interpret(
-    query: &BooksQuery,
+    query: &TransactionsQuery,
     response: &HttpResponse,
     keys: &InvoiceKeys,
-) -> Result<BooksAnswer, String> {
+) -> Result<TransactionsAnswer, String> {
     // A proxy's 404 page does not prove that a charge is missing.
     let by_stripe = || response.json::<RawEnvelope>().is_ok();
     match (response.status, query) {
-        (StatusCode::OK, BooksQuery::Page(query)) => {
-            page(query.list, response, keys).map(BooksAnswer::Page)
+        (StatusCode::OK, TransactionsQuery::Page(query)) => {
+            page(query.list, response, keys).map(TransactionsAnswer::Page)
         }
-        (StatusCode::OK, BooksQuery::Object(_)) => response.json().and_then(|raw| {
-            Ok(BooksAnswer::Page(BooksPage {
+        (StatusCode::OK, TransactionsQuery::Object(_)) => response.json().and_then(|raw| {
+            Ok(TransactionsAnswer::Page(TransactionsPage {
                 objects: Vec::from_iter(open_object(&raw, keys)?),
-                ..BooksPage::default()
+                ..TransactionsPage::default()
             }))
         }),
-        (StatusCode::OK, BooksQuery::Charge(id)) => {
-            single(id, response, keys).map(BooksAnswer::Page)
+        (StatusCode::OK, TransactionsQuery::Charge(id)) => {
+            single(id, response, keys).map(TransactionsAnswer::Page)
         }
 
-        (StatusCode::NOT_FOUND, BooksQuery::Charge(_) | BooksQuery::Object(_)) if by_stripe() => {
-            Ok(BooksAnswer::Page(BooksPage::default()))
+        (StatusCode::NOT_FOUND, TransactionsQuery::Charge(_) | TransactionsQuery::Object(_))
+            if by_stripe() =>
+        {
+            Ok(TransactionsAnswer::Page(TransactionsPage::default()))
         }
         // A test provider may list no disputes. Nothing then shows who has won.
-        (StatusCode::NOT_FOUND, BooksQuery::Page(query))
-            if query.list == List::Returns(ReturnKind::Dispute) && by_stripe() =>
+        (StatusCode::NOT_FOUND, TransactionsQuery::Page(query))
+            if query.list == TransactionList::Returns(ReturnKind::Dispute) && by_stripe() =>
         {
-            Ok(BooksAnswer::Page(BooksPage::default()))
+            Ok(TransactionsAnswer::Page(TransactionsPage::default()))
         }
-        (StatusCode::NOT_FOUND, BooksQuery::Page(query))
-            if query.list == List::Returns(ReturnKind::Dispute) && query.charge.is_none() =>
+        (StatusCode::NOT_FOUND, TransactionsQuery::Page(query))
+            if query.list == TransactionList::Returns(ReturnKind::Dispute)
+                && query.charge.is_none() =>
         {
-            Ok(BooksAnswer::NoDisputeList(error_text(response)))
+            Ok(TransactionsAnswer::NoDisputeList(error_text(response)))
         }
-        (StatusCode::BAD_REQUEST, _) => Ok(BooksAnswer::Rejected(error_text(response))),
+        (StatusCode::BAD_REQUEST, _) => Ok(TransactionsAnswer::Rejected(error_text(response))),
         _ => Err(error_text(response)),
     }
 }
 
-fn page(list: List, response: &HttpResponse, keys: &InvoiceKeys) -> Result<BooksPage, String> {
+fn page(
+    list: TransactionList,
+    response: &HttpResponse,
+    keys: &InvoiceKeys,
+) -> Result<TransactionsPage, String> {
     #[derive(Deserialize)]
     struct RawItem {
         id: String,
         created: u64,
     }
-    let mut page = BooksPage::default();
+    let mut page = TransactionsPage::default();
     let items: RawList<RawItem> = response.json()?;
     if items.has_more {
         let last = items.data.last().ok_or("an empty page announces more")?;
         page.more_after = Some((object_id(&last.id)?, last.created));
     }
     match list {
-        List::Charges => {
+        TransactionList::Charges => {
             page.charges = read_all(response, |row: &ChargeWithIntent| {
                 charge(&row.charge, row.payment_intent.as_ref(), keys)
             })?;
         }
-        List::Returns(kind) => page.returns = read_all(response, |raw| returned(raw, kind))?,
-        List::Objects => page.objects = read_all(response, |raw| open_object(raw, keys))?,
+        TransactionList::Returns(kind) => {
+            page.returns = read_all(response, |raw| returned(raw, kind))?
+        }
+        TransactionList::Objects => {
+            page.objects = read_all(response, |raw| open_object(raw, keys))?
+        }
     }
     Ok(page)
 }
@@ -240,7 +255,11 @@ fn returned(raw: &RawReturn, kind: ReturnKind) -> Result<Option<ProviderReturn>,
 
 /// Parses the response with one charge, or with one PaymentIntent and its newest charge. Fails if
 /// it describes another payment than `id`.
-fn single(id: &str, response: &HttpResponse, keys: &InvoiceKeys) -> Result<BooksPage, String> {
+fn single(
+    id: &str,
+    response: &HttpResponse,
+    keys: &InvoiceKeys,
+) -> Result<TransactionsPage, String> {
     let found = if id.starts_with(INTENT_PREFIX) {
         let raw: IntentWithCharge = response.json()?;
         raw.latest_charge
@@ -254,9 +273,9 @@ fn single(id: &str, response: &HttpResponse, keys: &InvoiceKeys) -> Result<Books
             "the response describes another charge, {}",
             other.id
         )),
-        found => Ok(BooksPage {
+        found => Ok(TransactionsPage {
             charges: found.into_iter().collect(),
-            ..BooksPage::default()
+            ..TransactionsPage::default()
         }),
     }
 }
@@ -336,7 +355,11 @@ mod tests {
 
     const KEYS: &InvoiceKeys = &InvoiceKeys(None);
 
-    fn answer(query: BooksQuery, status: u16, body: impl ToString) -> Option<BooksAnswer> {
+    fn answer(
+        query: TransactionsQuery,
+        status: u16,
+        body: impl ToString,
+    ) -> Option<TransactionsAnswer> {
         interpret(&query, &HttpResponse::with(status, body.to_string()), KEYS).ok()
     }
 
@@ -349,7 +372,8 @@ mod tests {
         for (field, value) in changes.as_object().expect("an object") {
             body[field] = value.clone();
         }
-        let Some(BooksAnswer::Page(page)) = answer(BooksQuery::Charge("ch_1".into()), 200, body)
+        let Some(TransactionsAnswer::Page(page)) =
+            answer(TransactionsQuery::Charge("ch_1".into()), 200, body)
         else {
             return "unclear".to_owned();
         };
@@ -391,7 +415,7 @@ mod tests {
     #[test]
     fn a_web_page_or_an_unfinished_list_proves_nothing() {
         assert_eq!(
-            answer(BooksQuery::Charge("pi_1".into()), 404, "<html>"),
+            answer(TransactionsQuery::Charge("pi_1".into()), 404, "<html>"),
             None
         );
         for body in [
@@ -400,7 +424,12 @@ mod tests {
             "{}",
         ] {
             assert!(
-                page(List::Charges, &HttpResponse::with(200, body), KEYS).is_err(),
+                page(
+                    TransactionList::Charges,
+                    &HttpResponse::with(200, body),
+                    KEYS
+                )
+                .is_err(),
                 "{body}"
             );
         }

@@ -10,8 +10,8 @@ use billing_proto::v1;
 use futures::future::{try_join, try_join_all};
 
 use super::Gate;
-use super::lists::{LOOK_BACK_S, Listed, NotListed, PAGE_SIZES, PaymentKind, first_page};
-use super::several::named_by_both;
+use super::invoice_matching::named_by_both;
+use super::lists::{LOOK_BACK_S, ListedPayments, NotListed, PAGE_SIZES, PaymentKind, first_page};
 use crate::port::{LedgerPort, read_or_empty};
 use crate::provider::{CallContext, Payment, ProviderAnswer, RetryAdvice, SafeCall};
 use crate::recorded::debt;
@@ -44,14 +44,15 @@ impl Gate {
 
     /// Whether the gate checks for earlier payments before a charge. The operator can switch that
     /// off, and some providers cannot list payments.
-    pub(super) fn looks_for_payments(&self) -> bool {
+    pub(super) fn checks_earlier_payments(&self) -> bool {
         self.config.look_for_earlier_payments
             && self.provider_has(SafeCall::ListPayments(&first_page("", 0)))
     }
 
     /// Returns the kinds of payments that the gate searches for.
     pub(super) fn payment_kinds(&self) -> &'static [PaymentKind] {
-        match !self.looks.skip_charges_api && self.provider_has(PaymentKind::Direct.search(&[], 1))
+        match !self.search_settings.skip_charges_api
+            && self.provider_has(PaymentKind::Direct.search(&[], 1))
         {
             true => &[PaymentKind::Usual, PaymentKind::Direct],
             false => &[PaymentKind::Usual],
@@ -64,12 +65,12 @@ impl Gate {
     ///
     /// For example, an invoice of 80 has moved from Ana to Ben, and Ana pays it in the shop. Her
     /// list shows that, so Ben is not charged.
-    pub(super) async fn look_beside(
+    pub(super) async fn find_payments_elsewhere(
         &self,
         ledger: &impl LedgerPort,
         bill: &Bill,
         customer: &str,
-    ) -> Listed {
+    ) -> ListedPayments {
         let of_former_payers = async {
             let recorded = read_or_empty(ledger, &bill.invoice).await?;
             let mut listed = Vec::new();
@@ -87,17 +88,17 @@ impl Gate {
             }
             Ok((self.payer_ids(&recorded), listed))
         };
-        let looks = try_join(
+        let requests = try_join(
             self.search_and_list_direct(bill, customer),
             of_former_payers,
         );
-        let ((mut found, direct), (mut payer_ids, former)) = Box::pin(looks).await?;
+        let ((mut found, direct), (mut payer_ids, former)) = Box::pin(requests).await?;
         payer_ids.extend([bill.customer.to_string(), customer.to_owned()]);
         // A search ignores case, and may be for other invoices too.
         found.retain(|it| {
             let names_bill = it.invoice == bill.invoice.as_str()
                 || it.second_invoice.as_ref() == Some(&bill.invoice);
-            names_bill && it.paid_by.is_among(&payer_ids) && it.created >= self.look_from(bill)
+            names_bill && it.paid_by.is_among(&payer_ids) && it.created >= self.search_from(bill)
         });
         Ok([direct, former, found].concat())
     }
@@ -121,7 +122,7 @@ impl Gate {
             }
             or_unknown_customer(self.payments_of(PaymentKind::Direct, customer, bill).await)
         };
-        if self.looks.skip_search {
+        if self.search_settings.skip_search {
             return Ok((Vec::new(), list(false).await?));
         }
         if let Some(found) = self.search_with_others(&bill.invoice).await {
@@ -137,7 +138,7 @@ impl Gate {
 
     /// Searches for the payments of one invoice. Lists the account's payments instead if the
     /// provider refuses the search, or if the results fill more than one page.
-    async fn search_alone(&self, kind: PaymentKind, invoice: &InvoiceId) -> Listed {
+    async fn search_alone(&self, kind: PaymentKind, invoice: &InvoiceId) -> ListedPayments {
         let mut why = String::new();
         for size in PAGE_SIZES {
             let call = kind.search(slice::from_ref(invoice), size);
@@ -153,7 +154,7 @@ impl Gate {
                 // The key may lack only the right to search. If it is refused altogether, the
                 // listing fails too, which stops the charge.
                 Err(obstacle) if obstacle.key_refused() => Some(obstacle.why),
-                Err(obstacle) => return Err(NotListed::Hindered(obstacle)),
+                Err(obstacle) => return Err(NotListed::Blocked(obstacle)),
                 Ok(other) => {
                     why = format!("{other:?}");
                     continue;
@@ -170,7 +171,7 @@ impl Gate {
     }
 
     /// Returns the Unix second from which the gate searches for payments of the bill.
-    fn look_from(&self, bill: &Bill) -> u64 {
+    fn search_from(&self, bill: &Bill) -> u64 {
         (self.env.clock.wall_ms().min(bill.due_at.0) / 1_000).saturating_sub(LOOK_BACK_S)
     }
 
@@ -182,8 +183,8 @@ impl Gate {
         kind: PaymentKind,
         customer: &str,
         bill: &Bill,
-    ) -> Listed {
-        let (cache, wanted) = (&self.payments[kind as usize], self.look_from(bill));
+    ) -> ListedPayments {
+        let (cache, wanted) = (&self.payments[kind as usize], self.search_from(bill));
         loop {
             let now = self.env.clock.boottime();
             let from = cache.list_from(customer, bill, wanted, now);
@@ -199,7 +200,7 @@ impl Gate {
 
 /// Turns the provider's refusal of an unknown customer into an empty list. Such a customer has no
 /// payments.
-pub(super) fn or_unknown_customer(listed: Listed) -> Listed {
+pub(super) fn or_unknown_customer(listed: ListedPayments) -> ListedPayments {
     match listed {
         Err(NotListed::Refused(it)) if it.retry == RetryAdvice::CorrectPayer => Ok(Vec::new()),
         listed => listed,
@@ -208,9 +209,13 @@ pub(super) fn or_unknown_customer(listed: Listed) -> Listed {
 
 /// Joins the customer's list with the payments found elsewhere. A payment that is in both keeps the
 /// list's state, which is newer. A payment that names two ids gets the invoice that it pays.
-pub(super) async fn merged(ledger: &impl LedgerPort, listed: Listed, beside: Listed) -> Listed {
+pub(super) async fn merge_payments(
+    ledger: &impl LedgerPort,
+    listed: ListedPayments,
+    elsewhere: ListedPayments,
+) -> ListedPayments {
     let (mut payments, mut seen) = (listed?, BTreeSet::new());
-    payments.extend(beside?);
+    payments.extend(elsewhere?);
     payments.retain(|payment| seen.insert(payment.id.clone()));
     for payment in &mut payments {
         if let Some(second) = &payment.second_invoice

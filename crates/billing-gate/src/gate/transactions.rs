@@ -10,13 +10,14 @@ use billing_env::doubled;
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::Gate;
-use crate::books::{
-    BooksAnswer, BooksError, BooksPage, BooksQuery, ChargeState, List, NamedCharge, OpenObject,
-    PageQuery, ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
-};
 use crate::obstacle::ObstacleKind;
 use crate::port::Account;
 use crate::provider::{CallContext, ProviderAnswer, SafeCall, bounded_detail};
+use crate::transactions::{
+    BooksError, ChargeState, NamedCharge, OpenObject, PageQuery, ProviderCharge, ProviderReturn,
+    ReturnKind, ReturnState, TransactionList, TransactionsAnswer, TransactionsPage,
+    TransactionsQuery,
+};
 
 /// How many ranges of time the gate lists concurrently.
 const LISTINGS_MAX: usize = 8;
@@ -34,7 +35,9 @@ impl Gate {
 
     /// Fails if the provider has no list of charges. Sends nothing.
     pub fn check_lists_charges(&self) -> Result<(), BooksError> {
-        match self.provider_has(SafeCall::ReadBooks(&BooksQuery::Page(PageQuery::FIRST))) {
+        match self.provider_has(SafeCall::ReadTransactions(&TransactionsQuery::Page(
+            PageQuery::FIRST,
+        ))) {
             true => Ok(()),
             false => Err(BooksError::CannotList(self.config.provider.clone())),
         }
@@ -42,8 +45,8 @@ impl Gate {
 
     /// Whether `reference` has the form of a payment's id at this provider.
     pub fn is_payment_id(&self, reference: &str) -> bool {
-        let query = BooksQuery::Charge(reference.to_owned());
-        self.provider_has(SafeCall::ReadBooks(&query))
+        let query = TransactionsQuery::Charge(reference.to_owned());
+        self.provider_has(SafeCall::ReadTransactions(&query))
     }
 
     /// Looks up the charge with this id, or the newest charge of the payment object with this id.
@@ -61,7 +64,7 @@ impl Gate {
         if !self.is_payment_id(reference) {
             return Ok(None);
         }
-        let query = BooksQuery::Charge(reference.to_owned());
+        let query = TransactionsQuery::Charge(reference.to_owned());
         Ok(self.read_charges(query).await?.charges.pop())
     }
 
@@ -100,11 +103,11 @@ impl Gate {
         charge: &ProviderCharge,
     ) -> Result<Vec<ProviderReturn>, BooksError> {
         let query = PageQuery {
-            list: List::Returns(kind),
+            list: TransactionList::Returns(kind),
             charge: Some(charge.id.clone()),
             ..PageQuery::FIRST
         };
-        let mut page = self.read_page(BooksQuery::Page(query)).await?;
+        let mut page = self.read_page(TransactionsQuery::Page(query)).await?;
         if page.more_after.is_some() {
             return Err(unavailable(&format!(
                 "{} has too many refunds or disputes",
@@ -118,7 +121,7 @@ impl Gate {
     /// Looks up a payment object that can still be paid. None: it has succeeded, is cancelled,
     /// names no invoice, or does not exist.
     pub async fn find_open_object(&self, id: &ObjectId) -> Result<Option<OpenObject>, BooksError> {
-        let page = self.read_page(BooksQuery::Object(id.clone())).await;
+        let page = self.read_page(TransactionsQuery::Object(id.clone())).await;
         Ok(page?.objects.pop())
     }
 
@@ -149,7 +152,7 @@ impl Gate {
         created: Range<u64>,
         mut found: impl FnMut(NamedCharge),
     ) -> Result<(), BooksError> {
-        self.list(List::Charges, created.clone(), |page| {
+        self.list(TransactionList::Charges, created.clone(), |page| {
             let charges = page.charges.into_iter();
             charges
                 .filter(|charge| created.contains(&charge.created))
@@ -167,8 +170,9 @@ impl Gate {
         created: Range<u64>,
         mut found: impl FnMut(ProviderReturn),
     ) -> Result<(), BooksError> {
-        let each = |page: BooksPage| page.returns.into_iter().for_each(&mut found);
-        self.list(List::Returns(kind), created, each).await
+        let each = |page: TransactionsPage| page.returns.into_iter().for_each(&mut found);
+        self.list(TransactionList::Returns(kind), created, each)
+            .await
     }
 
     /// Calls `found` with each payment object of this range of Unix seconds that names an invoice
@@ -181,8 +185,8 @@ impl Gate {
         if !self.config.profile.single_use_object {
             return Ok(());
         }
-        let each = |page: BooksPage| page.objects.into_iter().for_each(&mut found);
-        self.list(List::Objects, created, each).await
+        let each = |page: TransactionsPage| page.objects.into_iter().for_each(&mut found);
+        self.list(TransactionList::Objects, created, each).await
     }
 
     /// Returns for how long after a cluster has stopped a request of its workers can still charge
@@ -202,14 +206,15 @@ impl Gate {
     /// range, and reads its parts concurrently.
     async fn list(
         &self,
-        list: List,
+        list: TransactionList,
         created: Range<u64>,
-        mut found: impl FnMut(BooksPage),
+        mut found: impl FnMut(TransactionsPage),
     ) -> Result<(), BooksError> {
         let read = |query: PageQuery| async move {
             let query = PageQuery { list, ..query };
             (
-                self.read_charges(BooksQuery::Page(query.clone())).await,
+                self.read_charges(TransactionsQuery::Page(query.clone()))
+                    .await,
                 query,
             )
         };
@@ -223,7 +228,9 @@ impl Gate {
             // The test provider localstripe rejects a range of time, and fails on one for refunds.
             // In that case, read the whole list.
             let has_no_ranges = match &page {
-                Err(BooksError::Unavailable(_)) => list == List::Returns(ReturnKind::Refund),
+                Err(BooksError::Unavailable(_)) => {
+                    list == TransactionList::Returns(ReturnKind::Refund)
+                }
                 page => matches!(page, Err(BooksError::Rejected(_))),
             };
             let mut page = match page {
@@ -261,7 +268,7 @@ impl Gate {
 
     /// Reads one page, and asks for the disputes of each disputed charge to learn whether they are
     /// open, won or lost.
-    async fn read_charges(&self, query: BooksQuery) -> Result<BooksPage, BooksError> {
+    async fn read_charges(&self, query: TransactionsQuery) -> Result<TransactionsPage, BooksError> {
         let mut page = self.read_page(query).await?;
         for NamedCharge { charge, .. } in &mut page.charges {
             // A charge stays marked as disputed after the merchant has won.
@@ -280,24 +287,31 @@ impl Gate {
 
     /// Reads one page. Repeats a failed request up to `TRIES_MAX` times, with a smaller page each
     /// time.
-    async fn read_page(&self, mut query: BooksQuery) -> Result<BooksPage, BooksError> {
+    async fn read_page(
+        &self,
+        mut query: TransactionsQuery,
+    ) -> Result<TransactionsPage, BooksError> {
         let clock = &self.env.clock;
         let deadline = clock.monotonic() + RATE_LIMITED_MAX;
         let mut tries = 0;
         loop {
-            let call = SafeCall::ReadBooks(&query);
+            let call = SafeCall::ReadTransactions(&query);
             let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
             let why = match reply.map(|reply| reply.answer) {
-                Ok(ProviderAnswer::Books(BooksAnswer::Rejected(why))) => {
+                Ok(ProviderAnswer::Transactions(TransactionsAnswer::Rejected(why))) => {
                     return Err(BooksError::Rejected(printable(&why)));
                 }
-                Ok(ProviderAnswer::Books(BooksAnswer::Page(page))) => return Ok(page),
+                Ok(ProviderAnswer::Transactions(TransactionsAnswer::Page(page))) => {
+                    return Ok(page);
+                }
                 // localstripe has no disputes.
-                Ok(ProviderAnswer::Books(BooksAnswer::NoDisputeList(_))) if !self.is_live() => {
-                    return Ok(BooksPage::default());
+                Ok(ProviderAnswer::Transactions(TransactionsAnswer::NoDisputeList(_)))
+                    if !self.is_live() =>
+                {
+                    return Ok(TransactionsPage::default());
                 }
                 Ok(
-                    ProviderAnswer::Books(BooksAnswer::NoDisputeList(why))
+                    ProviderAnswer::Transactions(TransactionsAnswer::NoDisputeList(why))
                     | ProviderAnswer::Unclear(why),
                 ) => why,
                 Ok(other) => format!("unexpected answer: {other:?}"),
@@ -317,7 +331,7 @@ impl Gate {
                 return Err(unavailable(&why));
             }
             tracing::warn!("asking the provider again: {}", printable(&why));
-            if let BooksQuery::Page(page) = &mut query {
+            if let TransactionsQuery::Page(page) = &mut query {
                 // The page may have exceeded `ANSWER_BYTES_MAX` or the time-out.
                 page.size = page.size.div_ceil(2);
             }

@@ -238,7 +238,7 @@ pub enum BooksError {
 
 /// One read of the account's transactions.
 #[derive(Clone, Debug)]
-pub enum BooksQuery {
+pub enum TransactionsQuery {
     Page(PageQuery),
     /// The charge with this id, or the newest charge of the object with this id.
     Charge(String),
@@ -248,7 +248,7 @@ pub enum BooksQuery {
 
 /// One of the account's lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum List {
+pub enum TransactionList {
     Charges,
     Returns(ReturnKind),
     Objects,
@@ -257,7 +257,7 @@ pub enum List {
 /// Selects one page of a list, newest first.
 #[derive(Clone, Debug)]
 pub struct PageQuery {
-    pub list: List,
+    pub list: TransactionList,
     /// Only the refunds or disputes of this charge.
     pub charge: Option<ObjectId>,
     /// Unix seconds by the provider's clock, inclusive.
@@ -272,7 +272,7 @@ pub struct PageQuery {
 impl PageQuery {
     /// The newest charges of the account. 100 is Stripe's largest page.
     pub const FIRST: PageQuery = PageQuery {
-        list: List::Charges,
+        list: TransactionList::Charges,
         charge: None,
         from: 0,
         until: None,
@@ -283,8 +283,8 @@ impl PageQuery {
 
 /// The answer to a `TransactionsQuery`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum BooksAnswer {
-    Page(BooksPage),
+pub enum TransactionsAnswer {
+    Page(TransactionsPage),
     /// The provider does not accept the query. A repeat would get the same answer.
     Rejected(String),
     /// A plain error page says that there is no list of all disputes. A proxy may have sent it.
@@ -293,7 +293,7 @@ pub enum BooksAnswer {
 
 /// The items of one page of one list. Leaves out failed charges, and objects that have ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct BooksPage {
+pub struct TransactionsPage {
     pub charges: Vec<NamedCharge>,
     pub returns: Vec<ProviderReturn>,
     pub objects: Vec<OpenObject>,

@@ -19,17 +19,17 @@ const RECOVERY_S: f64 = 30.0;
 ///
 /// Steps in both directions scale with the square root of the fraction. Equal steps would make many
 /// gates overshoot together, and proportional steps would keep a small allowance small.
-pub struct Share {
+pub struct RateAllowance {
     lowered_to: f64,
     lowered_at: MonoTime,
     min: f64,
 }
 
-impl Share {
+impl RateAllowance {
     /// Creates an allowance of the whole limit. It never falls below one request a second of
     /// `rate`.
-    pub fn whole(now: MonoTime, rate: f64) -> Share {
-        Share {
+    pub fn whole(now: MonoTime, rate: f64) -> RateAllowance {
+        RateAllowance {
             lowered_to: 1.0,
             lowered_at: now,
             min: rate.recip(),

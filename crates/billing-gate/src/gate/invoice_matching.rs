@@ -8,14 +8,14 @@ use billing_core::{Bill, CustomerId, InvoiceId};
 use billing_proto::{Failure, v1};
 
 use super::Gate;
-use crate::books::{NamedCharge, ProviderCharge};
 use crate::id_list::{is_punctuated, listed_ids};
 use crate::port::LedgerPort;
 use crate::provider::Payment;
 use crate::recorded::{debt, entries, is_known};
+use crate::transactions::{NamedCharge, ProviderCharge};
 
 /// The invoice on which a payment is or will be recorded, with its balance as the ledger showed it.
-pub(super) struct Target {
+pub(super) struct PaymentTarget {
     pub invoice: InvoiceId,
     pub recorded: v1::InvoiceBalance,
     /// The other ids that the payment lists.
@@ -25,14 +25,14 @@ pub(super) struct Target {
     pub provider_customer: Option<CustomerId>,
 }
 
-impl Target {
+impl PaymentTarget {
     /// Creates the target for a payment whose `metadata[invoice_id]` is `named`. If that is a list
     /// with `invoice`, its other ids become `others`.
-    pub fn new(invoice: &InvoiceId, recorded: v1::InvoiceBalance, named: &str) -> Target {
+    pub fn new(invoice: &InvoiceId, recorded: v1::InvoiceBalance, named: &str) -> PaymentTarget {
         let mut others = listed_ids(named);
         let is_listed = others.contains(invoice);
         others.retain(|other| is_listed && other != invoice);
-        Target {
+        PaymentTarget {
             invoice: invoice.clone(),
             recorded,
             others,
@@ -65,7 +65,7 @@ impl KnownInvoices {
     /// A text that is a known id is never a list. Of a list, the invoice that has the payment
     /// already wins, or else the first known one. A list needs punctuation, or two known invoices
     /// of one customer: a payment of 80 for the unknown `RE 17` must not pay the invoice `17`.
-    pub fn target(&self, named: &str, payment: &str) -> Option<Target> {
+    pub fn target(&self, named: &str, payment: &str) -> Option<PaymentTarget> {
         let whole = InvoiceId::new(named).ok();
         let whole = whole.and_then(|id| self.0.get_key_value(&id));
         let listed = listed_ids(named);
@@ -82,7 +82,7 @@ impl KnownInvoices {
         });
         let has_it = with_entry(v1::EntryKind::Payment).or(with_entry(v1::EntryKind::Transfer));
         let (invoice, recorded) = whole.or(has_it.or(first).copied())?;
-        Some(Target::new(invoice, recorded.clone(), named))
+        Some(PaymentTarget::new(invoice, recorded.clone(), named))
     }
 
     /// Whether the charge's metadata really is a list of our invoices. It is if the ledger knows a
@@ -90,7 +90,7 @@ impl KnownInvoices {
     ///
     /// For example, `shop|17` may be another program's id, so 80 for it must not pay the invoice 17
     /// of 80. 130 are recorded, because the ledger then asks an operator.
-    fn proves_list(&self, target: &Target, charge: &ProviderCharge) -> bool {
+    fn proves_list(&self, target: &PaymentTarget, charge: &ProviderCharge) -> bool {
         let due = target.recorded.balance.as_ref().map(|it| it.due_minor);
         target.others.iter().any(|other| self.0.contains_key(other))
             || entries(&target.recorded).any(|it| charge.has_reference(&it.entry_id))
@@ -154,24 +154,24 @@ impl Gate {
 pub(super) async fn target_of(
     ledger: &impl LedgerPort,
     charge: &ProviderCharge,
-) -> Result<Option<Target>, Failure> {
+) -> Result<Option<PaymentTarget>, Failure> {
     let named = charge.named();
     let known = KnownInvoices::read(ledger, &[named]).await?;
     let target = known.target(named, charge.reference());
     // A ledger charges one invoice at a time, so its payments list nothing.
-    let is_meant = |it: &Target| !charge.is_by_billingd() && known.proves_list(it, charge);
+    let is_meant = |it: &PaymentTarget| !charge.is_by_billingd() && known.proves_list(it, charge);
     let target = target.filter(|it| it.others.is_empty() || is_meant(it));
-    let unknown = |id| Target::new(id, v1::InvoiceBalance::default(), named);
+    let unknown = |id| PaymentTarget::new(id, v1::InvoiceBalance::default(), named);
     Ok(target.or_else(|| charge.invoice.as_ref().map(unknown)))
 }
 
 /// Returns the customer's payments that name the bill, list it, or overpay another invoice by
 /// enough to pay it. Each comes with the invoice on which to record it.
-pub(super) async fn meant_for(
+pub(super) async fn payments_meant_for(
     ledger: &impl LedgerPort,
     bill: &Bill,
     payments: &[Payment],
-) -> Result<Vec<(Payment, Target)>, Failure> {
+) -> Result<Vec<(Payment, PaymentTarget)>, Failure> {
     let mut by_text: BTreeMap<&str, Vec<&Payment>> = BTreeMap::new();
     for payment in payments {
         by_text.entry(&payment.invoice).or_default().push(payment);
