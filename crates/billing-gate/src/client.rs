@@ -33,7 +33,8 @@ impl LedgerPort for Client {
         terms: &Terms,
         amount: AmountMinor,
     ) -> Result<BegunAttempt, Failure> {
-        let (id, terms) = (invoice.as_str(), Some(terms.into()));
+        let id = invoice.as_str();
+        let terms = Some(terms.into());
         begun_attempt(&Client::begin_payment(self, id, token, terms, amount.get()).await?)
     }
 
@@ -42,7 +43,7 @@ impl LedgerPort for Client {
     }
 
     async fn balances(&self, invoices: &[InvoiceId]) -> Result<Vec<v1::InvoiceBalance>, Failure> {
-        let ids = Vec::from_iter(invoices.iter().map(InvoiceId::as_str));
+        let ids: Vec<_> = invoices.iter().map(InvoiceId::as_str).collect();
         match self.get_balances(&ids, false).await {
             // A node of an older release refuses the whole request for one id with a space.
             Err(Failure::Rejected(Rejection::InvalidArgument { .. })) => {
@@ -59,7 +60,8 @@ impl LedgerPort for Client {
             sent => sent?,
         };
         // Leaves out the kinds of records that a later release has added.
-        let read = |it: &v1::AuditRecord| AuditRecord::from_canonical(&it.canonical, CHAIN_START);
+        let read =
+            |record: &v1::AuditRecord| AuditRecord::from_canonical(&record.canonical, CHAIN_START);
         Ok(sent.iter().flat_map(read).collect())
     }
 
@@ -161,7 +163,10 @@ fn entry_request(entry: &RecordEntry) -> v1::RecordEntryRequest {
     // The cluster refuses an amount of this size.
     let on_wire = |amount: AmountMinor| i64::try_from(amount.get()).unwrap_or(i64::MAX);
     request.amount_minor = entry.amount.map_or(0, on_wire);
-    request.currency = entry.currency.map(|it| it.to_string()).unwrap_or_default();
+    request.currency = entry
+        .currency
+        .map(|currency| currency.to_string())
+        .unwrap_or_default();
     request.at = entry.at.map(convert::timestamp);
     request.payment_id = payment.map(Reference::to_string).unwrap_or_default();
     request.test = entry.test;

@@ -105,8 +105,10 @@ impl GateConfig {
             what,
         };
         let url = &self.endpoint;
-        let test_url = api.test_url.as_deref().map(str::parse::<Endpoint>);
-        let test_url = test_url
+        let test_url = api
+            .test_url
+            .as_deref()
+            .map(str::parse::<Endpoint>)
             .transpose()
             .map_err(|error| wrong(format!("http.test_url: {error}")))?;
         let is_test_url = test_url.as_ref() == Some(url);
@@ -125,9 +127,10 @@ impl GateConfig {
 
     /// Builds the TLS configuration. None: the provider is reached by plain HTTP.
     pub(crate) fn tls(&self) -> Result<Option<TlsHandshake>, TlsError> {
-        match self.endpoint.tls {
-            true => TlsHandshake::new(&self.endpoint.host, self.authority.as_deref()).map(Some),
-            false => Ok(None),
+        if self.endpoint.tls {
+            TlsHandshake::new(&self.endpoint.host, self.authority.as_deref()).map(Some)
+        } else {
+            Ok(None)
         }
     }
 

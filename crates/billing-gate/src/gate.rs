@@ -409,11 +409,10 @@ impl Gate {
         if let Some(attempt) = open_attempt
             && (attempt.closing || (attempt.withdrawn && rule!(WithdrawnAttemptNeverSent)))
         {
-            let why = match attempt.withdrawn {
-                true => "the invoice was cancelled, or the amount due has changed",
-                false => {
-                    "the provider declined it, and another request with its key may still succeed"
-                }
+            let why = if attempt.withdrawn {
+                "the invoice was cancelled, or the amount due has changed"
+            } else {
+                "the provider declined it, and another request with its key may still succeed"
             };
             return look_up(attempt, why).await;
         }
@@ -514,9 +513,10 @@ impl Gate {
         let params = ChargeParams::of_any_amount(bill);
         let job = ChargeJob::without_sends(ledger, lease, bill, &params, attempt);
         let finding = self.look_up_recorded(attempt, job.context()).await;
-        match matches!(finding, Finding::Processing | Finding::Charged(_)) {
-            true => Some(self.settle(&job, finding).await),
-            false => None,
+        if matches!(finding, Finding::Processing | Finding::Charged(_)) {
+            Some(self.settle(&job, finding).await)
+        } else {
+            None
         }
     }
 
@@ -640,27 +640,30 @@ impl Gate {
     /// Returns the proof that the attempt has charged nothing, for a job that has sent no charge.
     /// `Finality::None`: another gate may have sent one.
     fn finality_unsent<L>(&self, job: &ChargeJob<'_, L>) -> Finality {
-        match () {
-            () if self.config.profile.single_use_object && job.attempt.object.is_none() => {
-                Finality::NoObject
-            }
-            () if self.config.profile.single_use_object => Finality::Object,
-            () if !job.attempt.taken_over => Finality::SoleSend,
-            () => Finality::None,
+        let has_objects = self.config.profile.single_use_object;
+        if has_objects && job.attempt.object.is_none() {
+            Finality::NoObject
+        } else if has_objects {
+            Finality::Object
+        } else if !job.attempt.taken_over {
+            Finality::SoleSend
+        } else {
+            Finality::None
         }
     }
 
     /// Returns the strongest proof that a decline is final, after this gate has sent `sends`
     /// requests with the attempt's key. The ledger checks the proof.
     fn finality<L>(&self, job: &ChargeJob<'_, L>, sends: u32) -> Finality {
-        let profile = &self.config.profile;
-        match () {
+        if self.config.profile.single_use_object {
             // The next attempt confirms the same object, and at most one charge succeeds on it.
-            () if profile.single_use_object => Finality::Object,
-            () if self.keeps_declines(job.attempt) => Finality::Sticky,
-            () if sends == 1 && !job.attempt.taken_over => Finality::SoleSend,
-            () if !job.attempt.taken_over && !rule!(SendsCountedForSoleSend) => Finality::SoleSend,
-            () => Finality::None,
+            Finality::Object
+        } else if self.keeps_declines(job.attempt) {
+            Finality::Sticky
+        } else if !job.attempt.taken_over && (sends == 1 || !rule!(SendsCountedForSoleSend)) {
+            Finality::SoleSend
+        } else {
+            Finality::None
         }
     }
 

@@ -188,17 +188,19 @@ impl Connections {
     }
 
     fn slots(&self) -> &Semaphore {
-        match is_urgent() {
-            true => &self.urgent_slots,
-            false => &self.slots,
+        if is_urgent() {
+            &self.urgent_slots
+        } else {
+            &self.slots
         }
     }
 
     /// Reuses or opens a connection. With TLS the handshake has proven the host's name. Sends no
     /// byte of a request.
     pub async fn connect(&self) -> Result<ReadyConnection<'_>, NotConnected> {
-        let connected = within(&*self.env.clock, CONNECT_TIMEOUT, self.connect_unbounded()).await;
-        let connected = connected.unwrap_or_else(|| Err(format!("not within {CONNECT_TIMEOUT:?}")));
+        let connected = within(&*self.env.clock, CONNECT_TIMEOUT, self.connect_unbounded())
+            .await
+            .unwrap_or_else(|| Err(format!("not within {CONNECT_TIMEOUT:?}")));
         connected.map_err(|cause| self.not_connected(cause))
     }
 
@@ -306,8 +308,9 @@ impl ReadyConnection<'_> {
                 body,
             })
         };
-        let answer = within(&*env.clock, timeout, exchange).await;
-        let answer = answer.unwrap_or(Err(NoResponse::TimedOut(timeout)))?;
+        let answer = within(&*env.clock, timeout, exchange)
+            .await
+            .unwrap_or(Err(NoResponse::TimedOut(timeout)))?;
         // Only a connection whose response was read to its end is reused.
         let now = env.clock.monotonic();
         self.pool.idle.lock().push((self.sender, now));

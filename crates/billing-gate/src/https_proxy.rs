@@ -34,8 +34,11 @@ impl HttpsProxy {
     /// directly.
     pub fn from_environment(provider: &Endpoint) -> Option<HttpsProxy> {
         let variable = |names: [&str; 2]| {
-            let mut values = names.into_iter().flat_map(std::env::var);
-            values.find(|value| !value.is_empty()).unwrap_or_default()
+            names
+                .into_iter()
+                .flat_map(std::env::var)
+                .find(|value| !value.is_empty())
+                .unwrap_or_default()
         };
         let proxy = variable(["HTTPS_PROXY", "https_proxy"]);
         let exceptions = variable(["NO_PROXY", "no_proxy"]);
@@ -59,12 +62,14 @@ impl HttpsProxy {
         if proxy.is_empty() || !provider.tls || provider.is_loopback() {
             return Ok(None);
         }
-        let provider = format!("https://{}", provider.address());
-        let provider: Uri = provider.parse().map_err(|_| UnusableProxy)?;
+        let url = format!("https://{}", provider.address());
+        let provider: Uri = url.parse().map_err(|_| UnusableProxy)?;
         let matcher = || Matcher::builder().https(proxy.trim());
         // The matcher skips a value that it cannot read, so first ask it without the exceptions.
-        let found = matcher().build().intercept(&provider);
-        let found = found.ok_or(UnusableProxy)?;
+        let found = matcher()
+            .build()
+            .intercept(&provider)
+            .ok_or(UnusableProxy)?;
         if matcher()
             .no(exceptions)
             .build()
@@ -75,8 +80,11 @@ impl HttpsProxy {
         }
         // After an unescaped `/` or `@`, a part of the password would pass for the host.
         let credentials = usize::from(found.basic_auth().is_some());
-        let endpoint = found.uri().to_string().parse::<Endpoint>().ok();
-        let endpoint = endpoint
+        let endpoint = found
+            .uri()
+            .to_string()
+            .parse::<Endpoint>()
+            .ok()
             .filter(|endpoint| !endpoint.tls && proxy.matches('@').count() == credentials)
             .ok_or(UnusableProxy)?;
         Ok(Some(HttpsProxy {
@@ -90,8 +98,10 @@ impl HttpsProxy {
     /// Opens a tunnel through the proxy, and returns the stream to the provider. The error says why
     /// there is none.
     pub async fn connect(&self, net: &dyn Net) -> Result<BoxIo, String> {
-        let stream = net.connect(&self.address).await;
-        let stream = stream.map_err(|error| error.to_string())?;
+        let stream = net
+            .connect(&self.address)
+            .await
+            .map_err(|error| error.to_string())?;
         let tunnel = self.open_tunnel(stream).await;
         tunnel.map(TokioIo::into_inner)
     }

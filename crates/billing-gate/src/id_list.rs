@@ -12,11 +12,13 @@ const WORDS: [&str; 3] = [" and ", " + ", " & "];
 /// Returns the ids in a text such as `a,b`, `RE 1; RE 2`, `a b` or `["a","b"]`. The result is empty
 /// if the text has fewer than two.
 pub fn listed_ids(text: &str) -> Vec<InvoiceId> {
-    let words = WORDS.into_iter();
-    let text = words.fold(text.to_owned(), |text, word| text.replace(word, ","));
-    let separators: &[char] = match is_punctuated(&text) {
-        true => &PUNCTUATION,
-        false => &[' ', '+', '&'],
+    let text = WORDS
+        .into_iter()
+        .fold(text.to_owned(), |text, word| text.replace(word, ","));
+    let separators: &[char] = if is_punctuated(&text) {
+        &PUNCTUATION
+    } else {
+        &[' ', '+', '&']
     };
     let mut ids = Vec::new();
     for part in text.split(separators).take(LISTED_MAX) {
@@ -35,9 +37,10 @@ pub(crate) fn is_punctuated(text: &str) -> bool {
 /// None: no valid id is left.
 pub(crate) fn as_one_id(text: &str) -> Option<InvoiceId> {
     InvoiceId::new(text).ok().or_else(|| {
-        let ids = listed_ids(text);
-        let ids = Vec::from_iter(ids.iter().map(InvoiceId::as_str));
-        let mut longest_first = (2..=ids.len()).rev();
-        longest_first.find_map(|count| InvoiceId::new(&ids[..count].join(",")).ok())
+        let listed = listed_ids(text);
+        let ids: Vec<_> = listed.iter().map(InvoiceId::as_str).collect();
+        (2..=ids.len())
+            .rev()
+            .find_map(|count| InvoiceId::new(&ids[..count].join(",")).ok())
     })
 }

@@ -62,8 +62,9 @@ impl KindCounts {
 
     /// Returns each kind with its count.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        let counts = self.0.iter();
-        counts.map(|(kind, count)| (*kind, count.load(Ordering::Relaxed)))
+        self.0
+            .iter()
+            .map(|(kind, count)| (*kind, count.load(Ordering::Relaxed)))
     }
 }
 

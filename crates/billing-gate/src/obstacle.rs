@@ -45,8 +45,8 @@ impl ObstacleKind {
     }
 }
 
-/// Whether an attempt with this code was held up, so that the same charge may succeed later. Any other
-/// code is a refusal.
+/// Whether an attempt with this code was held up, so that the same charge may succeed later. Any
+/// other code is a refusal.
 pub fn is_obstacle(code: &str) -> bool {
     refusal_kind(code, false) == RefusalKind::Obstacle || code == ObstacleKind::KeyRefused.code()
 }

@@ -143,7 +143,8 @@ impl RequestPace {
             let _first_of_all = queues.common.lock().await;
             self.sleep_until(common_slot).await;
 
-            let (mut state, now) = (self.state.lock(), self.env.clock.monotonic());
+            let mut state = self.state.lock();
+            let now = self.env.clock.monotonic();
             let allowed = state.allowance.at(now);
             // A request of the other queues may have taken the slot meanwhile, or a 429 may have
             // moved it.
@@ -156,8 +157,11 @@ impl RequestPace {
             state.of_operation[operation].count(now, allowed);
             state.all.count(now, allowed);
             let used = [WINDOW, Duration::ZERO].map(|ago| {
-                let each = state.of_operation.iter().map(|limit| limit.used(ago, now));
-                each.fold(state.all.used(ago, now), f64::max)
+                state
+                    .of_operation
+                    .iter()
+                    .map(|limit| limit.used(ago, now))
+                    .fold(state.all.used(ago, now), f64::max)
             });
             return PacedRequest {
                 operation,
@@ -170,9 +174,10 @@ impl RequestPace {
 
     /// Returns the queues for the urgency of the current task, and their head start.
     fn queues(&self) -> (&Queues, Duration) {
-        match is_urgent() {
-            true => (&self.urgent, HEAD_START),
-            false => (&self.ordinary, Duration::ZERO),
+        if is_urgent() {
+            (&self.urgent, HEAD_START)
+        } else {
+            (&self.ordinary, Duration::ZERO)
         }
     }
 
@@ -189,7 +194,8 @@ impl RequestPace {
     async fn sleep_until(&self, time: impl Fn(&PaceState, f64) -> MonoTime) {
         loop {
             let left = {
-                let (state, now) = (self.state.lock(), self.env.clock.monotonic());
+                let state = self.state.lock();
+                let now = self.env.clock.monotonic();
                 time(&state, state.allowance.at(now)).since(now)
             };
             if left.is_zero() {

@@ -152,13 +152,15 @@ impl TryFrom<Vec<String>> for Waits {
     type Error = String;
 
     fn try_from(spans: Vec<String>) -> Result<Waits, String> {
-        let waits = spans.iter().map(|span| {
-            let span =
-                humantime::parse_duration(span).map_err(|error| format!("{span}: {error}"))?;
-            let ms = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
-            RetryInMs::new(ms).map_err(|error| error.to_string())
-        });
-        let waits = waits.collect::<Result<Vec<_>, String>>()?;
+        let waits = spans
+            .iter()
+            .map(|span| {
+                let span =
+                    humantime::parse_duration(span).map_err(|error| format!("{span}: {error}"))?;
+                let ms = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
+                RetryInMs::new(ms).map_err(|error| error.to_string())
+            })
+            .collect::<Result<Vec<_>, String>>()?;
         RetryWaits::new(waits)
             .map(Waits)
             .map_err(|error| error.to_string())

@@ -67,12 +67,14 @@ impl SecretKey {
     /// `sk_sbox_...`. None: it names none.
     pub(crate) fn named_mode(&self) -> Option<KeyMode> {
         let (prefix, _) = self.0.rsplit_once(['_', '-'])?;
-        let mut words = prefix.split(['_', '-']).take(2);
-        words.find_map(|word| match word.to_ascii_lowercase().as_str() {
-            "live" | "prod" | "production" => Some(KeyMode::Live),
-            "test" | "sandbox" | "sbox" => Some(KeyMode::Test),
-            _ => None,
-        })
+        prefix
+            .split(['_', '-'])
+            .take(2)
+            .find_map(|word| match word.to_ascii_lowercase().as_str() {
+                "live" | "prod" | "production" => Some(KeyMode::Live),
+                "test" | "sandbox" | "sbox" => Some(KeyMode::Test),
+                _ => None,
+            })
     }
 
     /// Returns the `Authorization` header, marked as sensitive. Replaces `{key}` in the template.

@@ -63,8 +63,10 @@ impl ProviderCharge {
     pub fn own_returns(&self, mut returns: Vec<ProviderReturn>) -> Vec<ProviderReturn> {
         returns.sort_by_key(|returned| returned.created);
         let is_refund = |returned: &ProviderReturn| returned.is_final(ReturnKind::Refund);
-        let refunds = returns.iter().filter(|returned| is_refund(returned));
-        let listed = refunds.fold(0, |sum, refund| refund.amount_minor.saturating_add(sum));
+        let listed = returns
+            .iter()
+            .filter(|returned| is_refund(returned))
+            .fold(0, |sum, refund| refund.amount_minor.saturating_add(sum));
         if let Some(first) = returns.iter().position(is_refund)
             && listed.checked_sub(self.refunded_minor) == Some(returns[first].amount_minor)
         {

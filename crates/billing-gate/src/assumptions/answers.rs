@@ -13,7 +13,8 @@ const LAG_MAX: Duration = Duration::from_secs(10);
 /// Checks that a good card pays the amount and the currency that were asked for.
 pub async fn charge(probe: &Probe) -> ExperimentResult {
     let attempt = probe.prepare(Card::Good).await?;
-    let (bill, reply) = (&attempt.bill, probe.send(&attempt).await?);
+    let bill = &attempt.bill;
+    let reply = probe.send(&attempt).await?;
     match &reply.answer {
         ProviderAnswer::Charged(charged)
             if (charged.amount, charged.currency) == (Some(bill.amount), Some(bill.currency)) =>
@@ -36,9 +37,10 @@ pub async fn look_up(probe: &Probe) -> ExperimentResult {
     let object = attempt.object.as_ref();
     let call = object.map_or(SafeCall::FindByKey, SafeCall::Retrieve);
     let reply = probe.send_safe(&attempt, call).await?;
-    match reply.answer == ProviderAnswer::Charged(charged) {
-        true => Ok(()),
-        false => Err(reply.broken("the look-up after the charge")),
+    if reply.answer == ProviderAnswer::Charged(charged) {
+        Ok(())
+    } else {
+        Err(reply.broken("the look-up after the charge"))
     }
 }
 
@@ -62,7 +64,8 @@ async fn expect_listed(
     attempt: &TestAttempt,
     state: PaymentState,
 ) -> ExperimentResult {
-    let (object, invoice) = (attempt.object()?, attempt.bill.invoice.as_str());
+    let object = attempt.object()?;
+    let invoice = attempt.bill.invoice.as_str();
     let query = PaymentsQuery {
         customer: probe.customer.clone().unwrap_or_default(),
         created_from: 1,
@@ -75,8 +78,11 @@ async fn expect_listed(
         .await?;
     match &reply.answer {
         ProviderAnswer::Payments(page)
-            if page.payments.iter().any(|it| {
-                it.id == *object && it.invoice == invoice && it.by_billingd && it.state == state
+            if page.payments.iter().any(|payment| {
+                payment.id == *object
+                    && payment.invoice == invoice
+                    && payment.by_billingd
+                    && payment.state == state
             }) =>
         {
             Ok(())
@@ -91,8 +97,9 @@ pub async fn search(probe: &Probe) -> ExperimentResult {
     needs(probe.is_stripe(), "the gate searches only at Stripe")?;
     let attempt = probe.begin(Card::Good)?;
     // The quote and the backslash must be escaped.
-    let ids = (0..10).map(|nth| format!("{}\"\\{nth}", attempt.bill.invoice).parse());
-    let invoices = ids.collect::<Result<Vec<_>, _>>()?;
+    let invoices = (0..10)
+        .map(|nth| format!("{}\"\\{nth}", attempt.bill.invoice).parse())
+        .collect::<Result<Vec<_>, _>>()?;
     let mut searches = vec![SafeCall::FindPayments(&invoices, 100)];
     if probe.profile().single_use_object {
         searches.push(SafeCall::FindDirectCharges(&invoices, 100));
@@ -124,7 +131,10 @@ pub async fn refund(probe: &Probe) -> ExperimentResult {
     let half = attempt.bill.amount.get() / 2;
     match &reply.answer {
         ProviderAnswer::Transactions(TransactionsAnswer::Page(page))
-            if page.charges.iter().any(|it| it.refunded_minor == half) =>
+            if page
+                .charges
+                .iter()
+                .any(|charge| charge.refunded_minor == half) =>
         {
             Ok(())
         }
@@ -165,9 +175,15 @@ async fn expect_decline(
     let attempt = probe.prepare(card).await?;
     let reply = probe.send(&attempt).await?;
     let refusal = match &reply.answer {
-        ProviderAnswer::Refused(it) if it.by_bank && fits(it.code.as_str(), it.retry) => it,
+        ProviderAnswer::Refused(refusal)
+            if refusal.by_bank && fits(refusal.code.as_str(), refusal.retry) =>
+        {
+            refusal
+        }
         // No bank was asked, as when the provider does not know the test card.
-        ProviderAnswer::Refused(it) if !it.by_bank => return Err(reply.unknown("the charge")),
+        ProviderAnswer::Refused(refusal) if !refusal.by_bank => {
+            return Err(reply.unknown("the charge"));
+        }
         _ => return Err(reply.broken("the charge")),
     };
     let Some(object) = &attempt.object else {

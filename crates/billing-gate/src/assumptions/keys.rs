@@ -33,16 +33,18 @@ pub async fn other_parameters(probe: &Probe) -> ExperimentResult {
         ..attempt.bill
     };
     let second = probe.send(&probe.attempt(&doubled, 1, Card::Good)?).await?;
-    let holds = match probe.profile().single_use_object {
+    let holds = if probe.profile().single_use_object {
         // The gate ends the attempt on this answer, so it must recognize it.
-        true => second.answer == ProviderAnswer::OtherParameters,
+        second.answer == ProviderAnswer::OtherParameters
+    } else {
         // No profile says whether its provider refuses such a request or repeats the first answer.
-        false if !probe.is_stripe() && second.id() == first.id() => true,
-        false => second.response.status.is_client_error(),
+        let repeats_first = !probe.is_stripe() && second.id() == first.id();
+        repeats_first || second.response.status.is_client_error()
     };
-    match holds {
-        true => Ok(()),
-        false => Err(second.broken("the same key with twice the amount")),
+    if holds {
+        Ok(())
+    } else {
+        Err(second.broken("the same key with twice the amount"))
     }
 }
 
@@ -52,13 +54,13 @@ pub async fn race(probe: &Probe) -> ExperimentResult {
     let attempt = probe.begin(Card::Good)?;
     let calls = vec![(&attempt, probe.next_call(&attempt)); CONCURRENT_REQUESTS];
     let race = Race::run(probe, calls, Duration::ZERO).await?;
-    let ids = BTreeSet::from_iter(race.replies.iter().filter_map(ProbeReply::id));
+    let ids: BTreeSet<_> = race.replies.iter().filter_map(ProbeReply::id).collect();
     race.judge(match ids.len() {
         0 => Err(race.replies[0].unknown("each request")),
         1 => Ok(()),
         _ => Err(NotConfirmed::Broken(format!(
             "one key has created {}",
-            Vec::from_iter(ids).join(", ")
+            ids.into_iter().collect::<Vec<_>>().join(", ")
         ))),
     })
 }
@@ -75,9 +77,10 @@ pub async fn sticky_decline(probe: &Probe) -> ExperimentResult {
     let second = probe.send(&attempt).await?;
     // The bank would decline again for the same reason, but under another id.
     let stored = second.hints.replayed || second.response.body == first.response.body;
-    match stored && second.answer == first.answer {
-        true => Ok(()),
-        false => Err(second.broken("the repeated request was carried out again")),
+    if stored && second.answer == first.answer {
+        Ok(())
+    } else {
+        Err(second.broken("the repeated request was carried out again"))
     }
 }
 

@@ -71,14 +71,16 @@ pub async fn check_assumptions(
     options: CheckOptions,
     stopped: impl Fn() -> bool,
 ) -> Result<CheckReport, CheckError> {
-    let (provider, url) = (config.provider.clone(), config.endpoint.to_string());
+    let provider = config.provider.clone();
+    let url = config.endpoint.to_string();
     let probe = Probe::open(env, config, options).await?;
     tracing::info!("making test payments at {url}");
     let mut assumptions = Vec::new();
     for &(name, statement, experiment) in ASSUMPTIONS {
-        let tested = match stopped() {
-            true => Err(NotConfirmed::Unknown("the check was stopped".to_owned())),
-            false => experiment(&probe).await,
+        let tested = if stopped() {
+            Err(NotConfirmed::Unknown("the check was stopped".to_owned()))
+        } else {
+            experiment(&probe).await
         };
         let (verdict, detail) = match tested {
             Ok(()) => (Verdict::Ok, None),

@@ -24,9 +24,13 @@ pub async fn one_success(probe: &Probe) -> ExperimentResult {
 pub async fn confirm_race(probe: &Probe) -> ExperimentResult {
     needs(probe.profile().single_use_object, NO_OBJECTS)?;
     let first = probe.prepare(Card::Good).await?;
-    let attempts = (1..=CONCURRENT_CONFIRMATIONS).map(|n| probe.again(&first, n, Card::Good));
-    let attempts = attempts.collect::<ExperimentResult<Vec<_>>>()?;
-    let calls = Vec::from_iter(attempts.iter().map(|it| (it, probe.next_call(it))));
+    let attempts = (1..=CONCURRENT_CONFIRMATIONS)
+        .map(|n| probe.again(&first, n, Card::Good))
+        .collect::<ExperimentResult<Vec<_>>>()?;
+    let calls: Vec<_> = attempts
+        .iter()
+        .map(|attempt| (attempt, probe.next_call(attempt)))
+        .collect();
     let race = Race::run(probe, calls, Duration::ZERO).await?;
     race.judge(expect_charges(probe, &first, 1).await)
 }
@@ -122,7 +126,8 @@ async fn cancel_for_good(probe: &Probe, attempt: &TestAttempt) -> ExperimentResu
 /// Checks that the object has `expected` successful charges. More break the assumption. Fewer only
 /// show that the experiment did not work.
 async fn expect_charges(probe: &Probe, attempt: &TestAttempt, expected: usize) -> ExperimentResult {
-    let (object, count) = (attempt.object()?, probe.count_charges(attempt).await?);
+    let object = attempt.object()?;
+    let count = probe.count_charges(attempt).await?;
     let why = format!("successful charges of {object}: {count}, not {expected}");
     match count.cmp(&expected) {
         std::cmp::Ordering::Less => Err(NotConfirmed::Unknown(why)),

@@ -179,7 +179,8 @@ impl ProbeReply {
             ProviderAnswer::Cancelled(_) => format!("{id} is cancelled"),
             ProviderAnswer::Refused(refusal) => {
                 let message = refusal.message.as_ref().map_or("", |text| text.as_str());
-                let (code, retry) = (refusal.code.as_str(), refusal.retry);
+                let code = refusal.code.as_str();
+                let retry = refusal.retry;
                 format!("refused with {code} ({retry:?}) {message}")
             }
             ProviderAnswer::Unclear(why)
@@ -235,11 +236,12 @@ impl Probe {
             &options.declined_method,
             &options.customer,
         ];
-        match probe.is_stripe() {
-            true if named.iter().any(|it| it.is_some()) => Err(CheckError::MethodsForStripe),
-            false if options.good_method.is_none() => Err(CheckError::NoMethod),
-            _ => Ok(()),
-        }?;
+        if probe.is_stripe() && named.iter().any(|option| option.is_some()) {
+            return Err(CheckError::MethodsForStripe);
+        }
+        if !probe.is_stripe() && options.good_method.is_none() {
+            return Err(CheckError::NoMethod);
+        }
         if probe.profile().api == Api::PaymentIntents {
             let created = probe.send_setup(test_mode::create_customer()).await;
             let not_created = |why| CheckError::Provider(format!("creating a customer: {why}"));
@@ -386,8 +388,11 @@ impl Probe {
         let ProviderAnswer::Transactions(TransactionsAnswer::Page(page)) = &reply.answer else {
             return Err(reply.unknown("the list of charges"));
         };
-        let charges = page.charges.iter();
-        Ok(charges.filter(|it| it.object == attempt.object).count())
+        Ok(page
+            .charges
+            .iter()
+            .filter(|charge| charge.object == attempt.object)
+            .count())
     }
 
     /// Sends a request that only the check needs, such as a refund. Returns the id in the response.
@@ -449,9 +454,10 @@ impl Probe {
         attempt: &TestAttempt,
         call: ProviderCall<'_>,
     ) -> ExperimentResult<HttpRequest> {
-        let request = self.provider.request(call, attempt.context());
-        let mut request =
-            request.ok_or(NotConfirmed::Skipped("the provider has no such request"))?;
+        let mut request = self
+            .provider
+            .request(call, attempt.context())
+            .ok_or(NotConfirmed::Skipped("the provider has no such request"))?;
         if let (Safe(SafeCall::ReadTransactions(TransactionsQuery::Page(_))), Some(id)) =
             (call, &self.customer)
         {
@@ -537,7 +543,7 @@ impl Probe {
     /// Turns the provider's error response into an `Unknown` result.
     pub fn failed(&self, response: &HttpResponse) -> NotConfirmed {
         let mut error = self.provider.error_text(response);
-        error.extend((self.provider.hints(response).message).map(|it| format!(": {it}")));
+        error.extend((self.provider.hints(response).message).map(|message| format!(": {message}")));
         NotConfirmed::Unknown(error.replace(char::is_control, " "))
     }
 }

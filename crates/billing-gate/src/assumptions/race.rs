@@ -29,10 +29,11 @@ impl Race {
         gap: Duration,
     ) -> ExperimentResult<Race> {
         let name = format!("{} {:016x}", calls.len(), probe.env.random.next_u64());
-        let name =
-            HeaderValue::try_from(name).map_err(|it| NotConfirmed::Unknown(it.to_string()))?;
+        let name = HeaderValue::try_from(name)
+            .map_err(|error| NotConfirmed::Unknown(error.to_string()))?;
         let connections = try_join_all(calls.iter().map(|_| probe.connect())).await?;
-        let (answered, answered_early) = (&AtomicBool::new(false), &AtomicBool::new(false));
+        let answered = &AtomicBool::new(false);
+        let answered_early = &AtomicBool::new(false);
         let mut exchanges = Vec::new();
         for ((position, connection), (attempt, call)) in (0..).zip(connections).zip(calls) {
             let mut request = probe.request(attempt, call)?;

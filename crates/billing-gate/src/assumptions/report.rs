@@ -60,15 +60,21 @@ impl Verdict {
 impl CheckReport {
     /// Returns how many assumptions have this verdict.
     pub fn count(&self, verdict: Verdict) -> usize {
-        let rows = self.assumptions.iter();
-        rows.filter(|row| row.verdict == verdict).count()
+        self.assumptions
+            .iter()
+            .filter(|row| row.verdict == verdict)
+            .count()
     }
 }
 
 impl fmt::Display for CheckReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = self.assumptions.iter().map(|row| row.name.len());
-        let width = names.max().unwrap_or_default();
+        let width = self
+            .assumptions
+            .iter()
+            .map(|row| row.name.len())
+            .max()
+            .unwrap_or_default();
         writeln!(f, "RESULT   {:width$}  ASSUMPTION", "NAME")?;
         for row in &self.assumptions {
             let verdict = row.verdict.as_str();
@@ -77,8 +83,10 @@ impl fmt::Display for CheckReport {
                 writeln!(f, "{:7}  {:width$}  -> {detail}", "", "")?;
             }
         }
-        let counts = Verdict::ALL.map(|it| format!("{} {}", self.count(it), it.as_str()));
-        let counts = counts.join(", ").to_lowercase();
+        let counts = Verdict::ALL
+            .map(|verdict| format!("{} {}", self.count(verdict), verdict.as_str()))
+            .join(", ")
+            .to_lowercase();
         writeln!(f, "\n{} at {}: {counts}", self.provider, self.url)?;
         writeln!(f, "not checked: {NOT_CHECKED}")?;
         self.left_behind

@@ -76,11 +76,13 @@ impl Gate {
     /// only if a complete and recent reading shows none. Reads the account's new charges first if
     /// that is due.
     pub(super) async fn may_have_new_direct_charges(&self) -> bool {
-        let (lists, clock) = (&self.account_lists, &self.env.clock);
+        let lists = &self.account_lists;
+        let clock = &self.env.clock;
         if let Ok(mut list) = lists.new_direct.try_lock()
             && (list.read_at).is_none_or(|at| clock.boottime() >= at + READ_EVERY)
         {
-            let (kind, pages) = (PaymentKind::Direct, PAGES_PER_CHARGE_MAX);
+            let kind = PaymentKind::Direct;
+            let pages = PAGES_PER_CHARGE_MAX;
             if let Err(error) = self
                 .continue_reading(&mut list, kind, SEARCH_LAG_S, pages)
                 .await
@@ -116,8 +118,12 @@ impl Gate {
                 list.read_at = Some(began_at);
             }
         }
-        let named = list.named.iter().filter(|it| it.1 == invoice.as_str());
-        let seconds = Vec::from_iter(named.map(|(created, _)| *created));
+        let seconds: Vec<_> = list
+            .named
+            .iter()
+            .filter(|(_, named)| named == invoice.as_str())
+            .map(|(created, _)| *created)
+            .collect();
         drop(list);
         // A payment may have succeeded or failed since it was read.
         let mut found = Vec::new();

@@ -177,8 +177,10 @@ impl Gate {
         invoice: &InvoiceId,
     ) -> Result<bool, String> {
         let failed = |why| format!("cannot bring the balance up to date: {why}");
-        let recorded = ledger.balance(invoice).await;
-        let recorded = recorded.map_err(|failure| failed(failure.to_string()))?;
+        let recorded = ledger
+            .balance(invoice)
+            .await
+            .map_err(|failure| failed(failure.to_string()))?;
         if recorded.attempt_outdated {
             let updated = self.update_returns(ledger, invoice, &recorded).await;
             updated.map_err(|error| failed(error.reason()))?;
@@ -222,11 +224,10 @@ impl Gate {
             }
         };
         let why = "the amount due has changed, so nothing was charged";
-        match outdated {
-            true => {
-                Finding::NotHandled(Obstacle::brief(ObstacleKind::AmountChanged, why), finality)
-            }
-            false => Finding::Refused(Refusal::withdrawn(), finality),
+        if outdated {
+            Finding::NotHandled(Obstacle::brief(ObstacleKind::AmountChanged, why), finality)
+        } else {
+            Finding::Refused(Refusal::withdrawn(), finality)
         }
     }
 
@@ -249,7 +250,7 @@ impl Gate {
         let status = recorded.invoice.as_ref().map(|read| read.status());
         let is_open = recorded.attempt_outdated
             || matches!(status, Some(InvoiceStatus::Pending | InvoiceStatus::Failed));
-        let is_due = recorded.balance.iter().any(|it| it.due_minor > 0);
+        let is_due = recorded.balance.iter().any(|balance| balance.due_minor > 0);
         if is_open && is_due && !recorded.row_closed {
             match self.retrieve(object, CallContext::NO_CHARGE).await {
                 Ok(ProviderAnswer::AwaitsTransfer {
@@ -275,8 +276,9 @@ impl Gate {
         invoice: &InvoiceId,
         object: &ObjectId,
     ) -> Result<(), String> {
-        let recorded = read_or_empty(ledger, invoice).await;
-        let recorded = recorded.map_err(|failure| format!("cannot read the attempt: {failure}"))?;
+        let recorded = read_or_empty(ledger, invoice)
+            .await
+            .map_err(|failure| format!("cannot read the attempt: {failure}"))?;
         let Some(attempt) = may_lack_decline(&recorded, object) else {
             return Ok(());
         };
@@ -298,7 +300,8 @@ impl Gate {
         attempt: &Attempt,
         refusal: &Refusal,
     ) -> Result<(), String> {
-        let (key, token) = (&attempt.key, FencingToken::NONE);
+        let key = &attempt.key;
+        let token = FencingToken::NONE;
         let declined = self.not_charged(attempt, refusal, Finality::None);
         match ledger.settle(&key.invoice, token, key, declined).await {
             // Rejected: another gate has ended the attempt, or the cluster is not upgraded yet.
@@ -324,7 +327,8 @@ fn may_lack_decline(recorded: &v1::InvoiceBalance, object: &ObjectId) -> Option<
     // The ledger opens an attempt without a token only to have the object cancelled.
     let by_worker = open.token != FencingToken::NONE.0 && !is_customer_attempt(open);
     // Until a retry is confirmed, the object shows the decline of the attempt before.
-    let is_with_opener = !open.taken_over && read.lease.iter().any(|it| it.token == open.token);
+    let is_with_opener =
+        !open.taken_over && read.lease.iter().any(|lease| lease.token == open.token);
     let may_be_older = is_with_opener && open.number > 1;
     let attempt = Attempt::try_from(open).ok()?;
     let has_object = attempt.object.as_ref() == Some(object);

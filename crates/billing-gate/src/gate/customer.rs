@@ -165,9 +165,10 @@ impl Gate {
         let finding = match (found, &attempt.object) {
             (_, None) => without_object(),
             (Finding::Confirmable(_) | Finding::AwaitsCustomer(..), Some(object)) => {
-                match rule!(CustomerObjectCancelledAtProvider) {
-                    true => self.cancel(object, job.context()).await,
-                    false => Finding::Cancelled(object.clone()),
+                if rule!(CustomerObjectCancelledAtProvider) {
+                    self.cancel(object, job.context()).await
+                } else {
+                    Finding::Cancelled(object.clone())
                 }
             }
             (finding, Some(_)) => finding,

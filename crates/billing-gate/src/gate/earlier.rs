@@ -81,7 +81,8 @@ impl Gate {
             PaymentState::AwaitsCustomer => !payment.by_billingd && self.is_recent(payment),
             PaymentState::Confirmable | PaymentState::Ended => false,
         });
-        let (mut seen, mut running) = (PayerPayments::Nothing, None);
+        let mut seen = PayerPayments::Nothing;
+        let mut running = None;
         for (payment, target) in payments_meant_for(ledger, bill, &payments).await? {
             let PaymentState::Charged(charged) = &payment.state else {
                 if self.is_running(&payment).await {
@@ -173,16 +174,15 @@ impl Gate {
             return Ok(());
         };
         let listed = self.payments_of(PaymentKind::Usual, customer, job.bill);
-        let (listed, elsewhere) = match ours.is_none() && self.config.profile.single_use_object {
+        let (listed, elsewhere) = if ours.is_none() && self.config.profile.single_use_object {
             // The other searches follow later, during the creation of the object.
-            true => (listed.await, Ok(Vec::new())),
-            false => {
-                join(
-                    listed,
-                    self.find_payments_elsewhere(job.ledger, job.bill, customer),
-                )
-                .await
-            }
+            (listed.await, Ok(Vec::new()))
+        } else {
+            join(
+                listed,
+                self.find_payments_elsewhere(job.ledger, job.bill, customer),
+            )
+            .await
         };
         let payments = merge_payments(job.ledger, listed, elsewhere).await;
         self.check_payments(job, ours, payments).await
@@ -268,7 +268,8 @@ impl Gate {
         job: &ChargeJob<'_, impl LedgerPort>,
         charged: &Charged,
     ) -> Result<bool, Finding> {
-        let (invoice, id) = (&job.bill.invoice, &charged.reference);
+        let invoice = &job.bill.invoice;
+        let id = &charged.reference;
         let found = match self.look_up_payment(id.as_str()).await {
             Ok(Some(found)) => found,
             Ok(None) => return Ok(false), // An authorization that was released.
@@ -283,8 +284,11 @@ impl Gate {
         if charge.state == ChargeState::Refunded && !rule!(RefundedPaymentCounts) {
             return Ok(false);
         }
-        let recorded = job.ledger.balance(invoice).await;
-        let recorded = recorded.map_err(|failure| self.unreadable(job, failure.to_string()))?;
+        let recorded = job
+            .ledger
+            .balance(invoice)
+            .await
+            .map_err(|failure| self.unreadable(job, failure.to_string()))?;
         if self.is_struck(job, &recorded, &found).await? {
             // An operator may strike (void) an outside payment because the merchant's SQL table
             // counts it already.
@@ -292,18 +296,18 @@ impl Gate {
                 && charge.state == ChargeState::Succeeded
                 && entries(&recorded)
                     .any(|entry| charge.has_reference(&entry.entry_id) && !entry.own);
-            return match by_table
-                || found.is_returned_by(&[ReturnKind::Refund, ReturnKind::Dispute])
-            {
-                true => Ok(false),
+            return if by_table || found.is_returned_by(&[ReturnKind::Refund, ReturnKind::Dispute]) {
+                Ok(false)
+            } else {
                 // The merchant still has the money, so an operator must review it again.
-                false => Err(Finding::ChargedEarlier(charged.clone())),
+                Err(Finding::ChargedEarlier(charged.clone()))
             };
         }
         if recorded.balance.is_none() {
-            return match found.is_returned_by(&[ReturnKind::Dispute]) {
-                true => Ok(false),
-                false => Err(Finding::ChargedEarlier(charged.clone())),
+            return if found.is_returned_by(&[ReturnKind::Dispute]) {
+                Ok(false)
+            } else {
+                Err(Finding::ChargedEarlier(charged.clone()))
             };
         }
         if is_understated(&recorded, charge) {
@@ -365,10 +369,13 @@ impl Gate {
         // The other object may have another amount.
         match self.cancel(other, CallContext::NO_CHARGE).await {
             Finding::Cancelled(_) => Ok(()),
-            Finding::Charged(charged) => match self.record_other(job, &charged).await? {
-                true => self.check_still_due(job, Some(charged)).await,
-                false => Ok(()),
-            },
+            Finding::Charged(charged) => {
+                if self.record_other(job, &charged).await? {
+                    self.check_still_due(job, Some(charged)).await
+                } else {
+                    Ok(())
+                }
+            }
             Finding::Processing => Err(self.other_payment_processing(job, other)),
             Finding::NotHandled(obstacle, _) => Err(self.held_back(job, obstacle)),
             // The next attempt lists it again.
@@ -401,9 +408,10 @@ impl Gate {
     /// another gate may have confirmed gets none and stays open, because ending it here would lose
     /// its decline.
     fn finality_held_back<L>(&self, job: &ChargeJob<'_, L>) -> Finality {
-        match job.attempt.taken_over && job.attempt.object.is_some() {
-            true => Finality::None,
-            false => self.finality_unsent(job),
+        if job.attempt.taken_over && job.attempt.object.is_some() {
+            Finality::None
+        } else {
+            self.finality_unsent(job)
         }
     }
 }
@@ -413,11 +421,14 @@ impl Gate {
 /// For example, the shop has taken 80, and an operator has recorded that payment's id with 30. The
 /// ledger then shows 50 as due, which the gate must not charge.
 fn is_understated(recorded: &v1::InvoiceBalance, charge: &ProviderCharge) -> bool {
-    let typed =
-        || entries(recorded).filter(|it| it.kind() == v1::EntryKind::Transfer && !it.struck);
-    let sum: u64 = typed().map(|it| it.amount_minor.unsigned_abs()).sum();
-    typed().any(|it| charge.has_reference(&it.entry_id) && it.split_from.is_empty())
-        && debt(recorded).is_some_and(|it| it.currency == charge.currency.as_str())
+    let by_hand = || {
+        entries(recorded).filter(|entry| entry.kind() == v1::EntryKind::Transfer && !entry.struck)
+    };
+    let sum: u64 = by_hand()
+        .map(|entry| entry.amount_minor.unsigned_abs())
+        .sum();
+    by_hand().any(|entry| charge.has_reference(&entry.entry_id) && entry.split_from.is_empty())
+        && debt(recorded).is_some_and(|debt| debt.currency == charge.currency.as_str())
         && sum < charge.amount_minor.saturating_sub(charge.refunded_minor)
 }
 

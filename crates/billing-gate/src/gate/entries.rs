@@ -109,9 +109,12 @@ impl Gate {
         let Some(mut target) = target_of(ledger, &charge).await? else {
             return Ok(IgnoreReason::NotOurs.receipt());
         };
-        target.provider_customer = charge.paid_by.at_provider().and_then(|it| it.parse().ok());
-        let mut read = target.recorded.invoice.iter();
-        let is_new = read.all(|read| id_among(&read.charge_references, &charge).is_none());
+        target.provider_customer = charge.paid_by.at_provider().and_then(|id| id.parse().ok());
+        let is_new = target
+            .recorded
+            .invoice
+            .iter()
+            .all(|read| id_among(&read.charge_references, &charge).is_none());
         if is_new
             && !self
                 .is_payer(&charge.paid_by, &target.recorded, rows)
@@ -146,9 +149,12 @@ impl Gate {
             payer_ids.extend(in_row.map_err(try_later)?);
         }
         for own in entries(recorded).filter(|entry| entry.own) {
-            let charge = self.find_named_charge(&own.entry_id).await;
-            let charge = charge.map_err(try_later)?;
-            payer_ids.extend(charge.and_then(|it| it.paid_by.at_provider().map(str::to_owned)));
+            let charge = self
+                .find_named_charge(&own.entry_id)
+                .await
+                .map_err(try_later)?;
+            payer_ids
+                .extend(charge.and_then(|charge| charge.paid_by.at_provider().map(str::to_owned)));
         }
         Ok(paid_by.is_among(&payer_ids))
     }
@@ -196,7 +202,8 @@ impl Gate {
         charge: &ProviderCharge,
         returns: &[ProviderReturn],
     ) -> Result<Option<IgnoreReason>, EventError> {
-        let (invoice, recorded) = (&target.invoice, &target.recorded);
+        let invoice = &target.invoice;
+        let recorded = &target.recorded;
         let unknown = v1::GetInvoiceResponse::default();
         let read = recorded.invoice.as_ref().unwrap_or(&unknown);
         if self.is_other_mode(read) {
@@ -213,8 +220,9 @@ impl Gate {
         // A known payment that lists other invoices is sent again, because the ledger may have
         // learned of those since. For example, 130 for "a,b" are recorded on a, and b is submitted
         // afterwards. The repeat stops b's charge.
-        let is_payment =
-            |it: &v1::Entry| it.entry_id == id.as_str() && it.kind() == v1::EntryKind::Payment;
+        let is_payment = |entry: &v1::Entry| {
+            entry.entry_id == id.as_str() && entry.kind() == v1::EntryKind::Payment
+        };
         if known.is_none() || (!target.others.is_empty() && entries(recorded).any(is_payment)) {
             let charged = Charged {
                 reference: id.clone(),
@@ -390,9 +398,10 @@ impl Gate {
             // Another worker may have seen this refund fail before it was recorded.
             refunds_in_doubt |= back.kind == ReturnKind::Refund;
         }
-        let refunds = match refunds_in_doubt {
-            true => self.refunds_of(charge).await.map_err(not_applied)?,
-            false => Vec::new(),
+        let refunds = if refunds_in_doubt {
+            self.refunds_of(charge).await.map_err(not_applied)?
+        } else {
+            Vec::new()
         };
         for back in returns.iter().chain(&refunds) {
             if back.state == ReturnState::Void && counted.contains(&back.id.as_str()) {
@@ -400,7 +409,8 @@ impl Gate {
                     ReturnKind::Refund => "the refund has failed at the provider",
                     ReturnKind::Dispute => "the dispute was won after all",
                 });
-                let (id, evidence) = (reference(&back.id)?, evidence.map_err(not_applied)?);
+                let id = reference(&back.id)?;
+                let evidence = evidence.map_err(not_applied)?;
                 status = Some(ledger.strike(invoice, &id, &evidence).await?);
             }
         }
@@ -473,7 +483,9 @@ async fn send_entry(
 /// Returns the first lost dispute. A payment rarely has more, and the gate records those as entries
 /// of their own.
 fn lost_dispute(returns: &[ProviderReturn]) -> Option<LostDispute> {
-    let lost = returns.iter().find(|it| it.is_final(ReturnKind::Dispute))?;
+    let lost = returns
+        .iter()
+        .find(|returned| returned.is_final(ReturnKind::Dispute))?;
     Some(LostDispute {
         id: reference(&lost.id).ok()?,
         amount: AmountMinor::new(lost.amount_minor).ok()?,
@@ -500,8 +512,10 @@ fn key_of(
 /// Returns the id under which `references` has the payment: that of its object, or that of its
 /// charge.
 pub(super) fn id_among<'a>(references: &'a [String], charge: &ProviderCharge) -> Option<&'a str> {
-    let mut ids = references.iter().map(String::as_str);
-    ids.find(|id| charge.has_reference(id))
+    references
+        .iter()
+        .map(String::as_str)
+        .find(|id| charge.has_reference(id))
 }
 
 fn date(unix_s: u64) -> WallTime {

@@ -240,7 +240,8 @@ impl EventRecorder {
             (_, Some(key)) => key.to_string(),
             (_, None) => return Ok(IgnoreReason::NotOurs.receipt()),
         };
-        let (id, token) = (payment.invoice.as_str(), FencingToken::NONE);
+        let id = payment.invoice.as_str();
+        let token = FencingToken::NONE;
         match self
             .client
             .settle_charge(id, token, &key, &settlement)

@@ -192,7 +192,8 @@ impl Gate {
         mut request: HttpRequest,
         check: impl FnOnce() -> Result<(), E>,
     ) -> Result<Result<HttpResponse, NoResponse>, E> {
-        let (clock, metrics) = (&self.env.clock, &self.metrics);
+        let clock = &self.env.clock;
+        let metrics = &self.metrics;
         let connection = match self.connections.connect().await {
             Ok(connection) => connection,
             Err(error) => {

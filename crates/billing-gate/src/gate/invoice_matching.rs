@@ -55,8 +55,12 @@ impl KnownInvoices {
         ids.sort();
         ids.dedup();
         let balances = ledger.balances(&ids).await?;
-        let read = ids.into_iter().zip(balances);
-        Ok(Self(read.filter(|(_, it)| is_known(it)).collect()))
+        let known = ids
+            .into_iter()
+            .zip(balances)
+            .filter(|(_, recorded)| is_known(recorded))
+            .collect();
+        Ok(Self(known))
     }
 
     /// Chooses the invoice for the payment with the id `payment` and the `metadata[invoice_id]`
@@ -66,22 +70,30 @@ impl KnownInvoices {
     /// already wins, or else the first known one. A list needs punctuation, or two known invoices
     /// of one customer: a payment of 80 for the unknown `RE 17` must not pay the invoice `17`.
     pub fn target(&self, named: &str, payment: &str) -> Option<PaymentTarget> {
-        let whole = InvoiceId::new(named).ok();
-        let whole = whole.and_then(|id| self.0.get_key_value(&id));
+        let whole = InvoiceId::new(named)
+            .ok()
+            .and_then(|id| self.0.get_key_value(&id));
         let listed = listed_ids(named);
-        let known = Vec::from_iter(listed.iter().filter_map(|id| self.0.get_key_value(id)));
+        let known: Vec<_> = listed
+            .iter()
+            .filter_map(|id| self.0.get_key_value(id))
+            .collect();
         let with_entry = |kind| {
-            let is_it = |entry: &v1::Entry| entry.entry_id == payment && entry.kind() == kind;
-            known.iter().find(|(_, it)| entries(it).any(is_it))
+            let is_this_payment =
+                |entry: &v1::Entry| entry.entry_id == payment && entry.kind() == kind;
+            known
+                .iter()
+                .find(|(_, recorded)| entries(recorded).any(is_this_payment))
         };
         let first = known.iter().find(|(_, first)| {
             let of_customer = known
                 .iter()
-                .filter(|(_, it)| customer(it) == customer(first));
+                .filter(|(_, recorded)| customer(recorded) == customer(first));
             of_customer.count() > 1 || is_punctuated(named)
         });
-        let has_it = with_entry(v1::EntryKind::Payment).or(with_entry(v1::EntryKind::Transfer));
-        let (invoice, recorded) = whole.or(has_it.or(first).copied())?;
+        let with_payment =
+            with_entry(v1::EntryKind::Payment).or(with_entry(v1::EntryKind::Transfer));
+        let (invoice, recorded) = whole.or(with_payment.or(first).copied())?;
         Some(PaymentTarget::new(invoice, recorded.clone(), named))
     }
 
@@ -91,9 +103,13 @@ impl KnownInvoices {
     /// For example, `shop|17` may be another program's id, so 80 for it must not pay the invoice 17
     /// of 80. 130 are recorded, because the ledger then asks an operator.
     fn proves_list(&self, target: &PaymentTarget, charge: &ProviderCharge) -> bool {
-        let due = target.recorded.balance.as_ref().map(|it| it.due_minor);
+        let due = target
+            .recorded
+            .balance
+            .as_ref()
+            .map(|balance| balance.due_minor);
         target.others.iter().any(|other| self.0.contains_key(other))
-            || entries(&target.recorded).any(|it| charge.has_reference(&it.entry_id))
+            || entries(&target.recorded).any(|entry| charge.has_reference(&entry.entry_id))
             || charge.amount_minor > due.unwrap_or_default().unsigned_abs()
     }
 }
@@ -113,8 +129,10 @@ pub(super) async fn named_by_both(
     let Some(of_second) = known.0.get(second) else {
         return Ok(None);
     };
-    let of_first = known.target(first, "");
-    let Some(of_first) = of_first.filter(|it| debt(&it.recorded).is_some()) else {
+    let Some(of_first) = known
+        .target(first, "")
+        .filter(|target| debt(&target.recorded).is_some())
+    else {
         return Ok(Some(second.clone()));
     };
     let both = format!("{first},{second}");
@@ -159,8 +177,9 @@ pub(super) async fn target_of(
     let known = KnownInvoices::read(ledger, &[named]).await?;
     let target = known.target(named, charge.reference());
     // A ledger charges one invoice at a time, so its payments list nothing.
-    let is_meant = |it: &PaymentTarget| !charge.is_by_billingd() && known.proves_list(it, charge);
-    let target = target.filter(|it| it.others.is_empty() || is_meant(it));
+    let is_meant =
+        |target: &PaymentTarget| !charge.is_by_billingd() && known.proves_list(target, charge);
+    let target = target.filter(|target| target.others.is_empty() || is_meant(target));
     let unknown = |id| PaymentTarget::new(id, v1::InvoiceBalance::default(), named);
     Ok(target.or_else(|| charge.invoice.as_ref().map(unknown)))
 }
@@ -176,7 +195,7 @@ pub(super) async fn payments_meant_for(
     for payment in payments {
         by_text.entry(&payment.invoice).or_default().push(payment);
     }
-    let known = KnownInvoices::read(ledger, &Vec::from_iter(by_text.keys().copied())).await?;
+    let known = KnownInvoices::read(ledger, &by_text.keys().copied().collect::<Vec<_>>()).await?;
     let mut meant = Vec::new();
     for (named, together) in by_text {
         for payment in &together {

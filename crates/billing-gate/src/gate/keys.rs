@@ -75,9 +75,10 @@ impl Gate {
                 }
                 Err(NotCarriedOut::Obstacle(obstacle)) => {
                     // "Not charged" is certain only if no other request was sent with the key.
-                    let finality = match sends == 0 && !job.attempt.taken_over {
-                        true => Finality::SoleSend,
-                        false => Finality::None,
+                    let finality = if sends == 0 && !job.attempt.taken_over {
+                        Finality::SoleSend
+                    } else {
+                        Finality::None
                     };
                     return Finding::NotHandled(obstacle, finality);
                 }

@@ -104,8 +104,12 @@ impl Gate {
         job: &ChargeJob<'_, L>,
         other: Charged,
     ) -> Finding {
-        let object = job.attempt.object.as_ref();
-        let Some(object) = object.filter(|_| self.config.profile.cancel) else {
+        let Some(object) = job
+            .attempt
+            .object
+            .as_ref()
+            .filter(|_| self.config.profile.cancel)
+        else {
             return Finding::ChargedEarlier(other);
         };
         match self.cancel(object, job.context()).await {
@@ -284,9 +288,10 @@ impl Gate {
                 Err(NotCarriedOut::TooLate) => return Finding::Confirmable(refused),
                 Err(NotCarriedOut::Obstacle(obstacle)) => {
                     // "Not charged" is certain only if no confirmation was sent before.
-                    let finality = match sends == 0 && !job.attempt.taken_over {
-                        true => Finality::Object,
-                        false => Finality::None,
+                    let finality = if sends == 0 && !job.attempt.taken_over {
+                        Finality::Object
+                    } else {
+                        Finality::None
                     };
                     return Finding::NotHandled(obstacle, finality);
                 }

@@ -69,11 +69,16 @@ impl Gate {
     /// Reads the default payment method of the provider's customer.
     pub async fn default_method_of(&self, customer: &str) -> Result<String, NoDefaultMethod> {
         let call = SafeCall::DefaultMethod(customer);
-        let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
-        let reply = reply.map_err(|obstacle| match obstacle.key_refused() {
-            true => NoDefaultMethod::KeyRefused(obstacle.why),
-            false => NoDefaultMethod::NoAnswer(obstacle.why),
-        })?;
+        let reply = self
+            .send_without_lease(call, CallContext::NO_CHARGE)
+            .await
+            .map_err(|obstacle| {
+                if obstacle.key_refused() {
+                    NoDefaultMethod::KeyRefused(obstacle.why)
+                } else {
+                    NoDefaultMethod::NoAnswer(obstacle.why)
+                }
+            })?;
         Err(match reply.answer {
             ProviderAnswer::DefaultMethod(Some(method)) => return Ok(method),
             ProviderAnswer::DefaultMethod(None) => NoDefaultMethod::Missing(format!(

@@ -23,13 +23,16 @@ impl Gate {
     /// Returns all ids by which a payment may name a present or former payer of the invoice: the
     /// ledger's, the provider's and the application's.
     pub fn payer_ids(&self, recorded: &v1::InvoiceBalance) -> Vec<String> {
-        let former = recorded.former_payers.iter().map(|it| &it.customer_id);
+        let former = recorded
+            .former_payers
+            .iter()
+            .map(|former| &former.customer_id);
         let mut ids = Vec::new();
-        for id in former.chain(debt(recorded).map(|it| &it.customer_id)) {
+        for id in former.chain(debt(recorded).map(|debt| &debt.customer_id)) {
             ids.push(id.clone());
             ids.extend(self.id_at_provider(id));
         }
-        let details = recorded.order.as_ref().map_or("", |it| &it.details);
+        let details = recorded.order.as_ref().map_or("", |order| &order.details);
         let mut details = form_urlencoded::parse(details.as_bytes());
         let of_application = details.find(|(name, _)| name == "metadata[customer_id]");
         ids.extend(of_application.map(|(_, id)| id.into_owned()));
@@ -51,11 +54,12 @@ impl Gate {
 
     /// Returns the kinds of payments that the gate searches for.
     pub(super) fn payment_kinds(&self) -> &'static [PaymentKind] {
-        match !self.search_settings.skip_charges_api
+        if !self.search_settings.skip_charges_api
             && self.provider_has(PaymentKind::Direct.search(&[], 1))
         {
-            true => &[PaymentKind::Usual, PaymentKind::Direct],
-            false => &[PaymentKind::Usual],
+            &[PaymentKind::Usual, PaymentKind::Direct]
+        } else {
+            &[PaymentKind::Usual]
         }
     }
 
@@ -95,10 +99,12 @@ impl Gate {
         let ((mut found, direct), (mut payer_ids, former)) = Box::pin(requests).await?;
         payer_ids.extend([bill.customer.to_string(), customer.to_owned()]);
         // A search ignores case, and may be for other invoices too.
-        found.retain(|it| {
-            let names_bill = it.invoice == bill.invoice.as_str()
-                || it.second_invoice.as_ref() == Some(&bill.invoice);
-            names_bill && it.paid_by.is_among(&payer_ids) && it.created >= self.search_from(bill)
+        found.retain(|payment| {
+            let names_bill = payment.invoice == bill.invoice.as_str()
+                || payment.second_invoice.as_ref() == Some(&bill.invoice);
+            names_bill
+                && payment.paid_by.is_among(&payer_ids)
+                && payment.created >= self.search_from(bill)
         });
         Ok([direct, former, found].concat())
     }
@@ -150,7 +156,9 @@ impl Gate {
                     return Ok([listed, page.payments].concat());
                 }
                 Ok(ProviderAnswer::Payments(page)) => return Ok(page.payments),
-                Ok(ProviderAnswer::Refused(refusal)) => refusal.message.map(|it| it.to_string()),
+                Ok(ProviderAnswer::Refused(refusal)) => {
+                    refusal.message.map(|message| message.to_string())
+                }
                 // The key may lack only the right to search. If it is refused altogether, the
                 // listing fails too, which stops the charge.
                 Err(obstacle) if obstacle.key_refused() => Some(obstacle.why),
@@ -184,7 +192,8 @@ impl Gate {
         customer: &str,
         bill: &Bill,
     ) -> ListedPayments {
-        let (cache, wanted) = (&self.payments[kind as usize], self.search_from(bill));
+        let cache = &self.payments[kind as usize];
+        let wanted = self.search_from(bill);
         loop {
             let now = self.env.clock.boottime();
             let from = cache.list_from(customer, bill, wanted, now);
@@ -202,7 +211,9 @@ impl Gate {
 /// payments.
 pub(super) fn or_unknown_customer(listed: ListedPayments) -> ListedPayments {
     match listed {
-        Err(NotListed::Refused(it)) if it.retry == RetryAdvice::CorrectPayer => Ok(Vec::new()),
+        Err(NotListed::Refused(refusal)) if refusal.retry == RetryAdvice::CorrectPayer => {
+            Ok(Vec::new())
+        }
         listed => listed,
     }
 }
@@ -214,7 +225,8 @@ pub(super) async fn merge_payments(
     listed: ListedPayments,
     elsewhere: ListedPayments,
 ) -> ListedPayments {
-    let (mut payments, mut seen) = (listed?, BTreeSet::new());
+    let mut payments = listed?;
+    let mut seen = BTreeSet::new();
     payments.extend(elsewhere?);
     payments.retain(|payment| seen.insert(payment.id.clone()));
     for payment in &mut payments {

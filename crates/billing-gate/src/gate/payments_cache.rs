@@ -53,7 +53,7 @@ impl CustomerPayments {
                 .into_iter()
                 .flat_map(BTreeMap::values)
         };
-        let mut payments = Vec::from_iter(naming(invoice));
+        let mut payments: Vec<_> = naming(invoice).collect();
         for text in self.paid_outside.iter().filter(|text| *text != invoice) {
             let outside = naming(text).filter(|payment| !payment.by_billingd);
             let amounts = outside.clone().map(|payment| payment.amount_minor);
@@ -75,8 +75,11 @@ impl PaymentsCache {
         if entries.customers.get(customer).is_some_and(outdated) {
             entries.customers.remove(customer);
         }
-        let cached = entries.customers.get(customer);
-        let Some(cached) = cached.filter(|cached| cached.complete_from <= wanted) else {
+        let Some(cached) = entries
+            .customers
+            .get(customer)
+            .filter(|cached| cached.complete_from <= wanted)
+        else {
             return wanted;
         };
         // An ended payment never changes. The gate reads refunds and disputes without this cache.
@@ -88,8 +91,10 @@ impl PaymentsCache {
             | PaymentState::AwaitsTransfer
             | PaymentState::Confirmable => true,
         };
-        let changing = cached.of_bill(bill).into_iter().filter(may_change);
-        changing
+        cached
+            .of_bill(bill)
+            .into_iter()
+            .filter(may_change)
             .map(|payment| payment.created)
             .chain([cached.newest.saturating_sub(OVERLAP_S).max(wanted)])
             .min()
@@ -138,8 +143,10 @@ impl PaymentsCache {
     /// the Unix second `wanted`.
     pub fn of_bill(&self, customer: &str, bill: &Bill, wanted: u64) -> Option<Vec<Payment>> {
         let entries = self.0.lock();
-        let cached = entries.customers.get(customer);
-        let cached = cached.filter(|cached| cached.complete_from <= wanted)?;
+        let cached = entries
+            .customers
+            .get(customer)
+            .filter(|cached| cached.complete_from <= wanted)?;
         Some(cached.of_bill(bill).into_iter().cloned().collect())
     }
 }

@@ -28,7 +28,8 @@ impl RecentRefusals {
         if let Some(words) = &hints.message
             && self.logged.lock().replace(words.clone()).as_ref() != Some(words)
         {
-            let (status, request) = (status.as_u16(), hints.request_id.as_deref());
+            let status = status.as_u16();
+            let request = hints.request_id.as_deref();
             tracing::warn!(status, request, "the provider says: {words}");
         }
     }
@@ -44,7 +45,8 @@ impl RecentRefusals {
     pub fn add<L>(&self, job: &ChargeJob<'_, L>, refusal: &Refusal) -> bool {
         let number = job.attempt.key.number;
         if let Some(error) = refusal.error.clone().filter(|_| job.params.by_application) {
-            let (attempt, mut errors) = (number.get(), self.errors.lock());
+            let attempt = number.get();
+            let mut errors = self.errors.lock();
             errors.push_front((
                 job.bill.invoice.clone(),
                 ProviderError { attempt, ..*error },

@@ -51,9 +51,10 @@ impl Gate {
                 self.await_authentication(job, &object, created).await
             }
             Finding::AwaitsTransfer(object, created) => {
-                match self.is_transfer_awaited(&object, created).await {
-                    true => Finding::Processing,
-                    false => self.cancel(&object, job.context()).await,
+                if self.is_transfer_awaited(&object, created).await {
+                    Finding::Processing
+                } else {
+                    self.cancel(&object, job.context()).await
                 }
             }
             // The attempt's debit was running and no longer is, so it has failed.
@@ -240,24 +241,28 @@ impl Gate {
         let settlement = self.not_charged(job.attempt, &refusal, finality);
         let account_refused = self.refusals.add(job, &refusal);
         // The outcome is logged, and the message may quote an application's details.
-        let message = match job.params.by_application && !account_refused {
-            true => refusal.reason(),
-            false => refusal.message,
+        let message = if job.params.by_application && !account_refused {
+            refusal.reason()
+        } else {
+            refusal.message
         };
         let code = refusal.code;
-        self.report(job, settlement, |status| match account_refused {
-            true => Outcome::NotHandled {
-                why: format!(
-                    "the provider refuses charges on this account ({code}): {}",
-                    message.as_ref().map_or("", |message| message.as_str())
-                ),
-                key_refused: true,
-            },
-            false => Outcome::Declined {
-                code,
-                reason: message,
-                status,
-            },
+        self.report(job, settlement, |status| {
+            if account_refused {
+                Outcome::NotHandled {
+                    why: format!(
+                        "the provider refuses charges on this account ({code}): {}",
+                        message.as_ref().map_or("", |message| message.as_str())
+                    ),
+                    key_refused: true,
+                }
+            } else {
+                Outcome::Declined {
+                    code,
+                    reason: message,
+                    status,
+                }
+            }
         })
         .await
     }
@@ -270,8 +275,9 @@ impl Gate {
         finality: Finality,
     ) -> Settlement {
         let schedule = self.config.profile.retries.after(refusal.code.as_str());
-        let waits = Vec::from(schedule).into_iter();
-        let waits = waits.map(|wait| wait.max(waits::bounded(refusal.wait_min)));
+        let waits = Vec::from(schedule)
+            .into_iter()
+            .map(|wait| wait.max(waits::bounded(refusal.wait_min)));
         let after = |waits| RetryWaits::new(waits).map_or(Retry::Never, Retry::After);
         let retry = match refusal.retry {
             RetryAdvice::Stop => Retry::Never,
@@ -348,7 +354,8 @@ impl Gate {
         let key = &job.attempt.key;
         let invoice = &job.bill.invoice;
         self.refusals.reset_streak();
-        let (charged, earlier) = (charged.clone(), matches!(report, LedgerReport::Outcome(_)));
+        let charged = charged.clone();
+        let earlier = matches!(report, LedgerReport::Outcome(_));
         match self.repeat_settle(job, report, CHARGED_TRIES_MAX).await {
             Ok(status) => {
                 tracing::debug!(%invoice, %key, reference = %charged.reference, %status, "settled");

@@ -128,11 +128,9 @@ mod tests {
 
     #[test]
     fn no_charge_joins_a_search_that_is_full_sent_or_abandoned() {
-        let (searches, invoice) = (
-            SharedSearches::default(),
-            InvoiceId::new("inv-1").expect("an id"),
-        );
-        let joined = Vec::from_iter((0..11).map(|_| searches.join(&invoice, 10)));
+        let searches = SharedSearches::default();
+        let invoice = InvoiceId::new("inv-1").expect("an id");
+        let joined: Vec<_> = (0..11).map(|_| searches.join(&invoice, 10)).collect();
         assert_eq!((joined[0].close().len(), joined[10].close().len()), (10, 1));
         let late = searches.join(&invoice, 10);
         assert!(!Arc::ptr_eq(&late, &joined[10]));

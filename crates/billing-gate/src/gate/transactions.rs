@@ -35,11 +35,11 @@ impl Gate {
 
     /// Fails if the provider has no list of charges. Sends nothing.
     pub fn check_lists_charges(&self) -> Result<(), BooksError> {
-        match self.provider_has(SafeCall::ReadTransactions(&TransactionsQuery::Page(
-            PageQuery::FIRST,
-        ))) {
-            true => Ok(()),
-            false => Err(BooksError::CannotList(self.config.provider.clone())),
+        let query = TransactionsQuery::Page(PageQuery::FIRST);
+        if self.provider_has(SafeCall::ReadTransactions(&query)) {
+            Ok(())
+        } else {
+            Err(BooksError::CannotList(self.config.provider.clone()))
         }
     }
 
@@ -52,7 +52,10 @@ impl Gate {
     /// Looks up the charge with this id, or the newest charge of the payment object with this id.
     /// None: the provider has no such charge, or the charge has failed.
     pub async fn find_charge(&self, reference: &str) -> Result<Option<ProviderCharge>, BooksError> {
-        Ok(self.find_named_charge(reference).await?.map(|it| it.charge))
+        Ok(self
+            .find_named_charge(reference)
+            .await?
+            .map(|named| named.charge))
     }
 
     /// Looks a charge up as [`Gate::find_charge`] does, and also returns the ids of the invoice and
@@ -141,7 +144,7 @@ impl Gate {
         created: Range<u64>,
         mut found: impl FnMut(ProviderCharge),
     ) -> Result<(), BooksError> {
-        self.list_named_charges(created, |it| found(it.charge))
+        self.list_named_charges(created, |named| found(named.charge))
             .await
     }
 
@@ -153,8 +156,8 @@ impl Gate {
         mut found: impl FnMut(NamedCharge),
     ) -> Result<(), BooksError> {
         self.list(TransactionList::Charges, created.clone(), |page| {
-            let charges = page.charges.into_iter();
-            charges
+            page.charges
+                .into_iter()
                 .filter(|charge| created.contains(&charge.created))
                 .for_each(&mut found);
         })
@@ -196,9 +199,10 @@ impl Gate {
     /// charge needs an object, and the lists show that object.
     pub fn unseen_charge_possible_for(&self) -> Duration {
         let profile = &self.config.profile;
-        match profile.single_use_object && profile.cancel {
-            true => profile.look_up_lag,
-            false => profile.valid_for + profile.in_flight_max,
+        if profile.single_use_object && profile.cancel {
+            profile.look_up_lag
+        } else {
+            profile.valid_for + profile.in_flight_max
         }
     }
 
@@ -223,7 +227,8 @@ impl Gate {
             until: Some(created.end),
             ..PageQuery::FIRST
         };
-        let mut listings = FuturesUnordered::from_iter([read(first)]);
+        let mut listings = FuturesUnordered::new();
+        listings.push(read(first));
         while let Some((page, mut query)) = listings.next().await {
             // The test provider localstripe rejects a range of time, and fails on one for refunds.
             // In that case, read the whole list.
@@ -275,10 +280,12 @@ impl Gate {
             if charge.state == ChargeState::Disputed {
                 let disputes = self.read_returns(ReturnKind::Dispute, charge).await?;
                 let has = |state| disputes.iter().any(|dispute| dispute.state == state);
-                charge.state = match () {
-                    () if disputes.is_empty() || has(ReturnState::Open) => ChargeState::DisputeOpen,
-                    () if has(ReturnState::Final) => ChargeState::Disputed,
-                    () => ChargeState::Succeeded,
+                charge.state = if disputes.is_empty() || has(ReturnState::Open) {
+                    ChargeState::DisputeOpen
+                } else if has(ReturnState::Final) {
+                    ChargeState::Disputed
+                } else {
+                    ChargeState::Succeeded
                 };
             }
         }

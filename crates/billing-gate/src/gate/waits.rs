@@ -64,9 +64,9 @@ fn refused_for(history: &[AuditRecord], refused: &DeclineCode) -> Duration {
                 | What::DefaultMethodChosen
         ),
     };
-    let since = history.rsplit(|it| interrupts(&it.what)).next();
+    let since = history.rsplit(|record| interrupts(&record.what)).next();
     let first = (since.into_iter().flatten())
-        .find(|it| matches!(&it.what, What::NotCharged { code, .. } if code == refused));
+        .find(|record| matches!(&record.what, What::NotCharged { code, .. } if code == refused));
     let ends = first.zip(history.last());
     Duration::from_millis(ends.map_or(0, |(first, last)| first.at.ms_until(last.at)))
 }

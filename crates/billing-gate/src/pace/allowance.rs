@@ -53,11 +53,12 @@ impl RateAllowance {
         // Take the busier second, because a stall lowers the count of one second and also makes
         // requests arrive together.
         let used = before.max(last);
-        let left = match allowed >= 1.0 && before < KEPT_MIN && last < FULL_SPEED_MIN {
+        let left = if allowed >= 1.0 && before < KEPT_MIN && last < FULL_SPEED_MIN {
             // In a burst, `used` shows only which gate began first. Unequal allowances would last,
             // and the callers of the slowest gate would wait long after the others.
-            true => KEPT_MIN,
-            false => used.max(allowed * KEPT_MIN).min(allowed),
+            KEPT_MIN
+        } else {
+            used.max(allowed * KEPT_MIN).min(allowed)
         };
         let lowered = left - STEP_DOWN * left.sqrt();
         self.lowered_to = lowered.min(self.at(now)).max(self.min);

@@ -40,7 +40,8 @@ async fn an_urgent_request_takes_the_next_turn_and_the_limit_holds() {
     let run = join_all((0..40).map(|_| sent_ms(&pace, 0)));
     let calls = join_all((0..6_u64).map(async |nth| {
         // Two calls come at the same time.
-        let (at_ms, wait_ms) = (400 * (nth / 2 + 1), 43 * (nth % 2 + 1));
+        let at_ms = 400 * (nth / 2 + 1);
+        let wait_ms = 43 * (nth % 2 + 1);
         tokio::time::sleep(Duration::from_millis(at_ms)).await;
         let sent = urgently(sent_ms(&pace, 0)).await;
         assert!(sent <= at_ms + wait_ms, "call {nth} has left at {sent} ms");

@@ -277,7 +277,8 @@ pub enum ProviderAnswer {
     Read(ProviderRead),
     /// None: the customer has no default payment method.
     DefaultMethod(Option<String>),
-    /// The provider knows the key of this request with other parameters, and has not carried it out.
+    /// The provider knows the key of this request with other parameters, and has not carried it
+    /// out.
     OtherParameters,
     /// The response proves nothing. The text tells an operator why.
     Unclear(String),
@@ -350,18 +351,22 @@ impl Refusal {
             return self.message.clone();
         };
         let rejected = error.param.as_deref().unwrap_or("the request");
-        let what = match self.by_bank {
-            true => "the bank has declined the payment".to_owned(),
-            false => format!("the provider rejects {rejected}"),
+        let what = if self.by_bank {
+            "the bank has declined the payment".to_owned()
+        } else {
+            format!("the provider rejects {rejected}")
         };
-        let request = error.request_id.iter().map(|id| format!(", request {id}"));
-        let (code, request) = (&self.code, String::from_iter(request));
+        let request = error
+            .request_id
+            .as_ref()
+            .map_or(String::new(), |id| format!(", request {id}"));
+        let code = &self.code;
         bounded_detail(&format!("{what} ({code}{request})"))
     }
 
     /// Whether the provider does not know the customer.
     pub fn is_of_unknown_customer(&self) -> bool {
-        let param = self.error.as_ref().and_then(|it| it.param.as_deref());
+        let param = self.error.as_ref().and_then(|error| error.param.as_deref());
         param == Some("customer") && self.code.as_str() == "resource_missing"
     }
 

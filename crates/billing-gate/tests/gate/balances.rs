@@ -36,7 +36,8 @@ pub async fn lose_dispute(world: &World, payment: &str, amount: u64) {
     world.create(&path, &format!("amount={amount}")).await;
 }
 
-/// Charges `inv-1` until it has ended. Returns its status and the amounts in the provider's records.
+/// Charges `inv-1` until it has ended. Returns its status and the amounts in the provider's
+/// records.
 pub async fn collect(world: &World, gate: &Gate) -> (Status, Vec<u64>) {
     for _ in 0..5 {
         if matches!(world.status("inv-1"), Status::Pending | Status::InDoubt) {

@@ -84,7 +84,8 @@ async fn one_charge_by_key_while_keys_are_kept_and_at_most_one_without() {
         let gate = || promises.gate(&world, "tok_visa");
         let mut paid = 0;
         for invoice in charge_all(&world, seed, false, gate).await {
-            let (status, charged) = (world.status(&invoice), world.charged(&invoice));
+            let status = world.status(&invoice);
+            let charged = world.charged(&invoice);
             match status {
                 InvoiceStatus::Paid => assert_eq!(charged, 1, "{invoice}"),
                 InvoiceStatus::Review if !look_up => assert!(charged <= 1, "{invoice}"),

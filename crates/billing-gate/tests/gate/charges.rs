@@ -108,7 +108,8 @@ async fn a_profile_without_a_provider_and_a_live_key_in_plain_text_are_refused()
         Gate::new(Env::real(), config).map(|_| ())
     };
     // A new gate connects to nothing.
-    let (plain, encrypted) = ("http://127.0.0.1:1", "https://127.0.0.1:1");
+    let plain = "http://127.0.0.1:1";
+    let encrypted = "https://127.0.0.1:1";
     for (provider, key, live, url, refusal) in [
         ("manual", "sk_test_x", false, plain, "NoProvider"),
         ("stripe", "sk_live_x", false, plain, "LiveKeyWithoutLive"),

@@ -48,7 +48,7 @@ async fn a_transfer_after_the_attempt_began_stops_the_old_amount() {
                 .intents("status")
                 .await
                 .iter()
-                .all(|it| it == "canceled")
+                .all(|status| status == "canceled")
         );
         assert_eq!(collect(&world, &gate).await, (Status::Paid, vec![1000]));
     }
@@ -108,7 +108,7 @@ async fn a_debit_that_the_bank_refuses_is_not_presented_again_whatever_follows()
         );
         world.check(&gate, "inv-1", "pending: WAITING").await;
         world.clock.advance(Duration::from_secs(3_600));
-        let object = world.view("inv-1").object.map(|it| it.to_string());
+        let object = world.view("inv-1").object.map(|object| object.to_string());
         let path = format!("/v1/payment_intents/{}", object.unwrap_or_default());
         for event in events.split(", ") {
             match event {
@@ -156,8 +156,8 @@ async fn a_payment_that_an_operator_recorded_by_its_charge_counts_once() {
 async fn a_payment_that_was_lost_under_its_charges_id_does_not_undo_a_retry() {
     let (world, _, gate) = invoiced(true).await;
     complete_challenge(&world).await;
-    let charge = world.intents("latest_charge").await.remove(0);
-    let charge = charge.as_str().expect("an id");
+    let latest = world.intents("latest_charge").await.remove(0);
+    let charge = latest.as_str().expect("an id");
     world.transfer(charge, 1500);
     lose_dispute(&world, charge, 1500).await;
     let recorded = gate.record_payment(&world.desk, charge).await;

@@ -125,7 +125,8 @@ async fn a_worker_that_slept_while_another_one_charged_has_lost_its_lease() {
 async fn a_send_that_comes_an_hour_late_changes_nothing() {
     for forget in [false, true] {
         let world = World::with_invoice().await;
-        let (slow, fast) = (world.gate(VISA), world.gate(VISA));
+        let slow = world.gate(VISA);
+        let fast = world.gate(VISA);
         world.charge_late(&slow, &fast, "inv-1", forget).await;
         world.assert_paid_once("inv-1");
     }
@@ -174,7 +175,8 @@ async fn two_gates_with_one_token_and_two_objects_confirm_one() {
     let world = World::faulty("ignore_keys=true").await;
     world.submit("inv-1");
     let held = world.lease("inv-1");
-    let (first, second) = (world.gate(VISA), world.gate(VISA));
+    let first = world.gate(VISA);
+    let second = world.gate(VISA);
     let (stalled, wake) = world.places.stall("after_begin");
     let (end, ended) = tokio::sync::oneshot::channel();
     let late = async {

@@ -14,7 +14,8 @@ use crate::world::{VISA, World, id, summary};
 
 /// `inv-1` is Ana's. The gate reads `order_id`, and knows Ana and Ben.
 async fn shop(search_lag_s: u64, rate: Option<f64>) -> (World, Gate) {
-    let world = World::with(|it| it.search_lag = Duration::from_secs(search_lag_s)).await;
+    let world =
+        World::with(|settings| settings.search_lag = Duration::from_secs(search_lag_s)).await;
     world.submit("inv-1");
     let mut payers = Vec::new();
     for name in ["ana", "ben"] {
@@ -26,8 +27,10 @@ async fn shop(search_lag_s: u64, rate: Option<f64>) -> (World, Gate) {
         };
         payers.push((name.parse().expect("an id"), payer));
     }
-    let (mut config, mut settings) = (world.config(VISA), LookSettings::default());
-    (config.payers, config.rate) = (Payers::Listed(payers.into_iter().collect()), rate);
+    let mut config = world.config(VISA);
+    let mut settings = LookSettings::default();
+    config.payers = Payers::Listed(payers.into_iter().collect());
+    config.rate = rate;
     settings.invoice_key = "order_id".parse().ok();
     let gate = Gate::with_looks(world.env.clone(), config, settings).expect("a gate");
     (world, gate)
@@ -74,7 +77,8 @@ async fn the_search_and_an_event_agree_on_which_payment_counts() {
                 0
             };
             let (world, gate) = shop(lag_s, None).await;
-            let (payment, by_event) = (pay(&world, api, fields).await, world.restored());
+            let payment = pay(&world, api, fields).await;
+            let by_event = world.restored();
             by_event.submit("inv-2");
             world.submit("inv-2");
             gate.record_payment(&by_event.desk, &payment)
@@ -114,7 +118,7 @@ async fn at_the_rate_limit_a_direct_charge_is_found_if_it_is_new_old_or_behind_m
     // The last count needs more pages than one charge reads.
     for (age_s, newer) in [(0, 0), (7_200, 0), (0, 110), (0, 410)] {
         let (world, gate) = shop(600, Some(200.0)).await;
-        let invoices = Vec::from_iter((2..14).map(|number| format!("inv-{number}")));
+        let invoices: Vec<_> = (2..14).map(|number| format!("inv-{number}")).collect();
         for invoice in &invoices {
             world.submit(invoice);
             pay(&world, "charges", &format!("cus_ana order_id={invoice}")).await;
@@ -123,9 +127,9 @@ async fn at_the_rate_limit_a_direct_charge_is_found_if_it_is_new_old_or_behind_m
             pay(&world, "charges", "cus_ben").await;
         }
         world.clock.advance(Duration::from_secs(age_s));
-        let outcomes = join_all(invoices.iter().map(|it| world.run(&gate, it))).await;
-        let outcomes = Vec::from_iter(outcomes.iter().map(summary));
-        assert_eq!(outcomes, ["charged earlier: PAID"; 12], "{age_s} {newer}");
+        let outcomes = join_all(invoices.iter().map(|invoice| world.run(&gate, invoice))).await;
+        let summaries: Vec<_> = outcomes.iter().map(summary).collect();
+        assert_eq!(summaries, ["charged earlier: PAID"; 12], "{age_s} {newer}");
     }
 }
 
@@ -201,7 +205,8 @@ async fn a_refused_search_is_counted_and_a_failing_one_can_be_skipped() {
     ] {
         let (world, _) = shop(0, None).await;
         let proxy = Proxy::start(&world, Script::Reject("/search", status, json!({}))).await;
-        let (mut config, mut settings) = (world.config(VISA), LookSettings::default());
+        let mut config = world.config(VISA);
+        let mut settings = LookSettings::default();
         proxy.configure(&mut config, "stripe", "cus_ana", VISA);
         settings.skip_search = skip_search;
         let gate = Gate::with_looks(world.env.clone(), config, settings).expect("a gate");

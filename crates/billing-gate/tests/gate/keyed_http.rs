@@ -155,8 +155,10 @@ async fn without_live_the_key_or_the_url_must_prove_a_test() {
             ..config(&world, &format!("test_url = \"{TEST}/\""))
         };
         // A new gate connects to nothing.
-        let said = Gate::new(Env::real(), config).err();
-        let said = said.map(|error| error.to_string()).unwrap_or_default();
+        let said = Gate::new(Env::real(), config)
+            .err()
+            .map(|error| error.to_string())
+            .unwrap_or_default();
         assert!(
             said.contains(refusal) && said.is_empty() == refusal.is_empty(),
             "{url} {key} {live}: {said}"

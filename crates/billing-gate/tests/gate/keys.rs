@@ -266,7 +266,8 @@ async fn nothing_is_sent_after_the_window_or_under_a_lost_lease() {
 async fn a_late_send_changes_nothing_while_its_key_is_kept_and_is_not_silent_after() {
     for forget in [false, true] {
         let world = World::with_invoice().await;
-        let (slow, fast) = (ALL.gate(&world, VISA), ALL.gate(&world, VISA));
+        let slow = ALL.gate(&world, VISA);
+        let fast = ALL.gate(&world, VISA);
         world.charge_late(&slow, &fast, "inv-1", forget).await;
         if forget {
             // The request arrived after the provider forgot the key, so it charged again. Only a

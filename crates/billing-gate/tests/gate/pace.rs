@@ -1,5 +1,5 @@
-//! Gates charge at a sandbox with Stripe's live limits. Tokio's time is paused and the network is in
-//! memory, so the figures do not depend on the machine.
+//! Gates charge at a sandbox with Stripe's live limits. Tokio's time is paused and the network is
+//! in memory, so the figures do not depend on the machine.
 
 use std::cell::RefCell;
 use std::io;
@@ -62,9 +62,11 @@ struct MemoryNet(Witness, Arc<Mutex<StdRng>>);
 
 impl Net for MemoryNet {
     fn connect(&self, _: &str) -> BoxFuture<'static, io::Result<BoxIo>> {
-        let (net, (client, server)) = (self.clone(), tokio::io::duplex(1 << 16));
+        let net = self.clone();
+        let (client, server) = tokio::io::duplex(1 << 16);
         let service = service_fn(move |request: Request<Incoming>| {
-            let (sandbox, delay_ms) = (net.0.clone(), net.1.lock().random_range(11..20));
+            let sandbox = net.0.clone();
+            let delay_ms = net.1.lock().random_range(11..20);
             async move {
                 let (mut parts, body) = request.into_parts();
                 let body = body.collect().await.expect("a body").to_bytes();
@@ -88,9 +90,11 @@ impl Net for MemoryNet {
 }
 
 /// Charges one invoice of each customer, to `method` or else to their default. Returns the used
-/// fraction of Stripe's limit, from the first charge to the last, and the fraction of refused requests.
+/// fraction of Stripe's limit, from the first charge to the last, and the fraction of refused
+/// requests.
 async fn charge_all(gates: usize, method: &str) -> (f64, f64) {
-    let (world, mut env) = (World::new().await, Env::real());
+    let world = World::new().await;
+    let mut env = Env::real();
     env.clock = Arc::new(PausedClock(Instant::now(), env.clock.boottime()));
     env.random = Arc::new(Seeded(Mutex::new(StdRng::seed_from_u64(0))));
     let settings = Settings {
@@ -102,9 +106,10 @@ async fn charge_all(gates: usize, method: &str) -> (f64, f64) {
     sandbox.configure("/_config/faults", FAULTS).expect("valid");
     let random = Arc::new(Mutex::new(StdRng::seed_from_u64(0)));
     env.net = Arc::new(MemoryNet(sandbox.clone(), random));
-    let ids = Vec::from_iter((0..INVOICES).map(|nth| format!("cus_{nth}")));
+    let ids: Vec<_> = (0..INVOICES).map(|nth| format!("cus_{nth}")).collect();
     let mut config = world.config("");
-    (config.rate, config.profile.rate_test) = (Some(100.0), config.profile.rate_live);
+    config.rate = Some(100.0);
+    config.profile.rate_test = config.profile.rate_live;
     let payer = |id: &String| Payer {
         provider_customer: Some(id.clone()),
         payment_method: method.to_owned(),
@@ -122,7 +127,8 @@ async fn charge_all(gates: usize, method: &str) -> (f64, f64) {
     };
     join_all(ids.chunks(INVOICES / gates).map(async |ids| {
         let gate = Gate::new(env.clone(), config.clone()).expect("a gate");
-        let (mut ids, mut running) = (ids.iter(), FuturesUnordered::new());
+        let mut ids = ids.iter();
+        let mut running = FuturesUnordered::new();
         // Admits charges as the worker does.
         while ids.len() + running.len() > 0 {
             let wanted = gate.concurrency_wanted().min(CONNECTIONS_MAX);
@@ -146,7 +152,8 @@ async fn charge_all(gates: usize, method: &str) -> (f64, f64) {
     )
 }
 
-/// A charge takes 4.2 of the account's 100 requests a second, which allows 95.2 % without any margin.
+/// A charge takes 4.2 of the account's 100 requests a second, which allows 95.2 % without any
+/// margin.
 #[tokio::test(start_paused = true)]
 async fn a_run_with_default_methods_uses_93_percent_of_the_limit_and_is_never_refused() {
     let (used, refused) = charge_all(1, "").await;

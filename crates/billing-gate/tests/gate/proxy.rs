@@ -80,8 +80,11 @@ impl Proxy {
 
     /// The URLs of the searches for several invoices.
     pub fn shared_searches(&self) -> Vec<String> {
-        let urls = self.requests().into_iter().map(|it| it["url"].to_string());
-        urls.filter(|url| url.contains("+OR+")).collect()
+        self.requests()
+            .into_iter()
+            .map(|request| request["url"].to_string())
+            .filter(|url| url.contains("+OR+"))
+            .collect()
     }
 
     pub fn requests(&self) -> Vec<Value> {
@@ -94,14 +97,14 @@ impl Proxy {
     ) -> Result<Response<String>, Infallible> {
         let (mut head, body) = request.into_parts();
         // Without this header the sandbox holds back no request, like any other provider.
-        let race = head.headers.remove("sandbox-race");
-        let race = race.as_ref().and_then(|it| it.to_str().ok());
+        let race_header = head.headers.remove("sandbox-race");
+        let race = race_header.as_ref().and_then(|value| value.to_str().ok());
         let body = body.collect().await.expect("a body").to_bytes();
         self.requests.lock().push(json!({
             "method": head.method.as_str(),
             "url": head.uri.to_string(),
             "body": String::from_utf8_lossy(&body),
-            "version": head.headers.get("stripe-version").and_then(|it| it.to_str().ok()),
+            "version": head.headers.get("stripe-version").and_then(|value| value.to_str().ok()),
             "race": race,
         }));
         while matches!(self.script, Script::HoldUntil(count) if self.requests().len() < count) {
@@ -109,7 +112,12 @@ impl Proxy {
         }
         if let (Script::RefuseRivals(code), Some(race)) = (&self.script, race) {
             let requests = self.requests();
-            if requests.iter().filter(|it| it["race"] == race).count() > 1 {
+            if requests
+                .iter()
+                .filter(|request| request["race"] == race)
+                .count()
+                > 1
+            {
                 let error = json!({ "error": { "type": "invalid_request_error", "code": code } });
                 return Ok(respond(429, error.to_string()));
             }

@@ -25,12 +25,16 @@ async fn check<const N: usize>(
     let mut config = world.config("");
     config.endpoint = Endpoint::plain(&proxy.address).expect("an address");
     let options = CheckOptions::new(Currency::new("USD").expect("a currency"));
-    let report = check_assumptions(env, config, options, || false).await;
-    let report = report.expect("the check begins");
+    let report = check_assumptions(env, config, options, || false)
+        .await
+        .expect("the check begins");
     assert!(report.left_behind.is_empty(), "{report}");
     names.map(|name| {
-        let row = report.assumptions.iter().find(|row| row.name == name);
-        let row = row.expect("a row with this name");
+        let row = report
+            .assumptions
+            .iter()
+            .find(|row| row.name == name)
+            .expect("a row with this name");
         (row.verdict, row.detail.clone().unwrap_or_default())
     })
 }

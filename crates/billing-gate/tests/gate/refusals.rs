@@ -225,7 +225,8 @@ async fn an_unknown_rejection_fails_no_invoice_and_the_tenth_customer_stops_the_
     let removed = world.gate("pm_sandbox_detached");
     // Each customer has two invoices.
     for number in 0..22 {
-        let (customer, invoice) = (format!("c{}", number / 2), format!("inv-{number}"));
+        let customer = format!("c{}", number / 2);
+        let invoice = format!("inv-{number}");
         world.submit_for(&customer, &invoice, 1500, "EUR");
         let expected = if number == 18 {
             "key refused"

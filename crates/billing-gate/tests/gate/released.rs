@@ -96,7 +96,8 @@ async fn an_object_that_excludes_the_customers_wallet_is_replaced() {
 #[tokio::test]
 async fn an_order_with_an_unknown_parameter_is_left_to_a_gate_that_knows_it() {
     let mut order = v1::Order::default();
-    (order.payment_method, order.details) = (VISA.into(), "level4[a]=1".into());
+    order.payment_method = VISA.into();
+    order.details = "level4[a]=1".into();
     for (other_gate_dies_at, outcome, charges) in [
         (None, "postponed", 0),
         (Some("before_send"), "nothing found: IN_DOUBT", 0),

@@ -14,7 +14,8 @@ async fn paced_gate(world: &World, proxy: &Proxy, profile: &str) -> Gate {
     let customer = world.customer("").await;
     world.gate_with("", |config| {
         proxy.configure(config, profile, &customer, VISA);
-        (config.rate, config.profile.request_timeout) = (Some(50.0), Duration::from_secs(120));
+        config.rate = Some(50.0);
+        config.profile.request_timeout = Duration::from_secs(120);
     })
 }
 
@@ -32,7 +33,7 @@ async fn check_each_is_paid_once(profile: &str, script: Script) -> usize {
     let world = World::new().await;
     let proxy = Proxy::start(&world, script).await;
     let gate = paced_gate(&world, &proxy, profile).await;
-    let invoices = Vec::from_iter((0..12).map(|number| format!("inv\"{number}\\")));
+    let invoices: Vec<_> = (0..12).map(|number| format!("inv\"{number}\\")).collect();
     for (number, invoice) in invoices.iter().enumerate() {
         submit(&world, invoice, number % 3 > 0).await;
     }
@@ -58,7 +59,8 @@ async fn a_shared_search_that_is_cut_off_hides_no_payment() {
     let cut_off = Script::Edit(|answer| {
         if answer["object"] == "search_result" && answer["data"][0].is_object() {
             let found = answer["data"].as_array_mut().expect("a list");
-            let (all, first) = (found.len(), found[0]["metadata"]["invoice_id"].clone());
+            let all = found.len();
+            let first = found[0]["metadata"]["invoice_id"].clone();
             found.retain(|payment| payment["metadata"]["invoice_id"] == first);
             answer["has_more"] = json!(found.len() < all);
         }
@@ -76,12 +78,14 @@ async fn a_sent_search_takes_no_new_charge_and_outlives_the_charge_that_sent_it(
     let world = World::new().await;
     let proxy = Proxy::start(&world, Script::StallSharedSearch).await;
     let gate = paced_gate(&world, &proxy, "stripe").await;
-    let invoices = Vec::from_iter((10..22).map(|number| format!("inv-{number}")));
+    let invoices: Vec<_> = (10..22).map(|number| format!("inv-{number}")).collect();
     for invoice in &invoices {
         submit(&world, invoice, true).await;
     }
-    let charges = invoices.iter().map(|it| abortable(world.run(&gate, it)));
-    let (charges, handles): (Vec<_>, Vec<_>) = charges.unzip();
+    let (charges, handles): (Vec<_>, Vec<_>) = invoices
+        .iter()
+        .map(|invoice| abortable(world.run(&gate, invoice)))
+        .unzip();
     let meanwhile = async {
         proxy.stalled.notified().await;
         submit(&world, "late", true).await;
@@ -89,13 +93,13 @@ async fn a_sent_search_takes_no_new_charge_and_outlives_the_charge_that_sent_it(
         // The charge that has sent the search stands first in its query.
         let url = proxy.shared_searches().remove(0);
         let (first, _) = url.split_once("+OR+").expect("two clauses");
-        let sender = invoices.iter().position(|it| first.contains(it));
+        let sender = invoices.iter().position(|invoice| first.contains(invoice));
         handles[sender.expect("an invoice")].abort();
     };
     let all = async { tokio::join!(join_all(charges), meanwhile).0 };
     let outcomes = tokio::time::timeout(Duration::from_secs(60), all)
         .await
         .expect("no charge waits for ever");
-    let outcomes = Vec::from_iter(outcomes.iter().flatten().map(summary));
-    assert_eq!(outcomes, ["charged earlier: PAID"; 11]);
+    let summaries: Vec<_> = outcomes.iter().flatten().map(summary).collect();
+    assert_eq!(summaries, ["charged earlier: PAID"; 11]);
 }

@@ -10,7 +10,7 @@ use crate::world::{VISA, World};
 const BY_DEBIT: &str = "confirm=true&payment_method=pm_usBankAccount_processing";
 
 async fn pay(world: &World, customer: &str, named: &str, amount: u64, how: &str) -> String {
-    let named = String::from_iter(form_urlencoded::byte_serialize(named.as_bytes()));
+    let named: String = form_urlencoded::byte_serialize(named.as_bytes()).collect();
     let form = format!("amount={amount}&currency=eur&customer={customer}&{how}");
     let form = format!("{form}&metadata[invoice_id]={named}");
     world.create("/v1/payment_intents", &form).await

@@ -27,8 +27,11 @@ async fn requests_of(profile: &str) -> Vec<Value> {
     gate.check_provider().await.expect("reached");
     world.submit("inv-1");
     world.check_paid_once(&gate, "inv-1").await;
-    let charge = gate.find_charge(&world.reference("inv-1")).await;
-    let charge = charge.expect("read").expect("found");
+    let charge = gate
+        .find_charge(&world.reference("inv-1"))
+        .await
+        .expect("read")
+        .expect("found");
     let refund = format!("charge={}&amount=100", charge.id);
     world.create("/v1/refunds", &refund).await;
     let recorded = gate.record_payment(&world.desk, charge.reference()).await;

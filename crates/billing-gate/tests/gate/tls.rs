@@ -9,11 +9,16 @@ use crate::world::{VISA, World};
 #[tokio::test]
 async fn a_live_key_charges_over_tls() {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
-    let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+    let certificate = made.cert.pem();
+    let key = made.signing_key.serialize_pem();
     let authority = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&authority, &certificate).expect("written");
     let tls = Tls::from_pem(certificate.as_bytes(), key.as_bytes()).expect("they fit");
-    let world = World::with(|settings| (settings.tls, settings.live) = (Some(tls), true)).await;
+    let world = World::with(|settings| {
+        settings.tls = Some(tls);
+        settings.live = true;
+    })
+    .await;
     let port = world.sandbox.local_addr().port();
     let gate = world.gate_with(VISA, |config| {
         config.endpoint = format!("https://localhost:{port}").parse().expect("a URL");

@@ -13,12 +13,15 @@ const DAY: Duration = Duration::from_secs(86_400);
 
 /// Returns the object of the form, or the outcome.
 async fn pay_now(world: &World, gate: &Gate, customer: &str) -> String {
-    let (invoice, terms) = (id("inv-1"), gate.customer_terms().into());
+    let invoice = id("inv-1");
+    let terms = gate.customer_terms().into();
     let open = OpenCustomerAttempt { invoice, terms };
     world.desk.accept(Command::OpenCustomerAttempt(open));
     let held = world.try_lease("inv-1").expect("free");
-    let form = gate.offer_to_customer(&world.desk, &held, &held.bill, Some(customer), "");
-    let form = form.await.inspect(|_| world.release(&held));
+    let form = gate
+        .offer_to_customer(&world.desk, &held, &held.bill, Some(customer), "")
+        .await
+        .inspect(|_| world.release(&held));
     form.map_or_else(|outcome| summary(&outcome), |form| form.object.to_string())
 }
 

@@ -333,7 +333,7 @@ impl World {
         let address = self.sandbox.local_addr().to_string();
         let response = request.bearer("sk_test_gate").send(&address).await;
         response
-            .and_then(|it| it.json())
+            .and_then(|response| response.json())
             .expect("a response in JSON")
     }
 
@@ -376,8 +376,13 @@ impl World {
     pub async fn intents(&self, field: &str) -> Vec<Value> {
         let list = Request::new("GET /v1/payment_intents?limit=100");
         let list = self.call(list).await;
-        let intents = list["data"].as_array().expect("a list").iter().rev();
-        intents.map(|intent| intent[field].clone()).collect()
+        list["data"]
+            .as_array()
+            .expect("a list")
+            .iter()
+            .rev()
+            .map(|intent| intent[field].clone())
+            .collect()
     }
 
     /// The provider has these faults from now on, and no others. The text is the form of the
@@ -647,16 +652,25 @@ impl World {
     /// How often the provider has charged the invoice.
     pub fn charged(&self, invoice: &str) -> usize {
         let books = self.sandbox.witness().books();
-        let rows = books["invoices"][invoice].as_array().into_iter().flatten();
-        rows.filter(|row| row[3] == "succeeded").count()
+        books["invoices"][invoice]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter(|row| row[3] == "succeeded")
+            .count()
     }
 
-    /// The amounts that the provider has charged for `inv-1`, and that no bank has taken back whole.
+    /// The amounts that the provider has charged for `inv-1`, and that no bank has taken back
+    /// whole.
     pub fn amounts(&self) -> Vec<u64> {
         let books = self.sandbox.witness().books();
-        let rows = books["invoices"]["inv-1"].as_array().into_iter().flatten();
-        let succeeded = rows.filter(|row| row[3] == "succeeded");
-        succeeded.filter_map(|row| row[1].as_u64()).collect()
+        books["invoices"]["inv-1"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter(|row| row[3] == "succeeded")
+            .filter_map(|row| row[1].as_u64())
+            .collect()
     }
 
     /// A total in the provider's books, such as `payment_intents` or `charges`. Declined charges

@@ -40,8 +40,9 @@ impl EchoedField {
     /// Returns the field's value in the payment, converted by `read`. None: the payment has no
     /// value that `read` accepts.
     pub fn find<T>(&self, payment: &Value, read: impl Fn(&Value) -> Option<T>) -> Option<T> {
-        let mut pointers = self.pointers.iter();
-        pointers.find_map(|pointer| payment.pointer(pointer).and_then(&read))
+        self.pointers
+            .iter()
+            .find_map(|pointer| payment.pointer(pointer).and_then(&read))
     }
 
     /// Returns the value as `find` does, but fails if the profile names the field and the payment
@@ -61,8 +62,9 @@ impl EchoedField {
 /// Returns the JSON pointers to all strings in the template that equal the placeholder.
 fn pointers_to(template: &Value, placeholder: &str) -> Vec<String> {
     let below = |name: String, value| {
-        let rests = pointers_to(value, placeholder).into_iter();
-        rests.map(move |rest| format!("/{name}{rest}"))
+        pointers_to(value, placeholder)
+            .into_iter()
+            .map(move |rest| format!("/{name}{rest}"))
     };
     match template {
         Value::String(text) if text == placeholder => vec![String::new()],

@@ -130,9 +130,11 @@ impl KeyedHttp {
             None => Currency::new(&charge.currency).map_err(|error| error.to_string())?,
         };
         let whole_number = |value: &Value| text_or_number(value)?.parse::<u64>().ok();
-        let taken = self.amount.require(payment, whole_number)?;
         // Without an amount the ledger takes that of the attempt.
-        let taken = taken.or((charge.amount > 0).then_some(charge.amount));
+        let taken = self
+            .amount
+            .require(payment, whole_number)?
+            .or((charge.amount > 0).then_some(charge.amount));
         let amount = taken.map(|taken| {
             let minor = self.units.to_minor(taken, currency);
             minor
@@ -155,9 +157,10 @@ impl KeyedHttp {
                 .map(plain_text)
         };
         let code = text(&self.api.decline_code).unwrap_or_else(|| "declined".to_owned());
-        let retry = match self.api.final_codes.contains(&code) {
-            true => RetryAdvice::Stop,
-            false => RetryAdvice::TryLater,
+        let retry = if self.api.final_codes.contains(&code) {
+            RetryAdvice::Stop
+        } else {
+            RetryAdvice::TryLater
         };
         Refusal {
             message: text(&self.api.decline_message)
@@ -263,11 +266,14 @@ fn fill_text(template: &str, names: &[(&str, &str)]) -> String {
 impl Provider for KeyedHttp {
     fn headers(&self, key: &SecretKey) -> Result<HeaderMap, http::Error> {
         let authorization = key.authorization(&self.api.authorization)?;
-        Ok(HeaderMap::from_iter([(AUTHORIZATION, authorization)]))
+        let mut headers = HeaderMap::new();
+        headers.insert(AUTHORIZATION, authorization);
+        Ok(headers)
     }
 
     fn params(&self, bill: &Bill, payer: &Payer) -> Result<ChargeParams, Refusal> {
-        let (minor, currency) = (bill.amount.get(), bill.currency);
+        let minor = bill.amount.get();
+        let currency = bill.currency;
         let amount = self.units.to_provider(minor, currency).ok_or_else(|| {
             let decimals = self.units.decimals(currency);
             Refusal::not_chargeable(&format!(
@@ -308,10 +314,15 @@ impl Provider for KeyedHttp {
                 let key = context.key?.to_string();
                 let in_json = Value::from(key.as_str()).to_string();
                 let unquoted = in_json.strip_prefix('"')?.strip_suffix('"')?;
-                // In JSON the placeholder is an escape. After an escaped backslash it is users' text.
-                let parts = context.charge.confirm.split(r"\\");
-                let parts = parts.map(|part| part.replace(r"\u0001", unquoted));
-                let body = Vec::from_iter(parts).join(r"\\");
+                // In JSON the placeholder is an escape. After an escaped backslash it is users'
+                // text.
+                let body = context
+                    .charge
+                    .confirm
+                    .split(r"\\")
+                    .map(|part| part.replace(r"\u0001", unquoted))
+                    .collect::<Vec<_>>()
+                    .join(r"\\");
                 let mut headers = HeaderMap::new();
                 let value = HeaderValue::from_str(&key).ok()?;
                 headers.insert(self.idempotency_header.clone(), value);
@@ -440,8 +451,9 @@ pub(crate) mod tests {
             charge: &charge(&provider, invoice, "EUR"),
             key: Some(&key),
         };
-        let request = provider.request(Money(MoneyCall::ChargeByKey), context);
-        let request = request.expect("it charges");
+        let request = provider
+            .request(Money(MoneyCall::ChargeByKey), context)
+            .expect("it charges");
         let body = serde_json::from_slice(&request.body).expect("JSON");
         (request, body)
     }

@@ -37,8 +37,10 @@ impl ProviderUnits {
 
     /// Returns the provider's decimals of the currency: those in the profile, or else ISO 4217's.
     pub fn decimals(&self, currency: Currency) -> u32 {
-        let stated = self.0.get(&currency).copied();
-        stated.unwrap_or_else(|| currency.decimals())
+        self.0
+            .get(&currency)
+            .copied()
+            .unwrap_or_else(|| currency.decimals())
     }
 
     /// Converts minor units into the provider's unit. None: the provider cannot express the amount
@@ -56,9 +58,10 @@ impl ProviderUnits {
 
 fn rescale(amount: u64, from_decimals: u32, to_decimals: u32) -> Option<u64> {
     let factor = 10_u64.pow(from_decimals.abs_diff(to_decimals));
-    match to_decimals >= from_decimals {
-        true => amount.checked_mul(factor),
-        false => amount.is_multiple_of(factor).then_some(amount / factor),
+    if to_decimals >= from_decimals {
+        amount.checked_mul(factor)
+    } else {
+        amount.is_multiple_of(factor).then_some(amount / factor)
     }
 }
 

@@ -16,10 +16,12 @@ pub fn to_stripe(amount_minor: u64, currency: &str) -> Result<u64, String> {
             .checked_mul(100)
             .ok_or_else(|| format!("{amount_minor} {currency} is too large"));
     }
-    let divisor = match () {
-        () if BY_HUNDRED.contains(&currency) => 100,
-        () if TENS_ONLY.contains(&currency) => 10,
-        () => 1,
+    let divisor = if BY_HUNDRED.contains(&currency) {
+        100
+    } else if TENS_ONLY.contains(&currency) {
+        10
+    } else {
+        1
     };
     if !amount_minor.is_multiple_of(divisor) {
         return Err(format!(

@@ -31,7 +31,8 @@ pub(super) struct RawList<T> {
 /// Returns the headers of every request to Stripe.
 pub(super) fn headers(key: &SecretKey, api_version: &str) -> Result<HeaderMap, http::Error> {
     let authorization = key.authorization("Bearer {key}")?;
-    let mut headers = HeaderMap::from_iter([(AUTHORIZATION, authorization)]);
+    let mut headers = HeaderMap::new();
+    headers.insert(AUTHORIZATION, authorization);
     if !api_version.is_empty() {
         headers.insert(STRIPE_VERSION, HeaderValue::from_str(api_version)?);
     }
@@ -41,9 +42,10 @@ pub(super) fn headers(key: &SecretKey, api_version: &str) -> Result<HeaderMap, h
 /// Reads the hints in a response's headers and in its error, such as whether Stripe has replayed a
 /// stored response.
 pub fn hints(response: &HttpResponse) -> ResponseHints {
-    let body = match response.status.is_success() {
-        true => serde_json::Value::Null,
-        false => serde_json::from_slice(&response.body).unwrap_or_default(),
+    let body = if response.status.is_success() {
+        serde_json::Value::Null
+    } else {
+        serde_json::from_slice(&response.body).unwrap_or_default()
     };
     let error = &body["error"];
     ResponseHints {
@@ -122,14 +124,17 @@ pub(super) fn search_path(
     values: &[impl ToString],
     limit: u32,
 ) -> String {
-    let clauses = values.iter().flat_map(|value| {
-        // Stripe's query language escapes quotes and backslashes with a backslash.
-        let quoted = value.to_string().replace('\\', "\\\\").replace('"', "\\\"");
-        fields
-            .iter()
-            .map(move |field| format!("metadata[\"{field}\"]:\"{quoted}\""))
-    });
-    let query = Vec::from_iter(clauses).join(" OR ");
+    let query = values
+        .iter()
+        .flat_map(|value| {
+            // Stripe's query language escapes quotes and backslashes with a backslash.
+            let quoted = value.to_string().replace('\\', "\\\\").replace('"', "\\\"");
+            fields
+                .iter()
+                .map(move |field| format!("metadata[\"{field}\"]:\"{quoted}\""))
+        })
+        .collect::<Vec<_>>()
+        .join(" OR ");
     format!("{path}/search?limit={limit}&query={}", path_segment(&query))
 }
 
@@ -152,10 +157,12 @@ pub(super) fn read(query: &ReadQuery) -> HttpRequest {
 /// Returns the status and the body of an application's read. Fails unless the body is a JSON
 /// object.
 pub(super) fn interpret_read(response: &HttpResponse) -> Result<ProviderAnswer, String> {
-    let (status, body) = (response.status, response.json::<serde_json::Value>()?);
-    match body.is_object() {
-        true => Ok(ProviderAnswer::Read(ProviderRead { status, body })),
-        false => Err(response.describe_unreadable()),
+    let status = response.status;
+    let body = response.json::<serde_json::Value>()?;
+    if body.is_object() {
+        Ok(ProviderAnswer::Read(ProviderRead { status, body }))
+    } else {
+        Err(response.describe_unreadable())
     }
 }
 
@@ -197,9 +204,10 @@ pub(super) fn default_method(
     let method = id_of(&raw.invoice_settings.default_payment_method);
     let source = id_of(&raw.default_source);
     // Stripe's own invoices prefer the payment method. The Charges API needs a source.
-    let method = match has_intents {
-        true => method.or(source),
-        false => source.or(method),
+    let method = if has_intents {
+        method.or(source)
+    } else {
+        source.or(method)
     };
     Ok(ProviderAnswer::DefaultMethod(
         method.filter(|_| !raw.deleted),

@@ -155,9 +155,10 @@ fn interpret_charge(
         return interpret_refusal(response).map(ProviderAnswer::Refused);
     }
     let raw: RawCharge = response.json()?;
-    match raw.was_made_with(key) {
-        true => raw.state(),
-        false => Err(format!("{} was not made with the key {key}", raw.id)),
+    if raw.was_made_with(key) {
+        raw.state()
+    } else {
+        Err(format!("{} was not made with the key {key}", raw.id))
     }
 }
 
@@ -174,8 +175,12 @@ fn interpret_search(
         return Err("the search found more than one page of charges with one key".to_owned());
     }
     // Stripe's search ignores case, but keys differ by case.
-    let ours = list.data.iter().filter(|charge| charge.was_made_with(key));
-    let charges: Result<Vec<ProviderAnswer>, String> = ours.map(RawCharge::state).collect();
+    let charges: Result<Vec<ProviderAnswer>, String> = list
+        .data
+        .iter()
+        .filter(|charge| charge.was_made_with(key))
+        .map(RawCharge::state)
+        .collect();
     charges.map(ProviderAnswer::of_all_charges)
 }
 

@@ -134,8 +134,11 @@ impl RawError {
     /// Reads the error as a decline of a charge. None: this is another kind of error.
     pub fn declined(&self) -> Option<Refusal> {
         // A returned bank debit is not always a `card_error`, and may have no code.
-        let code = self.decline_code.as_deref().or(self.code.as_deref());
-        let code = code.or(self.is_debit().then_some("debit_returned"))?;
+        let code = self
+            .decline_code
+            .as_deref()
+            .or(self.code.as_deref())
+            .or(self.is_debit().then_some("debit_returned"))?;
         let declined = matches!(self.kind.as_str(), "card_error" | "")
             || self.decline_code.is_some()
             || self.is_debit()
@@ -166,15 +169,17 @@ impl RawError {
     /// Returns the advice for an error whose cause is in the merchant's account. None: the cause is
     /// elsewhere.
     pub fn merchant_advice(&self) -> Option<RetryAdvice> {
-        let mut codes = self.code.iter().chain(&self.decline_code);
-        codes.find_map(|code| match code.as_str() {
-            code if refusal_kind(code, true) == RefusalKind::Account => {
-                Some(RetryAdvice::CorrectAccount)
-            }
-            code => NOT_OFFERED
-                .contains(&code)
-                .then_some(RetryAdvice::NotOffered),
-        })
+        self.code
+            .iter()
+            .chain(&self.decline_code)
+            .find_map(|code| match code.as_str() {
+                code if refusal_kind(code, true) == RefusalKind::Account => {
+                    Some(RetryAdvice::CorrectAccount)
+                }
+                code => NOT_OFFERED
+                    .contains(&code)
+                    .then_some(RetryAdvice::NotOffered),
+            })
     }
 
     /// Whether the payment method is a bank debit, such as `sepa_debit`, `bacs_debit`,
@@ -197,7 +202,10 @@ impl RawError {
             return None;
         }
         let message = self.message.as_deref().unwrap_or_default();
-        if let Some((_, code, retry)) = BY_MESSAGE.iter().find(|it| message.contains(it.0)) {
+        if let Some((_, code, retry)) = BY_MESSAGE
+            .iter()
+            .find(|(words, ..)| message.contains(words))
+        {
             return Some(self.refusal(code, false, *retry));
         }
         let is_of_sum = matches!(self.param.as_deref(), Some("amount" | "currency"));
@@ -243,7 +251,7 @@ impl RawError {
         let advice = self
             .network_advice_code
             .as_ref()
-            .and_then(|it| it.parse::<u64>().ok());
+            .and_then(|code| code.parse::<u64>().ok());
         let hours = match (brand.unwrap_or("mastercard"), advice) {
             ("mastercard", Some(3 | 21)) | ("visa", Some(1)) => return None,
             ("mastercard", Some(24)) => 1,
@@ -298,10 +306,13 @@ mod tests {
         for line in lines.filter(|line| !line.starts_with('#')) {
             let (expected, json) = line.split_once(" | ").expect("two columns");
             let error: RawError = serde_json::from_str(json).expect("an error");
-            let read = error.refused_request().or_else(|| error.declined());
-            let read = read.expect("a refusal");
+            let read = error
+                .refused_request()
+                .or_else(|| error.declined())
+                .expect("a refusal");
             let kind = refusal_kind(read.code.as_str(), true);
-            let (code, hours) = (read.code, read.wait_min.as_secs() / 3_600);
+            let code = read.code;
+            let hours = read.wait_min.as_secs() / 3_600;
             assert_eq!(
                 format!("{code} {kind:?} {:?} {hours}h", read.retry),
                 expected

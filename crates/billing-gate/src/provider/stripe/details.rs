@@ -23,8 +23,8 @@ const LEVEL3: &str = "level3";
 /// Newer versions of Stripe's API have this instead of `METHOD_TYPES`.
 const ALLOWED_METHOD_TYPES: &str = "allowed_payment_method_types";
 
-/// A description, a receipt address and metadata, by Stripe's names for them. They are personal data,
-/// so there is no `Debug`.
+/// A description, a receipt address and metadata, by Stripe's names for them. They are personal
+/// data, so there is no `Debug`.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ChargeDetails(BTreeMap<String, String>);
 
@@ -52,7 +52,7 @@ impl ChargeDetails {
                 .strip_prefix('[')?
                 .strip_suffix(']')
         };
-        let count = |list| self.0.keys().filter(|it| it.starts_with(list)).count();
+        let count = |list| self.0.keys().filter(|key| key.starts_with(list)).count();
         let mut stored = name.to_owned();
         let type_index = in_brackets(METHOD_TYPES).or(in_brackets(ALLOWED_METHOD_TYPES));
         let max = match (name, in_brackets("metadata"), type_index) {
@@ -75,7 +75,7 @@ impl ChargeDetails {
                 }
                 METADATA_VALUE_MAX
             }
-            (_, _, Some(index)) if index.bytes().all(|it| it.is_ascii_digit()) => {
+            (_, _, Some(index)) if index.bytes().all(|byte| byte.is_ascii_digit()) => {
                 stored = format!("{METHOD_TYPES}[{}]", count(METHOD_TYPES));
                 METADATA_KEY_MAX
             }
@@ -87,9 +87,10 @@ impl ChargeDetails {
         if !value.is_empty() {
             self.0.insert(stored, value.to_owned());
         }
-        match self.encode().len() <= DETAILS_BYTES_MAX {
-            true => Ok(()),
-            false => Err(bad("makes the details longer than 4,096 bytes in all")),
+        if self.encode().len() <= DETAILS_BYTES_MAX {
+            Ok(())
+        } else {
+            Err(bad("makes the details longer than 4,096 bytes in all"))
         }
     }
 

@@ -129,10 +129,13 @@ impl RawIntent {
                 let currency = self.currency.to_uppercase();
                 PaymentState::Charged(charged(&self.id, self.amount_received, &currency)?)
             }
-            "requires_action" if self.awaits_transfer() => match self.is_part_paid() {
-                true => PaymentState::Processing,
-                false => PaymentState::AwaitsTransfer,
-            },
+            "requires_action" if self.awaits_transfer() => {
+                if self.is_part_paid() {
+                    PaymentState::Processing
+                } else {
+                    PaymentState::AwaitsTransfer
+                }
+            }
             "requires_action" if !self.awaits_bank() => PaymentState::AwaitsCustomer,
             "processing" | "requires_action" | "requires_capture" => PaymentState::Processing,
             "requires_payment_method" | "requires_confirmation" => PaymentState::Confirmable,
@@ -223,7 +226,8 @@ mod tests {
         let response = HttpResponse::with(status, body);
         let object = ObjectId::new("pi_1").expect("an id");
         let mut charge = ChargeParams::NONE;
-        (charge.amount, charge.currency) = (1500, "USD".to_owned());
+        charge.amount = 1500;
+        charge.currency = "USD".to_owned();
         interpret(&response, Some(&object), &charge)
     }
 

@@ -67,12 +67,15 @@ impl InvoiceKeys {
         customer: Option<&str>,
     ) -> PaymentMetadata {
         let get = |key: &str| metadata.get(key).filter(|text| !text.is_empty());
-        let invoices = self.iter().filter_map(get);
-        let mut invoices = invoices.map(|it| InvoiceId::respell(it.trim()));
+        let mut invoices = self
+            .iter()
+            .filter_map(get)
+            .map(|id| InvoiceId::respell(id.trim()));
         let invoice = invoices.next().unwrap_or_default();
         // Other programs use the same field, so the key must be a ledger's key of this invoice.
-        let key = get(KEY_IN_METADATA).and_then(|key| IdempotencyKey::parse(key).ok());
-        let key = key.filter(|key| key.invoice.as_str() == invoice);
+        let key = get(KEY_IN_METADATA)
+            .and_then(|key| IdempotencyKey::parse(key).ok())
+            .filter(|key| key.invoice.as_str() == invoice);
         let second = invoices.find(|second| *second != invoice && key.is_none());
         let named = get(OWN_CUSTOMER).or(get(CUSTOMER));
         PaymentMetadata {
@@ -85,7 +88,7 @@ impl InvoiceKeys {
 
     /// Returns the path and query of a search for payments that name one of the invoices.
     pub(super) fn search_path(&self, path: &str, invoices: &[InvoiceId], limit: u32) -> String {
-        search_path(path, &Vec::from_iter(self.iter()), invoices, limit)
+        search_path(path, &self.iter().collect::<Vec<_>>(), invoices, limit)
     }
 
     fn iter(&self) -> impl Iterator<Item = &str> {

@@ -70,16 +70,18 @@ impl Provider for Stripe {
     }
 
     fn params(&self, bill: &Bill, payer: &Payer) -> Result<ChargeParams, Refusal> {
-        let amount = amount::to_stripe(bill.amount.get(), bill.currency.as_str());
-        let amount = amount.map_err(|why| Refusal::not_chargeable(&why))?;
-        Ok(match self.has_intents {
-            true => intents::params(bill, payer, amount),
-            false => charges::params(bill, payer, amount),
+        let amount = amount::to_stripe(bill.amount.get(), bill.currency.as_str())
+            .map_err(|why| Refusal::not_chargeable(&why))?;
+        Ok(if self.has_intents {
+            intents::params(bill, payer, amount)
+        } else {
+            charges::params(bill, payer, amount)
         })
     }
 
     fn request(&self, call: ProviderCall<'_>, context: CallContext<'_>) -> Option<HttpRequest> {
-        let (has_intents, charge) = (self.has_intents, context.charge);
+        let has_intents = self.has_intents;
+        let charge = context.charge;
         let list = if has_intents { INTENTS } else { CHARGES };
         let path_of = |id: &ObjectId| format!("{list}/{}", path_segment(id.as_str()));
         let get = |path: String| Some(HttpRequest::get(path));
@@ -99,7 +101,8 @@ impl Provider for Stripe {
             }
             // Needs no idempotency key: cancelling twice changes nothing.
             Safe(SafeCall::CancelObject(object)) if has_intents => {
-                let (path, body) = (path_of(object) + "/cancel", "cancellation_reason=duplicate");
+                let path = path_of(object) + "/cancel";
+                let body = "cancellation_reason=duplicate";
                 Some(form(&path, body, HeaderMap::new()))
             }
             Safe(SafeCall::Retrieve(object)) if has_intents => {
@@ -153,7 +156,8 @@ impl Provider for Stripe {
         context: CallContext<'_>,
         response: &HttpResponse,
     ) -> ProviderAnswer {
-        let (has_intents, keys) = (self.has_intents, &self.keys);
+        let has_intents = self.has_intents;
+        let keys = &self.keys;
         let answer = match call {
             Safe(SafeCall::Ping) => api::interpret_ping(response),
             Safe(SafeCall::Read(_)) => api::interpret_read(response),
@@ -167,10 +171,13 @@ impl Provider for Stripe {
             {
                 Ok(api::search_refused(response))
             }
-            Safe(SafeCall::ListPayments(_) | SafeCall::FindPayments(..)) => match has_intents {
-                true => interpret_payments(response, |raw: &RawIntent| raw.payment(keys)),
-                false => interpret_payments(response, |raw: &RawCharge| raw.payment(keys)),
-            },
+            Safe(SafeCall::ListPayments(_) | SafeCall::FindPayments(..)) => {
+                if has_intents {
+                    interpret_payments(response, |raw: &RawIntent| raw.payment(keys))
+                } else {
+                    interpret_payments(response, |raw: &RawCharge| raw.payment(keys))
+                }
+            }
             Safe(SafeCall::ListDirectCharges(_) | SafeCall::FindDirectCharges(..)) => {
                 interpret_payments(response, |raw: &RawCharge| raw.direct_payment(keys))
             }

@@ -80,7 +80,8 @@ async fn sandbox_answer(situation: &Situation) -> Answer {
         ..Settings::default()
     };
     let sandbox = Witness::new(Env::real(), settings).expect("a sandbox");
-    let (mut key, mut answer) = ("sk_test_recordings", Answer::default());
+    let mut key = "sk_test_recordings";
+    let mut answer = Answer::default();
     let mut ids = BTreeMap::<String, String>::new();
     for step in &situation.steps {
         if let Some(other) = step.strip_prefix("KEY ") {
@@ -99,9 +100,10 @@ async fn sandbox_answer(situation: &Situation) -> Answer {
         let response = sandbox.answer(request.expect("a request")).await;
         let (parts, body) = response.expect("a response").into_parts();
         let body = body.collect().await.expect("a body").to_bytes();
-        let headers = parts.headers.iter();
-        let headers =
-            headers.filter_map(|(name, it)| Some((name.to_string(), it.to_str().ok()?.into())));
+        let headers = parts
+            .headers
+            .iter()
+            .filter_map(|(name, value)| Some((name.to_string(), value.to_str().ok()?.into())));
         answer = Answer {
             status: parts.status.as_u16(),
             headers: headers.collect(),
@@ -126,7 +128,7 @@ fn as_page(body: &Value) -> Value {
         .unwrap_or(vec![body.clone()]);
     for item in items
         .iter_mut()
-        .filter(|it| it["payment_intent"].is_string())
+        .filter(|item| item["payment_intent"].is_string())
     {
         item["payment_intent"] = json!({ "id": item["payment_intent"], "metadata": {} });
     }
@@ -147,7 +149,7 @@ fn gate_reads(name: &str, answer: &Answer) -> String {
     let message = stripe.hints(&response(body)).message;
     let list = match (name.split('-').next().unwrap_or(name), answer.status) {
         _ if stripe.hints(&response(body)).object_locked => return "locked".to_owned(),
-        (_, 401) if message.is_some_and(|it| it.as_str().contains("Invalid API Key")) => {
+        (_, 401) if message.is_some_and(|message| message.as_str().contains("Invalid API Key")) => {
             return "turned away".to_owned();
         }
         ("charge" | "charges", 200) => TransactionList::Charges,
@@ -178,22 +180,33 @@ fn gate_reads(name: &str, answer: &Answer) -> String {
 
 fn describe(answer: ProviderAnswer) -> String {
     match answer {
-        ProviderAnswer::Refused(it) if it.by_bank => format!("declined {} {:?}", it.code, it.retry),
-        ProviderAnswer::Refused(it) => format!("rejected {} {:?}", it.code, it.retry),
-        ProviderAnswer::Charged(it) => format!("Charged {}", it.amount.expect("an amount").get()),
+        ProviderAnswer::Refused(refusal) if refusal.by_bank => {
+            format!("declined {} {:?}", refusal.code, refusal.retry)
+        }
+        ProviderAnswer::Refused(refusal) => {
+            format!("rejected {} {:?}", refusal.code, refusal.retry)
+        }
+        ProviderAnswer::Charged(charged) => {
+            format!("Charged {}", charged.amount.expect("an amount").get())
+        }
         ProviderAnswer::Transactions(TransactionsAnswer::Page(page)) => {
-            let (charges, returns) = (page.charges.iter(), page.returns.iter());
-            let charges = charges
-                .map(|it| format!("{:?} {}-{}", it.state, it.amount_minor, it.refunded_minor));
-            let returns = returns.map(|it| format!("{:?} {}", it.state, it.amount_minor));
-            Vec::from_iter(charges.chain(returns)).join(", ")
+            let charges = page.charges.iter().map(|charge| {
+                format!(
+                    "{:?} {}-{}",
+                    charge.state, charge.amount_minor, charge.refunded_minor
+                )
+            });
+            let returns = page
+                .returns
+                .iter()
+                .map(|returned| format!("{:?} {}", returned.state, returned.amount_minor));
+            charges.chain(returns).collect::<Vec<_>>().join(", ")
         }
         ProviderAnswer::Unclear(_) | ProviderAnswer::DefaultMethod(None) => format!("{answer:?}"),
-        _ => String::from_iter(
-            format!("{answer:?}")
-                .chars()
-                .take_while(char::is_ascii_alphabetic),
-        ),
+        _ => format!("{answer:?}")
+            .chars()
+            .take_while(char::is_ascii_alphabetic)
+            .collect::<String>(),
     }
 }
 
@@ -214,27 +227,29 @@ async fn the_gate_reads_the_sandboxs_answer_in_each_situation() {
 
 #[tokio::test]
 async fn the_gate_reads_each_recording_and_the_sandbox_answers_alike() -> std::io::Result<()> {
-    let Some(folder) = std::env::var_os("STRIPE_RECORDINGS").filter(|it| !it.is_empty()) else {
+    let Some(folder) = std::env::var_os("STRIPE_RECORDINGS").filter(|folder| !folder.is_empty())
+    else {
         billing_testkit::report_skipped("the folder of Stripe's answers in STRIPE_RECORDINGS");
         return Ok(());
     };
-    let (mut table, mut wrong) = (Table::load(), Vec::new());
+    let mut table = Table::load();
+    let mut wrong = Vec::new();
     for file in std::fs::read_dir(folder)? {
         let file = file?;
-        let name = file.file_name().to_string_lossy().into_owned();
-        let Some(name) = name.strip_suffix(".json") else {
+        let file_name = file.file_name().to_string_lossy().into_owned();
+        let Some(name) = file_name.strip_suffix(".json") else {
             continue;
         };
-        let situation = table.situations.remove(name);
-        let situation = situation.unwrap_or_else(|| panic!("recordings.toml lacks {name}"));
+        let situation = table
+            .situations
+            .remove(name)
+            .unwrap_or_else(|| panic!("recordings.toml lacks {name}"));
         let recorded: Answer = serde_json::from_slice(&std::fs::read(file.path())?)?;
         wrong.extend(misread(name, &situation, &recorded));
 
-        let (stripes, ours) = (
-            table.facts(&recorded),
-            table.facts(&sandbox_answer(&situation).await),
-        );
-        let mut differences = Vec::from_iter(stripes.symmetric_difference(&ours));
+        let stripes = table.facts(&recorded);
+        let ours = table.facts(&sandbox_answer(&situation).await);
+        let mut differences: Vec<_> = stripes.symmetric_difference(&ours).collect();
         for known in &situation.differs {
             let named =
                 differences.extract_if(.., |(path, _)| path.ends_with(&format!("/{known}")));

@@ -59,18 +59,22 @@ impl WebhookSecrets {
     /// signatures in constant time, and ignores all schemes but `v1`.
     pub fn verify(&self, header: &str, body: &[u8], now_s: u64) -> Result<(), BadSignature> {
         let values = |name| {
-            let fields = header.split(',');
-            fields.filter_map(move |field| field.trim().strip_prefix(name))
+            header
+                .split(',')
+                .filter_map(move |field| field.trim().strip_prefix(name))
         };
-        let signed_s = values("t=").next().and_then(|time| time.parse().ok());
-        let signed_s: u64 = signed_s.ok_or(BadSignature::Malformed)?;
+        let signed_s: u64 = values("t=")
+            .next()
+            .and_then(|time| time.parse().ok())
+            .ok_or(BadSignature::Malformed)?;
         if !(1..=SIGNATURES_MAX).contains(&values("v1=").count()) {
             return Err(BadSignature::Malformed);
         }
         let signed = [format!("{signed_s}.").as_bytes(), body].concat();
         let matches = |signature: Vec<u8>| {
-            let mut keys = self.0.iter();
-            keys.any(|key| hmac::verify(key, &signed, &signature).is_ok())
+            self.0
+                .iter()
+                .any(|key| hmac::verify(key, &signed, &signature).is_ok())
         };
         if !values("v1=").flat_map(hex::decode).any(matches) {
             return Err(BadSignature::NoMatch);

@@ -60,9 +60,10 @@ pub fn of_customer(mut page: HttpRequest, customer: &str) -> HttpRequest {
 /// Builds the request that refunds a PaymentIntent or a charge. `amount` is in Stripe's unit. None
 /// refunds all that is left.
 pub fn refund(payment: &str, amount: Option<u64>) -> HttpRequest {
-    let name = match payment.starts_with("pi_") {
-        true => "payment_intent",
-        false => "charge",
+    let name = if payment.starts_with("pi_") {
+        "payment_intent"
+    } else {
+        "charge"
     };
     let amount = amount.map_or(String::new(), |amount| format!("&amount={amount}"));
     let body = format!("{name}={}{amount}", path_segment(payment));

@@ -138,7 +138,7 @@ pub(super) fn interpret(
         }
         (StatusCode::OK, TransactionsQuery::Object(_)) => response.json().and_then(|raw| {
             Ok(TransactionsAnswer::Page(TransactionsPage {
-                objects: Vec::from_iter(open_object(&raw, keys)?),
+                objects: open_object(&raw, keys)?.into_iter().collect(),
                 ..TransactionsPage::default()
             }))
         }),
@@ -216,7 +216,10 @@ fn open_object(raw: &RawObject, keys: &InvoiceKeys) -> Result<Option<OpenObject>
     let RawIntent { id, metadata } = &raw.intent;
     let names = keys.names(metadata, None);
     let has_ended = matches!(raw.status.as_str(), "succeeded" | "canceled");
-    let (Ok(invoice), false) = (names.invoice.parse(), has_ended) else {
+    if has_ended {
+        return Ok(None);
+    }
+    let Ok(invoice) = names.invoice.parse() else {
         return Ok(None);
     };
     Ok(Some(OpenObject::new(object_id(id)?, invoice, names.key)))
@@ -224,7 +227,8 @@ fn open_object(raw: &RawObject, keys: &InvoiceKeys) -> Result<Option<OpenObject>
 
 /// Converts a refund or a dispute. None: it belongs to no charge.
 fn returned(raw: &RawReturn, kind: ReturnKind) -> Result<Option<ProviderReturn>, String> {
-    let (id, amount) = (object_id(&raw.id)?, raw.amount);
+    let id = object_id(&raw.id)?;
+    let amount = raw.amount;
     let Some(charge) = &raw.charge else {
         return Ok(None);
     };
@@ -311,10 +315,10 @@ fn charge(
         from_stripe(amount, currency.as_str())
             .ok_or_else(|| format!("{id} has {amount}, which is not a valid amount in {currency}"))
     };
-    let captured = raw
+    let amount = raw
         .amount_captured
-        .filter(|_| state != ChargeState::Pending);
-    let amount = captured.unwrap_or(raw.amount);
+        .filter(|_| state != ChargeState::Pending)
+        .unwrap_or(raw.amount);
     // The API version of the built-in profiles counts the rest of a partial capture as refunded.
     let refunded = raw
         .amount_refunded
@@ -449,7 +453,8 @@ mod tests {
     fn money_has_gone_back_only_after_a_lost_dispute_or_a_refund_that_stands() {
         use ReturnKind::{Dispute, Refund};
         use ReturnState::{Final, Open, Void};
-        let (nothing, withdrawn) = (json!([]), json!([{"amount": -300}]));
+        let nothing = json!([]);
+        let withdrawn = json!([{"amount": -300}]);
         for (kind, status, moved, state) in [
             (Dispute, "prevented", &nothing, Void),
             (Dispute, "prevented", &withdrawn, Final),
