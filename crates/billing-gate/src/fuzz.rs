@@ -9,7 +9,6 @@ use billing_core::{
     WallTime,
 };
 
-use crate::books::BooksQuery;
 use crate::http::HttpResponse;
 use crate::payers::Payer;
 use crate::profile::{Profile, SHIPPED};
@@ -18,6 +17,7 @@ use crate::provider::{
     self, CallContext, ChargeParams, MoneyCall, PaymentsQuery, Provider, ProviderAnswer, SafeCall,
 };
 use crate::secret::SecretKey;
+use crate::transactions::TransactionsQuery;
 use crate::webhooks::WebhookSecrets;
 
 const AMOUNT: u64 = 1_500;
@@ -30,7 +30,8 @@ static PROVIDERS: LazyLock<[Box<dyn Provider>; 2]> = LazyLock::new(|| {
     })
 });
 
-/// A charge of `AMOUNT`. Every response is interpreted for one.
+/// Returns the parameters of a charge of `AMOUNT`. The targets interpret every response as the
+/// answer to such a charge.
 pub(crate) fn charge(provider: &dyn Provider, invoice: &str, currency: &str) -> ChargeParams {
     let bill = Bill {
         invoice: InvoiceId::new(invoice).expect("an id"),
@@ -78,8 +79,12 @@ pub fn answer(bytes: &[u8]) {
                 Safe(SafeCall::ListPayments(&query)),
                 Safe(SafeCall::ListDirectCharges(&query)),
                 Safe(SafeCall::DefaultMethod("cus_1")),
-                Safe(SafeCall::ReadBooks(&BooksQuery::Charge("ch_1".to_owned()))),
-                Safe(SafeCall::ReadBooks(&BooksQuery::Charge("pi_1".to_owned()))),
+                Safe(SafeCall::ReadTransactions(&TransactionsQuery::Charge(
+                    "ch_1".to_owned(),
+                ))),
+                Safe(SafeCall::ReadTransactions(&TransactionsQuery::Charge(
+                    "pi_1".to_owned(),
+                ))),
             ] {
                 for status in [200, 302, 400, 402, 500] {
                     let response = HttpResponse::with(status, bytes);
@@ -155,7 +160,7 @@ pub fn webhook(bytes: &[u8]) {
     }
 }
 
-/// Panics if a decoder breaks a promise.
+/// A fuzz target. It panics if a decoder breaks a promise.
 pub type Body = fn(&[u8]);
 
 /// All fuzz targets by name.

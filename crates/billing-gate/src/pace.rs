@@ -1,8 +1,8 @@
 //! Delays requests to the provider, so that they stay below its rate limits and stop while it asks
 //! for a pause. All charges of one gate share the limits. A request waits; it is never refused.
 
+mod allowance;
 mod limit;
-mod share;
 #[cfg(test)]
 mod tests;
 
@@ -12,9 +12,9 @@ use billing_env::{Env, MonoTime, doubled};
 use parking_lot::Mutex;
 
 use crate::urgent::is_urgent;
+use allowance::RateAllowance;
 pub use limit::WINDOW;
-use limit::{Limit, earlier};
-use share::Share;
+use limit::{RateLimit, earlier};
 
 /// The longest pause after a 429 without `Retry-After`. The pauses begin with `PAUSE_MIN` and
 /// double.
@@ -25,9 +25,9 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 /// A wait that is long enough to report in `slowed`. Concurrent requests always wait a little.
 const WAIT_NOTICED: Duration = Duration::from_millis(100);
-/// An urgent request may take each turn this much earlier than the others, and so gets it.
+/// An urgent request may be sent this much earlier than an ordinary one, so it wins each free slot.
 const HEAD_START: Duration = Duration::from_millis(2);
-/// How often `let_others_go` looks at the queues.
+/// How often `let_others_go` checks the queues.
 const QUEUES_CHECKED_EVERY: Duration = Duration::from_millis(50);
 
 /// The provider's limits as requests per second.
@@ -50,20 +50,21 @@ pub enum Slowed {
 
 /// Number of operations with rate limits of their own.
 pub const OPERATIONS: usize = 8;
-/// The operation of searches.
+/// The number of the operation that searches. See `ProviderCall::operation`.
 pub const SEARCH: usize = 6;
-/// Stripe allows 20 searches a second, and 25 requests to each other operation.
-const SEARCH_SHARE: f64 = 0.8;
+/// The rate of searches as a fraction of `each_operation`. Stripe allows 20 searches a second, and
+/// 25 requests to each other operation.
+const SEARCH_FRACTION: f64 = 0.8;
 const CHARGES_PER_SEARCH: f64 = 10.0;
 
-/// Decides when the next request may be sent.
+/// The gate's rate limiter. Decides when the next request may be sent.
 pub struct RequestPace {
     env: Env,
     /// `each_operation` is at most `all`.
     rates: Rates,
     ordinary: Queues,
     urgent: Queues,
-    state: Mutex<State>,
+    state: Mutex<PaceState>,
 }
 
 /// Tokio's mutex is fair, so requests leave each queue in the order of their arrival.
@@ -73,10 +74,11 @@ struct Queues {
     common: tokio::sync::Mutex<()>,
 }
 
-struct State {
-    share: Share,
-    all: Limit,
-    of_operation: [Limit; OPERATIONS],
+/// What the rate limiter knows about recent requests and pauses.
+struct PaceState {
+    allowance: RateAllowance,
+    all: RateLimit,
+    of_operation: [RateLimit; OPERATIONS],
     paused_until: MonoTime,
     why: String,
     /// Consecutive pauses. An ordinary response resets the count.
@@ -89,9 +91,9 @@ struct State {
 pub struct PacedRequest {
     operation: usize,
     at: MonoTime,
-    /// The share of the limits that the gate allowed itself.
+    /// The fraction of the limits that the gate allowed itself.
     allowed: f64,
-    /// The share of its busiest limit that it used in each of the last two `WINDOW`s.
+    /// The fraction of its busiest limit that the gate used in each of the last two `WINDOW`s.
     used: [f64; 2],
 }
 
@@ -103,12 +105,12 @@ impl RequestPace {
             rates,
             ordinary: Queues::default(),
             urgent: Queues::default(),
-            state: Mutex::new(State {
-                share: Share::whole(now, rates.each_operation),
-                all: Limit::new(rates.all),
+            state: Mutex::new(PaceState {
+                allowance: RateAllowance::whole(now, rates.each_operation),
+                all: RateLimit::new(rates.all),
                 of_operation: std::array::from_fn(|operation| match operation {
-                    SEARCH => Limit::new(rates.each_operation * SEARCH_SHARE),
-                    _ => Limit::new(rates.each_operation),
+                    SEARCH => RateLimit::new(rates.each_operation * SEARCH_FRACTION),
+                    _ => RateLimit::new(rates.each_operation),
                 }),
                 paused_until: now,
                 why: String::new(),
@@ -119,27 +121,34 @@ impl RequestPace {
         }
     }
 
-    /// Returns when a request to this operation may be sent. The request joins the common queue
-    /// only when its operation allows it, so that it delays no other operation.
+    /// Waits until a request to this operation may be sent, and counts the request. It joins the
+    /// common queue only when its operation's limit allows it, so that it delays no other
+    /// operation.
     pub async fn wait(&self, operation: usize) -> PacedRequest {
         let (queues, head_start) = self.queues();
         self.sleep_until(|state, _| state.paused_until).await;
         let queued_at = self.env.clock.monotonic();
-        let own_turn =
-            |state: &State, share| earlier(state.of_operation[operation].turn(share), head_start);
-        let common_turn = |state: &State, share| {
-            earlier(state.all.turn(share), head_start).max(state.paused_until)
+        let operation_slot = |state: &PaceState, fraction| {
+            earlier(
+                state.of_operation[operation].next_slot(fraction),
+                head_start,
+            )
+        };
+        let common_slot = |state: &PaceState, fraction| {
+            earlier(state.all.next_slot(fraction), head_start).max(state.paused_until)
         };
         let _first_of_operation = queues.of_operation[operation].lock().await;
         loop {
-            self.sleep_until(own_turn).await;
+            self.sleep_until(operation_slot).await;
             let _first_of_all = queues.common.lock().await;
-            self.sleep_until(common_turn).await;
+            self.sleep_until(common_slot).await;
 
-            let (mut state, now) = (self.state.lock(), self.env.clock.monotonic());
-            let allowed = state.share.at(now);
-            // A request of the other queues, or a 429, may have taken the turn meanwhile.
-            if own_turn(&state, allowed).max(common_turn(&state, allowed)) > now {
+            let mut state = self.state.lock();
+            let now = self.env.clock.monotonic();
+            let allowed = state.allowance.at(now);
+            // A request of the other queues may have taken the slot meanwhile, or a 429 may have
+            // moved it.
+            if operation_slot(&state, allowed).max(common_slot(&state, allowed)) > now {
                 continue;
             }
             if now.since(queued_at) > WAIT_NOTICED {
@@ -148,8 +157,11 @@ impl RequestPace {
             state.of_operation[operation].count(now, allowed);
             state.all.count(now, allowed);
             let used = [WINDOW, Duration::ZERO].map(|ago| {
-                let each = state.of_operation.iter().map(|limit| limit.used(ago, now));
-                each.fold(state.all.used(ago, now), f64::max)
+                state
+                    .of_operation
+                    .iter()
+                    .map(|limit| limit.used(ago, now))
+                    .fold(state.all.used(ago, now), f64::max)
             });
             return PacedRequest {
                 operation,
@@ -160,15 +172,16 @@ impl RequestPace {
         }
     }
 
-    /// The queues of the current task, and their head start.
+    /// Returns the queues for the urgency of the current task, and their head start.
     fn queues(&self) -> (&Queues, Duration) {
-        match is_urgent() {
-            true => (&self.urgent, HEAD_START),
-            false => (&self.ordinary, Duration::ZERO),
+        if is_urgent() {
+            (&self.urgent, HEAD_START)
+        } else {
+            (&self.ordinary, Duration::ZERO)
         }
     }
 
-    /// Returns when no request of the same urgency waits. The caller must limit the time.
+    /// Waits until no other request of the same urgency is queued. The caller must limit the time.
     pub async fn let_others_go(&self) {
         let queues = &self.queues().0.of_operation;
         while queues.iter().any(|queue| queue.try_lock().is_err()) {
@@ -176,12 +189,14 @@ impl RequestPace {
         }
     }
 
-    /// `time` gets the gate's share. Asks it again after each sleep, because a 429 may have moved it.
-    async fn sleep_until(&self, time: impl Fn(&State, f64) -> MonoTime) {
+    /// Sleeps until the time that `time` computes from the state and the allowed fraction of the
+    /// limits. Computes it again after each sleep, because a 429 may have moved it.
+    async fn sleep_until(&self, time: impl Fn(&PaceState, f64) -> MonoTime) {
         loop {
             let left = {
-                let (state, now) = (self.state.lock(), self.env.clock.monotonic());
-                time(&state, state.share.at(now)).since(now)
+                let state = self.state.lock();
+                let now = self.env.clock.monotonic();
+                time(&state, state.allowance.at(now)).since(now)
             };
             if left.is_zero() {
                 return;
@@ -190,27 +205,28 @@ impl RequestPace {
         }
     }
 
-    /// Lowers the rates, because the provider refused this request with 429. False: the gate has to
-    /// pause, because it knows no limit to lower or the provider has accepted no recent request.
+    /// Lowers the gate's rates, because the provider refused this request with 429. Returns false
+    /// if the gate has to pause instead: it knows no limit to lower, or the provider has accepted
+    /// no recent request.
     pub fn slow_down(&self, refused: &PacedRequest) -> bool {
         if self.rates.each_operation.is_infinite() {
             return false;
         }
         let now = self.env.clock.monotonic();
         let mut state = self.state.lock();
-        state.share.lower(now, refused.allowed, refused.used);
+        state.allowance.lower(now, refused.allowed, refused.used);
         let of_operation = &mut state.of_operation[refused.operation];
         of_operation.forget(refused.at);
-        of_operation.wait_for_room(now);
+        of_operation.block_until_window_frees(now);
         state.all.forget(refused.at);
         state.all.used(Duration::ZERO, now) > 0.0
     }
 
-    /// How many waiting charges keep the provider busy: those that one operation may send in a
-    /// second, and those that wait for a shared search. `usize::MAX` without a limit.
+    /// Returns how many waiting charges keep the provider busy: those that one operation may send
+    /// in a second, and those that wait for a shared search. `usize::MAX` without a limit.
     pub fn backlog_wanted(&self) -> usize {
-        let share = self.state.lock().share.at(self.env.clock.monotonic());
-        let per_second = self.rates.each_operation * share;
+        let fraction = self.state.lock().allowance.at(self.env.clock.monotonic());
+        let per_second = self.rates.each_operation * fraction;
         ((per_second + per_second.min(CHARGES_PER_SEARCH)).ceil() as usize).max(1)
     }
 
@@ -232,12 +248,12 @@ impl RequestPace {
         pause
     }
 
-    /// Makes the next pause short again. For every ordinary response.
+    /// Makes the next pause short again. The gate calls this after every ordinary response.
     pub fn reset_pauses(&self) {
         self.state.lock().pauses = 0;
     }
 
-    /// None: nothing holds requests back at the moment.
+    /// Returns why requests are delayed at the moment. None: they are not.
     pub fn slowed(&self) -> Option<Slowed> {
         let now = self.env.clock.monotonic();
         let state = self.state.lock();

@@ -1,18 +1,19 @@
-//! Experiments with idempotency keys.
+//! Experiments that test how the provider treats idempotency keys.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use billing_core::{AmountMinor, Bill};
 
-use super::probe::{Probe, Reply, Shortfall, TestAttempt, Tested, needs};
+use super::probe::{ExperimentResult, NotConfirmed, Probe, ProbeReply, TestAttempt, needs};
 use super::race::Race;
 use crate::provider::ProviderAnswer;
 use crate::provider::test_mode::Card;
 
 const CONCURRENT_REQUESTS: usize = 4;
 
-pub async fn replay(probe: &Probe) -> Tested {
+/// Checks that a repeated request with the same key gets the same object or payment.
+pub async fn replay(probe: &Probe) -> ExperimentResult {
     needs_keys(probe)?;
     let mut attempt = probe.begin(Card::Good)?;
     if let ProviderAnswer::Confirmable { object, .. } = send_twice(probe, &attempt).await? {
@@ -22,7 +23,8 @@ pub async fn replay(probe: &Probe) -> Tested {
     Ok(())
 }
 
-pub async fn other_parameters(probe: &Probe) -> Tested {
+/// Checks that a used key with twice the amount makes no second payment.
+pub async fn other_parameters(probe: &Probe) -> ExperimentResult {
     needs_keys(probe)?;
     let attempt = probe.begin(Card::Good)?;
     let first = accepted(probe, &attempt).await?;
@@ -31,36 +33,40 @@ pub async fn other_parameters(probe: &Probe) -> Tested {
         ..attempt.bill
     };
     let second = probe.send(&probe.attempt(&doubled, 1, Card::Good)?).await?;
-    let holds = match probe.profile().single_use_object {
+    let holds = if probe.profile().single_use_object {
         // The gate ends the attempt on this answer, so it must recognize it.
-        true => second.answer == ProviderAnswer::OtherParameters,
+        second.answer == ProviderAnswer::OtherParameters
+    } else {
         // No profile says whether its provider refuses such a request or repeats the first answer.
-        false if !probe.is_stripe() && second.id() == first.id() => true,
-        false => second.response.status.is_client_error(),
+        let repeats_first = !probe.is_stripe() && second.id() == first.id();
+        repeats_first || second.response.status.is_client_error()
     };
-    match holds {
-        true => Ok(()),
-        false => Err(second.broken("the same key with twice the amount")),
+    if holds {
+        Ok(())
+    } else {
+        Err(second.broken("the same key with twice the amount"))
     }
 }
 
-pub async fn race(probe: &Probe) -> Tested {
+/// Checks that concurrent requests with one key create one object or payment.
+pub async fn race(probe: &Probe) -> ExperimentResult {
     needs_keys(probe)?;
     let attempt = probe.begin(Card::Good)?;
     let calls = vec![(&attempt, probe.next_call(&attempt)); CONCURRENT_REQUESTS];
     let race = Race::run(probe, calls, Duration::ZERO).await?;
-    let ids = BTreeSet::from_iter(race.replies.iter().filter_map(Reply::id));
+    let ids: BTreeSet<_> = race.replies.iter().filter_map(ProbeReply::id).collect();
     race.judge(match ids.len() {
         0 => Err(race.replies[0].unknown("each request")),
         1 => Ok(()),
-        _ => Err(Shortfall::Broken(format!(
+        _ => Err(NotConfirmed::Broken(format!(
             "one key has created {}",
-            Vec::from_iter(ids).join(", ")
+            ids.into_iter().collect::<Vec<_>>().join(", ")
         ))),
     })
 }
 
-pub async fn sticky_decline(probe: &Probe) -> Tested {
+/// Checks that the provider stores a decline, and repeats it for the same key.
+pub async fn sticky_decline(probe: &Probe) -> ExperimentResult {
     let sticky = probe.profile().sticky_declines;
     needs(sticky, "the profile has sticky_declines = false")?;
     let attempt = probe.prepare(Card::NoFunds).await?;
@@ -71,19 +77,20 @@ pub async fn sticky_decline(probe: &Probe) -> Tested {
     let second = probe.send(&attempt).await?;
     // The bank would decline again for the same reason, but under another id.
     let stored = second.hints.replayed || second.response.body == first.response.body;
-    match stored && second.answer == first.answer {
-        true => Ok(()),
-        false => Err(second.broken("the repeated request was carried out again")),
+    if stored && second.answer == first.answer {
+        Ok(())
+    } else {
+        Err(second.broken("the repeated request was carried out again"))
     }
 }
 
-fn needs_keys(probe: &Probe) -> Tested {
+fn needs_keys(probe: &Probe) -> ExperimentResult {
     let keeps_keys = probe.profile().keeps_keys();
     needs(keeps_keys, "the profile has key_retention = \"0s\"")
 }
 
 /// Sends a request that must create an object or a payment.
-async fn accepted(probe: &Probe, attempt: &TestAttempt) -> Tested<Reply> {
+async fn accepted(probe: &Probe, attempt: &TestAttempt) -> ExperimentResult<ProbeReply> {
     let reply = probe.send(attempt).await?;
     match reply.id() {
         Some(_) => Ok(reply),
@@ -91,7 +98,9 @@ async fn accepted(probe: &Probe, attempt: &TestAttempt) -> Tested<Reply> {
     }
 }
 
-async fn send_twice(probe: &Probe, attempt: &TestAttempt) -> Tested<ProviderAnswer> {
+/// Sends the attempt's next request twice, and returns the first answer. Fails if the second one
+/// names another object or payment.
+async fn send_twice(probe: &Probe, attempt: &TestAttempt) -> ExperimentResult<ProviderAnswer> {
     let first = accepted(probe, attempt).await?;
     let second = probe.send(attempt).await?;
     match first.id() {

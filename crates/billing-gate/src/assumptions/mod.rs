@@ -15,13 +15,13 @@ use billing_env::Env;
 use futures::future::BoxFuture;
 
 pub use self::probe::{CheckError, CheckOptions};
-use self::probe::{Probe, Shortfall, Tested};
+use self::probe::{ExperimentResult, NotConfirmed, Probe};
 pub use self::report::{CheckReport, CheckRow, Verdict};
 use crate::config::GateConfig;
 
-type Experiment = for<'a> fn(&'a Probe) -> BoxFuture<'a, Tested>;
+type Experiment = for<'a> fn(&'a Probe) -> BoxFuture<'a, ExperimentResult>;
 
-/// Name, statement and experiment. Scripts may rely on the names.
+/// Each assumption's name, its description and its experiment. Scripts may rely on the names.
 #[rustfmt::skip]
 const ASSUMPTIONS: &[(&str, &str, Experiment)] = &[
     ("charge", "a good card pays the amount that was asked for",
@@ -62,6 +62,7 @@ const ASSUMPTIONS: &[(&str, &str, Experiment)] = &[
         |probe| Box::pin(answers::authentication(probe))),
 ];
 
+/// Tests the provider with test payments, and returns a report with one row for each assumption.
 /// Runs the experiments one after the other, then removes their objects at the provider. Begins no
 /// further experiment once `stopped` returns true.
 pub async fn check_assumptions(
@@ -70,20 +71,22 @@ pub async fn check_assumptions(
     options: CheckOptions,
     stopped: impl Fn() -> bool,
 ) -> Result<CheckReport, CheckError> {
-    let (provider, url) = (config.provider.clone(), config.endpoint.to_string());
+    let provider = config.provider.clone();
+    let url = config.endpoint.to_string();
     let probe = Probe::open(env, config, options).await?;
     tracing::info!("making test payments at {url}");
     let mut assumptions = Vec::new();
     for &(name, statement, experiment) in ASSUMPTIONS {
-        let tested = match stopped() {
-            true => Err(Shortfall::Unknown("the check was stopped".to_owned())),
-            false => experiment(&probe).await,
+        let tested = if stopped() {
+            Err(NotConfirmed::Unknown("the check was stopped".to_owned()))
+        } else {
+            experiment(&probe).await
         };
         let (verdict, detail) = match tested {
             Ok(()) => (Verdict::Ok, None),
-            Err(Shortfall::Broken(why)) => (Verdict::Fail, Some(why)),
-            Err(Shortfall::Unknown(why)) => (Verdict::Unknown, Some(why)),
-            Err(Shortfall::Skipped(why)) => (Verdict::Skipped, Some(why.to_owned())),
+            Err(NotConfirmed::Broken(why)) => (Verdict::Fail, Some(why)),
+            Err(NotConfirmed::Unknown(why)) => (Verdict::Unknown, Some(why)),
+            Err(NotConfirmed::Skipped(why)) => (Verdict::Skipped, Some(why.to_owned())),
         };
 
         assumptions.push(CheckRow {

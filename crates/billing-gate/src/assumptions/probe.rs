@@ -11,7 +11,6 @@ use http::StatusCode;
 use http::header::HeaderMap;
 use parking_lot::Mutex;
 
-use crate::books::{BooksAnswer, BooksQuery, PageQuery};
 use crate::config::{GateConfig, GateError};
 use crate::http::{Connections, HttpRequest, HttpResponse, ReadyConnection};
 use crate::https_proxy::HttpsProxy;
@@ -25,6 +24,7 @@ use crate::provider::{
     ResponseHints, SafeCall,
 };
 use crate::secret::KeyMode;
+use crate::transactions::{PageQuery, TransactionsAnswer, TransactionsQuery};
 
 /// Above Stripe's minimum in every common currency.
 const AMOUNT_MINOR: u64 = 50_000;
@@ -33,7 +33,7 @@ const LEDGER_ID: &str = "check-provider";
 /// How often a request is repeated after a 429.
 const REPEATS_MAX: u32 = 5;
 
-/// The test payments of a check.
+/// The currency and the payment methods of a check's test payments.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct CheckOptions {
@@ -79,26 +79,31 @@ pub enum CheckError {
 
 /// Why an experiment did not confirm its assumption.
 #[derive(Debug, thiserror::Error)]
-pub enum Shortfall {
+pub enum NotConfirmed {
+    /// The provider did the opposite.
     #[error("{0}")]
     Broken(String),
+    /// The experiment did not get far enough to tell.
     #[error("{0}")]
     Unknown(String),
+    /// The assumption does not apply to this provider.
     #[error("{0}")]
     Skipped(&'static str),
 }
 
-impl From<OutOfBounds> for Shortfall {
-    fn from(error: OutOfBounds) -> Shortfall {
-        Shortfall::Unknown(error.to_string())
+impl From<OutOfBounds> for NotConfirmed {
+    fn from(error: OutOfBounds) -> NotConfirmed {
+        NotConfirmed::Unknown(error.to_string())
     }
 }
 
-pub type Tested<T = ()> = Result<T, Shortfall>;
+pub type ExperimentResult<T = ()> = Result<T, NotConfirmed>;
 
-/// Skips the experiment unless it `applies`.
-pub fn needs(applies: bool, otherwise: &'static str) -> Tested {
-    applies.then_some(()).ok_or(Shortfall::Skipped(otherwise))
+/// Skips the experiment with the reason `otherwise`, unless it `applies`.
+pub fn needs(applies: bool, otherwise: &'static str) -> ExperimentResult {
+    applies
+        .then_some(())
+        .ok_or(NotConfirmed::Skipped(otherwise))
 }
 
 /// A charge attempt for a test invoice.
@@ -118,8 +123,9 @@ impl TestAttempt {
         }
     }
 
-    pub fn object(&self) -> Tested<&ObjectId> {
-        let skipped = Shortfall::Skipped(NO_OBJECTS);
+    /// Returns the attempt's payment object. Skips the experiment if there is none.
+    pub fn object(&self) -> ExperimentResult<&ObjectId> {
+        let skipped = NotConfirmed::Skipped(NO_OBJECTS);
         self.object.as_ref().ok_or(skipped)
     }
 }
@@ -127,14 +133,14 @@ impl TestAttempt {
 pub const NO_OBJECTS: &str = "this check needs single-use objects";
 
 /// A response, and what the gate concludes from it.
-pub struct Reply {
+pub struct ProbeReply {
     pub answer: ProviderAnswer,
     pub hints: ResponseHints,
     pub response: HttpResponse,
 }
 
-impl Reply {
-    /// The payment or the object that the response describes.
+impl ProbeReply {
+    /// Returns the id of the payment or the object that the response describes.
     pub fn id(&self) -> Option<&str> {
         match &self.answer {
             ProviderAnswer::Charged(charged) => Some(charged.reference.as_str()),
@@ -146,14 +152,14 @@ impl Reply {
         }
     }
 
-    /// The response to `request` contradicts the assumption.
-    pub fn broken(&self, request: &str) -> Shortfall {
-        Shortfall::Broken(self.describe(request))
+    /// Returns the error for a response to `request` that contradicts the assumption.
+    pub fn broken(&self, request: &str) -> NotConfirmed {
+        NotConfirmed::Broken(self.describe(request))
     }
 
-    /// The response to `request` keeps the experiment from going on.
-    pub fn unknown(&self, request: &str) -> Shortfall {
-        Shortfall::Unknown(self.describe(request))
+    /// Returns the error for a response to `request` that keeps the experiment from going on.
+    pub fn unknown(&self, request: &str) -> NotConfirmed {
+        NotConfirmed::Unknown(self.describe(request))
     }
 
     fn describe(&self, request: &str) -> String {
@@ -173,14 +179,14 @@ impl Reply {
             ProviderAnswer::Cancelled(_) => format!("{id} is cancelled"),
             ProviderAnswer::Refused(refusal) => {
                 let message = refusal.message.as_ref().map_or("", |text| text.as_str());
-                let (code, retry) = (refusal.code.as_str(), refusal.retry);
+                let code = refusal.code.as_str();
+                let retry = refusal.retry;
                 format!("refused with {code} ({retry:?}) {message}")
             }
-            ProviderAnswer::Unclear(why) | ProviderAnswer::Books(BooksAnswer::Rejected(why)) => {
-                why.clone()
-            }
+            ProviderAnswer::Unclear(why)
+            | ProviderAnswer::Transactions(TransactionsAnswer::Rejected(why)) => why.clone(),
             ProviderAnswer::NothingFound => "nothing was found".to_owned(),
-            ProviderAnswer::Payments(_) | ProviderAnswer::Books(_) => {
+            ProviderAnswer::Payments(_) | ProviderAnswer::Transactions(_) => {
                 "the payment is missing, or out of date".to_owned()
             }
             other => format!("{other:?}"),
@@ -192,7 +198,7 @@ impl Reply {
 
 /// What `clean_up` has to remove.
 #[derive(Default)]
-struct Created {
+struct CreatedObjects {
     /// The objects that can still be paid.
     open: BTreeMap<ObjectId, TestAttempt>,
     paid: BTreeSet<String>,
@@ -209,11 +215,12 @@ pub struct Probe {
     pace: RequestPace,
     /// The check's own customer at Stripe. Only PaymentIntents take a test card with a customer.
     pub customer: Option<String>,
-    created: Mutex<Created>,
+    created: Mutex<CreatedObjects>,
 }
 
 impl Probe {
-    /// Refuses a live key before it connects. Creates the check's customer.
+    /// Creates a probe, and with PaymentIntents also the check's customer at Stripe. Refuses a live
+    /// key before it connects.
     pub async fn open(
         env: Env,
         config: GateConfig,
@@ -229,13 +236,14 @@ impl Probe {
             &options.declined_method,
             &options.customer,
         ];
-        match probe.is_stripe() {
-            true if named.iter().any(|it| it.is_some()) => Err(CheckError::MethodsForStripe),
-            false if options.good_method.is_none() => Err(CheckError::NoMethod),
-            _ => Ok(()),
-        }?;
+        if probe.is_stripe() && named.iter().any(|option| option.is_some()) {
+            return Err(CheckError::MethodsForStripe);
+        }
+        if !probe.is_stripe() && options.good_method.is_none() {
+            return Err(CheckError::NoMethod);
+        }
         if probe.profile().api == Api::PaymentIntents {
-            let created = probe.arrange(test_mode::create_customer()).await;
+            let created = probe.send_setup(test_mode::create_customer()).await;
             let not_created = |why| CheckError::Provider(format!("creating a customer: {why}"));
             probe.customer = Some(created.map_err(not_created)?);
         }
@@ -272,8 +280,8 @@ impl Probe {
         matches!(self.profile().api, Api::PaymentIntents | Api::Charges)
     }
 
-    /// The first attempt of a new invoice. Sends nothing.
-    pub fn begin(&self, card: Card) -> Tested<TestAttempt> {
+    /// Builds the first attempt of a new test invoice. Sends nothing.
+    pub fn begin(&self, card: Card) -> ExperimentResult<TestAttempt> {
         let id = format!("{LEDGER_ID}-{:016x}", self.env.random.next_u64());
         let bill = Bill {
             invoice: id.parse()?,
@@ -286,15 +294,21 @@ impl Probe {
         self.attempt(&bill, 1, card)
     }
 
-    /// A later attempt with another key, for the same invoice and object.
-    pub fn again(&self, first: &TestAttempt, number: u32, card: Card) -> Tested<TestAttempt> {
+    /// Builds a later attempt with another key, for the same invoice and object.
+    pub fn again(
+        &self,
+        first: &TestAttempt,
+        number: u32,
+        card: Card,
+    ) -> ExperimentResult<TestAttempt> {
         Ok(TestAttempt {
             object: first.object.clone(),
             ..self.attempt(&first.bill, number, card)?
         })
     }
 
-    pub fn attempt(&self, bill: &Bill, number: u32, card: Card) -> Tested<TestAttempt> {
+    /// Builds the attempt `number` that charges the bill to the card. Sends nothing.
+    pub fn attempt(&self, bill: &Bill, number: u32, card: Card) -> ExperimentResult<TestAttempt> {
         let method = match card {
             _ if self.is_stripe() => Some(card.name(self.profile().api == Api::Charges)),
             Card::Good => self.options.good_method.clone(),
@@ -302,22 +316,23 @@ impl Probe {
         };
         let payer = Payer {
             provider_customer: self.customer.clone().or(self.options.customer.clone()),
-            payment_method: method.ok_or(Shortfall::Skipped("pass --declined-method"))?,
+            payment_method: method.ok_or(NotConfirmed::Skipped("pass --declined-method"))?,
         };
         if let Some(missing) = self.provider.missing_setting(bill) {
-            return Err(Shortfall::Unknown(missing));
+            return Err(NotConfirmed::Unknown(missing));
         }
         let params = self.provider.params(bill, &payer);
         Ok(TestAttempt {
             bill: bill.clone(),
             key: format!("{LEDGER_ID}.{number}.{}", bill.invoice).parse()?,
-            params: params.map_err(|refusal| Shortfall::Unknown(refusal.code.to_string()))?,
+            params: params.map_err(|refusal| NotConfirmed::Unknown(refusal.code.to_string()))?,
             object: None,
         })
     }
 
-    /// An attempt whose next request charges. Creates its object, if the provider has objects.
-    pub async fn prepare(&self, card: Card) -> Tested<TestAttempt> {
+    /// Returns a new attempt whose next request charges. Creates its object, if the provider has
+    /// objects.
+    pub async fn prepare(&self, card: Card) -> ExperimentResult<TestAttempt> {
         let mut attempt = self.begin(card)?;
         if self.profile().single_use_object {
             let created = self.send(&attempt).await?;
@@ -329,8 +344,8 @@ impl Probe {
         Ok(attempt)
     }
 
-    /// A new invoice that is paid, and its payment.
-    pub async fn paid(&self) -> Tested<(TestAttempt, Charged)> {
+    /// Charges a new test invoice to a good card, and returns the attempt and its payment.
+    pub async fn paid(&self) -> ExperimentResult<(TestAttempt, Charged)> {
         let attempt = self.prepare(Card::Good).await?;
         let reply = self.send(&attempt).await?;
         match &reply.answer {
@@ -340,42 +355,54 @@ impl Probe {
     }
 
     /// Sends the attempt's next request: it creates the object, confirms it, or charges by key.
-    pub async fn send(&self, attempt: &TestAttempt) -> Tested<Reply> {
+    pub async fn send(&self, attempt: &TestAttempt) -> ExperimentResult<ProbeReply> {
         self.call(attempt, self.next_call(attempt)).await
     }
 
-    pub async fn ask(&self, attempt: &TestAttempt, call: SafeCall<'_>) -> Tested<Reply> {
+    /// Sends a call that moves no money, such as a look-up.
+    pub async fn send_safe(
+        &self,
+        attempt: &TestAttempt,
+        call: SafeCall<'_>,
+    ) -> ExperimentResult<ProbeReply> {
         self.call(attempt, Safe(call)).await
     }
 
-    pub async fn cancel(&self, attempt: &TestAttempt) -> Tested<Reply> {
-        self.ask(attempt, SafeCall::CancelObject(attempt.object()?))
+    /// Asks the provider to cancel the attempt's object.
+    pub async fn cancel(&self, attempt: &TestAttempt) -> ExperimentResult<ProbeReply> {
+        self.send_safe(attempt, SafeCall::CancelObject(attempt.object()?))
             .await
     }
 
-    /// How many charges of the attempt's object have moved money or still may. The status of an
-    /// object would not show a second one.
-    pub async fn count_charges(&self, attempt: &TestAttempt) -> Tested<usize> {
-        let query = BooksQuery::Page(PageQuery {
+    /// Returns how many charges of the attempt's object have moved money or still may. It lists the
+    /// charges, because the status of an object would not show a second one.
+    pub async fn count_charges(&self, attempt: &TestAttempt) -> ExperimentResult<usize> {
+        let query = TransactionsQuery::Page(PageQuery {
             // The newest ones, and more than an experiment makes.
             size: 10,
             ..PageQuery::FIRST
         });
-        let reply = self.ask(attempt, SafeCall::ReadBooks(&query)).await?;
-        let ProviderAnswer::Books(BooksAnswer::Page(page)) = &reply.answer else {
+        let reply = self
+            .send_safe(attempt, SafeCall::ReadTransactions(&query))
+            .await?;
+        let ProviderAnswer::Transactions(TransactionsAnswer::Page(page)) = &reply.answer else {
             return Err(reply.unknown("the list of charges"));
         };
-        let charges = page.charges.iter();
-        Ok(charges.filter(|it| it.object == attempt.object).count())
+        Ok(page
+            .charges
+            .iter()
+            .filter(|charge| charge.object == attempt.object)
+            .count())
     }
 
-    /// Sends a request that the gate has no call for. Returns the id in the response.
-    pub async fn arrange(&self, request: HttpRequest) -> Tested<String> {
+    /// Sends a request that only the check needs, such as a refund. Returns the id in the response.
+    pub async fn send_setup(&self, request: HttpRequest) -> ExperimentResult<String> {
         let response = self.exchange(request).await?;
         test_mode::id_in(&response).ok_or_else(|| self.failed(&response))
     }
 
-    /// Cancels the open objects, refunds the payments and deletes the customer. Returns what stays.
+    /// Cancels the open objects, refunds the payments and deletes the customer. Returns what it
+    /// could not remove, each with the reason.
     pub async fn clean_up(&self) -> Vec<String> {
         let mut left = Vec::new();
         let open = std::mem::take(&mut self.created.lock().open);
@@ -395,14 +422,14 @@ impl Probe {
         let customer = self.customer.iter();
         for (id, request) in refunds.chain(customer.map(|id| (id, test_mode::delete_customer(id))))
         {
-            if let Err(why) = self.arrange(request).await {
+            if let Err(why) = self.send_setup(request).await {
                 left.push(format!("{id}: {why}"));
             }
         }
         left
     }
 
-    /// The request that [`Probe::send`] sends.
+    /// Returns the call that [`Probe::send`] would send for the attempt.
     pub fn next_call<'a>(&self, attempt: &'a TestAttempt) -> ProviderCall<'a> {
         Money(match &attempt.object {
             Some(object) => MoneyCall::ConfirmObject(object),
@@ -411,15 +438,29 @@ impl Probe {
         })
     }
 
-    async fn call(&self, attempt: &TestAttempt, call: ProviderCall<'_>) -> Tested<Reply> {
+    async fn call(
+        &self,
+        attempt: &TestAttempt,
+        call: ProviderCall<'_>,
+    ) -> ExperimentResult<ProbeReply> {
         let response = self.exchange(self.request(attempt, call)?).await?;
         Ok(self.record(attempt, call, response))
     }
 
-    pub fn request(&self, attempt: &TestAttempt, call: ProviderCall<'_>) -> Tested<HttpRequest> {
-        let request = self.provider.request(call, attempt.context());
-        let mut request = request.ok_or(Shortfall::Skipped("the provider has no such request"))?;
-        if let (Safe(SafeCall::ReadBooks(BooksQuery::Page(_))), Some(id)) = (call, &self.customer) {
+    /// Builds the HTTP request of a call. Narrows a list of transactions to the check's own
+    /// customer.
+    pub fn request(
+        &self,
+        attempt: &TestAttempt,
+        call: ProviderCall<'_>,
+    ) -> ExperimentResult<HttpRequest> {
+        let mut request = self
+            .provider
+            .request(call, attempt.context())
+            .ok_or(NotConfirmed::Skipped("the provider has no such request"))?;
+        if let (Safe(SafeCall::ReadTransactions(TransactionsQuery::Page(_))), Some(id)) =
+            (call, &self.customer)
+        {
             request = test_mode::of_customer(request, id);
         }
         Ok(request)
@@ -431,8 +472,8 @@ impl Probe {
         attempt: &TestAttempt,
         call: ProviderCall<'_>,
         response: HttpResponse,
-    ) -> Reply {
-        let reply = Reply {
+    ) -> ProbeReply {
+        let reply = ProbeReply {
             answer: self.provider.interpret(call, attempt.context(), &response),
             hints: self.provider.hints(&response),
             response,
@@ -456,15 +497,17 @@ impl Probe {
         reply
     }
 
-    pub async fn connect(&self) -> Tested<ReadyConnection<'_>> {
+    /// Waits for the rate limit, and returns an open connection.
+    pub async fn connect(&self) -> ExperimentResult<ReadyConnection<'_>> {
         // All requests wait in one queue, at the rate of a single operation.
         self.pace.wait(0).await;
         let connection = self.connections.connect().await;
-        connection.map_err(|error| Shortfall::Unknown(error.to_string()))
+        connection.map_err(|error| NotConfirmed::Unknown(error.to_string()))
     }
 
-    /// Repeats the request after a 429. Fails for a response that says nothing about the request.
-    async fn exchange(&self, request: HttpRequest) -> Tested<HttpResponse> {
+    /// Sends the request, and repeats it after a 429. Fails for a response that says nothing about
+    /// the request.
+    async fn exchange(&self, request: HttpRequest) -> ExperimentResult<HttpResponse> {
         let mut repeats = 0;
         loop {
             let connection = self.connect().await?;
@@ -478,15 +521,17 @@ impl Probe {
         }
     }
 
-    /// Fails if the provider does not answer, refuses the key, or has an internal error.
+    /// Sends the request once on this connection. Fails if the provider does not answer, refuses
+    /// the key, or has an internal error.
     pub async fn send_once(
         &self,
         connection: ReadyConnection<'_>,
         mut request: HttpRequest,
-    ) -> Tested<HttpResponse> {
+    ) -> ExperimentResult<HttpResponse> {
         request.headers.extend(self.headers.clone());
         let sent = connection.send(request, self.profile().request_timeout);
-        let mut response = (sent.await).map_err(|error| Shortfall::Unknown(error.to_string()))?;
+        let mut response =
+            (sent.await).map_err(|error| NotConfirmed::Unknown(error.to_string()))?;
         response.body = self.config.key.hidden_in(response.body);
         match response.status {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(self.failed(&response)),
@@ -495,9 +540,10 @@ impl Probe {
         }
     }
 
-    pub fn failed(&self, response: &HttpResponse) -> Shortfall {
+    /// Turns the provider's error response into an `Unknown` result.
+    pub fn failed(&self, response: &HttpResponse) -> NotConfirmed {
         let mut error = self.provider.error_text(response);
-        error.extend((self.provider.hints(response).message).map(|it| format!(": {it}")));
-        Shortfall::Unknown(error.replace(char::is_control, " "))
+        error.extend((self.provider.hints(response).message).map(|message| format!(": {message}")));
+        NotConfirmed::Unknown(error.replace(char::is_control, " "))
     }
 }

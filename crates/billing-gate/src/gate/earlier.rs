@@ -1,9 +1,11 @@
-//! Records payments of the invoice that the ledger may lack: those of another ledger on the same
-//! account, of the shop, or of this ledger before a restore. Runs before every attempt.
+//! Records earlier payments of the invoice that the ledger may lack, before every attempt. They
+//! come from another ledger on the same account, from the merchant's own programs, or from this
+//! ledger before a restore. `payment_search.rs` finds them.
 //!
-//! With single-use objects, two ledgers that check at the same time cannot both charge: each gate
-//! creates its object before it lists the payments, so the later one sees the earlier object and
-//! cancels it. With keys alone both can charge, see docs/guarantees.md.
+//! With single-use payment objects (PaymentIntents), two ledgers that check at the same time cannot
+//! both charge: each gate creates its object before it lists the payments, so the later one sees
+//! the earlier object and cancels it. With idempotency keys alone both can charge, see
+//! docs/guarantees.md.
 
 use std::time::Duration;
 
@@ -12,23 +14,23 @@ use billing_proto::v1;
 use futures::FutureExt;
 use futures::future::{join, try_join};
 
-use super::entries::{FoundPayment, Ignored, id_among};
+use super::entries::{FoundPayment, IgnoreReason, id_among};
+use super::invoice_matching::{PaymentTarget, payments_meant_for};
 use super::lists::{NotListed, PaymentKind};
-use super::looks::{merged, or_unknown_customer};
-use super::several::{Target, meant_for};
+use super::payment_search::{merge_payments, or_unknown_customer};
 use super::waits::{self, CUSTOMER_PRESENT_S};
 use super::{ChargeJob, Finding, Gate};
-use crate::books::{ChargeState, ProviderCharge, ReturnKind};
 use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::port::LedgerPort;
 use crate::provider::{CallContext, Payment, PaymentState};
 use crate::recorded::{debt, entries};
+use crate::transactions::{ChargeState, ProviderCharge, ReturnKind};
 use crate::webhooks::{EventError, try_later};
 
-/// The looks beside a creation are repeated if they began longer ago than this.
-const LOOK_AGE_MAX: Duration = Duration::from_secs(30);
+/// The gate repeats a search that ran during an object's creation if it began longer ago than this.
+const SEARCH_AGE_MAX: Duration = Duration::from_secs(30);
 
-/// What a look at one customer's payments has shown about an invoice.
+/// What a search of one customer's payments has shown about an invoice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PayerPayments {
@@ -41,28 +43,31 @@ pub enum PayerPayments {
 }
 
 impl Gate {
-    /// Records what this customer of the provider or a guest has paid for the bill. Needs no lease.
+    /// Searches for the bill's payments by this customer of the provider or by a guest, and records
+    /// those that the ledger lacks. Needs no lease.
     ///
-    /// Call it before the invoice gets another payer. If Ana has just paid 80 in the shop, a charge
-    /// of Ben does not list her payment, and would take the 80 again.
+    /// Call it before the invoice gets another payer. For example, Ana has just paid 80 in the
+    /// shop. A charge of Ben does not list her payment, and would take the 80 again.
     pub async fn record_payments_of(
         &self,
         ledger: &impl LedgerPort,
         bill: &Bill,
         customer: &str,
     ) -> Result<PayerPayments, EventError> {
-        if !self.looks_for_payments() {
+        if !self.checks_earlier_payments() {
             return Ok(PayerPayments::Nothing);
         }
         let listed = self.payments_of(PaymentKind::Usual, customer, bill);
-        let (listed, beside) = join(listed, self.look_beside(ledger, bill, customer)).await;
-        let payments = merged(ledger, or_unknown_customer(listed), beside).await;
-        self.record_meant(ledger, bill, payments.map_err(try_later)?)
+        let (listed, elsewhere) =
+            join(listed, self.find_payments_elsewhere(ledger, bill, customer)).await;
+        let payments = merge_payments(ledger, or_unknown_customer(listed), elsewhere).await;
+        self.record_payments_meant_for(ledger, bill, payments.map_err(try_later)?)
             .await
     }
 
     /// Records those of a customer's payments that may be for the bill, each on its own invoice.
-    async fn record_meant(
+    /// Returns `Running` if one of them may still succeed.
+    async fn record_payments_meant_for(
         &self,
         ledger: &impl LedgerPort,
         bill: &Bill,
@@ -72,12 +77,13 @@ impl Gate {
             PaymentState::Charged(_) | PaymentState::Processing | PaymentState::AwaitsTransfer => {
                 true
             }
-            // A correction of the invoice closes billingd's own object.
+            // Do not wait for billingd's own object: a correction of the invoice cancels it.
             PaymentState::AwaitsCustomer => !payment.by_billingd && self.is_recent(payment),
             PaymentState::Confirmable | PaymentState::Ended => false,
         });
-        let (mut seen, mut running) = (PayerPayments::Nothing, None);
-        for (payment, target) in meant_for(ledger, bill, &payments).await? {
+        let mut seen = PayerPayments::Nothing;
+        let mut running = None;
+        for (payment, target) in payments_meant_for(ledger, bill, &payments).await? {
             let PaymentState::Charged(charged) = &payment.state else {
                 if self.is_running(&payment).await {
                     running = Some(payment.id);
@@ -91,8 +97,8 @@ impl Gate {
             let ignored = self.record_as(ledger, FencingToken::NONE, &target, &charge, &returns);
             match ignored.await? {
                 None => seen = PayerPayments::Recorded,
-                Some(Ignored::Known | Ignored::Struck) => {}
-                Some(Ignored::Pending) => running = Some(payment.id),
+                Some(IgnoreReason::Known | IgnoreReason::Struck) => {}
+                Some(IgnoreReason::Pending) => running = Some(payment.id),
                 Some(ignored) => return Err(try_later(not_recorded(charged, ignored.why()))),
             }
         }
@@ -104,7 +110,7 @@ impl Gate {
         self.age_s(payment.created) < CUSTOMER_PRESENT_S
     }
 
-    /// Whether the payment may succeed without a request of a ledger.
+    /// Whether the payment may still succeed without a further request from a gate.
     async fn is_running(&self, payment: &Payment) -> bool {
         match payment.state {
             PaymentState::Processing => true,
@@ -116,15 +122,19 @@ impl Gate {
         }
     }
 
-    /// The provider lists payments by customer. Only test cards are charged without one.
+    /// Returns the customer whose payments the gate must check before this charge. None: the check
+    /// is off, or the payer has no customer at the provider, as with a test card.
     fn customer_to_check<'a, L>(&self, job: &ChargeJob<'a, L>) -> Option<&'a str> {
         job.customer
-            .filter(|_| self.looks_for_payments() && rule!(EarlierPaymentsChecked))
+            .filter(|_| self.checks_earlier_payments() && rule!(EarlierPaymentsChecked))
     }
 
-    /// Awaits the creation of the attempt's object, and returns it with the result of
-    /// `check_no_other_payment`. Only the list of objects has to follow the creation.
-    pub(super) async fn check_around(
+    /// Awaits `creation` of the attempt's object, and meanwhile searches for other payments.
+    /// Returns the object, and the result that `check_no_other_payment` would give.
+    ///
+    /// Only the list of the customer's objects waits for the creation, so that two ledgers see each
+    /// other's objects.
+    pub(super) async fn create_and_check(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
         creation: impl Future<Output = Result<ObjectId, Finding>>,
@@ -133,15 +143,15 @@ impl Gate {
         let Some(customer) = self.customer_to_check(job) else {
             return Ok((creation.await?, Ok(())));
         };
-        let fresh_until = self.env.clock.boottime() + LOOK_AGE_MAX;
+        let fresh_until = self.env.clock.boottime() + SEARCH_AGE_MAX;
         let create_then_list = async {
             let ours = creation.await?;
             let listed = self.payments_of(PaymentKind::Usual, customer, job.bill);
             Ok::<_, Finding>((ours, listed.await))
         };
-        let beside = self.look_beside(job.ledger, job.bill, customer);
-        let ((ours, listed), beside) = try_join(create_then_list, beside.map(Ok)).await?;
-        let checked = match merged(job.ledger, listed, beside).await {
+        let elsewhere = self.find_payments_elsewhere(job.ledger, job.bill, customer);
+        let ((ours, listed), elsewhere) = try_join(create_then_list, elsewhere.map(Ok)).await?;
+        let checked = match merge_payments(job.ledger, listed, elsewhere).await {
             Ok(_) if self.env.clock.boottime() > fresh_until => {
                 self.check_no_other_payment(job, Some(&ours)).await
             }
@@ -150,9 +160,11 @@ impl Gate {
         Ok((ours, checked))
     }
 
-    /// Records the invoice's other payments. Fails if that changes what is due, or if one is being
-    /// processed. `ours` is this attempt's object. With one, cancels the invoice's other
-    /// unconfirmed objects if billingd created them.
+    /// Searches for the invoice's other payments and records them. Fails if that changes what is
+    /// due, or if one of them may still succeed. The error is the finding to report.
+    ///
+    /// `ours` is this attempt's object. If there is one, the gate also cancels the invoice's other
+    /// unconfirmed objects that billingd has created.
     pub(super) async fn check_no_other_payment(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -162,15 +174,21 @@ impl Gate {
             return Ok(());
         };
         let listed = self.payments_of(PaymentKind::Usual, customer, job.bill);
-        let (listed, beside) = match ours.is_none() && self.config.profile.single_use_object {
-            // The other looks run beside the creation of the object.
-            true => (listed.await, Ok(Vec::new())),
-            false => join(listed, self.look_beside(job.ledger, job.bill, customer)).await,
+        let (listed, elsewhere) = if ours.is_none() && self.config.profile.single_use_object {
+            // The other searches follow later, during the creation of the object.
+            (listed.await, Ok(Vec::new()))
+        } else {
+            join(
+                listed,
+                self.find_payments_elsewhere(job.ledger, job.bill, customer),
+            )
+            .await
         };
-        let payments = merged(job.ledger, listed, beside).await;
+        let payments = merge_payments(job.ledger, listed, elsewhere).await;
         self.check_payments(job, ours, payments).await
     }
 
+    /// Does the work of `check_no_other_payment` for payments that the caller has found.
     async fn check_payments(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -178,7 +196,7 @@ impl Gate {
         payments: Result<Vec<Payment>, NotListed>,
     ) -> Result<(), Finding> {
         let listed = payments.map_err(|why| match why {
-            NotListed::Hindered(obstacle) => self.held_back(job, obstacle),
+            NotListed::Blocked(obstacle) => self.held_back(job, obstacle),
             NotListed::Refused(refusal) => Finding::Refused(refusal, self.finality_held_back(job)),
             NotListed::Unreadable(why) => self.try_later(job, why),
             NotListed::Ledger(failure) => self.unreadable(job, failure.to_string()),
@@ -200,7 +218,10 @@ impl Gate {
             self.check_still_due(job, new).await?;
         }
         if !for_several.is_empty() {
-            match self.record_meant(job.ledger, job.bill, for_several).await {
+            match self
+                .record_payments_meant_for(job.ledger, job.bill, for_several)
+                .await
+            {
                 Ok(PayerPayments::Running(id)) => {
                     return Err(self.other_payment_processing(job, &id));
                 }
@@ -240,13 +261,15 @@ impl Gate {
         Ok(())
     }
 
-    /// Records the payment with its refunds and disputes. False: the ledger had all of it.
+    /// Records another payment of the invoice with its refunds and disputes. Returns whether the
+    /// ledger has learned anything new. Fails if the gate must not charge now.
     async fn record_other(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
         charged: &Charged,
     ) -> Result<bool, Finding> {
-        let (invoice, id) = (&job.bill.invoice, &charged.reference);
+        let invoice = &job.bill.invoice;
+        let id = &charged.reference;
         let found = match self.look_up_payment(id.as_str()).await {
             Ok(Some(found)) => found,
             Ok(None) => return Ok(false), // An authorization that was released.
@@ -261,26 +284,30 @@ impl Gate {
         if charge.state == ChargeState::Refunded && !rule!(RefundedPaymentCounts) {
             return Ok(false);
         }
-        let recorded = job.ledger.balance(invoice).await;
-        let recorded = recorded.map_err(|failure| self.unreadable(job, failure.to_string()))?;
+        let recorded = job
+            .ledger
+            .balance(invoice)
+            .await
+            .map_err(|failure| self.unreadable(job, failure.to_string()))?;
         if self.is_struck(job, &recorded, &found).await? {
-            // An operator may strike an outside payment because the table counts it already.
+            // An operator may strike (void) an outside payment because the merchant's SQL table
+            // counts it already.
             let by_table = !recorded.source.is_empty()
                 && charge.state == ChargeState::Succeeded
                 && entries(&recorded)
                     .any(|entry| charge.has_reference(&entry.entry_id) && !entry.own);
-            return match by_table
-                || found.is_returned_by(&[ReturnKind::Refund, ReturnKind::Dispute])
-            {
-                true => Ok(false),
-                // The merchant still has the money, so an operator must look again.
-                false => Err(Finding::ChargedEarlier(charged.clone())),
+            return if by_table || found.is_returned_by(&[ReturnKind::Refund, ReturnKind::Dispute]) {
+                Ok(false)
+            } else {
+                // The merchant still has the money, so an operator must review it again.
+                Err(Finding::ChargedEarlier(charged.clone()))
             };
         }
         if recorded.balance.is_none() {
-            return match found.is_returned_by(&[ReturnKind::Dispute]) {
-                true => Ok(false),
-                false => Err(Finding::ChargedEarlier(charged.clone())),
+            return if found.is_returned_by(&[ReturnKind::Dispute]) {
+                Ok(false)
+            } else {
+                Err(Finding::ChargedEarlier(charged.clone()))
             };
         }
         if is_understated(&recorded, charge) {
@@ -291,14 +318,14 @@ impl Gate {
             return Err(self.try_later(job, why));
         }
         let token = job.lease.token();
-        let target = Target::new(invoice, recorded, invoice.as_str());
+        let target = PaymentTarget::new(invoice, recorded, invoice.as_str());
         let ignored = self.record_as(job.ledger, token, &target, charge, returns);
         match ignored.await {
             Ok(None) => {
                 tracing::warn!(%invoice, reference = %id, "recorded another payment of the invoice");
                 Ok(true)
             }
-            Ok(Some(Ignored::Known | Ignored::Struck)) => Ok(false),
+            Ok(Some(IgnoreReason::Known | IgnoreReason::Struck)) => Ok(false),
             Ok(Some(ignored)) => Err(self.try_later(job, not_recorded(charged, ignored.why()))),
             Err(EventError::Unusable(why)) => Err(self.try_later(job, not_recorded(charged, &why))),
             // The payment may be recorded without its dispute. The attempt stays open, so that the
@@ -311,7 +338,8 @@ impl Gate {
         self.try_later(job, format!("cannot check another payment: {why}"))
     }
 
-    /// Whether the ledger has struck the payment, and counts it under neither of its ids.
+    /// Whether the ledger has struck (voided) the payment, and counts it neither under the id of
+    /// its charge nor under that of its object.
     async fn is_struck(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -331,6 +359,8 @@ impl Gate {
         Ok(false)
     }
 
+    /// Cancels another unconfirmed object of the invoice, or records its payment if that has just
+    /// succeeded. Fails if the object may still be paid.
     async fn cancel_other_payment(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -339,10 +369,13 @@ impl Gate {
         // The other object may have another amount.
         match self.cancel(other, CallContext::NO_CHARGE).await {
             Finding::Cancelled(_) => Ok(()),
-            Finding::Charged(charged) => match self.record_other(job, &charged).await? {
-                true => self.check_still_due(job, Some(charged)).await,
-                false => Ok(()),
-            },
+            Finding::Charged(charged) => {
+                if self.record_other(job, &charged).await? {
+                    self.check_still_due(job, Some(charged)).await
+                } else {
+                    Ok(())
+                }
+            }
             Finding::Processing => Err(self.other_payment_processing(job, other)),
             Finding::NotHandled(obstacle, _) => Err(self.held_back(job, obstacle)),
             // The next attempt lists it again.
@@ -355,12 +388,14 @@ impl Gate {
         }
     }
 
-    /// Waits without using up an attempt, because a bank debit takes days.
+    /// Returns a finding that makes the invoice wait for the payment `other`. That uses up no
+    /// attempt, because a bank debit takes days.
     fn other_payment_processing<L>(&self, job: &ChargeJob<'_, L>, other: &ObjectId) -> Finding {
         let why = format!("{other}, another payment of this invoice, is being processed");
         self.held_back(job, obstacle(why, self.pending_wait(job.bill)))
     }
 
+    /// Returns a finding that puts the charge off for this reason, without using up an attempt.
     pub(super) fn try_later<L>(&self, job: &ChargeJob<'_, L>, why: String) -> Finding {
         self.held_back(job, obstacle(why, waits::after_uncounted(job.attempt)))
     }
@@ -369,23 +404,31 @@ impl Gate {
         Finding::NotHandled(obstacle, self.finality_held_back(job))
     }
 
-    /// An attempt that another gate may have confirmed stays open. Ending it here would lose its
-    /// decline.
+    /// Returns the proof of "not charged" for a charge that the gate puts off. An attempt that
+    /// another gate may have confirmed gets none and stays open, because ending it here would lose
+    /// its decline.
     fn finality_held_back<L>(&self, job: &ChargeJob<'_, L>) -> Finality {
-        match job.attempt.taken_over && job.attempt.object.is_some() {
-            true => Finality::None,
-            false => self.finality_unsent(job),
+        if job.attempt.taken_over && job.attempt.object.is_some() {
+            Finality::None
+        } else {
+            self.finality_unsent(job)
         }
     }
 }
 
-/// The shop has taken 80, and a clerk has recorded that payment's id with 30. No 50 are due.
+/// Whether an operator has recorded this payment by hand with less than it has paid.
+///
+/// For example, the shop has taken 80, and an operator has recorded that payment's id with 30. The
+/// ledger then shows 50 as due, which the gate must not charge.
 fn is_understated(recorded: &v1::InvoiceBalance, charge: &ProviderCharge) -> bool {
-    let typed =
-        || entries(recorded).filter(|it| it.kind() == v1::EntryKind::Transfer && !it.struck);
-    let sum: u64 = typed().map(|it| it.amount_minor.unsigned_abs()).sum();
-    typed().any(|it| charge.has_reference(&it.entry_id) && it.split_from.is_empty())
-        && debt(recorded).is_some_and(|it| it.currency == charge.currency.as_str())
+    let by_hand = || {
+        entries(recorded).filter(|entry| entry.kind() == v1::EntryKind::Transfer && !entry.struck)
+    };
+    let sum: u64 = by_hand()
+        .map(|entry| entry.amount_minor.unsigned_abs())
+        .sum();
+    by_hand().any(|entry| charge.has_reference(&entry.entry_id) && entry.split_from.is_empty())
+        && debt(recorded).is_some_and(|debt| debt.currency == charge.currency.as_str())
         && sum < charge.amount_minor.saturating_sub(charge.refunded_minor)
 }
 

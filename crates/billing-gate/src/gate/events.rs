@@ -9,8 +9,8 @@ use billing_core::{FencingToken, Outcome as Settlement, Rejection, rule};
 use billing_proto::Failure;
 use billing_proto::v1::{GetInvoiceResponse, InvoiceStatus};
 
-use super::entries::Ignored;
-use super::several::KnownInvoices;
+use super::entries::IgnoreReason;
+use super::invoice_matching::KnownInvoices;
 use super::{ChargeJob, Finding, Gate, is_customer_attempt};
 use crate::client::bill_of;
 use crate::port::{Account, Attempt, ModeConflict, read_or_empty};
@@ -34,13 +34,14 @@ pub struct EventRecorder {
 }
 
 impl EventRecorder {
-    /// Handles one delivery. `signature` is the header that [`Gate::webhook_sender`] names. Safe to
-    /// cancel.
+    /// Verifies one webhook event, and records in the ledger what it proves. `signature` is the
+    /// value of the header that [`Gate::webhook_sender`] names. The future is safe to drop.
     pub async fn receive(&self, signature: &str, body: &[u8]) -> Result<Receipt, EventError> {
         self.receive_with(signature, body, None).await
     }
 
-    /// As [`EventRecorder::receive`], for a worker that may have a table.
+    /// Handles an event as [`EventRecorder::receive`] does. `rows` can also tell an invoice's payer
+    /// from the merchant's SQL table.
     pub async fn receive_with(
         &self,
         signature: &str,
@@ -67,7 +68,8 @@ impl EventRecorder {
         let Some(change) = change.map_err(EventError::Unusable)? else {
             return Ok(Receipt::Ignored("the event changes no invoice"));
         };
-        // The provider repeats the event, and by then the restored ledger may have its invoice.
+        // Refuse events while a restored cluster does not allow charges. The provider repeats the
+        // event, and by then the ledger may have its invoice again.
         if !self.client.ledger(false).await?.charges_allowed && rule!(WorkerWaitsForAllowCharges) {
             return Err(try_later("the cluster does not allow charges yet"));
         }
@@ -101,8 +103,8 @@ impl EventRecorder {
         let recorded = read_or_empty(&self.client, &payment.invoice).await?;
         let invoice = recorded.invoice.unwrap_or_default();
         match change {
-            _ if self.gate.is_other_mode(&invoice) => Ok(Ignored::Live.receipt()),
-            _ if lists(&invoice.struck_references, payment) => Ok(Ignored::Struck.receipt()),
+            _ if self.gate.is_other_mode(&invoice) => Ok(IgnoreReason::Live.receipt()),
+            _ if lists(&invoice.struck_references, payment) => Ok(IgnoreReason::Struck.receipt()),
             PaymentChange::Failed(_) => self.failed(payment, &invoice).await,
             PaymentChange::Cancelled(_) => self.cancelled(payment, &invoice).await,
             PaymentChange::Succeeded(_) | PaymentChange::Returned(_) => {
@@ -111,23 +113,25 @@ impl EventRecorder {
         }
     }
 
-    /// Asks the provider, because the event may be older than a refund or a dispute.
+    /// Records a payment that an event reports as succeeded. Reads its current state from the
+    /// provider, because the event may be older than a refund or a dispute.
     async fn succeeded(
         &self,
         payment: &ReportedPayment,
         invoice: &GetInvoiceResponse,
         rows: Option<&dyn RowPayers>,
     ) -> Result<Receipt, EventError> {
-        // Most events are of this kind, and cost no request. Refunds and disputes have their own.
+        // Most events are about a payment that the ledger has, and cost no request. Refunds and
+        // disputes have events of their own.
         if lists(&invoice.charge_references, payment) {
-            return Ok(Ignored::Known.receipt());
+            return Ok(IgnoreReason::Known.receipt());
         }
         let named = payment.invoice.as_str();
         let known = KnownInvoices::read(&self.client, &[named]).await?;
         let is_known = known.target(named, payment.id.as_str()).is_some();
         let may_be_known = is_known || payment.second_invoice.is_some();
         if payment.key.is_none() && !(may_be_known && rule!(OutsidePaymentsRecorded)) {
-            return Ok(Ignored::NotOurs.receipt());
+            return Ok(IgnoreReason::NotOurs.receipt());
         }
         let recorded = self
             .gate
@@ -135,8 +139,12 @@ impl EventRecorder {
         recorded.await
     }
 
-    /// The event proves nothing, because it may be about an earlier attempt on the same object. So
-    /// this asks the provider, under a lease that keeps the next attempt from beginning meanwhile.
+    /// Looks up a payment that an event reports as failed, and reports its current state to the
+    /// ledger.
+    ///
+    /// The event itself proves nothing, because it may be about an earlier attempt on the same
+    /// payment object. The look-up runs under a lease, which keeps the next attempt from beginning
+    /// meanwhile.
     async fn failed(
         &self,
         payment: &ReportedPayment,
@@ -212,7 +220,8 @@ impl EventRecorder {
         }
     }
 
-    /// A cancellation is final, so its report needs no lease.
+    /// Reports to the ledger that a payment object is cancelled. That needs no lease, because a
+    /// cancellation is final.
     async fn cancelled(
         &self,
         payment: &ReportedPayment,
@@ -229,9 +238,10 @@ impl EventRecorder {
                 open.idempotency_key.clone()
             }
             (_, Some(key)) => key.to_string(),
-            (_, None) => return Ok(Ignored::NotOurs.receipt()),
+            (_, None) => return Ok(IgnoreReason::NotOurs.receipt()),
         };
-        let (id, token) = (payment.invoice.as_str(), FencingToken::NONE);
+        let id = payment.invoice.as_str();
+        let token = FencingToken::NONE;
         match self
             .client
             .settle_charge(id, token, &key, &settlement)
@@ -239,7 +249,7 @@ impl EventRecorder {
         {
             Ok(_) => Ok(Receipt::Recorded),
             Err(Failure::Rejected(Rejection::ForeignKey { .. } | Rejection::NotFound { .. })) => {
-                Ok(Ignored::NotOurs.receipt())
+                Ok(IgnoreReason::NotOurs.receipt())
             }
             Err(Failure::Rejected(
                 Rejection::OtherObject { .. } | Rejection::ChargeRecorded { .. },

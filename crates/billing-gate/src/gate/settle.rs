@@ -13,23 +13,26 @@ use billing_proto::{Failure, convert};
 use super::entries::{FoundPayment, OwnPayment};
 use super::waits::{self, CUSTOMER_PRESENT_S};
 use super::{ChargeJob, Finding, Gate, LEDGER_TRIES_MAX, ledger_back_off};
-use crate::books::BooksError;
 use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::outcome::Outcome;
 use crate::port::{Attempt, LedgerPort};
 use crate::provider::{Refusal, RetryAdvice, bounded_detail, decline_code};
+use crate::transactions::BooksError;
 
-/// Tries to report a charge. A cluster without a leader usually has one again within seconds.
+/// How often the gate tries to report a successful charge. A cluster without a leader usually has
+/// one again within seconds.
 const CHARGED_TRIES_MAX: u32 = 12;
 
 /// What the gate tells the ledger about an attempt.
-enum Report<'a> {
+enum LedgerReport<'a> {
     Outcome(Settlement),
     /// The attempt's payment, with the provider's record of it if the gate has read that.
     Payment(&'a Charged, Option<&'a FoundPayment>),
 }
 
 impl Gate {
+    /// Reports the finding to the ledger, and returns the outcome for the worker. If the payment
+    /// has waited too long for 3-D Secure or a bank transfer, cancels it first.
     pub(super) async fn settle(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -45,12 +48,13 @@ impl Gate {
                 Finding::Refused(Refusal::silence(), self.finality(job, 1))
             }
             Finding::AwaitsCustomer(object, created) => {
-                self.challenged(job, &object, created).await
+                self.await_authentication(job, &object, created).await
             }
             Finding::AwaitsTransfer(object, created) => {
-                match self.is_transfer_awaited(&object, created).await {
-                    true => Finding::Processing,
-                    false => self.cancel(&object, job.context()).await,
+                if self.is_transfer_awaited(&object, created).await {
+                    Finding::Processing
+                } else {
+                    self.cancel(&object, job.context()).await
                 }
             }
             // The attempt's debit was running and no longer is, so it has failed.
@@ -65,9 +69,12 @@ impl Gate {
         self.settle_finding(job, finding, other).await
     }
 
-    /// Waits for a customer who may still be at the 3-D Secure page, and cancels the object after
-    /// that. The clock only stops a payment here: the next one needs the provider's cancellation.
-    async fn challenged<L>(
+    /// Returns the finding for an object that waits for 3-D Secure. The invoice waits while the
+    /// customer may still be at that page. After that the gate cancels the object.
+    ///
+    /// A wrong clock can only stop a payment here: the next payment needs the provider's
+    /// cancellation of this one.
+    async fn await_authentication<L>(
         &self,
         job: &ChargeJob<'_, L>,
         object: &ObjectId,
@@ -94,7 +101,8 @@ impl Gate {
         Finding::NotHandled(obstacle, Finality::Object)
     }
 
-    /// `other`: another payment of the invoice that this job has recorded.
+    /// Sends the ledger command that fits the finding. `other` is another payment of the invoice
+    /// that this job has recorded.
     async fn settle_finding(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -113,12 +121,12 @@ impl Gate {
         };
         match finding {
             Finding::JustCharged(charged) => {
-                let report = Report::Payment(&charged, None);
+                let report = LedgerReport::Payment(&charged, None);
                 self.settle_charged(job, &charged, report).await
             }
             Finding::Charged(charged) => self.settle_found(job, &charged).await,
             Finding::ChargedEarlier(charged) => {
-                let report = Report::Outcome(Settlement::Charged(charged.clone()));
+                let report = LedgerReport::Outcome(Settlement::Charged(charged.clone()));
                 self.settle_charged(job, &charged, report).await
             }
 
@@ -172,10 +180,10 @@ impl Gate {
                 .await
             }
             Finding::Processing => {
-                self.refusals.end_row();
-                let look_again =
+                self.refusals.reset_streak();
+                let wait_ms =
                     u64::try_from(self.pending_wait(job.bill).as_millis()).unwrap_or(u64::MAX);
-                let expected_by = WallTime(self.env.clock.wall_ms()).plus(look_again);
+                let expected_by = WallTime(self.env.clock.wall_ms()).plus(wait_ms);
                 self.report(job, Settlement::Pending { expected_by }, |status| {
                     Outcome::Pending { status }
                 })
@@ -216,6 +224,8 @@ impl Gate {
         }
     }
 
+    /// Reports a decline or a rejection. Returns `NotHandled` instead of `Declined` if the provider
+    /// refuses the whole account.
     async fn settle_refused(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -231,29 +241,33 @@ impl Gate {
         let settlement = self.not_charged(job.attempt, &refusal, finality);
         let account_refused = self.refusals.add(job, &refusal);
         // The outcome is logged, and the message may quote an application's details.
-        let message = match job.params.by_application && !account_refused {
-            true => refusal.reason(),
-            false => refusal.message,
+        let message = if job.params.by_application && !account_refused {
+            refusal.reason()
+        } else {
+            refusal.message
         };
         let code = refusal.code;
-        self.report(job, settlement, |status| match account_refused {
-            true => Outcome::NotHandled {
-                why: format!(
-                    "the provider refuses charges on this account ({code}): {}",
-                    message.as_ref().map_or("", |message| message.as_str())
-                ),
-                key_refused: true,
-            },
-            false => Outcome::Declined {
-                code,
-                reason: message,
-                status,
-            },
+        self.report(job, settlement, |status| {
+            if account_refused {
+                Outcome::NotHandled {
+                    why: format!(
+                        "the provider refuses charges on this account ({code}): {}",
+                        message.as_ref().map_or("", |message| message.as_str())
+                    ),
+                    key_refused: true,
+                }
+            } else {
+                Outcome::Declined {
+                    code,
+                    reason: message,
+                    status,
+                }
+            }
         })
         .await
     }
 
-    /// The report of a refusal, with the schedule of further attempts.
+    /// Builds the ledger's report of a refusal, with the schedule of further attempts.
     pub(super) fn not_charged(
         &self,
         attempt: &Attempt,
@@ -261,8 +275,9 @@ impl Gate {
         finality: Finality,
     ) -> Settlement {
         let schedule = self.config.profile.retries.after(refusal.code.as_str());
-        let waits = Vec::from(schedule).into_iter();
-        let waits = waits.map(|wait| wait.max(waits::bounded(refusal.wait_min)));
+        let waits = Vec::from(schedule)
+            .into_iter()
+            .map(|wait| wait.max(waits::bounded(refusal.wait_min)));
         let after = |waits| RetryWaits::new(waits).map_or(Retry::Never, Retry::After);
         let retry = match refusal.retry {
             RetryAdvice::Stop => Retry::Never,
@@ -284,6 +299,7 @@ impl Gate {
         }))
     }
 
+    /// Reports that the outcome is unknown, so that the attempt stays in doubt.
     async fn settle_unclear(&self, job: &ChargeJob<'_, impl LedgerPort>, why: String) -> Outcome {
         let detail = bounded_detail(&why);
         self.report(job, Settlement::Unknown { detail }, |_| Outcome::InDoubt {
@@ -303,12 +319,14 @@ impl Gate {
             Ok(found) => found,
             Err(why) => return self.settle_unclear(job, why).await,
         };
-        let report = Report::Payment(charged, found.as_ref());
+        let report = LedgerReport::Payment(charged, found.as_ref());
         self.settle_charged(job, charged, report).await
     }
 
-    /// None: the provider will not show the payment. It has succeeded, so it is recorded anyway.
-    /// Fails if a later look may show it, because the bank may have taken it back.
+    /// Reads the date, refunds and disputes of a payment that has succeeded. None: the provider
+    /// will not show them, and the caller records the payment without them.
+    ///
+    /// Fails if a later read may show them, because the bank may have taken the money back.
     pub(super) async fn look_up_own(
         &self,
         charged: &Charged,
@@ -326,16 +344,18 @@ impl Gate {
         }
     }
 
+    /// Reports a successful payment, with up to `CHARGED_TRIES_MAX` tries.
     async fn settle_charged(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
         charged: &Charged,
-        report: Report<'_>,
+        report: LedgerReport<'_>,
     ) -> Outcome {
         let key = &job.attempt.key;
         let invoice = &job.bill.invoice;
-        self.refusals.end_row();
-        let (charged, earlier) = (charged.clone(), matches!(report, Report::Outcome(_)));
+        self.refusals.reset_streak();
+        let charged = charged.clone();
+        let earlier = matches!(report, LedgerReport::Outcome(_));
         match self.repeat_settle(job, report, CHARGED_TRIES_MAX).await {
             Ok(status) => {
                 tracing::debug!(%invoice, %key, reference = %charged.reference, %status, "settled");
@@ -352,8 +372,8 @@ impl Gate {
         }
     }
 
-    /// Reports an outcome other than a charge. `outcome` makes the result after the ledger has
-    /// recorded it.
+    /// Reports an outcome other than a charge. Once the ledger has recorded it, `outcome` builds
+    /// the result from the invoice's new status.
     async fn report(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -361,7 +381,7 @@ impl Gate {
         outcome: impl FnOnce(InvoiceStatus) -> Outcome,
     ) -> Outcome {
         match self
-            .repeat_settle(job, Report::Outcome(settlement), LEDGER_TRIES_MAX)
+            .repeat_settle(job, LedgerReport::Outcome(settlement), LEDGER_TRIES_MAX)
             .await
         {
             Ok(status) => outcome(status),
@@ -380,7 +400,7 @@ impl Gate {
     async fn repeat_settle(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
-        report: Report<'_>,
+        report: LedgerReport<'_>,
         tries_max: u32,
     ) -> Result<InvoiceStatus, Failure> {
         let mut tries = 0;
@@ -389,12 +409,12 @@ impl Gate {
             let key = wrong_key.as_ref().unwrap_or(&job.attempt.key);
             let token = job.lease.token();
             let reported = match report {
-                Report::Outcome(ref outcome) => {
+                LedgerReport::Outcome(ref outcome) => {
                     job.ledger
                         .settle(&job.bill.invoice, token, key, outcome.clone())
                         .await
                 }
-                Report::Payment(charged, found) => {
+                LedgerReport::Payment(charged, found) => {
                     let own = OwnPayment {
                         key,
                         token,

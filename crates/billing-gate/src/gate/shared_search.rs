@@ -1,5 +1,6 @@
-//! Lets charges share one search for their invoices' payments while the rate limit delays requests.
-//! A charge joins only a search that is not sent yet, so the answer is as fresh as its own.
+//! Lets several charges send one search for their invoices' earlier payments while the rate limit
+//! delays requests. A charge joins only a search that is not sent yet, so the answer is as fresh as
+//! that of a search of its own.
 
 use std::pin::pin;
 use std::sync::{Arc, Weak};
@@ -22,26 +23,29 @@ const JOIN_WAIT_MAX: Duration = Duration::from_millis(1_500);
 /// Stripe's largest page.
 const PAGE_SIZE: u32 = 100;
 
-/// The newest ordinary and the newest urgent search. Only its charges keep a search alive.
+/// The newest search of ordinary charges and that of urgent ones. The references are weak, so a
+/// search ends when all of its charges are dropped.
 #[derive(Default)]
-pub(super) struct SharedSearches([Mutex<Weak<Search>>; 2]);
+pub(super) struct SharedSearches([Mutex<Weak<SharedSearch>>; 2]);
 
 #[derive(Default)]
-struct Search {
-    members: Mutex<Members>,
+struct SharedSearch {
+    members: Mutex<SearchMembers>,
     full: Notify,
     /// One charge sends the request. If that charge is dropped, the next one sends it again.
     found: OnceCell<Option<Vec<Payment>>>,
 }
 
 #[derive(Default)]
-struct Members {
+struct SearchMembers {
     invoices: Vec<InvoiceId>,
     closed: bool,
 }
 
 impl SharedSearches {
-    fn join(&self, invoice: &InvoiceId, invoices_max: usize) -> Arc<Search> {
+    /// Adds the invoice to the newest search, or to a new one if that is closed. Returns that
+    /// search.
+    fn join(&self, invoice: &InvoiceId, invoices_max: usize) -> Arc<SharedSearch> {
         let mut newest = self.0[usize::from(is_urgent())].lock();
         let mut search = newest.upgrade().unwrap_or_default();
         while !search.add(invoice, invoices_max) {
@@ -52,8 +56,8 @@ impl SharedSearches {
     }
 }
 
-impl Search {
-    /// False: the search is full, or may have been sent.
+impl SharedSearch {
+    /// Adds the invoice to the query. Returns false if the search is full or may have been sent.
     fn add(&self, invoice: &InvoiceId, invoices_max: usize) -> bool {
         let mut members = self.members.lock();
         if members.closed {
@@ -67,6 +71,7 @@ impl Search {
         true
     }
 
+    /// Lets no further charge join, and returns the invoices to search for.
     fn close(&self) -> Vec<InvoiceId> {
         let mut members = self.members.lock();
         members.closed = true;
@@ -75,16 +80,17 @@ impl Search {
 }
 
 impl Gate {
-    /// All payments that name this invoice or another one of the same search. None: the caller must
-    /// search alone, because no other charge has joined or the answer is not complete.
+    /// Joins a shared search, and returns all payments that name this invoice or another one of
+    /// that search. None: the caller must search alone, because no other charge has joined or the
+    /// answer is not complete.
     pub(super) async fn search_with_others(&self, invoice: &InvoiceId) -> Option<Vec<Payment>> {
-        let keys = 1 + usize::from(self.looks.invoice_key.is_some());
+        let keys = 1 + usize::from(self.search_settings.invoice_key.is_some());
         let search = self.searches.join(invoice, CLAUSES_MAX / keys);
         let found = search.found.get_or_init(|| self.send_shared(&search));
         found.await.clone()
     }
 
-    async fn send_shared(&self, search: &Search) -> Option<Vec<Payment>> {
+    async fn send_shared(&self, search: &SharedSearch) -> Option<Vec<Payment>> {
         self.wait_for_members(search).await;
         let invoices = search.close();
         if invoices.len() == 1 {
@@ -108,7 +114,8 @@ impl Gate {
         Some(found)
     }
 
-    async fn wait_for_members(&self, search: &Search) {
+    /// Waits until the search is full, no other request waits, or `JOIN_WAIT_MAX` has passed.
+    async fn wait_for_members(&self, search: &SharedSearch) {
         let full = pin!(search.full.notified());
         let others_sent = pin!(self.pace.let_others_go());
         within(&*self.env.clock, JOIN_WAIT_MAX, select(full, others_sent)).await;
@@ -121,11 +128,9 @@ mod tests {
 
     #[test]
     fn no_charge_joins_a_search_that_is_full_sent_or_abandoned() {
-        let (searches, invoice) = (
-            SharedSearches::default(),
-            InvoiceId::new("inv-1").expect("an id"),
-        );
-        let joined = Vec::from_iter((0..11).map(|_| searches.join(&invoice, 10)));
+        let searches = SharedSearches::default();
+        let invoice = InvoiceId::new("inv-1").expect("an id");
+        let joined: Vec<_> = (0..11).map(|_| searches.join(&invoice, 10)).collect();
         assert_eq!((joined[0].close().len(), joined[10].close().len()), (10, 1));
         let late = searches.join(&invoice, 10);
         assert!(!Arc::ptr_eq(&late, &joined[10]));

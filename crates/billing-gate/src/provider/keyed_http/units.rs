@@ -7,14 +7,14 @@ use billing_core::Currency;
 
 /// Adyen, Checkout.com or Stripe count these with other decimals than ISO 4217. The gate charges
 /// them only if the profile states their decimals.
-const DISPUTED: &[&str] = &["CLF", "CLP", "CVE", "IDR", "ISK", "MGA", "UGX"];
+const AMBIGUOUS_DECIMALS: &[&str] = &["CLF", "CLP", "CVE", "IDR", "ISK", "MGA", "UGX"];
 const DECIMALS_MAX: u32 = 4;
 
 /// The decimals that a profile states, by currency.
 pub struct ProviderUnits(BTreeMap<Currency, u32>);
 
 impl ProviderUnits {
-    /// The error names the wrong entry of `http.decimals`.
+    /// Checks and stores the profile's `http.decimals`. The error names the wrong entry.
     pub fn new(decimals: &BTreeMap<String, u32>) -> Result<ProviderUnits, String> {
         let mut units = BTreeMap::new();
         for (code, &places) in decimals {
@@ -29,21 +29,28 @@ impl ProviderUnits {
         Ok(ProviderUnits(units))
     }
 
+    /// Whether the provider's unit of the currency is certain: the profile states it, or providers
+    /// are not known to differ in it.
     pub fn knows(&self, currency: Currency) -> bool {
-        self.0.contains_key(&currency) || !DISPUTED.contains(&currency.as_str())
+        self.0.contains_key(&currency) || !AMBIGUOUS_DECIMALS.contains(&currency.as_str())
     }
 
+    /// Returns the provider's decimals of the currency: those in the profile, or else ISO 4217's.
     pub fn decimals(&self, currency: Currency) -> u32 {
-        let stated = self.0.get(&currency).copied();
-        stated.unwrap_or_else(|| currency.decimals())
+        self.0
+            .get(&currency)
+            .copied()
+            .unwrap_or_else(|| currency.decimals())
     }
 
-    /// None: the provider cannot express the amount exactly.
+    /// Converts minor units into the provider's unit. None: the provider cannot express the amount
+    /// exactly.
     pub fn to_provider(&self, amount_minor: u64, currency: Currency) -> Option<u64> {
         rescale(amount_minor, currency.decimals(), self.decimals(currency))
     }
 
-    /// None: the amount is not a whole number of minor units.
+    /// Converts the provider's unit into minor units. None: the amount is not a whole number of
+    /// them.
     pub fn to_minor(&self, amount: u64, currency: Currency) -> Option<u64> {
         rescale(amount, self.decimals(currency), currency.decimals())
     }
@@ -51,9 +58,10 @@ impl ProviderUnits {
 
 fn rescale(amount: u64, from_decimals: u32, to_decimals: u32) -> Option<u64> {
     let factor = 10_u64.pow(from_decimals.abs_diff(to_decimals));
-    match to_decimals >= from_decimals {
-        true => amount.checked_mul(factor),
-        false => amount.is_multiple_of(factor).then_some(amount / factor),
+    if to_decimals >= from_decimals {
+        amount.checked_mul(factor)
+    } else {
+        amount.is_multiple_of(factor).then_some(amount / factor)
     }
 }
 

@@ -9,7 +9,8 @@ use form_urlencoded::Serializer;
 use super::metadata::{MetadataKey, OWN_CUSTOMER, OWN_KEYS};
 use crate::provider::params::ChargeParams;
 
-/// An application may take this key over. The gate's customer then moves to `OWN_CUSTOMER`.
+/// An application may set this key itself. The gate then writes the ledger's customer under
+/// `OWN_CUSTOMER`.
 const CUSTOMER_ID: &str = "metadata[customer_id]";
 /// Stripe allows 50 keys, and the gate sets three.
 const METADATA_KEYS_MAX: usize = 47;
@@ -22,8 +23,8 @@ const LEVEL3: &str = "level3";
 /// Newer versions of Stripe's API have this instead of `METHOD_TYPES`.
 const ALLOWED_METHOD_TYPES: &str = "allowed_payment_method_types";
 
-/// A description, a receipt address and metadata, by Stripe's names for them. They are personal data,
-/// so there is no `Debug`.
+/// A description, a receipt address and metadata, by Stripe's names for them. They are personal
+/// data, so there is no `Debug`.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ChargeDetails(BTreeMap<String, String>);
 
@@ -51,7 +52,7 @@ impl ChargeDetails {
                 .strip_prefix('[')?
                 .strip_suffix(']')
         };
-        let count = |list| self.0.keys().filter(|it| it.starts_with(list)).count();
+        let count = |list| self.0.keys().filter(|key| key.starts_with(list)).count();
         let mut stored = name.to_owned();
         let type_index = in_brackets(METHOD_TYPES).or(in_brackets(ALLOWED_METHOD_TYPES));
         let max = match (name, in_brackets("metadata"), type_index) {
@@ -74,7 +75,7 @@ impl ChargeDetails {
                 }
                 METADATA_VALUE_MAX
             }
-            (_, _, Some(index)) if index.bytes().all(|it| it.is_ascii_digit()) => {
+            (_, _, Some(index)) if index.bytes().all(|byte| byte.is_ascii_digit()) => {
                 stored = format!("{METHOD_TYPES}[{}]", count(METHOD_TYPES));
                 METADATA_KEY_MAX
             }
@@ -86,32 +87,35 @@ impl ChargeDetails {
         if !value.is_empty() {
             self.0.insert(stored, value.to_owned());
         }
-        match self.encode().len() <= DETAILS_BYTES_MAX {
-            true => Ok(()),
-            false => Err(bad("makes the details longer than 4,096 bytes in all")),
+        if self.encode().len() <= DETAILS_BYTES_MAX {
+            Ok(())
+        } else {
+            Err(bad("makes the details longer than 4,096 bytes in all"))
         }
     }
 
-    /// The value of this metadata key.
+    /// Returns the value of this metadata key.
     pub fn metadata(&self, key: &MetadataKey) -> Option<&str> {
         let name = format!("metadata[{}]", key.as_str());
         self.0.get(&name).map(String::as_str)
     }
 
-    /// The form in which the ledger stores them.
+    /// Returns the details as a URL-encoded form, which is how the ledger stores them.
     pub fn encode(&self) -> String {
         Serializer::new(String::new())
             .extend_pairs(&self.0)
             .finish()
     }
 
-    /// Stripe refuses line items that do not add up to the amount, as after a part payment.
+    /// Returns the details without their `level3` line items. Stripe refuses line items that do not
+    /// add up to the amount, as after a part payment.
     pub(crate) fn without_line_items(mut self) -> ChargeDetails {
         self.0.retain(|name, _| !name.starts_with(LEVEL3));
         self
     }
 
-    /// Checks each parameter again, because any client of the ledger may have stored them.
+    /// Parses what `encode` has written. Checks each parameter again, because any client of the
+    /// ledger may have stored them.
     pub(crate) fn decode(form: &str) -> Result<ChargeDetails, BadDetail> {
         let mut details = ChargeDetails::default();
         for (name, value) in form_urlencoded::parse(form.as_bytes()) {
@@ -120,7 +124,8 @@ impl ChargeDetails {
         Ok(details)
     }
 
-    /// Adds them to the request that creates the object, and so to the fingerprint.
+    /// Adds the details to the request that creates the PaymentIntent, and so to the attempt's
+    /// fingerprint.
     pub(crate) fn add_to(&self, params: &mut ChargeParams) {
         let has_types = self.0.keys().any(|name| name.starts_with(METHOD_TYPES));
         let mut create = Serializer::new(String::new());
@@ -139,7 +144,8 @@ impl ChargeDetails {
     }
 }
 
-/// `field`: the text between the outer brackets of `shipping[address][city]`.
+/// Whether Stripe's `shipping` has this field. `field` is the text between the outer brackets of a
+/// name such as `shipping[address][city]`.
 fn is_shipping_field(field: &str) -> bool {
     match field.strip_prefix("address][") {
         Some(part) => ["city", "country", "line1", "line2", "postal_code", "state"].contains(&part),

@@ -1,4 +1,5 @@
-//! Reads which invoice and customer a payment names. Lists, searches, books and events all use it.
+//! Reads which invoice and customer a payment names in its metadata. Lists, searches,
+//! reconciliation and webhook events all use it.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -6,12 +7,12 @@ use std::str::FromStr;
 use billing_core::{IdempotencyKey, InvoiceId};
 
 use super::api::{KEY_IN_METADATA, object_id, search_path};
-use crate::books::PaidBy;
 use crate::provider::interface::{Payment, PaymentState};
+use crate::transactions::PaidBy;
 
 const INVOICE: &str = "invoice_id";
 const CUSTOMER: &str = "customer_id";
-/// Has the ledger's customer if the application uses `customer_id` itself.
+/// The key with the ledger's customer if the application uses `customer_id` itself.
 pub(super) const OWN_CUSTOMER: &str = "billingd_customer_id";
 /// The gate sets these, and finds its payments by them.
 pub(super) const OWN_KEYS: [&str; 4] = [INVOICE, CUSTOMER, OWN_CUSTOMER, KEY_IN_METADATA];
@@ -46,8 +47,8 @@ impl FromStr for MetadataKey {
 #[derive(Default)]
 pub struct InvoiceKeys(pub Option<MetadataKey>);
 
-/// What a payment says about its purpose.
-pub(super) struct Names {
+/// The invoice, the customer and the attempt that a payment names.
+pub(super) struct PaymentMetadata {
     /// May be a list. Empty: none.
     pub invoice: String,
     /// Another program has put a different id under the second key.
@@ -58,22 +59,26 @@ pub(super) struct Names {
 }
 
 impl InvoiceKeys {
-    /// `customer`: Stripe's field of that name.
+    /// Reads the invoice, the customer and the idempotency key from a payment's metadata.
+    /// `customer` is Stripe's field of that name.
     pub(super) fn names(
         &self,
         metadata: &BTreeMap<String, String>,
         customer: Option<&str>,
-    ) -> Names {
+    ) -> PaymentMetadata {
         let get = |key: &str| metadata.get(key).filter(|text| !text.is_empty());
-        let invoices = self.iter().filter_map(get);
-        let mut invoices = invoices.map(|it| InvoiceId::respell(it.trim()));
+        let mut invoices = self
+            .iter()
+            .filter_map(get)
+            .map(|id| InvoiceId::respell(id.trim()));
         let invoice = invoices.next().unwrap_or_default();
         // Other programs use the same field, so the key must be a ledger's key of this invoice.
-        let key = get(KEY_IN_METADATA).and_then(|key| IdempotencyKey::parse(key).ok());
-        let key = key.filter(|key| key.invoice.as_str() == invoice);
+        let key = get(KEY_IN_METADATA)
+            .and_then(|key| IdempotencyKey::parse(key).ok())
+            .filter(|key| key.invoice.as_str() == invoice);
         let second = invoices.find(|second| *second != invoice && key.is_none());
         let named = get(OWN_CUSTOMER).or(get(CUSTOMER));
-        Names {
+        PaymentMetadata {
             invoice,
             second_invoice: second.and_then(|id| id.parse().ok()),
             key,
@@ -81,9 +86,9 @@ impl InvoiceKeys {
         }
     }
 
-    /// The search for payments that name one of the invoices.
+    /// Returns the path and query of a search for payments that name one of the invoices.
     pub(super) fn search_path(&self, path: &str, invoices: &[InvoiceId], limit: u32) -> String {
-        search_path(path, &Vec::from_iter(self.iter()), invoices, limit)
+        search_path(path, &self.iter().collect::<Vec<_>>(), invoices, limit)
     }
 
     fn iter(&self) -> impl Iterator<Item = &str> {
@@ -93,7 +98,8 @@ impl InvoiceKeys {
     }
 }
 
-impl Names {
+impl PaymentMetadata {
+    /// Builds the `Payment` that has this metadata. An unreadable amount becomes 0.
     pub fn payment(
         self,
         id: &str,

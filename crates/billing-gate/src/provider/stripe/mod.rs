@@ -1,9 +1,17 @@
-//! Everything that knows Stripe: its two APIs, its books, its webhooks and the form of its keys.
-//! The rest of the gate reaches it through `Provider`.
+//! Implements `Provider` for Stripe's PaymentIntents and for its older Charges API: builds their
+//! requests and parses their responses, lists and webhook events. Also knows the form of Stripe's
+//! keys.
+//!
+//! Other code depends on Stripe too:
+//!
+//! - In this crate, `gate/customer.rs`, `gate/orders.rs` and `gate/waits.rs` read fields of a
+//!   PaymentIntent, and `interface.rs` knows its path and one error code. The rate limits in
+//!   `pace.rs`, the sizes of pages and searches, and `assumptions/` follow Stripe.
+//! - The ledger stores Stripe's decline codes as text. `billing-core`, `billing-worker` and
+//!   `billing-explain` compare some of them, such as `insufficient_funds`.
 
 mod amount;
 mod api;
-mod books;
 mod charges;
 mod declines;
 mod details;
@@ -15,6 +23,7 @@ mod metadata;
 mod recordings;
 mod signature;
 pub mod test_mode;
+mod transactions;
 
 use billing_core::{Bill, ObjectId};
 use http::header::HeaderMap;
@@ -43,8 +52,8 @@ pub use signature::BadSecrets;
 
 const INTENTS: &str = "/v1/payment_intents";
 const CHARGES: &str = "/v1/charges";
-/// Stripe's largest page. More charges with one key make the answer unclear, so that an operator
-/// looks.
+/// The most charges that a look-up of one key reads: Stripe's largest page. More make the answer
+/// unclear, so that an operator reviews the invoice.
 const FOUND_MAX: u32 = 100;
 
 /// The provider for `api = "payment_intents"` and for `api = "charges"`.
@@ -61,16 +70,18 @@ impl Provider for Stripe {
     }
 
     fn params(&self, bill: &Bill, payer: &Payer) -> Result<ChargeParams, Refusal> {
-        let amount = amount::to_stripe(bill.amount.get(), bill.currency.as_str());
-        let amount = amount.map_err(|why| Refusal::not_chargeable(&why))?;
-        Ok(match self.has_intents {
-            true => intents::params(bill, payer, amount),
-            false => charges::params(bill, payer, amount),
+        let amount = amount::to_stripe(bill.amount.get(), bill.currency.as_str())
+            .map_err(|why| Refusal::not_chargeable(&why))?;
+        Ok(if self.has_intents {
+            intents::params(bill, payer, amount)
+        } else {
+            charges::params(bill, payer, amount)
         })
     }
 
     fn request(&self, call: ProviderCall<'_>, context: CallContext<'_>) -> Option<HttpRequest> {
-        let (has_intents, charge) = (self.has_intents, context.charge);
+        let has_intents = self.has_intents;
+        let charge = context.charge;
         let list = if has_intents { INTENTS } else { CHARGES };
         let path_of = |id: &ObjectId| format!("{list}/{}", path_segment(id.as_str()));
         let get = |path: String| Some(HttpRequest::get(path));
@@ -90,7 +101,8 @@ impl Provider for Stripe {
             }
             // Needs no idempotency key: cancelling twice changes nothing.
             Safe(SafeCall::CancelObject(object)) if has_intents => {
-                let (path, body) = (path_of(object) + "/cancel", "cancellation_reason=duplicate");
+                let path = path_of(object) + "/cancel";
+                let body = "cancellation_reason=duplicate";
                 Some(form(&path, body, HeaderMap::new()))
             }
             Safe(SafeCall::Retrieve(object)) if has_intents => {
@@ -115,7 +127,7 @@ impl Provider for Stripe {
             Safe(SafeCall::DefaultMethod(customer)) => {
                 get(format!("/v1/customers/{}", path_segment(customer)))
             }
-            Safe(SafeCall::ReadBooks(query)) => books::request(query),
+            Safe(SafeCall::ReadTransactions(query)) => transactions::request(query),
             Safe(SafeCall::Read(query)) if has_intents => Some(api::read(query)),
             // Only the other API has these.
             Money(
@@ -144,12 +156,13 @@ impl Provider for Stripe {
         context: CallContext<'_>,
         response: &HttpResponse,
     ) -> ProviderAnswer {
-        let (has_intents, keys) = (self.has_intents, &self.keys);
+        let has_intents = self.has_intents;
+        let keys = &self.keys;
         let answer = match call {
             Safe(SafeCall::Ping) => api::interpret_ping(response),
             Safe(SafeCall::Read(_)) => api::interpret_read(response),
-            Safe(SafeCall::ReadBooks(query)) => {
-                books::interpret(query, response, keys).map(ProviderAnswer::Books)
+            Safe(SafeCall::ReadTransactions(query)) => {
+                transactions::interpret(query, response, keys).map(ProviderAnswer::Transactions)
             }
             Safe(SafeCall::DefaultMethod(id)) => api::default_method(response, id, has_intents),
             // Stripe offers no search to accounts in India, and test providers may have none.
@@ -158,10 +171,13 @@ impl Provider for Stripe {
             {
                 Ok(api::search_refused(response))
             }
-            Safe(SafeCall::ListPayments(_) | SafeCall::FindPayments(..)) => match has_intents {
-                true => interpret_payments(response, |raw: &RawIntent| raw.payment(keys)),
-                false => interpret_payments(response, |raw: &RawCharge| raw.payment(keys)),
-            },
+            Safe(SafeCall::ListPayments(_) | SafeCall::FindPayments(..)) => {
+                if has_intents {
+                    interpret_payments(response, |raw: &RawIntent| raw.payment(keys))
+                } else {
+                    interpret_payments(response, |raw: &RawCharge| raw.payment(keys))
+                }
+            }
             Safe(SafeCall::ListDirectCharges(_) | SafeCall::FindDirectCharges(..)) => {
                 interpret_payments(response, |raw: &RawCharge| raw.direct_payment(keys))
             }

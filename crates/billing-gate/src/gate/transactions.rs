@@ -1,5 +1,6 @@
-//! Reads the account's books from the provider. Repeats a failed read, and ends with an error
-//! rather than with an incomplete list. Moves no money.
+//! Reads the account's transactions from the provider: charges, refunds, disputes and unpaid
+//! payment objects (PaymentIntents). Repeats a failed read, and returns an error rather than an
+//! incomplete list. Moves no money.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -9,49 +10,56 @@ use billing_env::doubled;
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::Gate;
-use crate::books::{
-    BooksAnswer, BooksError, BooksPage, BooksQuery, ChargeState, List, NamedCharge, OpenObject,
-    PageQuery, ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
-};
 use crate::obstacle::ObstacleKind;
 use crate::port::Account;
 use crate::provider::{CallContext, ProviderAnswer, SafeCall, bounded_detail};
+use crate::transactions::{
+    BooksError, ChargeState, NamedCharge, OpenObject, PageQuery, ProviderCharge, ProviderReturn,
+    ReturnKind, ReturnState, TransactionList, TransactionsAnswer, TransactionsPage,
+    TransactionsQuery,
+};
 
-/// Ranges of time that are listed concurrently.
+/// How many ranges of time the gate lists concurrently.
 const LISTINGS_MAX: usize = 8;
-/// Tries of one read. A try that meets the rate limit does not count.
+/// How often the gate tries one read. A try that meets the rate limit does not count.
 const TRIES_MAX: u32 = 6;
 const BACK_OFF: Duration = Duration::from_millis(100);
 /// How long the rate limit may hold up one read before it fails.
 const RATE_LIMITED_MAX: Duration = Duration::from_secs(600);
 
 impl Gate {
-    /// The account through which this gate charges.
+    /// Returns the provider account through which this gate charges.
     pub fn account(&self) -> Account {
         Account::from(&self.terms)
     }
 
     /// Fails if the provider has no list of charges. Sends nothing.
     pub fn check_lists_charges(&self) -> Result<(), BooksError> {
-        match self.provider_has(SafeCall::ReadBooks(&BooksQuery::Page(PageQuery::FIRST))) {
-            true => Ok(()),
-            false => Err(BooksError::CannotList(self.config.provider.clone())),
+        let query = TransactionsQuery::Page(PageQuery::FIRST);
+        if self.provider_has(SafeCall::ReadTransactions(&query)) {
+            Ok(())
+        } else {
+            Err(BooksError::CannotList(self.config.provider.clone()))
         }
     }
 
     /// Whether `reference` has the form of a payment's id at this provider.
     pub fn is_payment_id(&self, reference: &str) -> bool {
-        let query = BooksQuery::Charge(reference.to_owned());
-        self.provider_has(SafeCall::ReadBooks(&query))
+        let query = TransactionsQuery::Charge(reference.to_owned());
+        self.provider_has(SafeCall::ReadTransactions(&query))
     }
 
-    /// The charge with this id, or the charge of the object with this id. None: the provider has
-    /// no such charge, or it failed.
+    /// Looks up the charge with this id, or the newest charge of the payment object with this id.
+    /// None: the provider has no such charge, or the charge has failed.
     pub async fn find_charge(&self, reference: &str) -> Result<Option<ProviderCharge>, BooksError> {
-        Ok(self.find_named_charge(reference).await?.map(|it| it.charge))
+        Ok(self
+            .find_named_charge(reference)
+            .await?
+            .map(|named| named.charge))
     }
 
-    /// As [`Gate::find_charge`], with all of its names.
+    /// Looks a charge up as [`Gate::find_charge`] does, and also returns the ids of the invoice and
+    /// the customer that it names.
     pub async fn find_named_charge(
         &self,
         reference: &str,
@@ -59,11 +67,12 @@ impl Gate {
         if !self.is_payment_id(reference) {
             return Ok(None);
         }
-        let query = BooksQuery::Charge(reference.to_owned());
+        let query = TransactionsQuery::Charge(reference.to_owned());
         Ok(self.read_charges(query).await?.charges.pop())
     }
 
-    /// The refunds and disputes of a charge, the oldest first. Sends nothing if it shows none.
+    /// Returns the refunds and disputes of a charge, the oldest first. Sends no request if the
+    /// charge shows neither.
     pub async fn returns_of(
         &self,
         charge: &ProviderCharge,
@@ -80,7 +89,8 @@ impl Gate {
         Ok(returns)
     }
 
-    /// Always asks, because a charge does not show a refund that has failed.
+    /// Returns the refunds of a charge. Always asks the provider, because a charge does not show a
+    /// refund that has failed.
     pub(super) async fn refunds_of(
         &self,
         charge: &ProviderCharge,
@@ -88,18 +98,19 @@ impl Gate {
         Ok(charge.own_returns(self.read_returns(ReturnKind::Refund, charge).await?))
     }
 
-    /// One page has more of them than the ledger can record for an invoice.
+    /// Returns the charge's refunds or disputes, the oldest first. Fails if they fill more than one
+    /// page, which is more than the ledger can record for an invoice.
     async fn read_returns(
         &self,
         kind: ReturnKind,
         charge: &ProviderCharge,
     ) -> Result<Vec<ProviderReturn>, BooksError> {
         let query = PageQuery {
-            list: List::Returns(kind),
+            list: TransactionList::Returns(kind),
             charge: Some(charge.id.clone()),
             ..PageQuery::FIRST
         };
-        let mut page = self.read_page(BooksQuery::Page(query)).await?;
+        let mut page = self.read_page(TransactionsQuery::Page(query)).await?;
         if page.more_after.is_some() {
             return Err(unavailable(&format!(
                 "{} has too many refunds or disputes",
@@ -110,14 +121,15 @@ impl Gate {
         Ok(page.returns)
     }
 
-    /// None: the object has succeeded, is cancelled, or does not exist.
+    /// Looks up a payment object that can still be paid. None: it has succeeded, is cancelled,
+    /// names no invoice, or does not exist.
     pub async fn find_open_object(&self, id: &ObjectId) -> Result<Option<OpenObject>, BooksError> {
-        let page = self.read_page(BooksQuery::Object(id.clone())).await;
+        let page = self.read_page(TransactionsQuery::Object(id.clone())).await;
         Ok(page?.objects.pop())
     }
 
-    /// Cancels an object that no ledger has recorded. Returns whether it has ended. It may have
-    /// succeeded instead, so look for its charge afterwards.
+    /// Cancels a payment object that no ledger has recorded, and returns whether it has ended. It
+    /// may have succeeded instead, so the caller must look up its charge afterwards.
     pub async fn cancel_stray_object(&self, id: &ObjectId) -> Result<bool, BooksError> {
         let call = SafeCall::CancelObject(id);
         let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
@@ -132,38 +144,42 @@ impl Gate {
         created: Range<u64>,
         mut found: impl FnMut(ProviderCharge),
     ) -> Result<(), BooksError> {
-        self.list_named_charges(created, |it| found(it.charge))
+        self.list_named_charges(created, |named| found(named.charge))
             .await
     }
 
-    /// As [`Gate::list_charges`], with all of their names.
+    /// Lists charges as [`Gate::list_charges`] does, each with the ids of the invoice and the
+    /// customer that it names.
     pub async fn list_named_charges(
         &self,
         created: Range<u64>,
         mut found: impl FnMut(NamedCharge),
     ) -> Result<(), BooksError> {
-        self.list(List::Charges, created.clone(), |page| {
-            let charges = page.charges.into_iter();
-            charges
+        self.list(TransactionList::Charges, created.clone(), |page| {
+            page.charges
+                .into_iter()
                 .filter(|charge| created.contains(&charge.created))
                 .for_each(&mut found);
         })
         .await
     }
 
-    /// Like [`Gate::list_charges`], for refunds or disputes. Pass those of one charge through
-    /// [`ProviderCharge::own_returns`]. A test provider may also list those of other times.
+    /// Calls `found` with each refund or dispute that was created in this range of Unix seconds. A
+    /// test provider may also list those of other times. The caller should pass those of one charge
+    /// through [`ProviderCharge::own_returns`].
     pub async fn list_returns(
         &self,
         kind: ReturnKind,
         created: Range<u64>,
         mut found: impl FnMut(ProviderReturn),
     ) -> Result<(), BooksError> {
-        let each = |page: BooksPage| page.returns.into_iter().for_each(&mut found);
-        self.list(List::Returns(kind), created, each).await
+        let each = |page: TransactionsPage| page.returns.into_iter().for_each(&mut found);
+        self.list(TransactionList::Returns(kind), created, each)
+            .await
     }
 
-    /// Like [`Gate::list_returns`], for objects. Finds none if the profile charges without them.
+    /// Calls `found` with each payment object of this range of Unix seconds that names an invoice
+    /// and can still be paid. Finds none if the profile charges without objects.
     pub async fn list_open_objects(
         &self,
         created: Range<u64>,
@@ -172,30 +188,37 @@ impl Gate {
         if !self.config.profile.single_use_object {
             return Ok(());
         }
-        let each = |page: BooksPage| page.objects.into_iter().for_each(&mut found);
-        self.list(List::Objects, created, each).await
+        let each = |page: TransactionsPage| page.objects.into_iter().for_each(&mut found);
+        self.list(TransactionList::Objects, created, each).await
     }
 
-    /// How long after a ledger's end a request of its workers can still charge without a trace in
-    /// the lists. Zero if each charge needs an object, because that is listed and can be cancelled.
+    /// Returns for how long after a cluster has stopped a request of its workers can still charge
+    /// without showing in the provider's lists.
+    ///
+    /// With payment objects that can be cancelled, this is only the profile's `look_up_lag`: each
+    /// charge needs an object, and the lists show that object.
     pub fn unseen_charge_possible_for(&self) -> Duration {
         let profile = &self.config.profile;
-        match profile.single_use_object && profile.cancel {
-            true => profile.look_up_lag,
-            false => profile.valid_for + profile.in_flight_max,
+        if profile.single_use_object && profile.cancel {
+            profile.look_up_lag
+        } else {
+            profile.valid_for + profile.in_flight_max
         }
     }
 
+    /// Calls `found` with each page of one list for this range of Unix seconds. Splits a long
+    /// range, and reads its parts concurrently.
     async fn list(
         &self,
-        list: List,
+        list: TransactionList,
         created: Range<u64>,
-        mut found: impl FnMut(BooksPage),
+        mut found: impl FnMut(TransactionsPage),
     ) -> Result<(), BooksError> {
         let read = |query: PageQuery| async move {
             let query = PageQuery { list, ..query };
             (
-                self.read_charges(BooksQuery::Page(query.clone())).await,
+                self.read_charges(TransactionsQuery::Page(query.clone()))
+                    .await,
                 query,
             )
         };
@@ -204,12 +227,15 @@ impl Gate {
             until: Some(created.end),
             ..PageQuery::FIRST
         };
-        let mut listings = FuturesUnordered::from_iter([read(first)]);
+        let mut listings = FuturesUnordered::new();
+        listings.push(read(first));
         while let Some((page, mut query)) = listings.next().await {
-            // localstripe rejects a range of time, and fails on one for refunds. So all of its
-            // items are read.
+            // The test provider localstripe rejects a range of time, and fails on one for refunds.
+            // In that case, read the whole list.
             let has_no_ranges = match &page {
-                Err(BooksError::Unavailable(_)) => list == List::Returns(ReturnKind::Refund),
+                Err(BooksError::Unavailable(_)) => {
+                    list == TransactionList::Returns(ReturnKind::Refund)
+                }
                 page => matches!(page, Err(BooksError::Rejected(_))),
             };
             let mut page = match page {
@@ -245,41 +271,54 @@ impl Gate {
         Ok(())
     }
 
-    async fn read_charges(&self, query: BooksQuery) -> Result<BooksPage, BooksError> {
+    /// Reads one page, and asks for the disputes of each disputed charge to learn whether they are
+    /// open, won or lost.
+    async fn read_charges(&self, query: TransactionsQuery) -> Result<TransactionsPage, BooksError> {
         let mut page = self.read_page(query).await?;
         for NamedCharge { charge, .. } in &mut page.charges {
             // A charge stays marked as disputed after the merchant has won.
             if charge.state == ChargeState::Disputed {
                 let disputes = self.read_returns(ReturnKind::Dispute, charge).await?;
                 let has = |state| disputes.iter().any(|dispute| dispute.state == state);
-                charge.state = match () {
-                    () if disputes.is_empty() || has(ReturnState::Open) => ChargeState::DisputeOpen,
-                    () if has(ReturnState::Final) => ChargeState::Disputed,
-                    () => ChargeState::Succeeded,
+                charge.state = if disputes.is_empty() || has(ReturnState::Open) {
+                    ChargeState::DisputeOpen
+                } else if has(ReturnState::Final) {
+                    ChargeState::Disputed
+                } else {
+                    ChargeState::Succeeded
                 };
             }
         }
         Ok(page)
     }
 
-    async fn read_page(&self, mut query: BooksQuery) -> Result<BooksPage, BooksError> {
+    /// Reads one page. Repeats a failed request up to `TRIES_MAX` times, with a smaller page each
+    /// time.
+    async fn read_page(
+        &self,
+        mut query: TransactionsQuery,
+    ) -> Result<TransactionsPage, BooksError> {
         let clock = &self.env.clock;
         let deadline = clock.monotonic() + RATE_LIMITED_MAX;
         let mut tries = 0;
         loop {
-            let call = SafeCall::ReadBooks(&query);
+            let call = SafeCall::ReadTransactions(&query);
             let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
             let why = match reply.map(|reply| reply.answer) {
-                Ok(ProviderAnswer::Books(BooksAnswer::Rejected(why))) => {
+                Ok(ProviderAnswer::Transactions(TransactionsAnswer::Rejected(why))) => {
                     return Err(BooksError::Rejected(printable(&why)));
                 }
-                Ok(ProviderAnswer::Books(BooksAnswer::Page(page))) => return Ok(page),
+                Ok(ProviderAnswer::Transactions(TransactionsAnswer::Page(page))) => {
+                    return Ok(page);
+                }
                 // localstripe has no disputes.
-                Ok(ProviderAnswer::Books(BooksAnswer::NoDisputeList(_))) if !self.is_live() => {
-                    return Ok(BooksPage::default());
+                Ok(ProviderAnswer::Transactions(TransactionsAnswer::NoDisputeList(_)))
+                    if !self.is_live() =>
+                {
+                    return Ok(TransactionsPage::default());
                 }
                 Ok(
-                    ProviderAnswer::Books(BooksAnswer::NoDisputeList(why))
+                    ProviderAnswer::Transactions(TransactionsAnswer::NoDisputeList(why))
                     | ProviderAnswer::Unclear(why),
                 ) => why,
                 Ok(other) => format!("unexpected answer: {other:?}"),
@@ -299,7 +338,7 @@ impl Gate {
                 return Err(unavailable(&why));
             }
             tracing::warn!("asking the provider again: {}", printable(&why));
-            if let BooksQuery::Page(page) = &mut query {
+            if let TransactionsQuery::Page(page) = &mut query {
                 // The page may have exceeded `ANSWER_BYTES_MAX` or the time-out.
                 page.size = page.size.div_ceil(2);
             }

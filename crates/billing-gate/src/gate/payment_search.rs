@@ -1,5 +1,6 @@
-//! Asks the provider for the payments that may be for a bill, and changes nothing. The lists of a
-//! customer's payments never lag. The searches do, and add the payments of guests.
+//! Searches the provider for earlier payments that may be for a bill, and changes nothing. It
+//! combines two sources. The lists of a customer's payments never lag. The provider's search by
+//! metadata lags, but also finds the payments of guests, who have no customer at the provider.
 
 use std::collections::BTreeSet;
 use std::slice;
@@ -9,8 +10,8 @@ use billing_proto::v1;
 use futures::future::{try_join, try_join_all};
 
 use super::Gate;
-use super::lists::{LOOK_BACK_S, Listed, NotListed, PAGE_SIZES, PaymentKind, first_page};
-use super::several::named_by_both;
+use super::invoice_matching::named_by_both;
+use super::lists::{LOOK_BACK_S, ListedPayments, NotListed, PAGE_SIZES, PaymentKind, first_page};
 use crate::port::{LedgerPort, read_or_empty};
 use crate::provider::{CallContext, Payment, ProviderAnswer, RetryAdvice, SafeCall};
 use crate::recorded::debt;
@@ -19,50 +20,61 @@ const SEARCH_REFUSED: &str = "the provider refuses the search, so the worker lis
     payments to find those of guests. That is slower: let the key search, or pass --skip-search";
 
 impl Gate {
-    /// The ids by which a payment may name a payer of the invoice, present or former: those of the
-    /// ledger, of the provider and of the application.
+    /// Returns all ids by which a payment may name a present or former payer of the invoice: the
+    /// ledger's, the provider's and the application's.
     pub fn payer_ids(&self, recorded: &v1::InvoiceBalance) -> Vec<String> {
-        let former = recorded.former_payers.iter().map(|it| &it.customer_id);
+        let former = recorded
+            .former_payers
+            .iter()
+            .map(|former| &former.customer_id);
         let mut ids = Vec::new();
-        for id in former.chain(debt(recorded).map(|it| &it.customer_id)) {
+        for id in former.chain(debt(recorded).map(|debt| &debt.customer_id)) {
             ids.push(id.clone());
             ids.extend(self.id_at_provider(id));
         }
-        let details = recorded.order.as_ref().map_or("", |it| &it.details);
+        let details = recorded.order.as_ref().map_or("", |order| &order.details);
         let mut details = form_urlencoded::parse(details.as_bytes());
         let of_application = details.find(|(name, _)| name == "metadata[customer_id]");
         ids.extend(of_application.map(|(_, id)| id.into_owned()));
         ids
     }
 
-    /// The provider's id of a customer of the ledger, if the payers have it.
+    /// Returns the provider's id of a customer of the ledger. None: the gate's payers do not have
+    /// it.
     pub fn id_at_provider(&self, customer: &str) -> Option<String> {
         self.payer(&customer.parse().ok()?)?.provider_customer
     }
 
-    pub(super) fn looks_for_payments(&self) -> bool {
+    /// Whether the gate checks for earlier payments before a charge. The operator can switch that
+    /// off, and some providers cannot list payments.
+    pub(super) fn checks_earlier_payments(&self) -> bool {
         self.config.look_for_earlier_payments
             && self.provider_has(SafeCall::ListPayments(&first_page("", 0)))
     }
 
+    /// Returns the kinds of payments that the gate searches for.
     pub(super) fn payment_kinds(&self) -> &'static [PaymentKind] {
-        match !self.looks.skip_charges_api && self.provider_has(PaymentKind::Direct.search(&[], 1))
+        if !self.search_settings.skip_charges_api
+            && self.provider_has(PaymentKind::Direct.search(&[], 1))
         {
-            true => &[PaymentKind::Usual, PaymentKind::Direct],
-            false => &[PaymentKind::Usual],
+            &[PaymentKind::Usual, PaymentKind::Direct]
+        } else {
+            &[PaymentKind::Usual]
         }
     }
 
-    /// All looks but the list of the customer's usual payments. They run concurrently.
+    /// Finds the bill's payments that the customer's list of `PaymentKind::Usual` payments does not
+    /// show: their direct charges, the payments of former payers, and those of guests. The requests
+    /// run concurrently.
     ///
-    /// An invoice of 80 has moved from Ana to Ben, and Ana pays it in the shop. Her list shows
-    /// that, so Ben is not charged.
-    pub(super) async fn look_beside(
+    /// For example, an invoice of 80 has moved from Ana to Ben, and Ana pays it in the shop. Her
+    /// list shows that, so Ben is not charged.
+    pub(super) async fn find_payments_elsewhere(
         &self,
         ledger: &impl LedgerPort,
         bill: &Bill,
         customer: &str,
-    ) -> Listed {
+    ) -> ListedPayments {
         let of_former_payers = async {
             let recorded = read_or_empty(ledger, &bill.invoice).await?;
             let mut listed = Vec::new();
@@ -80,23 +92,28 @@ impl Gate {
             }
             Ok((self.payer_ids(&recorded), listed))
         };
-        let looks = try_join(
+        let requests = try_join(
             self.search_and_list_direct(bill, customer),
             of_former_payers,
         );
-        let ((mut found, direct), (mut payer_ids, former)) = Box::pin(looks).await?;
+        let ((mut found, direct), (mut payer_ids, former)) = Box::pin(requests).await?;
         payer_ids.extend([bill.customer.to_string(), customer.to_owned()]);
         // A search ignores case, and may be for other invoices too.
-        found.retain(|it| {
-            let names_bill = it.invoice == bill.invoice.as_str()
-                || it.second_invoice.as_ref() == Some(&bill.invoice);
-            names_bill && it.paid_by.is_among(&payer_ids) && it.created >= self.look_from(bill)
+        found.retain(|payment| {
+            let names_bill = payment.invoice == bill.invoice.as_str()
+                || payment.second_invoice.as_ref() == Some(&bill.invoice);
+            names_bill
+                && payment.paid_by.is_among(&payer_ids)
+                && payment.created >= self.search_from(bill)
         });
         Ok([direct, former, found].concat())
     }
 
-    /// Charges share searches only at the rate limit, where a list for each would cost a fifth of
-    /// the pace. They do without it, unless there are direct charges that a search may lack.
+    /// Returns the results of the search for the bill, and the customer's direct charges.
+    ///
+    /// Charges share a search only at the rate limit, where a list for each of them would cost a
+    /// fifth of the throughput. So they skip the list, unless the account may have direct charges
+    /// that are too new for the search.
     async fn search_and_list_direct(
         &self,
         bill: &Bill,
@@ -111,7 +128,7 @@ impl Gate {
             }
             or_unknown_customer(self.payments_of(PaymentKind::Direct, customer, bill).await)
         };
-        if self.looks.skip_search {
+        if self.search_settings.skip_search {
             return Ok((Vec::new(), list(false).await?));
         }
         if let Some(found) = self.search_with_others(&bill.invoice).await {
@@ -125,7 +142,9 @@ impl Gate {
         Ok((found.concat(), direct))
     }
 
-    async fn search_alone(&self, kind: PaymentKind, invoice: &InvoiceId) -> Listed {
+    /// Searches for the payments of one invoice. Lists the account's payments instead if the
+    /// provider refuses the search, or if the results fill more than one page.
+    async fn search_alone(&self, kind: PaymentKind, invoice: &InvoiceId) -> ListedPayments {
         let mut why = String::new();
         for size in PAGE_SIZES {
             let call = kind.search(slice::from_ref(invoice), size);
@@ -137,10 +156,13 @@ impl Gate {
                     return Ok([listed, page.payments].concat());
                 }
                 Ok(ProviderAnswer::Payments(page)) => return Ok(page.payments),
-                Ok(ProviderAnswer::Refused(refusal)) => refusal.message.map(|it| it.to_string()),
-                // If the key lacks more than the right to search, the list stops the charge.
+                Ok(ProviderAnswer::Refused(refusal)) => {
+                    refusal.message.map(|message| message.to_string())
+                }
+                // The key may lack only the right to search. If it is refused altogether, the
+                // listing fails too, which stops the charge.
                 Err(obstacle) if obstacle.key_refused() => Some(obstacle.why),
-                Err(obstacle) => return Err(NotListed::Hindered(obstacle)),
+                Err(obstacle) => return Err(NotListed::Blocked(obstacle)),
                 Ok(other) => {
                     why = format!("{other:?}");
                     continue;
@@ -156,19 +178,22 @@ impl Gate {
         )))
     }
 
-    /// The Unix second from which payments of the bill are looked for.
-    fn look_from(&self, bill: &Bill) -> u64 {
+    /// Returns the Unix second from which the gate searches for payments of the bill.
+    fn search_from(&self, bill: &Bill) -> u64 {
         (self.env.clock.wall_ms().min(bill.due_at.0) / 1_000).saturating_sub(LOOK_BACK_S)
     }
 
-    /// The customer's payments that name the bill, or may list or cover it.
+    /// Returns the customer's payments that name the bill, may list it among other invoices, or are
+    /// large enough to cover it too. Asks the provider only for the time that the cache does not
+    /// cover.
     pub(super) async fn payments_of(
         &self,
         kind: PaymentKind,
         customer: &str,
         bill: &Bill,
-    ) -> Listed {
-        let (cache, wanted) = (&self.payments[kind as usize], self.look_from(bill));
+    ) -> ListedPayments {
+        let cache = &self.payments[kind as usize];
+        let wanted = self.search_from(bill);
         loop {
             let now = self.env.clock.boottime();
             let from = cache.list_from(customer, bill, wanted, now);
@@ -182,18 +207,27 @@ impl Gate {
     }
 }
 
-/// A customer whom the provider does not know has no payments.
-pub(super) fn or_unknown_customer(listed: Listed) -> Listed {
+/// Turns the provider's refusal of an unknown customer into an empty list. Such a customer has no
+/// payments.
+pub(super) fn or_unknown_customer(listed: ListedPayments) -> ListedPayments {
     match listed {
-        Err(NotListed::Refused(it)) if it.retry == RetryAdvice::CorrectPayer => Ok(Vec::new()),
+        Err(NotListed::Refused(refusal)) if refusal.retry == RetryAdvice::CorrectPayer => {
+            Ok(Vec::new())
+        }
         listed => listed,
     }
 }
 
-/// Each payment once, under the invoice that it pays. The list has the newer state.
-pub(super) async fn merged(ledger: &impl LedgerPort, listed: Listed, beside: Listed) -> Listed {
-    let (mut payments, mut seen) = (listed?, BTreeSet::new());
-    payments.extend(beside?);
+/// Joins the customer's list with the payments found elsewhere. A payment that is in both keeps the
+/// list's state, which is newer. A payment that names two ids gets the invoice that it pays.
+pub(super) async fn merge_payments(
+    ledger: &impl LedgerPort,
+    listed: ListedPayments,
+    elsewhere: ListedPayments,
+) -> ListedPayments {
+    let mut payments = listed?;
+    let mut seen = BTreeSet::new();
+    payments.extend(elsewhere?);
     payments.retain(|payment| seen.insert(payment.id.clone()));
     for payment in &mut payments {
         if let Some(second) = &payment.second_invoice
