@@ -1,4 +1,5 @@
-//! An invoice as programs and people see it: JSON and CSV in [`fields`], sentences in [`story`].
+//! An invoice as programs and people see it: typed in [`facts`], as JSON and CSV in [`fields`], and
+//! in sentences in [`story`].
 
 mod advice;
 pub mod attempt;
@@ -6,6 +7,7 @@ pub mod balance;
 pub mod csv;
 pub mod decline;
 pub mod entry;
+pub mod facts;
 pub mod fields;
 pub mod invoice;
 pub mod json;

@@ -1,0 +1,246 @@
+//! The typed view of an invoice. [`InvoiceFacts`] is parsed once from a node's answer, so that code
+//! which decides about money reads the ledger's types and not the fields of a protobuf message.
+//!
+//! The view only states facts. What follows from them for a row, a charge call or a comparison with
+//! the provider is decided by its readers.
+
+mod parse;
+#[cfg(test)]
+mod tests;
+
+use billing_core::{
+    AttemptNumber, Awaited, Balance, Bill, Currency, DeclineCode, InvoiceId, InvoiceStatus,
+    MethodId, NextStepKind, ObjectId, Owner, ProviderAccount, Reference, SourceId, StopReason,
+    SubmitInvoice, WallTime,
+};
+use billing_proto::v1::{self, EntryKind};
+
+/// What the ledger knows under one invoice id. The default is an id that it does not know.
+///
+/// Parsing never fails, because a worker must go on while the cluster is upgraded:
+///
+/// - What an older node does not send is `None`, empty, zero or false.
+/// - An enum value that only a newer node knows is `None`, or [`EntryKind::Unspecified`].
+/// - Ids, amounts and currencies are not checked against this version's bounds. The ledger has
+///   accepted them, and reads its own stored values in the same way.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct InvoiceFacts {
+    /// `None`: the ledger does not know the id, or this version does not know the status.
+    pub status: Option<InvoiceStatus>,
+    /// The debt as it was submitted or last corrected, before payments and credit notes. `None`: the
+    /// id was only leased, cancelled or named by a payment.
+    pub bill: Option<Bill>,
+    /// Who has stated the debt. `None`: nobody, or an owner that this version does not know.
+    pub owner: Option<Owner>,
+    /// 1 for the first statement of the debt, and one more for each correction. 0: not stated.
+    pub revision: u32,
+    /// Whether the owner has named the bill's due date. `None`: the debt is not stated, or a version
+    /// before 0.4 has stored it.
+    pub has_due_date: Option<bool>,
+    /// Set while entries, a hold or a cancellation wait for the first statement of the debt. It
+    /// says from which owner and for which customer the ledger expects that statement.
+    pub awaited: Option<Awaited>,
+
+    /// `None`: the node is older than 0.3 and keeps no balances. See also [`InvoiceFacts::sums`].
+    pub balance: Option<Balance>,
+    /// All entries of the balance, also the struck ones, the oldest first.
+    pub entries: Vec<EntryFacts>,
+    /// The ids of the payments and transfers that count, the oldest first. A node of the first
+    /// release names only the first payment.
+    pub payments: Vec<Reference>,
+    /// The ids of the payments that were struck, the newest last.
+    pub struck_payments: Vec<Reference>,
+
+    /// Whether a client holds the lease.
+    pub is_leased: bool,
+    /// The number of the newest attempt. 0: there was none.
+    pub attempts: u32,
+    /// The attempt that has no final outcome yet.
+    pub open_attempt: Option<AttemptFacts>,
+    /// The account of the newest attempt. `None`: there was none, or the node does not say.
+    pub last_account: Option<ProviderAccount>,
+    /// The time until the next attempt may begin. 0: it may begin now, or none follows.
+    pub next_attempt_in_ms: u64,
+    /// The provider's object, such as a PaymentIntent, through which the invoice can still be paid.
+    pub object: Option<ObjectId>,
+    /// A worker must cancel `object`. No charge begins until then.
+    pub closing_object: bool,
+    /// The open attempt was withdrawn because the amount has changed, not by a cancellation.
+    pub attempt_outdated: bool,
+    /// In the open attempt the customer confirms the payment, in a payment form.
+    pub customer_attempt: bool,
+    /// With `customer_attempt`: the customer has begun a bank debit.
+    pub debit_running: bool,
+    /// Set if an application has requested the charge.
+    pub order: Option<OrderFacts>,
+
+    /// The table that the invoice comes from.
+    pub source: Option<SourceId>,
+    /// The last open amount that the invoice's row has shown, in minor units.
+    pub row_open: u64,
+    /// The last report of the row has said that it owes nothing.
+    pub row_closed: bool,
+
+    /// Why a worker has cancelled or postponed the invoice. `None` also if a version before 0.4 has
+    /// stored that only in `reason`.
+    pub stop_reason: Option<StopReason>,
+    /// What the ledger asks an operator to do. A node older than 0.4 does not say.
+    pub next_step: Option<NextStepKind>,
+    /// What an operator should know, in the ledger's words. May be empty.
+    pub note: String,
+    /// Why the last attempt failed or the invoice was postponed, in a worker's words. May be empty.
+    pub reason: String,
+
+    message: v1::InvoiceBalance,
+}
+
+/// A payment, transfer, credit note, refund or dispute in the balance of an invoice.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct EntryFacts {
+    pub id: Reference,
+    /// `Unspecified`: a kind that this version does not know.
+    pub kind: EntryKind,
+    /// In minor units of `currency`. 0: neither the report nor the invoice had an amount.
+    pub amount: u64,
+    /// `None`: neither the report nor the invoice had a currency.
+    pub currency: Option<Currency>,
+    /// When the money moved. `None`: a version before 0.3 recorded the payment.
+    pub at: Option<WallTime>,
+    /// For a refund or dispute: the payment from which it takes money.
+    pub payment: Option<Reference>,
+    /// The provider was in test mode, so no money moved.
+    pub test: bool,
+    /// A payment that this ledger started.
+    pub own: bool,
+    /// It does not count: an operator has struck it, or the bank took all of it back.
+    pub struck: bool,
+    /// The invoice is in REVIEW because of this entry.
+    pub doubtful: bool,
+    /// The open amount of the invoice's row has this entry subtracted already.
+    pub counted_by_source: bool,
+    /// The part of `amount` that an operator has given to other invoices.
+    pub moved: u64,
+    /// For a share of another invoice's payment: that invoice.
+    pub split_from: Option<InvoiceId>,
+}
+
+/// A charge attempt without a final outcome.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AttemptFacts {
+    pub number: AttemptNumber,
+    /// As the ledger wrote it. Readers only compare it or send it back.
+    pub idempotency_key: String,
+    /// The provider's object that was recorded for the attempt.
+    pub object: Option<ObjectId>,
+    /// The account through which the attempt charges.
+    pub account: Option<ProviderAccount>,
+    /// A worker must cancel the payment at the provider, and send no charge.
+    pub withdrawn: bool,
+}
+
+/// An application's request to charge an invoice.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OrderFacts {
+    /// Only the workers of this account charge the invoice.
+    pub account: Option<ProviderAccount>,
+    /// A request waits for its attempt to begin or to end.
+    pub requested: bool,
+    /// Form-encoded parameters for the provider, such as a description. May be empty.
+    pub details: String,
+    /// The payment methods whose last attempt did not charge, the newest last.
+    pub declines: Vec<DeclineFacts>,
+}
+
+/// Why the last attempt with one payment method did not charge.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeclineFacts {
+    pub method: MethodId,
+    pub attempt: AttemptNumber,
+    pub code: DeclineCode,
+    /// The code in words. May be empty.
+    pub reason: String,
+    /// False: no bank was asked, so a request may try again at once.
+    pub counted: bool,
+    /// No request tries this method again.
+    pub is_final: bool,
+    /// The time until the schedule tries this method again.
+    pub retry_in_ms: u64,
+}
+
+impl InvoiceFacts {
+    /// Returns the node's answer, to pass it on unchanged. Decisions read the typed fields.
+    pub fn message(&self) -> &v1::InvoiceBalance {
+        &self.message
+    }
+
+    /// As [`InvoiceFacts::message`], without a copy.
+    pub fn into_message(self) -> v1::InvoiceBalance {
+        self.message
+    }
+
+    /// Returns the bill if it is within this version's bounds. A newer node may have accepted a
+    /// currency or an id that this version would refuse.
+    pub fn bill_within_bounds(&self) -> Option<&Bill> {
+        let bill = self.bill.as_ref()?;
+        let checked = SubmitInvoice::try_from(v1::Invoice::from(bill.clone()));
+        checked.is_ok().then_some(bill)
+    }
+
+    /// Returns the sums of the balance. All are 0 if the node keeps no balances.
+    pub fn sums(&self) -> Balance {
+        self.balance.unwrap_or_default()
+    }
+
+    /// Whether entries, a hold or a cancellation wait for the first statement of the debt.
+    pub fn awaits_debt(&self) -> bool {
+        self.awaited.is_some()
+    }
+
+    /// Returns the number of the newest attempt that has ended, or 0.
+    pub fn ended_attempts(&self) -> u32 {
+        match &self.open_attempt {
+            Some(open) => open.number.get().saturating_sub(1),
+            None => self.attempts,
+        }
+    }
+
+    /// Returns the entry with this id, even if it is struck.
+    pub fn entry(&self, id: &str) -> Option<&EntryFacts> {
+        self.entries.iter().find(|entry| entry.id.as_str() == id)
+    }
+
+    /// Returns the entries that are not struck, the oldest first.
+    pub fn standing_entries(&self) -> impl DoubleEndedIterator<Item = &EntryFacts> {
+        self.entries.iter().filter(|entry| !entry.struck)
+    }
+
+    /// Returns the payments and transfers that are not struck, the oldest first.
+    pub fn receipts(&self) -> impl DoubleEndedIterator<Item = &EntryFacts> {
+        self.standing_entries().filter(|entry| entry.is_receipt())
+    }
+}
+
+impl EntryFacts {
+    /// Whether the entry is a payment or a transfer.
+    pub fn is_receipt(&self) -> bool {
+        matches!(self.kind, EntryKind::Payment | EntryKind::Transfer)
+    }
+
+    /// Whether the entry is a refund or dispute of the payment with this id.
+    pub fn takes_from(&self, payment: &str) -> bool {
+        self.payment.as_ref().map(Reference::as_str) == Some(payment)
+    }
+}
+
+impl OrderFacts {
+    /// Whether the workers of this account charge the invoice.
+    pub fn is_for(&self, account: &v1::ProviderAccount) -> bool {
+        let own = self.account.as_ref().map(v1::ProviderAccount::from);
+        own.as_ref() == Some(account)
+    }
+}

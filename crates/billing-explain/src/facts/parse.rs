@@ -1,0 +1,233 @@
+//! Parses a node's answer into [`InvoiceFacts`]. Refuses nothing: see that type for the reasons.
+
+use billing_core::{
+    Awaited, Balance, Bill, Currency, NextStepKind, Owner, Priority, ProviderAccount, Reference,
+    StopReason, WallTime,
+};
+use billing_proto::convert::{status_from_wire, wall_time};
+use billing_proto::v1;
+use prost_types::Timestamp;
+use serde::de::{DeserializeOwned, IntoDeserializer, value};
+
+use super::{AttemptFacts, DeclineFacts, EntryFacts, InvoiceFacts, OrderFacts};
+
+/// Replaces a currency that is not three letters, which no node sends. ISO 4217 has no such code, so
+/// it equals the currency of no call, row or payment.
+const NO_CURRENCY: &str = "ZZZ";
+
+impl From<v1::InvoiceBalance> for InvoiceFacts {
+    fn from(message: v1::InvoiceBalance) -> InvoiceFacts {
+        let no_invoice = v1::GetInvoiceResponse::default();
+        let invoice = message.invoice.as_ref().unwrap_or(&no_invoice);
+        let entries = message.balance.iter().flat_map(|balance| &balance.entries);
+        let next_step = message.next_step.as_ref();
+        InvoiceFacts {
+            status: status_from_wire(invoice.status).ok(),
+            bill: invoice.invoice.as_ref().and_then(bill),
+            owner: owner(message.owner()),
+            revision: message.revision,
+            has_due_date: message.has_due_date,
+            awaited: awaited(&message),
+            balance: message.balance.as_ref().map(balance),
+            entries: entries.map(entry).collect(),
+            payments: references(crate::invoice::payments(invoice)),
+            struck_payments: references(&invoice.struck_references),
+            is_leased: invoice.lease.is_some(),
+            attempts: invoice.attempts,
+            open_attempt: invoice.open_attempt.as_ref().map(attempt),
+            last_account: invoice.last_terms.as_ref().map(account_of_terms),
+            next_attempt_in_ms: invoice.next_attempt_in_ms,
+            object: id_or_none(&message.provider_object),
+            closing_object: message.closing_object,
+            attempt_outdated: message.attempt_outdated,
+            customer_attempt: message.customer_attempt,
+            debit_running: message.debit_running,
+            order: message.order.as_ref().map(order),
+            source: id_or_none(&message.source),
+            row_open: minor(message.row_open_minor),
+            row_closed: message.row_closed,
+            stop_reason: stop_reason(message.stop_reason()),
+            next_step: next_step.and_then(|step| next_step_kind(step.kind())),
+            note: invoice.note.clone(),
+            reason: invoice.reason.clone(),
+            message,
+        }
+    }
+}
+
+/// Reads a value as the ledger reads a stored one: without a check of its bounds.
+fn unchecked<T: DeserializeOwned>(
+    value: impl IntoDeserializer<'static>,
+) -> Result<T, value::Error> {
+    T::deserialize(value.into_deserializer())
+}
+
+/// Reads one of the ledger's ids. Not for a currency, which must be three letters.
+fn id<T: DeserializeOwned>(text: &str) -> T {
+    unchecked(text.to_owned()).expect("a stored id can be any string")
+}
+
+/// As [`id`]. An empty string on the wire stands for no id.
+fn id_or_none<T: DeserializeOwned>(text: &str) -> Option<T> {
+    (!text.is_empty()).then(|| id(text))
+}
+
+fn references(ids: &[String]) -> Vec<Reference> {
+    ids.iter().map(|text| id(text)).collect()
+}
+
+fn currency(code: &str) -> Currency {
+    unchecked(code.to_ascii_uppercase())
+        .or_else(|_| unchecked(NO_CURRENCY))
+        .expect("NO_CURRENCY is three upper-case letters")
+}
+
+/// The ledger's amounts are unsigned. Only the wire has them as `int64`.
+fn minor(amount: i64) -> u64 {
+    u64::try_from(amount).unwrap_or(0)
+}
+
+fn attempt_number(number: u32) -> billing_core::AttemptNumber {
+    unchecked(u64::from(number)).expect("a stored attempt number can be any u32")
+}
+
+fn time(at: Option<&Timestamp>) -> Option<WallTime> {
+    wall_time(at?, "at").ok()
+}
+
+/// `None` for an invoice that was never submitted. The node then sends only its id.
+fn bill(invoice: &v1::Invoice) -> Option<Bill> {
+    Some(Bill {
+        invoice: id(&invoice.invoice_id),
+        customer: id_or_none(&invoice.customer_id)?,
+        amount: unchecked(minor(invoice.amount_minor)).expect("a stored amount can be any u64"),
+        currency: currency(&invoice.currency),
+        due_at: time(invoice.due_at.as_ref()).unwrap_or_default(),
+        priority: unchecked::<Priority>(i64::from(invoice.priority)).unwrap_or_default(),
+    })
+}
+
+fn awaited(message: &v1::InvoiceBalance) -> Option<Awaited> {
+    if !message.awaits_debt {
+        return None;
+    }
+    let Some(awaited) = &message.awaited else {
+        return Some(Awaited::default());
+    };
+    Some(Awaited {
+        owner: owner(awaited.owner()),
+        customer: id_or_none(&awaited.customer_id),
+        provider_customer: id_or_none(&awaited.provider_customer_id),
+    })
+}
+
+fn balance(sums: &v1::Balance) -> Balance {
+    let mut balance = Balance::default();
+    balance.owed = minor(sums.owed_minor);
+    balance.credited = minor(sums.credited_minor);
+    balance.paid = minor(sums.paid_minor);
+    balance.refunded = minor(sums.refunded_minor);
+    balance.disputed = minor(sums.disputed_minor);
+    balance.due = minor(sums.due_minor);
+    balance.to_refund = minor(sums.to_refund_minor);
+    balance.gap = minor(sums.gap_minor);
+    balance
+}
+
+fn entry(entry: &v1::Entry) -> EntryFacts {
+    EntryFacts {
+        id: id(&entry.entry_id),
+        kind: entry.kind(),
+        amount: minor(entry.amount_minor),
+        currency: (!entry.currency.is_empty()).then(|| currency(&entry.currency)),
+        at: time(entry.at.as_ref()),
+        payment: id_or_none(&entry.payment_id),
+        test: entry.test,
+        own: entry.own,
+        struck: entry.struck,
+        doubtful: entry.doubtful,
+        counted_by_source: entry.counted_by_source,
+        moved: minor(entry.moved_minor),
+        split_from: id_or_none(&entry.split_from),
+    }
+}
+
+fn attempt(attempt: &v1::ChargeAttempt) -> AttemptFacts {
+    AttemptFacts {
+        number: attempt_number(attempt.number),
+        idempotency_key: attempt.idempotency_key.clone(),
+        object: id_or_none(&attempt.provider_object),
+        account: attempt.terms.as_ref().map(account_of_terms),
+        withdrawn: attempt.withdrawn,
+    }
+}
+
+fn account_of_terms(terms: &v1::ChargeTerms) -> ProviderAccount {
+    ProviderAccount {
+        provider: id(&terms.provider),
+        account: id(&terms.account),
+        live: terms.live,
+    }
+}
+
+fn account(account: &v1::ProviderAccount) -> ProviderAccount {
+    ProviderAccount {
+        provider: id(&account.provider),
+        account: id(&account.account),
+        live: account.live,
+    }
+}
+
+fn order(order: &v1::Order) -> OrderFacts {
+    OrderFacts {
+        account: order.account.as_ref().map(account),
+        requested: order.requested,
+        details: order.details.clone(),
+        declines: order.declines.iter().map(decline).collect(),
+    }
+}
+
+fn decline(decline: &v1::MethodDecline) -> DeclineFacts {
+    DeclineFacts {
+        method: id(&decline.payment_method),
+        attempt: attempt_number(decline.attempt),
+        code: id(&decline.code),
+        reason: decline.reason.clone(),
+        counted: decline.counted,
+        is_final: decline.is_final,
+        retry_in_ms: decline.retry_in_ms,
+    }
+}
+
+fn owner(owner: v1::Owner) -> Option<Owner> {
+    match owner {
+        v1::Owner::Operator => Some(Owner::Operator),
+        v1::Owner::Api => Some(Owner::Api),
+        v1::Owner::Source => Some(Owner::Source),
+        _ => None,
+    }
+}
+
+fn stop_reason(reason: v1::StopReason) -> Option<StopReason> {
+    match reason {
+        v1::StopReason::RowClosed => Some(StopReason::RowClosed),
+        v1::StopReason::PaymentRunning => Some(StopReason::PaymentRunning),
+        v1::StopReason::RowRepeated => Some(StopReason::RowRepeated),
+        _ => None,
+    }
+}
+
+fn next_step_kind(kind: v1::NextStepKind) -> Option<NextStepKind> {
+    match kind {
+        v1::NextStepKind::ResolveAttempt => Some(NextStepKind::ResolveAttempt),
+        v1::NextStepKind::Refund => Some(NextStepKind::Refund),
+        v1::NextStepKind::ConfirmOrStrike => Some(NextStepKind::ConfirmOrStrike),
+        v1::NextStepKind::ListPayment => Some(NextStepKind::ListPayment),
+        v1::NextStepKind::CheckDispute => Some(NextStepKind::CheckDispute),
+        v1::NextStepKind::RecordLostEntries => Some(NextStepKind::RecordLostEntries),
+        v1::NextStepKind::StateDebt => Some(NextStepKind::StateDebt),
+        v1::NextStepKind::SplitPayment => Some(NextStepKind::SplitPayment),
+        v1::NextStepKind::TakeShare => Some(NextStepKind::TakeShare),
+        _ => None,
+    }
+}
