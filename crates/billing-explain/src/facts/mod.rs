@@ -26,6 +26,8 @@ use billing_proto::v1::{self, EntryKind};
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct InvoiceFacts {
+    /// `None`: the ledger does not know the id.
+    pub id: Option<InvoiceId>,
     /// `None`: the ledger does not know the id, or this version does not know the status.
     pub status: Option<InvoiceStatus>,
     /// The debt as it was submitted or last corrected, before payments and credit notes. `None`: the

@@ -22,6 +22,10 @@ impl From<v1::InvoiceBalance> for InvoiceFacts {
         let entries = message.balance.iter().flat_map(|balance| &balance.entries);
         let next_step = message.next_step.as_ref();
         InvoiceFacts {
+            id: invoice
+                .invoice
+                .as_ref()
+                .and_then(|sent| id_or_none(&sent.invoice_id)),
             status: status_from_wire(invoice.status).ok(),
             bill: invoice.invoice.as_ref().and_then(bill),
             owner: owner(message.owner()),

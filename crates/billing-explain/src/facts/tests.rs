@@ -49,6 +49,7 @@ fn an_id_that_was_never_submitted_has_no_bill_and_may_await_one() {
 
     message.awaits_debt = true;
     let facts = InvoiceFacts::from(message.clone());
+    assert_eq!(facts.id.unwrap().as_str(), "inv-1");
     assert_eq!(facts.bill, None);
     assert_eq!(facts.awaited, Some(Awaited::default()));
 

@@ -6,18 +6,20 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use billing_client::v1::{self, InvoiceStatus};
+
 use billing_client::{Client, Failure, Rejection};
-use billing_core::{InvoiceId, rule};
+use billing_core::{InvoiceId, InvoiceStatus, ProviderAccount, Reference, rule};
 use billing_env::MonoTime;
+use billing_explain::facts::InvoiceFacts;
 use billing_gate::{Gate, NamedCharge, OpenObject, ReturnKind};
 use billing_source::{RowState, Source};
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::audit::{RecordedPayments, Restore};
 use super::books::{Books, invoice_of};
-use super::case::{Case, Charge, LedgerSide, Unmatched, names};
+use super::case::{Case, Charge, Unmatched, names};
 use super::judge::{Action, Judge};
+use super::ledger::ComparedInvoice;
 use super::repair::Repairer;
 use super::report::{Compared, Finding, FindingKind, Payment, Scope, SumKind, account_name};
 use super::rows::submit_lost_failures;
@@ -191,8 +193,11 @@ impl Comparison<'_> {
     /// None: the invoice belongs to an earlier period, and the ledger has its outcome.
     async fn compare_invoice(&self, id: &InvoiceId) -> anyhow::Result<Option<Compared>> {
         let ledger = self.read_invoice(id).await?;
-        let mut terms = ledger.invoice.last_terms.iter();
-        if terms.any(|terms| self.is_our_account(terms)) {
+        if ledger
+            .last_account
+            .iter()
+            .any(|account| self.is_our_account(account))
+        {
             self.account_used.set(true);
         }
         let (charges, objects) = (self.listed_for(Some(id)), self.books.objects_of(id));
@@ -238,7 +243,7 @@ impl Comparison<'_> {
     fn agrees(&self, case: &Case) -> bool {
         let has_repairs = !self.judge.repairs(case).is_empty();
         let differs = case.is_in_flight() || !self.judge.findings(case).is_empty();
-        match case.ledger.bill() {
+        match case.ledger.bill {
             Some(_) => !(differs || (self.options.fix && has_repairs)),
             None => !has_repairs,
         }
@@ -267,14 +272,13 @@ impl Comparison<'_> {
             id,
             case,
         };
-        let invoice = &case.ledger.invoice;
-        let is_idle = invoice.lease.is_none() && invoice.open_attempt.is_none();
+        let is_idle = !case.ledger.is_leased && case.ledger.open_attempt.is_none();
         let mut repairs = judge.repairs(case);
         let is_record = |action: &Action<'_>| matches!(action, Action::Record(_));
         if !*is_fresh {
             repairs.retain(|repair| is_idle && is_record(&repair.action));
         }
-        let row_may_state_debt = case.ledger.awaits_debt && case.row.is_some();
+        let row_may_state_debt = case.ledger.awaits_debt() && case.row.is_some();
         let has_tried = !repairs.is_empty() || row_may_state_debt;
         let mut changes = repairs.iter().flat_map(|repair| &repair.changes);
         let has_new_payment = changes.any(|change| change.kind == FindingKind::NotPaid);
@@ -298,8 +302,8 @@ impl Comparison<'_> {
         let clock = &self.client.env().clock;
         let mut ledger = self.read_invoice(id).await?;
         while (matches!(
-            ledger.status(),
-            InvoiceStatus::Charging | InvoiceStatus::InDoubt
+            ledger.status,
+            Some(InvoiceStatus::Charging | InvoiceStatus::InDoubt)
         ) || (ledger.closing_object && !self.options.fix))
             && clock.monotonic().since(self.listed_at) < self.options.wait
         {
@@ -326,10 +330,12 @@ impl Comparison<'_> {
             let case = self.join(id, ledger, charges, objects).await?;
             ledger = self.read_invoice(id).await?;
             let before = &case.ledger;
-            if ledger.status() == before.status()
-                && ledger.invoice.charge_references == before.invoice.charge_references
-                && ledger.invoice.attempts == before.invoice.attempts
-                && (&ledger.balance, &ledger.object) == (&before.balance, &before.object)
+            if ledger.status == before.status
+                && ledger.payments == before.payments
+                && ledger.attempts == before.attempts
+                && ledger.balance == before.balance
+                && ledger.entries == before.entries
+                && ledger.recorded_object() == before.recorded_object()
             {
                 return Ok(case);
             }
@@ -348,19 +354,15 @@ impl Comparison<'_> {
         })
     }
 
-    async fn read_invoice(&self, id: &InvoiceId) -> anyhow::Result<LedgerSide> {
+    async fn read_invoice(&self, id: &InvoiceId) -> anyhow::Result<InvoiceFacts> {
         if !self.judge.accepts_id(id) {
-            return Ok(LedgerSide::default());
+            return Ok(InvoiceFacts::default());
         }
         match self.client.get_balance(id.as_str(), false).await {
-            Err(Failure::Rejected(Rejection::NotFound { .. })) => Ok(LedgerSide::default()),
-            read => {
-                let read = read.with_context(|| format!("cannot read invoice {id}"))?;
-                let payer_ids = self.gate.payer_ids(&read);
-                let mut ledger = LedgerSide::from(read);
-                ledger.payer_ids = payer_ids;
-                Ok(ledger)
-            }
+            Err(Failure::Rejected(Rejection::NotFound { .. })) => Ok(InvoiceFacts::default()),
+            read => Ok(read
+                .with_context(|| format!("cannot read invoice {id}"))?
+                .into()),
         }
     }
 
@@ -368,27 +370,27 @@ impl Comparison<'_> {
     async fn join(
         &self,
         id: &InvoiceId,
-        mut ledger: LedgerSide,
+        ledger: InvoiceFacts,
         mut charges: Vec<Charge>,
         objects: Vec<OpenObject>,
     ) -> anyhow::Result<Case> {
-        let is_unknown = ledger.bill().is_none();
+        let is_unknown = ledger.bill.is_none();
+        let has_source = ledger.source.is_some();
+        let mut payer_ids = self.gate.payer_ids(ledger.message());
         let mut row = None;
         if let Some(source) = self.source.filter(|_| is_unknown && !charges.is_empty()) {
             row = source.rows(&[id.as_str()]).await?.pop();
         }
         // Only the row may have the provider's id of the customer.
-        let has_other_payer = charges
-            .iter()
-            .any(|it| !it.paid_by.is_among(&ledger.payer_ids));
-        if let Some(source) = self.source.filter(|_| ledger.has_source && has_other_payer)
+        let has_other_payer = charges.iter().any(|it| !it.paid_by.is_among(&payer_ids));
+        if let Some(source) = self.source.filter(|_| has_source && has_other_payer)
             && let Some(row) = source.rows(&[id.as_str()]).await?.pop()
             && row
                 .debt
                 .iter()
-                .all(|debt| ledger.payer_ids.contains(&debt.customer.to_string()))
+                .all(|debt| payer_ids.contains(&debt.customer.to_string()))
         {
-            ledger.payer_ids.extend(row.provider_customer);
+            payer_ids.extend(row.provider_customer);
         }
         let is_share = |it: &Charge| {
             ledger
@@ -397,7 +399,7 @@ impl Comparison<'_> {
         };
         charges.retain(|known| !is_share(known));
         let mut unmatched = Vec::new();
-        for reference in &ledger.invoice.charge_references {
+        for reference in ledger.payments.iter().map(Reference::as_str) {
             if charges
                 .iter()
                 .any(|known| known.charge.has_reference(reference))
@@ -421,20 +423,21 @@ impl Comparison<'_> {
             } else {
                 Unmatched::NotFound
             };
-            unmatched.push((reference.clone(), why));
+            unmatched.push((reference.to_owned(), why));
         }
         charges.sort_by_key(|known| known.charge.created);
 
         let mut booked = None;
         if let Some(source) = self
             .source
-            .filter(|_| ledger.advises_refund() && !ledger.has_source)
+            .filter(|_| ledger.advises_refund() && !has_source)
         {
             booked = source.counted_payments(id.as_str()).await?;
         }
         let mut case = Case {
             id: Some(id.clone()),
             ledger,
+            payer_ids,
             charges,
             unmatched,
             objects,
@@ -457,10 +460,10 @@ impl Comparison<'_> {
         // beside our 80.
         let ours = charges.iter().filter(|it| self.judge.is_ours(it));
         let last_charged = ours.map(|it| it.charge.created).max();
-        let is_unknown = ledger.bill().is_none();
-        let is_awaited = ledger.awaits_debt
+        let is_unknown = ledger.bill.is_none();
+        let is_awaited = ledger.awaits_debt()
             || (is_unknown && last_charged.is_some() && self.judge.can_await_debts());
-        let is_recordable = self.options.fix && (ledger.has_source || is_awaited || is_lost);
+        let is_recordable = self.options.fix && (ledger.source.is_some() || is_awaited || is_lost);
         let may_be_deposit = |Charge { charge, .. }: &Charge| {
             charge.idempotency_key.is_none()
                 && !ledger.counts(charge)
@@ -479,7 +482,7 @@ impl Comparison<'_> {
     fn paid_elsewhere(
         &self,
         id: &InvoiceId,
-        ledger: &LedgerSide,
+        ledger: &InvoiceFacts,
         reference: &str,
     ) -> Option<String> {
         // None: recorded before the period.
@@ -489,13 +492,13 @@ impl Comparison<'_> {
             .map(|payment| payment.by_hand)
             .or(ledger.is_transfer(reference).then_some(true));
         let other_account = ledger
-            .invoice
-            .last_terms
+            .last_account
             .as_ref()
-            .filter(|terms| !self.is_our_account(terms));
+            .filter(|account| !self.is_our_account(account));
         match (by_hand, other_account) {
-            (Some(false) | None, Some(terms)) => {
-                let account = account_name(&terms.provider, &terms.account, terms.live);
+            (Some(false) | None, Some(other)) => {
+                let account =
+                    account_name(other.provider.as_str(), other.account.as_str(), other.live);
                 self.other_account.get_or_init(|| account.clone());
                 Some(format!("through {account}"))
             }
@@ -507,10 +510,10 @@ impl Comparison<'_> {
     }
 
     /// Ignores the mode, so a payment in the other mode is reported as missing.
-    fn is_our_account(&self, terms: &v1::ChargeTerms) -> bool {
-        let names = [terms.provider.as_str(), self.scope.provider.as_str()];
+    fn is_our_account(&self, used: &ProviderAccount) -> bool {
+        let names = [used.provider.as_str(), self.scope.provider.as_str()];
         let both_stripe = names.iter().all(|name| STRIPE_PROFILES.contains(name));
-        terms.account == self.scope.account && (names[0] == names[1] || both_stripe)
+        used.account.as_str() == self.scope.account && (names[0] == names[1] || both_stripe)
     }
 
     fn describe(&self, case: &Case) -> anyhow::Result<Compared> {

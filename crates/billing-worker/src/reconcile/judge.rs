@@ -5,13 +5,14 @@ mod repairs;
 #[cfg(test)]
 mod tests;
 
-use billing_client::v1::{self, InvoiceStatus, NextStepKind};
+use billing_client::v1;
 use billing_core::release::{BALANCES, DEBTS};
-use billing_core::{InvoiceId, ObjectId};
+use billing_core::{InvoiceId, InvoiceStatus, ObjectId, Reference};
 use billing_gate::{ChargeState, ReturnKind};
 
 pub use self::repairs::{Action, HOLD_FOR, HOLD_REASON};
 use super::case::{Case, Charge, Unmatched};
+use super::ledger::ComparedInvoice;
 use super::next_step::NextStep;
 use super::report::{Finding, FindingKind};
 
@@ -66,12 +67,12 @@ impl Judge {
     /// An awaited debt or a gap. Neither is a difference, and no worker charges either.
     pub fn notice(&self, case: &Case) -> Option<Finding> {
         let ledger = &case.ledger;
-        let payments = Vec::from_iter(ledger.invoice.charge_references.iter().map(String::as_str));
-        let notice = if ledger.awaits_debt {
+        let payments: Vec<_> = ledger.payments.iter().map(Reference::as_str).collect();
+        let notice = if ledger.awaits_debt() {
             let detail = "no call, row or file has stated what is owed".to_owned();
             case.finding(FindingKind::AwaitsDebt, &payments, detail)
         } else {
-            let gap = ledger.money(ledger.balance.as_ref()?.gap_minor.unsigned_abs())?;
+            let gap = ledger.money(ledger.balance?.gap)?;
             let detail = format!("billingd took all that was due, but no entry covers {gap}");
             case.finding(FindingKind::Gap, &payments, detail).about(gap)
         };
@@ -80,14 +81,14 @@ impl Judge {
 
     /// Whether a worker could charge the invoice although this ledger has charged it before.
     pub fn would_charge_again(&self, case: &Case) -> bool {
-        let is_open = case.ledger.bill().is_some() && !case.ledger.is_closed();
+        let is_open = case.ledger.bill.is_some() && !case.ledger.is_closed();
         is_open && (self.lost_payments(case)).any(|it| !it.is_pending() && it.kept() > 0)
     }
 
     /// Whether to report an invoice of an earlier period. A payment can succeed or go back after
     /// its period was compared.
     pub fn needs_attention(&self, case: &Case) -> bool {
-        let concerns_us = |known: &&Charge| case.ledger.bill().is_some() || self.is_ours(known);
+        let concerns_us = |known: &&Charge| case.ledger.bill.is_some() || self.is_ours(known);
         let lacks_outcome = |known: &Charge| match known.charge.state {
             ChargeState::Succeeded => !case.ledger.counts(&known.charge),
             ChargeState::DisputeOpen => true,
@@ -119,7 +120,7 @@ impl Judge {
             .iter()
             .find_map(|it| case.void_returns(it).next())
         {
-            let entry_id = entry.entry_id.clone();
+            let entry_id = entry.id.to_string();
             return NextStep::Strike { entry_id };
         }
         if self.would_charge_again(case) {
@@ -170,11 +171,11 @@ impl Judge {
     /// Whether the object is left over from an attempt that the ledger knows, as after a lost reply.
     /// A gate confirms only the recorded one, so no customer has seen it.
     fn was_never_confirmed(&self, case: &Case, object: &ObjectId) -> bool {
-        let invoice = &case.ledger.invoice;
+        let invoice = &case.ledger;
         let open = case.objects.iter().find(|open| open.id == *object);
         let key = open.and_then(|open| open.key.as_ref());
         self.ledger.charges_allowed
-            && invoice.last_terms.is_some()
+            && invoice.last_account.is_some()
             && key.is_some_and(|key| key.number.get() <= invoice.attempts)
     }
 
@@ -200,13 +201,13 @@ impl Judge {
     /// charges are not allowed.
     fn step_towards_hold(&self, case: &Case) -> NextStep {
         let ledger = &case.ledger;
-        let is_known = ledger.bill().is_some() || ledger.invoice.open_attempt.is_some();
+        let is_known = ledger.bill.is_some() || ledger.open_attempt.is_some();
         if self.can_await_debts() || is_known || case.row.is_some() {
             NextStep::Fix
         } else if self.ledger.charges_allowed {
             NextStep::Wait
         } else {
-            let step = v1::NextStep::new(NextStepKind::StateDebt, "", 0);
+            let step = v1::NextStep::new(v1::NextStepKind::StateDebt, "", 0);
             let currency = String::new();
             NextStep::Ledger { step, currency }
         }
@@ -264,14 +265,13 @@ fn returns_differ(case: &Case, known: &Charge) -> Option<Finding> {
         return Some(finding("a dispute is open".to_owned()));
     }
     // A refund of 5 out of 80 changes nothing for a paid invoice, but it can end a REVIEW.
-    if refunded.minor > 0 && (known.kept() == 0 || case.ledger.status() == InvoiceStatus::Review) {
+    if refunded.minor > 0
+        && (known.kept() == 0 || case.ledger.status == Some(InvoiceStatus::Review))
+    {
         return Some(finding(format!("the ledger lacks a refund of {refunded}")).about(refunded));
     }
     let void = case.void_returns(known).next()?;
-    Some(finding(format!(
-        "no money went back with {}",
-        void.entry_id
-    )))
+    Some(finding(format!("no money went back with {}", void.id)))
 }
 
 /// The first difference about the payment itself.
@@ -287,12 +287,12 @@ fn payment_differs(case: &Case, known: &Charge, is_paid_twice: bool) -> Option<F
         return is_recorded
             .then(|| case.finding(FindingKind::Missing, &[charge.reference()], detail));
     }
-    let Some(bill) = ledger.bill() else {
-        let is_waiting = is_recorded && ledger.awaits_debt;
+    let Some(bill) = &ledger.bill else {
+        let is_waiting = is_recorded && ledger.awaits_debt();
         return (charge.state == ChargeState::Succeeded && !is_waiting)
             .then(|| finding(FindingKind::Unknown, "the ledger has no invoice for it"));
     };
-    if is_kept && charge.currency.as_str() != bill.currency {
+    if is_kept && charge.currency != bill.currency {
         let why = format!("the invoice is in {}", bill.currency);
         return Some(finding(FindingKind::OtherAmount, &why).about(known.money(known.kept())));
     }
@@ -305,7 +305,7 @@ fn payment_differs(case: &Case, known: &Charge, is_paid_twice: bool) -> Option<F
     if is_paid_twice || case.is_in_flight() {
         return None;
     }
-    let is_above_debt = charge.amount_minor > bill.amount_minor.unsigned_abs();
+    let is_above_debt = charge.amount_minor > bill.amount.get();
     if let Some(excess) = case
         .excess()
         .filter(|_| is_kept && (is_recorded || is_above_debt))
@@ -322,7 +322,7 @@ fn why_not_paid(case: &Case, known: &Charge) -> Option<String> {
     if ledger.has_struck(charge) {
         (charge.state == ChargeState::Succeeded).then(|| "the ledger has struck it".to_owned())
     } else if ledger.counts(charge) {
-        let is_in_review = ledger.status() == InvoiceStatus::Review;
+        let is_in_review = ledger.status == Some(InvoiceStatus::Review);
         (known.kept() > 0 && is_in_review).then(|| format!("the ledger says {status}"))
     } else {
         // The customer paid 80, and the merchant refunded it. An open invoice would charge 80 again.

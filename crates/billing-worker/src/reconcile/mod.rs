@@ -6,6 +6,7 @@ mod books;
 mod case;
 mod compare;
 mod judge;
+mod ledger;
 mod next_step;
 mod period;
 mod repair;

@@ -6,12 +6,13 @@ use std::time::Duration;
 use anyhow::Context;
 use billing_client::{AcquireOptions, Client, Failure, LeaseGuard, Rejection, v1};
 use billing_core::limits::TTL_MS_MIN;
-use billing_core::{AttemptNumber, CustomerId, IdempotencyKey, InvoiceId};
+use billing_core::{AttemptNumber, CustomerId, IdempotencyKey, InvoiceId, ObjectId};
 use billing_gate::{Closed, EventError, Gate};
 use billing_source::{Debt, RowState, Source};
 
 use super::case::{Case, Charge};
 use super::judge::{Action, HOLD_FOR, HOLD_REASON, Judge};
+use super::ledger::ComparedInvoice;
 use crate::source::ledger::history;
 use crate::source::rows;
 
@@ -64,7 +65,7 @@ impl Repairer<'_> {
 
     async fn record(&self, known: &Charge) -> anyhow::Result<()> {
         let charge = &known.charge;
-        if !self.judge.has_balances() && self.case.ledger.invoice.open_attempt.is_none() {
+        if !self.judge.has_balances() && self.case.ledger.open_attempt.is_none() {
             let id = self.id.as_str();
             self.client
                 .mark_invoice_paid(id, charge.reference())
@@ -72,7 +73,7 @@ impl Repairer<'_> {
             return Ok(());
         }
         let ledger = &self.case.ledger;
-        if ledger.bill().is_none() && !self.case.is_of_open_attempt(charge) {
+        if ledger.bill.is_none() && !self.case.is_of_open_attempt(charge) {
             // Only a debt that is stated after our payment gets a gap in place of a rest to charge.
             let mut charges = self.case.charges.iter();
             let was_charged = charges.any(|it| self.judge.is_ours(it) && !it.is_pending());
@@ -143,18 +144,18 @@ impl Repairer<'_> {
     /// Cancels the object that the ledger has recorded.
     async fn close_object(&self) -> anyhow::Result<()> {
         let (ledger, invoice) = (&self.case.ledger, self.id);
+        let recorded = ledger.recorded_object().map_or("", ObjectId::as_str);
         let last_key = IdempotencyKey {
             ledger: self.judge.ledger.ledger_id.parse()?,
-            number: AttemptNumber::new(ledger.invoice.attempts.max(1).into())?,
+            number: AttemptNumber::new(ledger.attempts.max(1).into())?,
             invoice: invoice.clone(),
         };
         // The last number may be that of another program's payment.
         let mut records = history(self.client, invoice.as_str()).await?.into_iter();
-        let attached =
-            records.rfind(|it| it.what == "object attached" && it.detail == ledger.object);
+        let attached = records.rfind(|it| it.what == "object attached" && it.detail == recorded);
         let mut object = v1::ObjectToClose::default();
         object.invoice_id = invoice.to_string();
-        object.provider_object.clone_from(&ledger.object);
+        object.provider_object = recorded.to_owned();
         object.idempotency_key = attached.map_or(last_key.to_string(), |it| it.idempotency_key);
         object.account = Some(self.gate.provider_account());
         if let Closed::NotYet(why) = self.gate.close_object(self.client, &object).await? {
@@ -175,7 +176,7 @@ impl Repairer<'_> {
                     .await?;
             }
         } else {
-            if self.case.ledger.bill().is_none() {
+            if self.case.ledger.bill.is_none() {
                 self.submit_row(known).await?;
             }
             let mut hold = v1::HoldInvoiceRequest::default();

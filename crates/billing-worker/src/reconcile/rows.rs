@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use billing_client::Client;
-use billing_client::v1::InvoiceStatus;
-use billing_core::InvoiceId;
+
+use billing_core::{InvoiceId, InvoiceStatus};
 use billing_gate::Gate;
 use billing_source::{BATCH_ROWS, RowState, Source};
 use futures::TryStreamExt;
@@ -17,7 +17,7 @@ use super::next_step::NextStep;
 use super::report::Finding;
 use super::report::FindingKind::{BookedOnly, NotBooked, ReusedId, RowLost, Unknown};
 use super::steps::Steps;
-use crate::source::ledger::InLedger;
+use crate::source::ledger::{InLedger, StatedInvoice};
 use crate::source::plan::{Question, Step, has_booked_payment};
 use crate::source::rows::{Planned, Rows, submit};
 
@@ -124,11 +124,11 @@ pub async fn submit_lost_failures(
 /// `None`: the database has the invoice's money right, even if its row is not charged.
 fn finding(Planned { ledger, row, step }: &Planned, gate: &Gate) -> Option<Finding> {
     let invoice = ledger.stated();
-    let references = match invoice.map(|it| it.payments()) {
-        None | Some([]) => Vec::from_iter(row.reference.clone()),
-        Some(payments) => payments.to_vec(),
-    };
-    let is_paid = invoice.is_some_and(|it| it.status() == InvoiceStatus::Paid);
+    let mut references = invoice.map(StatedInvoice::payment_ids).unwrap_or_default();
+    if references.is_empty() {
+        references.extend(row.reference.clone());
+    }
+    let is_paid = invoice.is_some_and(|invoice| invoice.has_status(InvoiceStatus::Paid));
     let found = |kind, detail: String, step| {
         let id = InvoiceId::new(&row.id).ok()?;
         Some(Finding::new(kind, Some(id), references.clone(), detail).advise(step))
@@ -151,7 +151,9 @@ fn finding(Planned { ledger, row, step }: &Planned, gate: &Gate) -> Option<Findi
     let is_ours = invoice.is_none() || references.iter().any(|it| gate.is_payment_id(it));
     let (kind, next_step) = match question {
         Question::OtherOwner | Question::OtherSource(_) => return None,
-        _ if question.is_other_debt() && invoice?.is_fixed() => (ReusedId, NextStep::CorrectRow),
+        _ if question.is_other_debt() && invoice?.has_attempt_or_entry() => {
+            (ReusedId, NextStep::CorrectRow)
+        }
         _ if *step == Step::Book => (BookedOnly, NextStep::RunWorker),
         Question::MayBeSubmitted(_) => (ReusedId, NextStep::IdentifyRow),
         Question::PaidRowGone(_) => (RowLost, NextStep::RestoreRow),

@@ -1,73 +1,67 @@
-//! An invoice as the ledger has it, and the result that it gives the database.
+//! What the ledger has under a row's id, the sums that the rules for rows need, and the result that
+//! a worker writes to the database.
 
-use billing_client::v1::{self, EntryKind, InvoiceStatus, Owner, StopReason};
+use billing_client::v1::{self, EntryKind};
 use billing_client::{Client, Failure, Rejection};
-use billing_core::AmountMinor;
+use billing_core::{AmountMinor, Awaited, Bill, InvoiceStatus, Reference, SourceId};
+use billing_explain::facts::{EntryFacts, InvoiceFacts};
 use billing_source::{Debt, Dispute, InvoiceResult, MadeBy, Payment, Row, RowState, Stage};
 
 /// What the ledger has under an id.
 pub enum InLedger {
+    /// No debt, or one that this version cannot read.
     Nothing,
-    /// Money that waits for its debt, as after a restore.
-    Awaiting(v1::Awaited, Vec<v1::Entry>),
-    Stated(Box<Recorded>),
+    /// Entries or a hold that wait for the first statement of their debt, as after a restore.
+    Awaiting(Awaited, Vec<EntryFacts>),
+    Stated(Box<StatedInvoice>),
 }
 
-/// An invoice whose debt is stated. Amounts are minor units.
-pub struct Recorded {
+/// An invoice whose debt is stated, with what the rules for rows derive from its facts.
+///
+/// Derived sums are minor units and signed, because the rules subtract them from each other.
+pub struct StatedInvoice {
+    pub facts: InvoiceFacts,
+    /// The bill in `facts`, which is known to be there.
+    pub bill: Bill,
+    /// Customer, amount and currency of `bill`, in the form that a row has.
     pub debt: Debt,
-    pub owner: Owner,
-    /// Empty unless a source is the owner.
-    pub source: String,
-    pub invoice: v1::GetInvoiceResponse,
-    pub balance: v1::Balance,
-    /// The due date that the owner has named, in unix seconds.
+    /// The due date that the owner has named, in Unix seconds.
     pub due_s: Option<i64>,
-    /// The last open amount that the row has shown.
+    /// The last open amount that the row has shown. `released.rs` supplies it where the ledger has
+    /// none.
     pub row_open: i64,
-    /// The last report has said that the row owes nothing.
-    pub row_closed: bool,
-    pub stop_reason: StopReason,
-    /// What the ledger asks an operator.
-    pub next_step: v1::NextStepKind,
-    /// The customer can still pay through a provider object.
-    pub has_object: bool,
-    /// Stored before version 0.4, so `source` may be missing, or the name of two tables.
-    pub is_old: bool,
-    /// Version 0.2 has cancelled it while it was FAILED or in REVIEW.
+    /// Version 0.2 has cancelled the invoice while it was FAILED or in REVIEW.
     pub had_failed: bool,
 }
 
 impl InLedger {
-    pub fn new(found: v1::InvoiceBalance) -> InLedger {
-        let (owner, stop_reason) = (found.owner(), found.stop_reason());
-        let invoice = found.invoice.unwrap_or_default();
-        let balance = found.balance.unwrap_or_default();
-        if found.awaits_debt {
-            return InLedger::Awaiting(found.awaited.unwrap_or_default(), balance.entries);
+    /// Sorts an invoice by whether its debt is stated, awaited, or neither.
+    pub fn new(mut facts: InvoiceFacts) -> InLedger {
+        if let Some(awaited) = facts.awaited {
+            return InLedger::Awaiting(awaited, facts.entries);
         }
-        let Some(Ok(bill)) = invoice.invoice.as_ref().map(billing_gate::bill_of) else {
+        let Some(bill) = facts.bill_within_bounds().cloned() else {
             return InLedger::Nothing;
         };
+        // The rules for rows go by the complete list of payments. A node of the first release sends
+        // no such list, and they do not use the one payment that it names.
+        let invoice = facts.message().invoice.as_ref();
+        if invoice.is_some_and(|invoice| invoice.charge_references.is_empty()) {
+            facts.payments.clear();
+        }
         let due_s = bill.due_at.0.cast_signed() / 1_000;
-        InLedger::Stated(Box::new(Recorded {
+        InLedger::Stated(Box::new(StatedInvoice {
             debt: Debt::from(&bill),
-            owner,
-            source: found.source,
-            invoice,
-            balance,
-            due_s: (found.has_due_date == Some(true)).then_some(due_s),
-            row_open: found.row_open_minor,
-            row_closed: found.row_closed,
-            stop_reason,
-            next_step: found.next_step.unwrap_or_default().kind(),
-            has_object: !found.provider_object.is_empty(),
-            is_old: found.has_due_date.is_none(),
+            bill,
+            due_s: (facts.has_due_date == Some(true)).then_some(due_s),
+            row_open: facts.row_open.cast_signed(),
             had_failed: false,
+            facts,
         }))
     }
 
-    pub fn stated(&self) -> Option<&Recorded> {
+    /// Returns the invoice if its debt is stated.
+    pub fn stated(&self) -> Option<&StatedInvoice> {
         match self {
             InLedger::Stated(invoice) => Some(invoice),
             InLedger::Nothing | InLedger::Awaiting(..) => None,
@@ -75,60 +69,77 @@ impl InLedger {
     }
 }
 
-impl Recorded {
-    pub fn status(&self) -> InvoiceStatus {
-        self.invoice.status()
+impl StatedInvoice {
+    pub fn has_status(&self, status: InvoiceStatus) -> bool {
+        self.facts.status == Some(status)
     }
 
-    pub fn payments(&self) -> &[String] {
-        &self.invoice.charge_references
+    /// Returns the name of the source that owns the invoice. Empty unless a source is the owner.
+    pub fn source_name(&self) -> &str {
+        self.facts.source.as_ref().map_or("", SourceId::as_str)
     }
 
-    /// The payments and transfers that stand, the oldest first.
-    pub fn money_in(&self) -> impl Iterator<Item = &v1::Entry> {
-        let entries = self.balance.entries.iter().filter(|it| !it.struck);
-        entries.filter(|it| matches!(it.kind(), EntryKind::Payment | EntryKind::Transfer))
+    /// Whether a version before 0.4 has stored the invoice. Its source may then be missing, or have
+    /// a name that two tables have used.
+    pub fn predates_0_4(&self) -> bool {
+        self.facts.has_due_date.is_none()
     }
 
-    pub fn entries(&self, kind: EntryKind) -> impl Iterator<Item = &v1::Entry> {
-        let entries = self.balance.entries.iter();
-        entries.filter(move |it| it.kind() == kind && !it.struck)
+    /// Returns the ids of the payments and transfers that count, in the form that a row has.
+    pub fn payment_ids(&self) -> Vec<String> {
+        strings(&self.facts.payments)
     }
 
-    /// The sum of the refunds or disputes of a payment.
-    pub fn taken_from(&self, payment: &v1::Entry, kind: EntryKind) -> i64 {
-        let is_of_payment = |it: &&v1::Entry| it.payment_id == payment.entry_id;
-        total(self.entries(kind).filter(is_of_payment))
+    /// Whether the row's reference is one of the payments that count.
+    pub fn is_payment_named_in(&self, row: &Row) -> bool {
+        row.names_any(&self.payment_ids())
     }
 
-    /// The sum of the chosen payments, without what banks have taken back.
-    pub fn sum(&self, is_chosen: impl Fn(&v1::Entry) -> bool) -> i64 {
-        let kept = |it: &v1::Entry| total([it]) - self.taken_from(it, EntryKind::Dispute);
-        self.money_in().filter(|it| is_chosen(it)).map(kept).sum()
+    /// Returns the sum of a payment's refunds or of its disputes, without the struck ones.
+    pub fn taken_from(&self, payment: &EntryFacts, kind: EntryKind) -> i64 {
+        total(
+            self.facts
+                .standing_entries()
+                .filter(|entry| entry.kind == kind && entry.takes_from(payment.id.as_str())),
+        )
     }
 
-    /// What the row should ask for. Zero after a cancellation.
-    pub fn open(&self) -> i64 {
-        (self.balance.owed_minor - self.sum(|it| it.counted_by_source)).max(0)
+    /// Returns the sum of the chosen payments and transfers, less what banks have taken back of
+    /// them. Refunds are not subtracted.
+    pub fn received(&self, is_chosen: impl Fn(&EntryFacts) -> bool) -> i64 {
+        self.facts
+            .receipts()
+            .filter(|payment| is_chosen(payment))
+            .map(|payment| total([payment]) - self.taken_from(payment, EntryKind::Dispute))
+            .sum()
     }
 
-    /// Whether a bank has taken back a part of a payment that still stands.
+    /// Returns the amount that the row should ask for: what is owed, less the payments that the row
+    /// has subtracted already. Zero after a cancellation.
+    pub fn expected_in_row(&self) -> i64 {
+        let counted = self.received(|payment| payment.counted_by_source);
+        (self.facts.sums().owed.cast_signed() - counted).max(0)
+    }
+
+    /// Whether a bank has taken back a part of a payment that still counts.
     pub fn is_partly_disputed(&self) -> bool {
-        self.money_in()
-            .any(|it| self.taken_from(it, EntryKind::Dispute) > 0)
+        self.facts
+            .receipts()
+            .any(|payment| self.taken_from(payment, EntryKind::Dispute) > 0)
     }
 
     /// Whether a bank has taken money back, or an operator has struck a payment.
     pub fn has_loss(&self) -> bool {
-        self.balance.disputed_minor > 0 || !self.invoice.struck_references.is_empty()
+        self.facts.sums().disputed > 0 || !self.facts.struck_payments.is_empty()
     }
 
-    /// Whether the row still shows a payment of which money has gone back.
+    /// Whether the row still says that it is paid, by a payment that was struck or partly disputed
+    /// since, although the invoice is no longer PAID.
     pub fn is_returned_in(&self, row: &Row) -> bool {
-        let is_disputed = self.is_partly_disputed() && row.names_any(self.payments());
+        let is_disputed = self.is_partly_disputed() && self.is_payment_named_in(row);
         row.state == RowState::Paid
-            && self.status() != InvoiceStatus::Paid
-            && (is_disputed || row.names_any(&self.invoice.struck_references))
+            && !self.has_status(InvoiceStatus::Paid)
+            && (is_disputed || row.names_any(&strings(&self.facts.struck_payments)))
     }
 
     /// Whether the row of this paid invoice should name a payment that it does not. Payments of an
@@ -136,18 +147,20 @@ impl Recorded {
     pub fn has_newer_payment_than(&self, row: &Row) -> bool {
         let result = self.result(0);
         let to_name = result.as_ref().and_then(InvoiceResult::payment);
-        to_name.is_some_and(|it| {
-            it.paid_at_s.is_some() && row.reference.as_ref() != Some(&it.reference)
+        to_name.is_some_and(|payment| {
+            payment.paid_at_s.is_some() && row.reference.as_ref() != Some(&payment.reference)
         })
     }
 
-    /// Whether it is too late to correct the submission.
-    pub fn is_fixed(&self) -> bool {
-        self.invoice.attempts > 0 || !self.balance.entries.is_empty()
+    /// Whether the invoice has an attempt or an entry. From then on a row can no longer correct the
+    /// debt freely.
+    pub fn has_attempt_or_entry(&self) -> bool {
+        self.facts.attempts > 0 || !self.facts.entries.is_empty()
     }
 
-    /// The submitted debt if `minor` is no amount.
-    pub fn with_amount(&self, minor: i64) -> Debt {
+    /// Returns the debt with the amount `minor`. If that is no valid amount, such as 0, returns the
+    /// debt as it was submitted.
+    pub fn debt_with_amount(&self, minor: i64) -> Debt {
         let amount = AmountMinor::new(minor.max(0).cast_unsigned());
         Debt {
             amount: amount.unwrap_or(self.debt.amount),
@@ -155,17 +168,19 @@ impl Recorded {
         }
     }
 
-    /// The payments for the database. If 80 was paid for a debt of 50 and 30 refunded, it gets 50.
+    /// Returns the payments as the database should book them: without the refunds that gave back an
+    /// overpayment. If 80 was paid for a debt of 50, and 30 was refunded, the database gets 50.
     fn bookings(&self) -> Vec<Payment> {
-        let mut excess = (self.balance.paid_minor - self.balance.owed_minor).max(0);
-        let booking = |entry: &v1::Entry| {
+        let sums = self.facts.sums();
+        let mut excess = sums.paid.saturating_sub(sums.owed).cast_signed();
+        let booking = |entry: &EntryFacts| {
             let refunded = self.taken_from(entry, EntryKind::Refund).min(excess);
             excess -= refunded;
             Payment {
-                reference: entry.entry_id.clone(),
+                reference: entry.id.to_string(),
                 amount: (total([entry]) - refunded).max(0).cast_unsigned(),
-                paid_at_s: entry.at.map(|at| at.seconds),
-                made_by: match entry.kind() {
+                paid_at_s: unix_second(entry),
+                made_by: match entry.kind {
                     _ if entry.own => MadeBy::Billingd,
                     EntryKind::Transfer => MadeBy::Operator,
                     _ => MadeBy::OtherProgram,
@@ -173,13 +188,14 @@ impl Recorded {
                 is_counted: entry.counted_by_source,
             }
         };
-        self.money_in().map(booking).collect()
+        self.facts.receipts().map(booking).collect()
     }
 
-    /// `None`: this version does not know the status.
+    /// Returns what a worker writes to the database about this invoice. `None`: this version does
+    /// not know the status.
     pub fn result(&self, now_ms: u64) -> Option<InvoiceResult> {
-        let invoice = &self.invoice;
-        let (stage, headline) = match self.status() {
+        let facts = &self.facts;
+        let (stage, headline) = match facts.status? {
             InvoiceStatus::Paid => (Stage::Paid, ""),
             InvoiceStatus::Failed => (Stage::Failed, "no further attempt"),
             InvoiceStatus::Review => (Stage::Review, "an operator must review it"),
@@ -189,37 +205,54 @@ impl Recorded {
             InvoiceStatus::Pending | InvoiceStatus::Processing | InvoiceStatus::Charging => {
                 (Stage::Unpaid, "")
             }
-            InvoiceStatus::Unspecified => return None,
         };
-        let mut parts = vec![headline, &invoice.note, &invoice.reason];
+        let mut parts = vec![headline, &facts.note, &facts.reason];
         parts.retain(|part| !part.is_empty() && stage != Stage::Paid);
-        let wait_ms = invoice.next_attempt_in_ms;
-        let dispute = |entry: &v1::Entry| Dispute {
-            id: entry.entry_id.clone(),
-            payment: entry.payment_id.clone(),
-            amount: entry.amount_minor.cast_unsigned(),
-        };
+        let wait_ms = facts.next_attempt_in_ms;
+        let disputes = facts
+            .standing_entries()
+            .filter(|entry| entry.kind == EntryKind::Dispute)
+            .map(|entry| Dispute {
+                id: entry.id.to_string(),
+                payment: entry
+                    .payment
+                    .as_ref()
+                    .map(Reference::to_string)
+                    .unwrap_or_default(),
+                amount: entry.amount,
+            });
         Some(InvoiceResult {
-            debt: self.with_amount(self.balance.owed_minor),
-            due: self.balance.due_minor.cast_unsigned(),
+            debt: self.debt_with_amount(facts.sums().owed.cast_signed()),
+            due: facts.sums().due,
             stage,
             payments: self.bookings(),
-            disputes: self.entries(EntryKind::Dispute).map(dispute).collect(),
-            struck: invoice.struck_references.clone(),
-            attempts: invoice.attempts,
+            disputes: disputes.collect(),
+            struck: strings(&facts.struck_payments),
+            attempts: facts.attempts,
             reason: (!parts.is_empty()).then(|| parts.join("; ")),
             next_attempt_s: (wait_ms > 0).then(|| now_ms.saturating_add(wait_ms) / 1_000),
         })
     }
 }
 
-/// The sum of the entries, without the parts that an operator has given to other invoices.
-pub fn total<'a>(entries: impl IntoIterator<Item = &'a v1::Entry>) -> i64 {
-    let entries = entries.into_iter();
-    entries.map(|it| it.amount_minor - it.moved_minor).sum()
+fn strings(ids: &[Reference]) -> Vec<String> {
+    ids.iter().map(Reference::to_string).collect()
 }
 
-/// The audit records of an invoice, the oldest first. Empty if the log no longer has them.
+/// Returns the sum of the entries, without the parts that an operator has given to other invoices.
+pub fn total<'a>(entries: impl IntoIterator<Item = &'a EntryFacts>) -> i64 {
+    entries
+        .into_iter()
+        .map(|entry| entry.amount.cast_signed() - entry.moved.cast_signed())
+        .sum()
+}
+
+/// Returns when the entry's money moved. `None`: a version before 0.3 has recorded it.
+pub fn unix_second(entry: &EntryFacts) -> Option<i64> {
+    entry.at.map(|at| (at.0 / 1_000).cast_signed())
+}
+
+/// Reads the audit records of an invoice, the oldest first. Empty if the log no longer has them.
 pub async fn history(client: &Client, id: &str) -> Result<Vec<v1::AuditRecord>, Failure> {
     match client.get_invoice_history(id, false).await {
         Err(Failure::Rejected(Rejection::NotFound { .. })) => Ok(Vec::new()),
@@ -227,6 +260,7 @@ pub async fn history(client: &Client, id: &str) -> Result<Vec<v1::AuditRecord>, 
     }
 }
 
+/// Whether the audit record is that of a payment, by a worker or by hand.
 pub fn is_payment(record: &v1::AuditRecord) -> bool {
     matches!(&*record.what, "charged" | "marked paid")
 }

@@ -5,8 +5,9 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
-use billing_client::v1::{self, StopReason};
+use billing_client::v1;
 use billing_client::{AcquireOptions, Failure, FencingToken};
+use billing_core::StopReason;
 use billing_source::{BATCH_ROWS, Config, Debt};
 use futures::TryStreamExt;
 
@@ -54,14 +55,16 @@ impl<'a> LostPayments<'a> {
     /// whether the row must not be charged now.
     pub async fn stop_repeat(&mut self, planned: &Planned, debt: &Debt) -> Result<bool> {
         let (source, id, known) = (self.source, &*planned.row.id, planned.ledger.stated());
-        let is_new = known.is_none_or(|it| it.invoice.attempts == 0);
+        let is_new = known.is_none_or(|invoice| invoice.facts.attempts == 0);
         let alike = self.by_debt.get_mut(debt).filter(|_| is_new);
         let Some(lost) = alike.and_then(Vec::pop) else {
             return Ok(false);
         };
         let is_decided = match known {
-            Some(known) if known.stop_reason == StopReason::RowRepeated => true,
-            Some(known) => known.is_old && was_stopped_as_repeat(&source.client, id).await?,
+            Some(known) if known.facts.stop_reason == Some(StopReason::RowRepeated) => true,
+            Some(known) => {
+                known.predates_0_4() && was_stopped_as_repeat(&source.client, id).await?
+            }
             None => false,
         };
         if !is_decided {
@@ -90,7 +93,7 @@ impl<'a> LostPayments<'a> {
             let name = self.source.database.source_name();
             client.report_rows(name, vec![report.clone()]).await?;
         }
-        let request = v1::CancelDebtRequest::new(id, reason, StopReason::RowRepeated);
+        let request = v1::CancelDebtRequest::new(id, reason, v1::StopReason::RowRepeated);
         client.cancel_debt(request).await?;
         lease.release().await.map(drop)
     }
@@ -173,12 +176,14 @@ async fn search_backwards(
 
 /// The debt of a paid invoice whose row is gone, or is another invoice now.
 fn lost_debt(Planned { ledger, row, step }: &Planned) -> Option<Debt> {
-    let paid = ledger.stated().filter(|it| !it.payments().is_empty())?;
-    let is_other = |debt: &Debt| *debt != paid.with_amount(paid.row_open);
+    let paid = ledger
+        .stated()
+        .filter(|invoice| !invoice.facts.payments.is_empty())?;
+    let is_other = |debt: &Debt| *debt != paid.debt_with_amount(paid.row_open);
     let is_lost = match step {
         Step::NotOurs => false,
         Step::Ask(question) if question.is_other_debt() => true,
         _ => row.has_no_trace() || (!row.owed && row.debt.iter().any(is_other)),
     };
-    (is_lost && !row.names_any(paid.payments())).then(|| paid.debt.clone())
+    (is_lost && !paid.is_payment_named_in(row)).then(|| paid.debt.clone())
 }

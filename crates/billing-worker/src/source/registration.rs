@@ -11,7 +11,7 @@ use billing_source::{RowState, Source};
 use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
 
-use super::ledger::Recorded;
+use super::ledger::StatedInvoice;
 use super::rows::{Planned, Rows, UNFINISHED, fingerprint};
 
 /// The ledger knows the name of this source as that of other rows.
@@ -85,7 +85,9 @@ pub async fn register(
 /// `seller = 2`, the first seller's open 40 look voided, and the worker would cancel them.
 async fn hides_invoices(client: &Client, source: &Source) -> Result<bool> {
     let is_hidden = |Planned { ledger, row, .. }: &Planned| {
-        let is_open = |it: &Recorded| it.source == source.source_name() && !it.row_closed;
+        let is_open = |invoice: &StatedInvoice| {
+            invoice.source_name() == source.source_name() && !invoice.facts.row_closed
+        };
         let has_ended = matches!(row.state, RowState::Paid | RowState::Failed);
         ledger.stated().is_some_and(is_open) && !row.owed && !has_ended
     };

@@ -3,17 +3,18 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use billing_client::v1::{self, InvoiceStatus, StopReason};
+use billing_client::v1;
 use billing_client::{Client, Failure, Rejection};
-use billing_core::InvoiceId;
 use billing_core::ledger::ROW_CLOSED;
 use billing_core::release::{BALANCES, DEBTS};
+use billing_core::{InvoiceId, InvoiceStatus};
+use billing_explain::facts::InvoiceFacts;
 use billing_source::{BATCH_ROWS, Row, Source};
 use futures::{Stream, StreamExt, TryStreamExt};
 use ring::digest::{SHA256, digest};
 
-use super::ledger::{InLedger, Recorded};
-use super::plan::{Question, Setup, Step, plan, statement};
+use super::ledger::InLedger;
+use super::plan::{Question, Setup, Step, open_row_report, plan};
 use super::released;
 use crate::admission::barred;
 
@@ -52,7 +53,7 @@ impl Planned {
     }
 
     pub fn status(&self) -> Option<InvoiceStatus> {
-        self.ledger.stated().map(Recorded::status)
+        self.ledger.stated()?.facts.status
     }
 }
 
@@ -73,7 +74,7 @@ pub async fn submit(
     for mut row in rows.into_iter().filter(|it| it.owed && it.hold.is_none()) {
         database.add_counted(&mut row).await?;
         if let Ok(debt) = &row.debt {
-            reports.push(statement(&row, debt, &[]));
+            reports.push(open_row_report(&row, debt, &[]));
             ids.push(row.id);
         }
     }
@@ -91,10 +92,15 @@ pub async fn report(client: &Client, database: &Source, live: bool, ids: &[&str]
     Ok(())
 }
 
-fn in_ledger(found: v1::InvoiceBalance) -> (String, InLedger) {
-    let bill = found.invoice.as_ref().and_then(|it| it.invoice.as_ref());
-    let id = bill.map(|it| it.invoice_id.clone()).unwrap_or_default();
-    let mut ledger = InLedger::new(found);
+/// Parses a node's answer, and returns it with the invoice's id.
+fn in_ledger(message: v1::InvoiceBalance) -> (String, InLedger) {
+    let facts = InvoiceFacts::from(message);
+    let id = facts
+        .id
+        .as_ref()
+        .map(InvoiceId::to_string)
+        .unwrap_or_default();
+    let mut ledger = InLedger::new(facts);
     if let InLedger::Stated(invoice) = &mut ledger {
         released::complete(invoice);
     }
@@ -170,7 +176,8 @@ impl<'a> Rows<'a> {
     ) -> impl Stream<Item = Result<Vec<Planned>>> + Send + 'a {
         let mut request = v1::ListBalancesRequest::default();
         let list = request.list.get_or_insert_default();
-        (list.status, list.page_size) = (status.into(), BATCH_ROWS as u32);
+        list.set_status(status.into());
+        list.page_size = BATCH_ROWS as u32;
         let invoices = self.client.balances(request).map_ok(in_ledger);
         invoices
             .try_chunks(BATCH_ROWS)
@@ -202,7 +209,9 @@ impl<'a> Rows<'a> {
             self.setup.is_only_source = sources.iter().all(|it| it.name == self.setup.name);
         }
         if let Some(former) = self.setup.former_name
-            && ledger.stated().is_some_and(|it| it.source == former)
+            && ledger
+                .stated()
+                .is_some_and(|invoice| invoice.source_name() == former)
         {
             let (sources, own) = (
                 self.client.ledger(false).await?.sources,
@@ -214,10 +223,12 @@ impl<'a> Rows<'a> {
         // A row's payments cost further queries, and most rows do not need them. A new row does:
         // its 50 may count a deposit of 30, which would later look like 30 too much.
         let mut step = plan(&self.setup, &ledger, &row);
-        let is_plain = ledger.stated().is_some_and(|it| match it.status() {
-            InvoiceStatus::Paid => step == Step::Nothing && !it.has_loss(),
-            _ => it.balance.entries.is_empty() && !step.changes_ledger(),
-        });
+        let is_plain = ledger
+            .stated()
+            .is_some_and(|invoice| match invoice.facts.status {
+                Some(InvoiceStatus::Paid) => step == Step::Nothing && !invoice.has_loss(),
+                _ => invoice.facts.entries.is_empty() && !step.changes_ledger(),
+            });
         if !is_plain && step != Step::NotOurs && !row.has_no_trace() {
             self.database.add_counted(&mut row).await?;
             step = plan(&self.setup, &ledger, &row);
@@ -267,7 +278,7 @@ impl<'a> Rows<'a> {
                 Step::Cancel => {
                     tracing::info!(invoice = row.id, "cancelling: {ROW_CLOSED}");
                     let request =
-                        v1::CancelDebtRequest::new(&row.id, ROW_CLOSED, StopReason::RowClosed);
+                        v1::CancelDebtRequest::new(&row.id, ROW_CLOSED, v1::StopReason::RowClosed);
                     client.cancel_debt(request).await
                 }
                 Step::Requeue if self.is_worker => {

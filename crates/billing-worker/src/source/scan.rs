@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::Result;
-use billing_client::v1::InvoiceStatus;
+use billing_core::InvoiceStatus;
 use billing_core::money::grouped;
 use billing_core::rule;
 use billing_env::MonoTime;
@@ -134,8 +134,8 @@ impl Source {
                 let (row, known) = (&planned.row, planned.ledger.stated());
                 let is_chargeable = match (&planned.step, known) {
                     (Step::Charge(_), Some(known)) => {
-                        known.status() == InvoiceStatus::Pending
-                            && known.invoice.next_attempt_in_ms == 0
+                        known.has_status(InvoiceStatus::Pending)
+                            && known.facts.next_attempt_in_ms == 0
                     }
                     (step, known) => known.is_none() && step.changes_ledger(),
                 };

@@ -243,7 +243,7 @@ impl<'a> WriteBack<'a> {
             };
             setup.was_written = cause == Cause::Vanished;
             let named = result.payment().map(|payment| payment.reference.clone());
-            if let Some(reference) = named.filter(|_| !row.names_any(recorded.payments())) {
+            if let Some(reference) = named.filter(|_| !recorded.is_payment_named_in(&row)) {
                 let key = (row.id.clone(), reference);
                 if !payments.contains_key(&key) {
                     let records = history(&source.client, &row.id).await?;

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use billing_client::v1::{EntryKind, InvoiceStatus, StopReason};
-use billing_core::{CustomerId, ObjectId, rule};
+use billing_client::v1::EntryKind;
+use billing_core::{CustomerId, InvoiceStatus, ObjectId, StopReason, rule};
 use billing_gate::{ChargeState, ReturnKind, listed_ids};
 use billing_source::RowState;
 
 use super::Judge;
 use crate::reconcile::case::{Case, Charge};
+use crate::reconcile::ledger::ComparedInvoice;
 use crate::reconcile::report::{Finding, FindingKind};
 
 /// Begins the reason of a hold. Release 3 has stored these words and no [`StopReason`].
@@ -63,7 +64,7 @@ impl Judge {
 
     pub(super) fn payments_to_record<'a>(&self, case: &'a Case) -> Vec<Repair<'a>> {
         let mut payments = Vec::from_iter(case.charges.iter().filter(|it| self.pays(case, it)));
-        if case.ledger.bill().is_none() {
+        if case.ledger.bill.is_none() {
             // A deposit of 30, then our 50. If 80 is stated between the two, 50 must not be due.
             payments.sort_by_key(|known| !self.is_ours(known));
         }
@@ -80,8 +81,8 @@ impl Judge {
         if known.is_pending() || ledger.has_struck(charge) {
             return false;
         }
-        let fits_invoice = match ledger.bill() {
-            Some(_) => known.paid_by.is_among(&ledger.payer_ids),
+        let fits_invoice = match ledger.bill {
+            Some(_) => known.paid_by.is_among(&case.payer_ids),
             None => self.pays_unstated_debt(case, known) && rule!(RestoreAdoptsUnknownInvoices),
         };
         let fits = fits_invoice && self.fits_mode(case, known);
@@ -95,8 +96,8 @@ impl Judge {
     /// A rehearsal leaves a test charge of 80 with the invoice's id. It must not pay the real 80.
     fn fits_mode(&self, case: &Case, known: &Charge) -> bool {
         let has_ours = case.charges.iter().any(|it| self.is_ours(it));
-        let is_test_invoice = match &case.ledger.invoice.last_terms {
-            Some(terms) => !terms.live,
+        let is_test_invoice = match &case.ledger.last_account {
+            Some(account) => !account.live,
             None => !self.ledger.live && (has_ours || self.ledger.has_test_attempts),
         };
         let is_of_other_ledger = !self.is_ours(known) && known.charge.idempotency_key.is_some();
@@ -121,7 +122,7 @@ impl Judge {
             None => listed_ids(id.as_str()).is_empty(),
         };
         let may_be_lost = self.lost_since.is_some_and(|it| it <= known.charge.created);
-        case.ledger.awaits_debt || (may_be_lost && may_be_stated)
+        case.ledger.awaits_debt() || (may_be_lost && may_be_stated)
     }
 
     /// What recording the charge would add to the ledger, or strike.
@@ -138,7 +139,7 @@ impl Judge {
         let must_await_debt = self.can_await_debts()
             && self.is_ours(known)
             && ledger.is_closed()
-            && !(ledger.bill().is_some() || ledger.awaits_debt);
+            && !(ledger.bill.is_some() || ledger.awaits_debt());
         if !ledger.counts(charge) || must_await_debt {
             let what = "recorded a payment";
             add(NotPaid, charge.reference(), what, charge.amount_minor);
@@ -151,8 +152,9 @@ impl Judge {
             add(Returned, returned.id.as_str(), what, returned.amount_minor);
         }
         for entry in case.void_returns(known) {
-            let (id, amount) = (&entry.entry_id, entry.amount_minor.unsigned_abs());
-            if entry.kind() == EntryKind::Refund {
+            let id = entry.id.as_str();
+            let amount = entry.amount;
+            if entry.kind == EntryKind::Refund {
                 add(Returned, id, "struck a failed refund", amount);
             } else if known.returns.iter().any(|it| it.id.as_str() == id) {
                 add(Returned, id, "struck a won dispute", amount);
@@ -163,28 +165,32 @@ impl Judge {
 
     /// The recorded object, if it is unpaid and must not be paid any more.
     pub(super) fn outdated_object<'a>(&self, case: &'a Case) -> Option<&'a str> {
-        let (ledger, id) = (&case.ledger, case.ledger.object.as_str());
+        let ledger = &case.ledger;
+        let id = ledger.recorded_object()?.as_str();
         let is_payable = case.objects.iter().any(|open| open.id.as_str() == id);
         // The lost log has gone on with another object, whose debit is running.
-        let is_replaced =
-            ledger.invoice.open_attempt.is_some() && self.debit_to_hold(case).is_some();
+        let is_replaced = ledger.open_attempt.is_some() && self.debit_to_hold(case).is_some();
         let is_outdated =
             ledger.closing_object || (ledger.is_closed() && is_payable) || is_replaced;
-        let mut terms = ledger.invoice.last_terms.iter();
-        let is_in_mode = terms.all(|terms| terms.live == self.live);
-        (is_outdated && is_in_mode && !id.is_empty() && !case.has_charge(id)).then_some(id)
+        let is_in_mode = ledger
+            .last_account
+            .iter()
+            .all(|account| account.live == self.live);
+        (is_outdated && is_in_mode && !case.has_charge(id)).then_some(id)
     }
 
     /// The unpaid objects with this ledger's key that it has not recorded.
     pub(super) fn stray_objects<'a>(&self, case: &'a Case) -> impl Iterator<Item = &'a ObjectId> {
-        let (ledger, invoice) = (&case.ledger, &case.ledger.invoice);
+        let ledger = &case.ledger;
         // A worker may be about to record the object of its attempt.
-        let is_busy = invoice.lease.is_some()
-            || (invoice.open_attempt.is_some() && self.ledger.charges_allowed);
+        let is_busy =
+            ledger.is_leased || (ledger.open_attempt.is_some() && self.ledger.charges_allowed);
         (case.objects.iter())
             .filter(move |open| open.key.is_some() && !is_busy && ledger.shows_object())
             .map(|open| &open.id)
-            .filter(move |id| id.as_str() != ledger.object && !case.has_charge(id.as_str()))
+            .filter(move |id| {
+                Some(*id) != ledger.recorded_object() && !case.has_charge(id.as_str())
+            })
     }
 
     /// A running debit that this ledger has begun, and that a restore has lost.
@@ -198,7 +204,7 @@ impl Judge {
         let ledger = &case.ledger;
         // Before the upgrade only a submitted invoice can be held, and no closed row is submitted.
         let can_be_held =
-            self.can_await_debts() || ledger.bill().is_some() || case.row.iter().all(|it| it.owed);
+            self.can_await_debts() || ledger.bill.is_some() || case.row.iter().all(|it| it.owed);
         let needs_hold = ledger.may_be_charged() && hold_left(case) <= HOLD_FOR / 2;
         self.lost_debit(case)
             .filter(|_| needs_hold && can_be_held && ledger.shows_object())
@@ -216,10 +222,10 @@ impl Judge {
 
 /// Zero: the invoice is not held for a running payment.
 fn hold_left(case: &Case) -> Duration {
-    let invoice = &case.ledger.invoice;
-    let is_held = match case.ledger.stop_reason {
-        StopReason::Unspecified => invoice.reason.starts_with(HOLD_REASON),
-        reason => reason == StopReason::PaymentRunning,
+    let invoice = &case.ledger;
+    let is_held = match invoice.stop_reason {
+        None => invoice.reason.starts_with(HOLD_REASON),
+        Some(reason) => reason == StopReason::PaymentRunning,
     };
     let left_ms = is_held.then_some(invoice.next_attempt_in_ms);
     Duration::from_millis(left_ms.unwrap_or(0))
@@ -228,14 +234,13 @@ fn hold_left(case: &Case) -> Duration {
 /// A ledger without balances can record only one payment of 80 for an open invoice of 80.
 fn is_whole_payment(case: &Case, known: &Charge) -> bool {
     let (charge, ledger) = (&known.charge, &case.ledger);
-    let pays = ledger.bill().is_some_and(|bill| {
-        (bill.amount_minor.unsigned_abs(), bill.currency.as_str())
-            == (charge.amount_minor, charge.currency.as_str())
+    let pays = ledger.bill.as_ref().is_some_and(|bill| {
+        bill.amount.get() == charge.amount_minor && bill.currency == charge.currency
     });
     pays && known.returns.is_empty()
         && charge.state == ChargeState::Succeeded
         && case.kept_payments().len() == 1
-        && ledger.invoice.charge_references.is_empty()
-        && ledger.status() != InvoiceStatus::Cancelled
-        && (ledger.invoice.open_attempt.is_none() || case.is_of_open_attempt(charge))
+        && ledger.payments.is_empty()
+        && ledger.status != Some(InvoiceStatus::Cancelled)
+        && (ledger.open_attempt.is_none() || case.is_of_open_attempt(charge))
 }

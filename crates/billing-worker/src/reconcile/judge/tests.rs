@@ -119,9 +119,10 @@ fn read_ledger(text: &str) -> Result<(Judge, Case)> {
     (judge.live, judge.ledger.charges_allowed) = (true, true);
     (judge.ledger.ledger_id, judge.ledger.release) = ("shop".to_owned(), DEBTS);
     case.id = Some("inv".parse()?);
-    let side = &mut case.ledger;
-    side.payer_ids.push("ana".to_owned());
-    let (invoice, sums) = (&mut side.invoice, side.balance.get_or_insert_default());
+    case.payer_ids.push("ana".to_owned());
+    let mut message = v1::InvoiceBalance::default();
+    let invoice = message.invoice.get_or_insert_default();
+    let sums = message.balance.get_or_insert_default();
     for (word, number) in words(text) {
         let last = invoice
             .charge_references
@@ -151,11 +152,11 @@ fn read_ledger(text: &str) -> Result<(Judge, Case)> {
             "absent" => case.unmatched.push((last, Unmatched::NotFound)),
             "share" => case.unmatched.push((last, Unmatched::Share)),
             "struck" => invoice.struck_references = std::mem::take(&mut invoice.charge_references),
-            "object" => side.object = "pi_1".to_owned(),
+            "object" => message.provider_object = "pi_1".to_owned(),
             "held_days" => {
                 invoice.next_attempt_in_ms = u64::from(number) * 86_400_000;
                 match judge.ledger.release {
-                    DEBTS => side.stop_reason = v1::StopReason::PaymentRunning,
+                    DEBTS => message.stop_reason = v1::StopReason::PaymentRunning.into(),
                     _ => invoice.reason = HOLD_REASON.to_owned(),
                 }
             }
@@ -164,16 +165,17 @@ fn read_ledger(text: &str) -> Result<(Judge, Case)> {
             "test_key" => judge.live = false,
             "restored" => (judge.lost_since, judge.ledger.charges_allowed) = (Some(0), false),
             _ if invoice.status == 0 => {
-                let status = InvoiceStatus::from_str_name(&format!("INVOICE_STATUS_{word}"));
+                let status = v1::InvoiceStatus::from_str_name(&format!("INVOICE_STATUS_{word}"));
                 invoice.set_status(status.context("no status")?);
             }
             _ => {
-                let kind = NextStepKind::from_str_name(&format!("NEXT_STEP_KIND_{word}"));
-                side.next_step = Some(v1::NextStep::new(kind.context("no step")?, "", 0));
-                side.awaits_debt = invoice.invoice.is_none();
+                let kind = v1::NextStepKind::from_str_name(&format!("NEXT_STEP_KIND_{word}"));
+                message.next_step = Some(v1::NextStep::new(kind.context("no step")?, "", 0));
+                message.awaits_debt = invoice.invoice.is_none();
             }
         }
     }
+    case.ledger = message.into();
     Ok((judge, case))
 }
 

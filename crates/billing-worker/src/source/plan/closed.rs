@@ -1,153 +1,194 @@
-//! The steps for a row that asks for nothing: it is paid, void, gone or hidden.
+//! Decides the step for a row that asks for nothing. It is paid, void, gone, or hidden: the query
+//! `owed` omits it although its state is open or failed.
 
-use billing_client::v1::{self, EntryKind, InvoiceStatus};
+use billing_client::v1::{self, EntryKind};
+use billing_core::InvoiceStatus;
+use billing_explain::facts::EntryFacts;
 use billing_source::RowState;
 
-use super::{Pair, Question, Step, has_booked_payment, is_listed, second_of};
-use crate::source::ledger::total;
+use super::{Pair, Question, Step, has_booked_payment, has_id, is_listed};
+use crate::source::ledger::{total, unix_second};
 
 impl Pair<'_> {
+    /// Returns the step for a closed row. It is never a charge.
+    ///
+    /// The worker first books what has gone back, and then tells the ledger that the row is closed.
+    /// An operator hears of any difference about money that remains after that.
     pub(super) fn plan_closed(self) -> Step {
-        let (setup, invoice, row) = (self.setup, self.invoice, self.row);
-        let status = invoice.status();
-        if status == InvoiceStatus::Paid && self.shows_payments() {
+        let Pair {
+            setup,
+            invoice,
+            row,
+        } = self;
+        let facts = &invoice.facts;
+        let sums = facts.sums();
+        if invoice.has_status(InvoiceStatus::Paid) && self.shows_payments() {
             return Step::Nothing;
         }
         if row.is_hidden() {
-            // It may be marked as deleted, so its object must not stay payable.
+            // The application may have marked the row as deleted, so the customer must no longer be
+            // able to complete a payment for it.
             let says_open = row.state != RowState::Failed && row.status.as_deref() == Some("open");
-            return match status {
-                InvoiceStatus::Paid => Step::Book,
-                InvoiceStatus::Pending | InvoiceStatus::Failed
-                    if says_open && invoice.has_object =>
+            return match facts.status {
+                Some(InvoiceStatus::Paid) => Step::Book,
+                Some(InvoiceStatus::Pending | InvoiceStatus::Failed)
+                    if says_open && facts.object.is_some() =>
                 {
                     Step::Cancel
                 }
                 _ => Step::Wait,
             };
         }
-        if !self.is_void() && self.awaits_return() {
+        if !self.is_void() && self.has_unbooked_return() {
             return Step::Book;
         }
-        if setup.may_change_ledger && self.is_closing_proved() {
+        let is_cancelled = invoice.has_status(InvoiceStatus::Cancelled);
+        if setup.may_change_ledger && self.may_report_closing() {
             let report = self.closed_report();
-            let is_news =
-                !self.ledger_has(&report) || (report.void && invoice.balance.due_minor > 0);
-            if invoice.is_fixed() && is_news {
+            let is_news = !self.ledger_has(&report) || (report.void && sums.due > 0);
+            if invoice.has_attempt_or_entry() && is_news {
                 return Step::Report(report);
             }
-            // Unlike a report, this leaves the invoice open to corrections.
-            if !invoice.is_fixed() && status != InvoiceStatus::Cancelled {
+            // Unlike a report, a cancellation leaves the invoice open to corrections.
+            if !invoice.has_attempt_or_entry() && !is_cancelled {
                 return Step::Cancel;
             }
         }
-        let has_payment = !invoice.payments().is_empty();
-        // A restore has lost our 80, and the bank has taken 30 back. The other 50 come first.
+        let has_payment = !facts.payments.is_empty();
+        // A payment of ours that the database has lost is asked about before any dispute. For
+        // example, a restore has lost our 80, and the bank took back 30. The other 50 come first.
         let has_lost_ours = row.fence.is_none()
-            && !invoice.row_closed
-            && invoice.sum(|it| it.own && !self.has_ours(it)) > 0;
-        let has_open_loss = invoice.balance.due_minor > 0 && invoice.has_loss();
-        let is_given_up = invoice.row_closed && invoice.balance.due_minor == 0;
+            && !facts.row_closed
+            && invoice.received(|payment| payment.own && !self.shows_our_payment(payment)) > 0;
+        let has_open_loss = sums.due > 0 && invoice.has_loss();
+        let is_given_up = facts.row_closed && sums.due == 0;
         Step::Ask(match self.overpayment() {
             Some(question) => question,
-            _ if status == InvoiceStatus::Cancelled && !has_lost_ours => return Step::Nothing,
+            _ if is_cancelled && !has_lost_ours => return Step::Nothing,
             _ if has_open_loss && !has_lost_ours => Question::LossNotInRow,
             _ if self.is_gone() && has_payment => Question::PaidRowGone(invoice.debt.clone()),
-            // An operator's cancellation would outlast the row's return.
+            // The advice is to cancel, and an operator's cancellation would outlast the row's return.
+            // So the worker does not ask once the ledger has given up the debt.
             _ if row.has_no_trace() && !is_given_up => Question::RowGone,
             _ if !has_payment && has_booked_payment(row) => Question::LedgerLacksPayment,
-            _ if !has_payment || invoice.row_closed || self.shows_payments() => {
-                return Step::Nothing;
-            }
-            _ if row.is_void() && invoice.balance.paid_minor <= invoice.balance.refunded_minor => {
-                return Step::Nothing;
-            }
+            _ if !has_payment || facts.row_closed || self.shows_payments() => return Step::Nothing,
+            _ if row.is_void() && sums.paid <= sums.refunded => return Step::Nothing,
             _ if row.is_void() => Question::VoidWithoutPayment(invoice.debt.clone()),
             _ => Question::ClosedWithoutPayment(invoice.debt.clone()),
         })
     }
 
+    /// Whether the application has no row with this id.
     fn is_gone(self) -> bool {
         self.row.state == RowState::Missing
     }
 
-    /// An application may move paid rows away. So a missing row does not give up the 80 that the
-    /// bank has taken back.
+    /// Whether the application has given up the debt. A missing row means that only while no payment
+    /// has gone back, because an application may archive paid rows. For example, it has not given up
+    /// the 80 that the bank took back after the row was archived.
     fn is_void(self) -> bool {
         self.row.is_void() && !(self.is_gone() && self.invoice.has_loss())
     }
 
-    /// Our 80 stays booked when the application archives the row. The application knows the
-    /// payments of other programs by itself.
+    /// Whether the database has the invoice's payments: the row names the newest one, or it lists
+    /// all of ours and is neither void nor hidden.
+    ///
+    /// So our 80 stays booked when the application gives the row a status such as `archived`. The
+    /// application knows the payments of other programs by itself.
     fn shows_payments(self) -> bool {
-        let (invoice, row) = (self.invoice, self.row);
-        let is_named = row.names_any(invoice.payments()) && !invoice.has_newer_payment_than(row);
-        let has_ours = invoice.money_in().all(|it| !it.own || is_listed(row, it));
-        !self.is_gone() && (is_named || (has_ours && !row.is_void() && !row.is_hidden()))
+        let Pair { invoice, row, .. } = self;
+        let is_named = invoice.is_payment_named_in(row) && !invoice.has_newer_payment_than(row);
+        let lists_ours = invoice
+            .facts
+            .receipts()
+            .all(|payment| !payment.own || is_listed(row, payment));
+        !self.is_gone() && (is_named || (lists_ours && !row.is_void() && !row.is_hidden()))
     }
 
-    /// A worker has booked 80, and must take out what has gone back. That may open the row.
-    fn awaits_return(self) -> bool {
-        let (invoice, row) = (self.invoice, self.row);
-        // A worker books no part of a dispute during a review.
-        let books_parts = invoice.status() != InvoiceStatus::Review;
-        invoice.balance.entries.iter().any(|it| match it.kind() {
-            EntryKind::Dispute if books_parts && !it.struck => {
-                row.booked.contains(&it.payment_id) && !row.returns.contains_key(&it.entry_id)
+    /// Whether a worker has booked a payment that was struck or disputed since, and has not taken
+    /// that money out of the database yet. Taking it out may open the row.
+    fn has_unbooked_return(self) -> bool {
+        let Pair { invoice, row, .. } = self;
+        // During a REVIEW a worker books no dispute about a part of a payment.
+        let books_parts = !invoice.has_status(InvoiceStatus::Review);
+        invoice.facts.entries.iter().any(|entry| match entry.kind {
+            EntryKind::Dispute if books_parts && !entry.struck => {
+                entry.payment.iter().any(|id| has_id(&row.booked, id))
+                    && !row.returns.contains_key(entry.id.as_str())
             }
-            _ => it.struck && row.booked.contains(&it.entry_id),
+            _ => entry.struck && has_id(&row.booked, &entry.id),
         })
     }
 
-    /// False if our own 80 may have closed the row, and an archive or a restore has removed its
-    /// traces. A report would make the ledger ask for a refund of 80.
-    fn is_closing_proved(self) -> bool {
-        let (setup, invoice, row) = (self.setup, self.invoice, self.row);
-        let (has_fence, entries) = (row.fence.is_some(), &invoice.balance.entries);
-        let is_all_outside = invoice.money_in().all(|it| !it.own);
-        let is_all_refunded = invoice.balance.paid_minor <= invoice.balance.refunded_minor;
-        match invoice.status() {
+    /// Whether the worker may tell the ledger that the row is closed.
+    ///
+    /// It may not if our own payment may have closed the row, and an archive or a restore has removed
+    /// the traces of that. The ledger would take our 80 for an overpayment, and ask for a refund.
+    fn may_report_closing(self) -> bool {
+        let Pair {
+            setup,
+            invoice,
+            row,
+        } = self;
+        let facts = &invoice.facts;
+        let has_fence = row.fence.is_some();
+        let is_all_outside = facts.receipts().all(|payment| !payment.own);
+        let is_all_refunded = facts.sums().paid <= facts.sums().refunded;
+        match facts.status {
             // The row may be in another database with a table of this name.
-            _ if row.has_no_trace() && invoice.is_old => false,
-            InvoiceStatus::Paid => {
+            _ if row.has_no_trace() && invoice.predates_0_4() => false,
+            Some(InvoiceStatus::Paid) => {
                 let is_clear = !setup.was_written || setup.lists_payments || row.is_void();
                 let is_voided = is_all_outside && row.is_void() && !self.is_gone();
                 (has_fence || is_voided) && is_clear && invoice.has_newer_payment_than(row)
             }
-            InvoiceStatus::Review => {
-                // The row was open with 80, and now lists a transfer of 80.
-                let closes =
-                    |it: &v1::Entry| !it.own && !it.counted_by_source && is_listed(row, it);
+            Some(InvoiceStatus::Review) => {
+                // Newly listed payments from outside may explain the closing. For example, the row
+                // was open with 80, and now lists a transfer of 80.
+                let newly_listed = invoice.received(|payment| {
+                    !payment.own && !payment.counted_by_source && is_listed(row, payment)
+                });
                 has_fence
                     || is_all_outside
                     || (is_all_refunded && row.is_void())
-                    || invoice.sum(closes) >= invoice.row_open
+                    || newly_listed >= invoice.row_open
             }
-            InvoiceStatus::Failed if !self.is_void() && !invoice.has_object => {
-                // A payment that version 0.2 has struck has no entry.
-                let mut struck = invoice.invoice.struck_references.iter();
-                struck.all(|id| entries.iter().any(|it| it.entry_id == *id))
-                    && (has_fence || entries.iter().all(|it| !it.own))
+            Some(InvoiceStatus::Failed) if !self.is_void() && facts.object.is_none() => {
+                // A payment that version 0.2 has struck has no entry, and may have been ours.
+                let has_entries = facts
+                    .struck_payments
+                    .iter()
+                    .all(|id| facts.entry(id.as_str()).is_some());
+                has_entries && (has_fence || facts.entries.iter().all(|entry| !entry.own))
             }
             _ => true,
         }
     }
 
+    /// Returns the report that the row is closed. It counts the entries that have closed the row. The
+    /// ledger takes each other payment for an overpayment, or asks an operator about it.
     fn closed_report(self) -> v1::Row {
-        let (setup, invoice, row) = (self.setup, self.invoice, self.row);
-        let has_outside = !row.is_void() && self.outside_payments_fit();
-        let mut report = self.report(invoice.debt.minor(), |it| match it.kind() {
-            EntryKind::Payment | EntryKind::Transfer if it.struck => self.still_has(it),
-            EntryKind::Payment | EntryKind::Transfer if it.own => self.has_ours(it),
+        let Pair {
+            setup,
+            invoice,
+            row,
+        } = self;
+        let counts_outside = !row.is_void() && self.outside_payments_fit();
+        let mut report = self.report(invoice.debt.minor(), |entry| match entry.kind {
+            EntryKind::Payment | EntryKind::Transfer if entry.struck => self.may_still_count(entry),
+            EntryKind::Payment | EntryKind::Transfer if entry.own => self.shows_our_payment(entry),
             EntryKind::Payment | EntryKind::Transfer => {
-                let is_lost = self.is_gone() && invoice.taken_from(it, EntryKind::Dispute) > 0;
-                is_listed(row, it) || it.counted_by_source || has_outside || is_lost
+                let is_lost = self.is_gone() && invoice.taken_from(entry, EntryKind::Dispute) > 0;
+                is_listed(row, entry) || entry.counted_by_source || counts_outside || is_lost
             }
             // billingd's tables show a booked return only until the row's next result.
-            _ if invoice.row_closed => it.counted_by_source || row.counted.contains(&it.entry_id),
-            _ => is_listed(row, it),
+            _ if invoice.facts.row_closed => {
+                entry.counted_by_source || has_id(&row.counted, &entry.id)
+            }
+            _ => is_listed(row, entry),
         });
-        (report.closed, report.void) = (true, self.is_void());
+        report.closed = true;
+        report.void = self.is_void();
         // With `remainder`, the ledger asks about an unlisted payment, and advises no refund.
         report.remainder = match row.state {
             RowState::Missing => true,
@@ -157,53 +198,78 @@ impl Pair<'_> {
         report
     }
 
-    /// A row names only the last of our payments, such as the 30 after a dispute about the first 80.
-    fn has_ours(self, payment: &v1::Entry) -> bool {
-        let payments = self.invoice.payments().iter();
-        let mut from_this_on = payments.skip_while(|id| **id != payment.entry_id);
+    /// Whether the row lists this payment of ours, or names it or a later one. A row names only the
+    /// last payment: after a dispute about 30 of our first 80, that is our second payment of 30.
+    fn shows_our_payment(self, payment: &EntryFacts) -> bool {
+        let mut from_this_on = self
+            .invoice
+            .facts
+            .payments
+            .iter()
+            .skip_while(|id| **id != payment.id);
         is_listed(self.row, payment)
-            || from_this_on.any(|id| self.row.reference.as_ref() == Some(id))
+            || from_this_on.any(|id| self.row.reference.as_deref() == Some(id.as_str()))
     }
 
-    /// Whether the row may be closed by 80 that has gone back. Then the 80 is still owed.
-    fn still_has(self, struck: &v1::Entry) -> bool {
-        let (setup, invoice, row) = (self.setup, self.invoice, self.row);
+    /// Whether the row may be closed only because it still counts this struck payment. If it is
+    /// closed by 80 that has gone back, the customer still owes the 80.
+    fn may_still_count(self, struck: &EntryFacts) -> bool {
+        let Pair {
+            setup,
+            invoice,
+            row,
+        } = self;
+        let was_closed = invoice.facts.row_closed;
         let is_known = is_listed(row, struck) || struck.counted_by_source;
-        match row.returns.get(&struck.entry_id) {
-            Some(is_undone) if !invoice.row_closed => !is_undone,
-            _ if struck.own && invoice.row_closed => struck.counted_by_source,
+        match row.returns.get(struck.id.as_str()) {
+            Some(is_undone) if !was_closed => !is_undone,
+            _ if struck.own && was_closed => struck.counted_by_source,
             _ if struck.own => is_known || row.has_no_trace(),
             _ => is_known || self.is_gone() || !(self.is_void() || setup.lists_payments),
         }
     }
 
-    /// Whether the unlisted payments of other programs are known to be no deposits, which the last
-    /// open amount had counted already. Otherwise the ledger asks about them in a REVIEW.
+    /// Whether the report may count the unlisted payments from outside. It may if they are known not
+    /// to be deposits, which the last open amount had subtracted already. Otherwise the report leaves
+    /// them out, and the ledger asks about them in a REVIEW.
     fn outside_payments_fit(self) -> bool {
-        let (setup, invoice, row) = (self.setup, self.invoice, self.row);
-        let is_outside = |it: &&v1::Entry| !it.own && !it.counted_by_source;
-        let outside = || invoice.money_in().filter(is_outside);
-        let ours = || invoice.money_in().filter(|it| it.own && self.has_ours(it));
+        let Pair {
+            setup,
+            invoice,
+            row,
+        } = self;
+        let facts = &invoice.facts;
+        let outside = || {
+            facts
+                .receipts()
+                .filter(|payment| !payment.own && !payment.counted_by_source)
+        };
+        let ours = || {
+            facts
+                .receipts()
+                .filter(|payment| payment.own && self.shows_our_payment(payment))
+        };
         if setup.lists_payments && !row.counted.is_empty() {
-            // If the list has a cheque that the ledger lacks, an unlisted 80 has not paid the row.
-            let is_recorded =
-                |id: &String| invoice.balance.entries.iter().any(|it| it.entry_id == *id);
-            return row.counted.iter().all(is_recorded);
+            // The ledger must know all that the row lists. If the list has a cheque that the ledger
+            // lacks, that cheque has paid the row, and not an unlisted 80.
+            return row.counted.iter().all(|id| facts.entry(id).is_some());
         }
-        // The column is the total of 80, so it counts no deposit.
+        // A column with the invoice's total has no deposit subtracted.
         let is_total = !row.is_remainder && invoice.row_open == invoice.debt.minor();
-        if is_total && row.names_any(invoice.payments()) {
+        if is_total && invoice.is_payment_named_in(row) {
             return true;
         }
         if total(ours()) == invoice.row_open {
-            // We charged the open 80. A payment that came later was no deposit.
-            let charged_s = ours().filter_map(second_of).max();
-            return charged_s.is_some() && outside().all(|it| second_of(it) >= charged_s);
+            // We charged all that was open. A payment that came later was no deposit.
+            let charged_s = ours().filter_map(unix_second).max();
+            return charged_s.is_some()
+                && outside().all(|payment| unix_second(payment) >= charged_s);
         }
-        // The row was open with 80, and exactly 80 has come. Or version 0.3 would refund all that
-        // is dated after the closing, even the 30 that have helped to pay the row.
-        let (sum, balance) = (total(outside()), &invoice.balance);
-        let refunds_all = balance.to_refund_minor + balance.refunded_minor == sum;
-        sum == invoice.row_open || (invoice.is_old && invoice.row_closed && refunds_all)
+        // Payments of exactly the open amount have closed the row: it was open with 80, and 80 has
+        // come. They are also counted if version 0.3 would refund all of them. That version does so
+        // with all that is dated after the closing, even with 30 that have helped to pay the row.
+        let sum = total(outside());
+        let refunds_all = (facts.sums().to_refund + facts.sums().refunded).cast_signed() == sum;
+        sum == invoice.row_open || (invoice.predates_0_4() && facts.row_closed && refunds_all)
     }
 }

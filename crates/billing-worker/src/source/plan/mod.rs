@@ -1,5 +1,17 @@
-//! Decides the next step for an invoice and its row. Pure: reads no clock and does no I/O.
-//! `tests.rs` is the table of its cases.
+//! Decides the next step for an invoice and its row in the user's database. Pure: reads no clock and
+//! does no I/O. `tests.rs` is the table of its cases.
+//!
+//! These words have a fixed meaning here:
+//!
+//! | word | meaning |
+//! |---|---|
+//! | open, closed | the row asks for money, or does not: it is paid, void, gone or hidden |
+//! | report | a message that tells the ledger what the row shows. The first one submits the invoice |
+//! | our payment | a payment that this ledger has started. Any other one is from outside |
+//! | the row lists an entry | the table names its id, or a worker has booked it there |
+//! | the row counts an entry | the row's amount has that entry subtracted already |
+//! | book | write a payment, or its return, into the database |
+//! | fence | the fencing token that a worker writes with each result. A row gets its first one just before the charge, so a fence shows that billingd has worked on this very row |
 
 mod closed;
 mod open;
@@ -7,55 +19,67 @@ mod question;
 #[cfg(test)]
 mod tests;
 
-use billing_client::v1::{self, EntryKind, InvoiceStatus, Owner};
+use billing_client::v1::{self, EntryKind};
 use billing_core::limits::ENTRIES_MAX;
-use billing_core::{AmountMinor, Currency, CustomerId, Money, Reference};
+use billing_core::{
+    AmountMinor, Awaited, Currency, CustomerId, InvoiceStatus, Money, Owner, Reference,
+};
+use billing_explain::facts::EntryFacts;
 use billing_gate::ModeConflict;
 use billing_source::{Debt, Row, RowState};
 use jiff::Timestamp;
 
 pub use self::question::{Question, VOID_ROW_ADVICE};
-use super::ledger::{InLedger, Recorded};
+use super::ledger::{InLedger, StatedInvoice, unix_second};
 
-/// The facts about the source and the caller.
+/// What [`plan`] must know about the source and about its caller.
 #[derive(Clone, Copy, Default)]
 pub struct Setup<'a> {
+    /// The source's name in the ledger.
     pub name: &'a str,
+    /// The name under which the source has submitted invoices before, from `billing.toml`.
     pub former_name: Option<&'a str>,
-    /// The ledger ties the former name to this file's rows. Read only for an invoice of that name.
+    /// The ledger has registered the former name for this very database and query. The caller reads
+    /// that only for an invoice of the former name.
     pub has_former_rows: bool,
-    /// The ledger knows no other source. Read only for a closed row whose debt is awaited.
+    /// The ledger knows no other source. The caller reads that only for a closed row whose debt the
+    /// ledger awaits.
     pub is_only_source: bool,
     /// `billing.toml` has the query `payments`.
     pub lists_payments: bool,
-    /// A row stops being open after its last attempt.
+    /// A worker marks a row as failed after its last attempt.
     pub marks_failures: bool,
     /// The worker charges real money.
     pub live: bool,
+    /// `--trust-row-ids`: the application never gives one id to two debts.
     pub trust_row_ids: bool,
     /// False: the plan skips the steps that change the ledger.
     pub may_change_ledger: bool,
-    /// The database has had the invoice's present result before, or may have had it.
+    /// The database has had the invoice's present result before, or may have had it. If the row
+    /// lacks that result now, the database may have been restored.
     pub was_written: bool,
 }
 
 /// What an invoice and its row need next.
 #[derive(Debug, PartialEq)]
 pub enum Step {
+    /// There is nothing to do, or nothing that the caller may do.
     Nothing,
     /// The invoice is not of this source, and the database must not get its result.
     NotOurs,
-    /// The row allows a charge of this amount.
-    Charge(i64),
+    /// The row allows a charge of this amount, in minor units.
+    Charge(u64),
     /// The debt stands, but the row does not ask for it now.
     Wait,
     /// Tell the ledger what the row shows.
     Report(v1::Row),
     /// Cancel the invoice until its row is open and due again.
     Cancel,
+    /// Undo that cancellation, because the row is open and due again.
     Requeue,
-    /// The row lacks the invoice's result.
+    /// Write the invoice's result to the database, because the row lacks it.
     Book,
+    /// Change nothing, and tell an operator.
     Ask(Question),
 }
 
@@ -65,6 +89,8 @@ impl Step {
     }
 }
 
+/// Returns the next step for a row and for what the ledger has under its id. A step that changes the
+/// ledger may lead to another, so the caller reads both sides again and repeats the call.
 pub fn plan(setup: &Setup, ledger: &InLedger, row: &Row) -> Step {
     let step = match ledger {
         InLedger::Nothing => plan_new(row),
@@ -72,7 +98,7 @@ pub fn plan(setup: &Setup, ledger: &InLedger, row: &Row) -> Step {
             plan_awaited(setup, awaited, entries, row)
         }
         InLedger::Awaiting(awaited, entries) => {
-            as_charged(setup, awaited, entries, row).map_or(Step::Nothing, Step::Report)
+            report_as_charged(setup, awaited, entries, row).map_or(Step::Nothing, Step::Report)
         }
         InLedger::Stated(invoice) => Pair {
             setup,
@@ -87,6 +113,8 @@ pub fn plan(setup: &Setup, ledger: &InLedger, row: &Row) -> Step {
     step
 }
 
+/// Returns the step for a row that the ledger does not know. The worker submits an open row, unless
+/// it is unusable or shows a payment or failure of which this ledger has no record.
 fn plan_new(row: &Row) -> Step {
     match (&row.debt, &row.hold) {
         _ if has_booked_payment(row) && (row.reopened || !row.owed) => {
@@ -95,62 +123,78 @@ fn plan_new(row: &Row) -> Step {
         _ if !row.owed || row.state == RowState::Paid => Step::Nothing,
         (Err(why), _) | (_, Some(why)) => Step::Ask(Question::Unusable(why.clone())),
         _ if row.state == RowState::Failed => Step::Ask(Question::FailedElsewhere),
-        (Ok(debt), None) => Step::Report(statement(row, debt, &[])),
+        (Ok(debt), None) => Step::Report(open_row_report(row, debt, &[])),
     }
 }
 
-/// We charged 80, and the row has no trace of that. It may be another database's row with that id, or
-/// the customer's next 80 in a restored one. The ledger asks by itself if it awaits another owner.
-fn plan_awaited(setup: &Setup, awaited: &v1::Awaited, entries: &[v1::Entry], row: &Row) -> Step {
-    let is_tested = awaited.owner() == Owner::Api || setup.trust_row_ids;
-    let unproved = (entries.iter()).find(|it| it.own && !was_charged(setup, row, it));
-    match (unproved.filter(|_| !is_tested), usable_debt(row)) {
-        (Some(payment), _) => Step::Ask(Question::PaymentLost(payment.entry_id.clone())),
-        (None, Ok(debt)) => Step::Report(statement(row, debt, entries)),
+/// Returns the step for an open row whose id has entries that wait for their debt. The row states
+/// that debt only if each of our payments is known to be for this row.
+///
+/// For example, we charged 80, and the row has no trace of that. It may be another database's row
+/// with that id, or the customer's next 80 in a restored database. So an operator decides.
+///
+/// No proof is needed with `--trust-row-ids`, or if the ledger awaits a statement by an application:
+/// it then answers a row's statement with a REVIEW by itself.
+fn plan_awaited(setup: &Setup, awaited: &Awaited, entries: &[EntryFacts], row: &Row) -> Step {
+    let needs_proof = awaited.owner != Some(Owner::Api) && !setup.trust_row_ids;
+    let unproved = entries
+        .iter()
+        .find(|entry| entry.own && !was_charged_for(setup, row, entry));
+    match (unproved.filter(|_| needs_proof), usable_debt(row)) {
+        (Some(payment), _) => Step::Ask(Question::PaymentLost(payment.id.to_string())),
+        (None, Ok(debt)) => Step::Report(open_row_report(row, debt, entries)),
         (None, Err(question)) => Step::Ask(question),
     }
 }
 
-/// A closed row as it was at our first payment, which took all that was open. `None`: an operator
-/// must state the debt. If the row lists our 50 and another 30, those may be a deposit or too much.
-fn as_charged(
+/// Returns a report that states the awaited debt of a closed row: the row as it was just before our
+/// first payment, which took all that was open then.
+///
+/// `None`: the row does not prove the debt, so an operator must state it. For example, if the row
+/// lists our 50 and another 30, those 30 may be a deposit or an overpayment.
+fn report_as_charged(
     setup: &Setup,
-    awaited: &v1::Awaited,
-    entries: &[v1::Entry],
+    awaited: &Awaited,
+    entries: &[EntryFacts],
     row: &Row,
 ) -> Option<v1::Row> {
-    let ours = entries
+    let first = entries
         .iter()
-        .filter(|it| it.own && was_charged(setup, row, it));
-    let first = ours.min_by_key(|it| second_of(it))?;
-    let is_own = |id: &String| entries.iter().any(|it| it.own && it.entry_id == *id);
-    // No seller's `owed` returns a closed row, so an unsigned result may be another seller's.
+        .filter(|entry| entry.own && was_charged_for(setup, row, entry))
+        .min_by_key(|entry| unix_second(entry))?;
+    let is_our_payment = |id: &String| {
+        entries
+            .iter()
+            .any(|entry| entry.own && entry.id.as_str() == id)
+    };
+    // Two sellers may share the table of results, and neither's `owed` returns a closed row. So a
+    // result that does not name its source may be the other seller's.
     let is_ours = row.written_by.is_some() || row.debt.is_ok() || setup.is_only_source;
     let debt = match &row.debt {
-        _ if !is_ours || !row.counted.iter().all(is_own) => return None,
+        _ if !is_ours || !row.counted.iter().all(is_our_payment) => return None,
         Ok(total) if !row.is_remainder => total.clone(),
+        // The constructors refuse a value of a newer node that this version could not submit.
         _ => Debt {
-            customer: CustomerId::new(&awaited.customer_id).ok()?,
-            amount: AmountMinor::new(first.amount_minor.cast_unsigned()).ok()?,
-            currency: Currency::new(&first.currency).ok()?,
+            customer: CustomerId::new(awaited.customer.as_ref()?.as_str()).ok()?,
+            amount: AmountMinor::new(first.amount).ok()?,
+            currency: Currency::new(first.currency?.as_str()).ok()?,
         },
     };
-    let mut report = statement(row, &debt, &[]);
+    let mut report = open_row_report(row, &debt, &[]);
     report.counted_payment_ids.clear();
     Some(report)
 }
 
-/// Whether our payment was for this row. A worker gives a row its fence just before the charge.
-/// Two sellers may share the table of results.
-fn was_charged(setup: &Setup, row: &Row, payment: &v1::Entry) -> bool {
-    let is_own = |source: &String| source == setup.name;
-    (row.fence.is_some() || row.counted.contains(&payment.entry_id))
-        && row.written_by.iter().all(is_own)
+/// Whether our payment was for this row: the row has a fence or lists the payment, and no other
+/// source has written its result. Two sellers may share the table of results.
+fn was_charged_for(setup: &Setup, row: &Row, payment: &EntryFacts) -> bool {
+    (row.fence.is_some() || has_id(&row.counted, &payment.id))
+        && row.written_by.iter().all(|source| source == setup.name)
 }
 
-/// The report that the row is open with this debt. It counts what the row lists, and the returns
-/// that a worker has booked.
-pub fn statement(row: &Row, debt: &Debt, entries: &[v1::Entry]) -> v1::Row {
+/// Returns the report that the row is open with this debt. The report counts all that the row lists,
+/// and those of `entries` that are disputes which a worker has booked.
+pub fn open_row_report(row: &Row, debt: &Debt, entries: &[EntryFacts]) -> v1::Row {
     let mut invoice = v1::Invoice {
         invoice_id: row.id.clone(),
         customer_id: debt.customer.to_string(),
@@ -163,31 +207,46 @@ pub fn statement(row: &Row, debt: &Debt, entries: &[v1::Entry]) -> v1::Row {
     }
     let mut report = v1::Row::new(invoice);
     report.remainder = row.is_remainder;
-    report.counted_payment_ids = counted_ids(row, entries, |it| is_listed(row, it));
+    report.counted_payment_ids = counted_ids(row, entries, |entry| is_listed(row, entry));
     report
 }
 
-/// The chosen entries, and then the row's other references: the ledger may hear of those later.
+/// Returns the ids that a report counts: the chosen entries, and then the ids in the row's list that
+/// the ledger does not know. The ledger may record those payments later.
 fn counted_ids(
     row: &Row,
-    entries: &[v1::Entry],
-    is_chosen: impl Fn(&v1::Entry) -> bool,
+    entries: &[EntryFacts],
+    is_chosen: impl Fn(&EntryFacts) -> bool,
 ) -> Vec<String> {
-    let chosen = entries.iter().filter(|it| is_chosen(it));
-    let is_new = |id: &&String| entries.iter().all(|it| it.entry_id != **id);
-    let valid = row.counted.iter().filter(|id| Reference::new(id).is_ok());
-    let ids = chosen.map(|it| &it.entry_id).chain(valid.filter(is_new));
-    ids.take(ENTRIES_MAX).cloned().collect()
+    let chosen = entries
+        .iter()
+        .filter(|entry| is_chosen(entry))
+        .map(|entry| entry.id.to_string());
+    let unknown = row
+        .counted
+        .iter()
+        .filter(|id| Reference::new(id).is_ok())
+        .filter(|id| entries.iter().all(|entry| entry.id.as_str() != *id))
+        .cloned();
+    chosen.chain(unknown).take(ENTRIES_MAX).collect()
 }
 
-/// Whether the row lists this entry, or a worker has booked this dispute.
-fn is_listed(row: &Row, entry: &v1::Entry) -> bool {
-    let is_undone = row.returns.get(&entry.entry_id) == Some(&true);
-    row.counted.contains(&entry.entry_id) || (is_undone && entry.kind() == EntryKind::Dispute)
+/// Whether one of the ids from the database is this id of the ledger.
+fn has_id(ids: &[String], wanted: &Reference) -> bool {
+    ids.iter().any(|id| id == wanted.as_str())
 }
 
+/// Whether the row lists this entry, or the entry is a dispute that a worker has booked.
+fn is_listed(row: &Row, entry: &EntryFacts) -> bool {
+    let is_undone = row.returns.get(entry.id.as_str()) == Some(&true);
+    has_id(&row.counted, &entry.id) || (is_undone && entry.kind == EntryKind::Dispute)
+}
+
+/// Returns the row's debt, or why the ledger must not hear of it: its values are invalid, or the
+/// database holds the row back.
 fn usable_debt(row: &Row) -> Result<&Debt, Question> {
-    // A payment that the row has not taken holds it too, and the ledger must hear of that row.
+    // The database also holds back a row that has not taken its payment. The ledger must still hear
+    // of such a row, which has a fence but was not recognised as the ledger's invoice.
     let is_held = row.is_recognised || row.fence.is_none();
     match (&row.debt, row.hold.as_ref().filter(|_| is_held)) {
         (Err(why), _) | (_, Some(why)) => Err(Question::Unusable(why.clone())),
@@ -195,134 +254,164 @@ fn usable_debt(row: &Row) -> Result<&Debt, Question> {
     }
 }
 
+/// Whether a worker has marked the row as paid, with the id of a payment.
 pub fn has_booked_payment(row: &Row) -> bool {
     row.state == RowState::Paid && row.fence.is_some() && row.reference.is_some()
-}
-
-fn second_of(entry: &v1::Entry) -> Option<i64> {
-    entry.at.map(|at| at.seconds)
 }
 
 /// A stated invoice and the row with its id.
 #[derive(Clone, Copy)]
 struct Pair<'a> {
     setup: &'a Setup<'a>,
-    invoice: &'a Recorded,
+    invoice: &'a StatedInvoice,
     row: &'a Row,
 }
 
 impl Pair<'_> {
+    /// Returns the step. First decides whether the two are the same debt, and then follows the rules
+    /// for an open row or for a closed one.
     fn plan(self) -> Step {
-        let (invoice, row) = (self.invoice, self.row);
-        // The bank took 30 of our 80 back. A row that still says paid owes those 30, unless other
-        // money has replaced them.
-        let is_replaced = invoice.status() == InvoiceStatus::Review
+        let Pair {
+            setup,
+            invoice,
+            row,
+        } = self;
+        let facts = &invoice.facts;
+        // A row that still says paid is open if its payment has gone back, unless other money has
+        // replaced that. For example, the bank took back 30 of our 80, so the row owes 30.
+        let is_replaced = invoice.has_status(InvoiceStatus::Review)
             && invoice.is_partly_disputed()
-            && invoice.balance.due_minor == 0;
+            && facts.sums().due == 0;
         let is_open = (row.owed && !row.has_nothing_left())
             || (row.debt.is_ok() && invoice.is_returned_in(row) && !is_replaced);
-        let is_submitted = invoice.owner == Owner::Operator && invoice.balance.due_minor > 0;
+        let is_due_from_file = facts.owner == Some(Owner::Operator) && facts.sums().due > 0;
         if !self.is_ours(is_open) {
-            return Step::Ask(match invoice.owner {
-                Owner::Source if is_open => Question::OtherSource(invoice.source.clone()),
+            return Step::Ask(match facts.owner {
+                Some(Owner::Source) if is_open => {
+                    Question::OtherSource(invoice.source_name().to_owned())
+                }
                 _ if is_open => Question::OtherOwner,
-                _ if is_submitted && row.debt.is_err() && !row.has_no_trace() => {
+                _ if is_due_from_file && row.debt.is_err() && !row.has_no_trace() => {
                     Question::MayBeSubmitted(invoice.debt.clone())
                 }
                 _ => return Step::NotOurs,
             });
         }
-        let step = match self.other_invoice() {
+        let step = match self.doubt_about_outcome() {
             Some(question) => Step::Ask(question),
             None if is_open => self.plan_open().unwrap_or_else(Step::Ask),
             None => self.plan_closed(),
         };
-        // A file has submitted 80, and the row is in question. The source adopts the 80 as it is,
-        // so that no worker without the table charges it.
-        if is_open && is_submitted && matches!(step, Step::Ask(_)) && self.setup.may_change_ledger {
-            return Step::Report(self.report(invoice.row_open, |it| is_listed(row, it)));
+        // The source adopts a file's invoice unchanged if its open row raises a question. Otherwise
+        // a worker without the table would charge the file's 80 while an operator decides.
+        if is_open && is_due_from_file && matches!(step, Step::Ask(_)) && setup.may_change_ledger {
+            return Step::Report(self.report(invoice.row_open, |entry| is_listed(row, entry)));
         }
         step
     }
 
+    /// Whether this source owns the invoice, or may adopt it from a file or from its former name.
     fn is_ours(self, is_open: bool) -> bool {
-        let (setup, invoice, row) = (self.setup, self.invoice, self.row);
-        let has_its_payment = row.names_any(invoice.payments()) || invoice.is_returned_in(row);
-        let is_paid = invoice.balance.due_minor == 0 && !invoice.payments().is_empty();
-        match invoice.owner {
-            Owner::Source if invoice.source == setup.name => true,
-            Owner::Source if setup.has_former_rows && !invoice.is_old => true,
-            // Another source may have had that name too, so only the row can claim the invoice.
-            Owner::Source if setup.former_name == Some(&invoice.source) => {
-                let is_unattempted = !invoice.is_fixed() && row.debt.as_ref() == Ok(&invoice.debt);
+        let Pair {
+            setup,
+            invoice,
+            row,
+        } = self;
+        let facts = &invoice.facts;
+        let has_its_payment = invoice.is_payment_named_in(row) || invoice.is_returned_in(row);
+        let is_paid = facts.sums().due == 0 && !facts.payments.is_empty();
+        match facts.owner {
+            Some(Owner::Source) if invoice.source_name() == setup.name => true,
+            Some(Owner::Source) if setup.has_former_rows && !invoice.predates_0_4() => true,
+            // Another source may have had that name too, so the row must show that it is the invoice.
+            Some(Owner::Source) if setup.former_name == Some(invoice.source_name()) => {
+                let is_unattempted =
+                    !invoice.has_attempt_or_entry() && row.debt.as_ref() == Ok(&invoice.debt);
                 has_its_payment || (row.owed && (row.fence.is_some() || is_unattempted))
             }
             // Version 0.2 has submitted rows as an operator does.
-            Owner::Operator if invoice.is_old && (is_open || is_paid) => true,
-            // A file's invoice 17 for Ana's 80 is not the row 17 for Ben's 50, open or closed.
-            Owner::Operator => match &row.debt {
+            Some(Owner::Operator) if invoice.predates_0_4() && (is_open || is_paid) => true,
+            // The customers must agree: a file's invoice 17 for Ana's 80 is not the row 17 for Ben's
+            // 50, whether that is open or closed.
+            Some(Owner::Operator) => match &row.debt {
                 Ok(debt) => debt.customer == invoice.debt.customer,
                 Err(_) if is_open => true,
-                Err(_) => has_its_payment && row.written_by.iter().all(|it| it == setup.name),
+                Err(_) => {
+                    has_its_payment && row.written_by.iter().all(|source| source == setup.name)
+                }
             },
-            _ => false,
+            Some(Owner::Source | Owner::Api) | None => false,
         }
     }
 
-    /// Says why the invoice's outcome may not belong to this row.
-    fn other_invoice(self) -> Option<Question> {
-        let (setup, invoice, row) = (self.setup, self.invoice, self.row);
-        let in_test_mode = invoice.invoice.last_terms.iter().any(|terms| !terms.live);
-        let has_no_entries = invoice.balance.entries.is_empty() && !invoice.payments().is_empty();
-        let is_test = invoice.money_in().any(|it| it.test)
-            || (in_test_mode && (has_no_entries || invoice.status() == InvoiceStatus::Failed));
+    /// Returns a question if the invoice's outcome may not belong to this row: it comes from test
+    /// mode and the worker is live, or the row has another due date than the attempted invoice.
+    fn doubt_about_outcome(self) -> Option<Question> {
+        let Pair {
+            setup,
+            invoice,
+            row,
+        } = self;
+        let facts = &invoice.facts;
+        let in_test_mode = facts.last_account.iter().any(|account| !account.live);
+        let has_no_entries = facts.entries.is_empty() && !facts.payments.is_empty();
+        let is_test = facts.receipts().any(|payment| payment.test)
+            || (in_test_mode && (has_no_entries || invoice.has_status(InvoiceStatus::Failed)));
         if ModeConflict::between(setup.live, !is_test) == Some(ModeConflict::LiveOnTest) {
             return Some(Question::Rehearsal);
         }
-        // Invoice 3 of January was paid with 80. After a restore of the database, February's 80 has
-        // got the id 3. A row that has the result of a decline was only postponed.
-        let attempts = invoice.invoice.attempts;
-        let is_known = row.is_recognised && !(row.state == RowState::Paid && attempts == 1);
-        let may_differ = row.owed && attempts > 0 && !is_known && !setup.trust_row_ids;
+        // Another due date may mean that the id was given out twice. For example, invoice 3 of
+        // January was paid with 80. After a restore of the database, February's 80 has got the id 3.
+        // But a row that already has the result of a decline is the same debt with a later date.
+        let is_known = row.is_recognised && !(row.state == RowState::Paid && facts.attempts == 1);
+        let may_differ = row.owed && facts.attempts > 0 && !is_known && !setup.trust_row_ids;
         let time = |seconds| Timestamp::from_second(seconds).unwrap_or_default();
-        let (row, invoice) = (time(row.due_s?), time(invoice.due_s?));
-        (may_differ && row != invoice).then_some(Question::OtherDueDate { row, invoice })
+        let row_due = time(row.due_s?);
+        let invoice_due = time(invoice.due_s?);
+        (may_differ && row_due != invoice_due).then_some(Question::OtherDueDate {
+            row: row_due,
+            invoice: invoice_due,
+        })
     }
 
-    /// The report that the row is open with `amount_minor`.
-    fn report(self, amount_minor: i64, is_counted: impl Fn(&v1::Entry) -> bool) -> v1::Row {
-        let stated = self.invoice.invoice.invoice.clone().unwrap_or_default();
+    /// Returns the report that the row is open with `amount_minor`, and counts the chosen entries. It
+    /// leaves the invoice's customer, currency and due date as they are.
+    fn report(self, amount_minor: i64, is_counted: impl Fn(&EntryFacts) -> bool) -> v1::Row {
         let mut report = v1::Row::new(v1::Invoice {
             amount_minor,
             due_at: None,
-            ..stated
+            ..self.invoice.bill.clone().into()
         });
         report.remainder = self.row.is_remainder;
-        report.counted_payment_ids =
-            counted_ids(self.row, &self.invoice.balance.entries, is_counted);
+        report.counted_payment_ids = counted_ids(self.row, &self.invoice.facts.entries, is_counted);
         report
     }
 
-    /// Whether the ledger knows that the row is open or closed, and which entries it counts.
+    /// Whether the ledger already has what the report says about the source, about whether the row
+    /// is closed, and about the entries that it counts. Does not compare the amount.
     fn ledger_has(self, report: &v1::Row) -> bool {
-        let is_reported = |it: &v1::Entry| report.counted_payment_ids.contains(&it.entry_id);
-        let entries = self.invoice.balance.entries.iter();
-        let mut compared = entries.filter(|it| report.closed || !it.struck);
-        self.invoice.source == self.setup.name
-            && self.invoice.row_closed == report.closed
-            && compared.all(|it| it.counted_by_source == is_reported(it))
+        let facts = &self.invoice.facts;
+        let is_reported = |entry: &EntryFacts| has_id(&report.counted_payment_ids, &entry.id);
+        self.invoice.source_name() == self.setup.name
+            && facts.row_closed == report.closed
+            && facts
+                .entries
+                .iter()
+                .filter(|entry| report.closed || !entry.struck)
+                .all(|entry| entry.counted_by_source == is_reported(entry))
     }
 
-    /// We charged 80 while the row fell to 50, so 30 is to be refunded.
+    /// Returns a question if the customer has paid too much, and the row does not count one of our
+    /// payments. For example, we charged 80 while the row fell to 50, so 30 is to be refunded.
     fn overpayment(self) -> Option<Question> {
-        let invoice = self.invoice;
-        let payment = invoice
-            .money_in()
-            .find(|it| it.own && !it.counted_by_source)?;
-        let excess = invoice.balance.to_refund_minor.cast_unsigned();
+        let facts = &self.invoice.facts;
+        let payment = facts
+            .receipts()
+            .find(|payment| payment.own && !payment.counted_by_source)?;
+        let excess = facts.sums().to_refund;
         (excess > 0).then(|| Question::Overpaid {
-            payment: payment.entry_id.clone(),
-            excess: Money::new(excess, invoice.debt.currency),
+            payment: payment.id.to_string(),
+            excess: Money::new(excess, self.invoice.debt.currency),
         })
     }
 }

@@ -1,176 +1,241 @@
-//! The steps for a row that asks for money.
+//! Decides the step for a row that asks for money.
 
-use billing_client::v1::{self, EntryKind, InvoiceStatus, StopReason};
+use billing_client::v1::{self, EntryKind};
+use billing_core::{InvoiceStatus, NextStepKind, Reference, StopReason};
+use billing_explain::facts::EntryFacts;
 use billing_source::{Debt, RowState};
 
-use super::{Pair, Question, Step, is_listed, statement, usable_debt};
+use super::{Pair, Question, Step, has_id, is_listed, open_row_report, usable_debt};
 use crate::source::ledger::total;
 
 impl Pair<'_> {
+    /// Returns the step for an open row, or the question that an operator must answer first.
+    ///
+    /// It allows a charge only if the ledger has heard of each change of the row, and the row is
+    /// due and asks for at least what the ledger would charge.
     pub(super) fn plan_open(self) -> Result<Step, Question> {
-        let (setup, invoice, row) = (self.setup, self.invoice, self.row);
-        let status = invoice.status();
-        if status == InvoiceStatus::Paid {
+        let Pair {
+            setup,
+            invoice,
+            row,
+        } = self;
+        let facts = &invoice.facts;
+        if invoice.has_status(InvoiceStatus::Paid) {
             return self.plan_open_and_paid();
         }
-        let lacks_failure = status == InvoiceStatus::Failed
+        let lacks_failure = invoice.has_status(InvoiceStatus::Failed)
             && setup.marks_failures
             && row.state != RowState::Failed;
         if lacks_failure && setup.was_written && row.reopened && row.state != RowState::Paid {
             return Err(Question::ReopenedAfterFailure);
         }
         let debt = usable_debt(row)?;
-        if let Some(report) = self.open_report(debt)? {
+        if let Some(report) = self.report_of_changes(debt)? {
             return Ok(Step::Report(report));
         }
-        // The customer has paid 30 elsewhere, and the row asks for 50. Either 50 or 20 is owed.
-        if invoice.next_step == v1::NextStepKind::ListPayment
-            && let Some(payment) = invoice.money_in().find(|it| it.doubtful && !it.own)
+        // The ledger cannot tell whether the row counts a payment from outside. For example, the
+        // customer has paid 30 elsewhere, and the row asks for 50. Either 50 or 20 is owed.
+        if facts.next_step == Some(NextStepKind::ListPayment)
+            && let Some(payment) = facts
+                .receipts()
+                .find(|payment| payment.doubtful && !payment.own)
         {
-            return Err(Question::MayCount(payment.entry_id.clone()));
+            return Err(Question::MayCount(payment.id.to_string()));
         }
-        let (due, is_returned) = (invoice.balance.due_minor, invoice.is_returned_in(row));
-        match (status, invoice.stop_reason, &row.hold) {
-            (InvoiceStatus::Review, ..) => self.overpayment().map_or(Ok(Step::Nothing), Err),
-            (InvoiceStatus::Failed, ..) if lacks_failure || is_returned => Ok(Step::Book),
-            (InvoiceStatus::Failed, ..) => Ok(Step::Nothing),
+        let due = facts.sums().due;
+        let is_returned = invoice.is_returned_in(row);
+        match (facts.status, &row.hold) {
+            (Some(InvoiceStatus::Review), _) => self.overpayment().map_or(Ok(Step::Nothing), Err),
+            (Some(InvoiceStatus::Failed), _) if lacks_failure || is_returned => Ok(Step::Book),
+            (Some(InvoiceStatus::Failed), _) => Ok(Step::Nothing),
             _ if row.due_later => Ok(Step::Wait),
             _ if row.state == RowState::Paid && !is_returned => Err(Question::LedgerLacksPayment),
-            (_, _, Some(why)) => Err(Question::Unusable(why.clone())),
-            (InvoiceStatus::Cancelled, reason, _) => match reason {
-                _ if is_returned => Ok(Step::Book),
-                StopReason::RowRepeated => Err(Question::MayRepeat(invoice.invoice.reason.clone())),
-                StopReason::RowClosed if invoice.had_failed => Err(Question::ClosedAfterFailure),
-                StopReason::RowClosed => Ok(Step::Requeue),
-                // An operator's cancellation stands.
-                _ => Ok(Step::Nothing),
-            },
-            _ if debt.minor() >= due => Ok(Step::Charge(due)),
-            _ => Err(Question::AsksLess(invoice.with_amount(due))),
+            (_, Some(why)) => Err(Question::Unusable(why.clone())),
+            (Some(InvoiceStatus::Cancelled), _) if is_returned => Ok(Step::Book),
+            (Some(InvoiceStatus::Cancelled), _) => self.plan_open_and_cancelled(),
+            _ if debt.amount.get() >= due => Ok(Step::Charge(due)),
+            _ => Err(Question::AsksLess(
+                invoice.debt_with_amount(due.cast_signed()),
+            )),
         }
     }
 
+    /// Returns the step for an open and due row whose invoice is CANCELLED. A worker requeues only
+    /// what a worker has cancelled for a closed row, and only if it had not failed before.
+    fn plan_open_and_cancelled(self) -> Result<Step, Question> {
+        let facts = &self.invoice.facts;
+        match facts.stop_reason {
+            Some(StopReason::RowRepeated) => Err(Question::MayRepeat(facts.reason.clone())),
+            Some(StopReason::RowClosed) if self.invoice.had_failed => {
+                Err(Question::ClosedAfterFailure)
+            }
+            Some(StopReason::RowClosed) => Ok(Step::Requeue),
+            // An operator's cancellation stands.
+            Some(StopReason::PaymentRunning) | None => Ok(Step::Nothing),
+        }
+    }
+
+    /// Returns the step for an open row whose invoice is PAID. It is never a charge. The worker books
+    /// the payment if the row is still the debt that was charged.
     fn plan_open_and_paid(self) -> Result<Step, Question> {
-        let (setup, invoice, row) = (self.setup, self.invoice, self.row);
+        let Pair {
+            setup,
+            invoice,
+            row,
+        } = self;
+        let facts = &invoice.facts;
         let has_same_date = row.due_s.is_some() && row.due_s == invoice.due_s;
         let is_proved = row.fence.is_some() || has_same_date || setup.trust_row_ids;
         if setup.was_written && !is_proved {
-            return Err(Question::PaymentLost(
-                invoice.invoice.charge_reference.clone(),
-            ));
+            let first = facts.payments.first().map(Reference::to_string);
+            return Err(Question::PaymentLost(first.unwrap_or_default()));
         }
         if row.state == RowState::Paid && row.debt.is_err() {
             return Ok(Step::Nothing);
         }
-        let (debt, is_unbooked) = (usable_debt(row)?, invoice.has_newer_payment_than(row));
-        // The row fell to 50 while we charged 80. After a refund of 50, it may ask for that instead.
+        let debt = usable_debt(row)?;
+        let is_unbooked = invoice.has_newer_payment_than(row);
+        // The ledger must hear of a row that fell during the charge, as from 80 to 50. But after a
+        // refund of 50, a row of 50 may only be asking for the refunded money.
         let has_fallen =
-            debt.minor() < invoice.open() && debt.minor() != invoice.balance.refunded_minor;
-        // The row had counted a deposit of 30. The bank took it back, and the row asks for it.
+            debt.minor() < invoice.expected_in_row() && debt.amount.get() != facts.sums().refunded;
+        // The ledger must also hear of a row that has opened after a dispute. For example, the row
+        // had counted a deposit of 30. The bank took it back, and the row asks for it.
         let has_opened = match row.state {
             RowState::Paid => row.reopened,
-            _ => !is_unbooked || invoice.money_in().all(|it| !it.own),
+            _ => !is_unbooked || facts.receipts().all(|payment| !payment.own),
         };
-        let asks_for_loss = has_opened && invoice.balance.disputed_minor > 0;
+        let asks_for_loss = has_opened && facts.sums().disputed > 0;
         if (asks_for_loss || (has_fallen && is_unbooked && is_proved))
-            && let Some(report) = self.open_report(debt)?
+            && let Some(report) = self.report_of_changes(debt)?
         {
             return Ok(Step::Report(report));
         }
-        let is_as_charged = debt.minor() == invoice.open() || invoice.is_partly_disputed();
+        let is_as_charged =
+            debt.minor() == invoice.expected_in_row() || invoice.is_partly_disputed();
         if !debt.is_like(&invoice.debt) || !is_as_charged {
             Err(self.other_debt(debt))
-        } else if is_unbooked || !row.names_any(invoice.payments()) {
+        } else if is_unbooked || !invoice.is_payment_named_in(row) {
             Ok(Step::Book)
-        } else if row.is_reopened_after(invoice.payments()) {
+        } else if row.is_reopened_after(&invoice.payment_ids()) {
             Err(Question::ReopenedAfterPayment)
         } else {
             Ok(Step::Nothing)
         }
     }
 
-    /// What the ledger must hear about the row. `None`: nothing.
-    fn open_report(self, debt: &Debt) -> Result<Option<v1::Row>, Question> {
-        let (setup, invoice, row) = (self.setup, self.invoice, self.row);
-        let (amount, balance, is_fixed) = (debt.minor(), &invoice.balance, invoice.is_fixed());
+    /// Returns the report that brings the ledger in step with the open row. `None`: it is in step, or
+    /// the caller may not change it. Fails if the row may be another debt than the invoice.
+    fn report_of_changes(self, debt: &Debt) -> Result<Option<v1::Row>, Question> {
+        let Pair {
+            setup,
+            invoice,
+            row,
+        } = self;
+        let amount = debt.minor();
+        let sums = invoice.facts.sums();
+        let is_fixed = invoice.has_attempt_or_entry();
         if debt.customer != invoice.debt.customer || (is_fixed && !debt.is_like(&invoice.debt)) {
             return Err(self.other_debt(debt));
         }
-        let counts = |it: &v1::Entry| self.open_amount_counts(it);
+        let counts = |entry: &EntryFacts| self.open_amount_counts(entry);
         let mut report = self.report(amount, counts);
         let mut is_news = amount != invoice.row_open || !self.ledger_has(&report);
-        let is_total = [balance.owed_minor, invoice.debt.minor()].contains(&amount)
-            && amount > balance.due_minor;
+        let is_total = [sums.owed, invoice.debt.amount.get()].contains(&debt.amount.get())
+            && debt.amount.get() > sums.due;
         if !is_fixed {
             // Until the first attempt the row corrects the invoice, also from 80 to 90.
             let bill = report.invoice.get_or_insert_default();
             bill.currency = debt.currency.to_string();
             if row.due_s != invoice.due_s && !row.due_later {
-                bill.due_at = statement(row, debt, &[]).invoice.and_then(|it| it.due_at);
+                let of_row = open_row_report(row, debt, &[]).invoice;
+                bill.due_at = of_row.and_then(|of_row| of_row.due_at);
             }
             is_news |= *debt != invoice.debt || bill.due_at.is_some();
-        } else if invoice.is_partly_disputed() && is_total && amount >= invoice.open() {
-            // The bank took 30 of 80 back, and a table without part payments asks for 80 again.
-            // Only 30 is due, so the ledger hears only that the row is open.
-            let rest = amount - invoice.sum(counts);
-            (report, is_news) = (self.report(rest, counts), invoice.row_closed && rest > 0);
+        } else if invoice.is_partly_disputed() && is_total && amount >= invoice.expected_in_row() {
+            // A table without part payments asks for its total again after a dispute, and the ledger
+            // then only needs to hear that the row is open. For example, the bank took back 30 of
+            // 80. The row asks for 80, but only 30 is due.
+            let rest = amount - invoice.received(counts);
+            report = self.report(rest, counts);
+            is_news = invoice.facts.row_closed && rest > 0;
         } else if amount > self.amount_max() {
             return Err(self.other_debt(debt));
         }
         Ok((is_news && setup.may_change_ledger).then_some(report))
     }
 
-    fn open_amount_counts(self, entry: &v1::Entry) -> bool {
-        let (setup, invoice, row) = (self.setup, self.invoice, self.row);
+    /// Whether the open row's amount takes this entry into account already.
+    fn open_amount_counts(self, entry: &EntryFacts) -> bool {
+        let Pair {
+            setup,
+            invoice,
+            row,
+        } = self;
         let was_counted = entry.counted_by_source;
-        match entry.kind() {
+        match entry.kind {
             _ if is_listed(row, entry) => true,
-            // The list no longer has the payment of 30, so the amount includes its dispute.
+            // If the query `payments` no longer lists a disputed payment, the amount includes the
+            // dispute.
             EntryKind::Dispute => {
-                let is_unlisted = setup.lists_payments && !row.counted.contains(&entry.payment_id);
-                is_unlisted && (entry.doubtful || was_counted)
+                let lists_payment = entry.payment.iter().any(|id| has_id(&row.counted, id));
+                setup.lists_payments && !lists_payment && (entry.doubtful || was_counted)
             }
-            _ if setup.lists_payments || invoice.row_closed => false,
+            // The row's list is complete, or the ledger's marks are those of the closed row.
+            _ if setup.lists_payments || invoice.facts.row_closed => false,
             // An operator has said so, with `billingctl source counted`.
             _ if !entry.own => was_counted && !entry.struck,
-            // The bank took 30 of our 80 back, and the shop has booked the other 50 by hand.
+            // An unlisted payment of ours stays counted only after a dispute, until the row rises.
+            // For example, the bank took back 30 of our 80, and the shop has booked the other 50 by
+            // hand.
             _ => {
-                let has_risen = row.debt.iter().any(|it| it.minor() > invoice.row_open);
+                let has_risen = row.debt.iter().any(|debt| debt.minor() > invoice.row_open);
                 let is_disputed = invoice.taken_from(entry, EntryKind::Dispute) > 0;
                 was_counted && !entry.struck && is_disputed && !has_risen
             }
         }
     }
 
-    /// The most that the row may ask for after an attempt. More may be another debt under the same
-    /// id. A row that fell from 80 to 50 may ask for 80 again only if 30 has gone back, or if it no
-    /// longer counts a payment of 30.
+    /// Returns the most that the row may ask for once the invoice has an attempt or an entry. More
+    /// may be another debt under the same id.
+    ///
+    /// For example, a row that fell from 80 to 50 may ask for 80 again only if 30 has gone back, or
+    /// if it no longer counts a payment of 30.
     fn amount_max(self) -> i64 {
-        let (invoice, entries) = (self.invoice, &self.invoice.balance.entries);
-        let counts = |it: &v1::Entry| self.open_amount_counts(it);
-        let returned =
-            total(entries.iter().filter(|it| it.struck)) + invoice.balance.disputed_minor;
-        let dropped = invoice.sum(|it| it.counted_by_source && !counts(it));
-        // The stated 50 may already have been 80 less a deposit, which the bank then took back.
-        let outside = entries.iter().filter(|it| !it.own);
-        let lost: i64 = outside
-            .map(|it| invoice.taken_from(it, EntryKind::Dispute))
+        let invoice = self.invoice;
+        let entries = &invoice.facts.entries;
+        let counts = |entry: &EntryFacts| self.open_amount_counts(entry);
+        let returned = total(entries.iter().filter(|entry| entry.struck))
+            + invoice.facts.sums().disputed.cast_signed();
+        let dropped = invoice.received(|payment| payment.counted_by_source && !counts(payment));
+        // The row may rise above the stated debt by what the bank took back of outside payments. The
+        // stated 50 may already have been 80 less a deposit of 30.
+        let lost: i64 = entries
+            .iter()
+            .filter(|entry| !entry.own)
+            .map(|entry| invoice.taken_from(entry, EntryKind::Dispute))
             .sum();
         let whole = invoice.debt.minor().max(invoice.row_open) + lost;
         let explained = (invoice.row_open + returned + dropped)
-            .min(whole - invoice.sum(|it| it.own && counts(it)));
-        // A row that has just taken our 80 must have fallen by it.
-        match invoice.sum(|it| it.own && !it.counted_by_source && counts(it)) {
-            0 => explained.max(invoice.open()),
-            _ => explained,
+            .min(whole - invoice.received(|payment| payment.own && counts(payment)));
+        // A row that has just begun to count our 80 must have fallen by those 80.
+        let newly_counted = invoice
+            .received(|payment| payment.own && !payment.counted_by_source && counts(payment));
+        if newly_counted == 0 {
+            explained.max(invoice.expected_in_row())
+        } else {
+            explained
         }
     }
 
+    /// Returns the question for a row that shows `debt`, which does not fit the invoice.
     fn other_debt(self, debt: &Debt) -> Question {
-        let stated = self.invoice.with_amount(self.invoice.row_open);
-        match self.invoice.payments() {
-            [] => Question::OtherDebt(debt.clone(), stated),
-            payments => Question::OtherPaidDebt(debt.clone(), stated, payments.join(", ")),
+        let stated = self.invoice.debt_with_amount(self.invoice.row_open);
+        let payments = self.invoice.payment_ids();
+        if payments.is_empty() {
+            Question::OtherDebt(debt.clone(), stated)
+        } else {
+            Question::OtherPaidDebt(debt.clone(), stated, payments.join(", "))
         }
     }
 }

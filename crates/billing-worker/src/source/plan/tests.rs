@@ -3,8 +3,8 @@
 //! dispute of the entry before it. Unless a row says otherwise, it has a fence, and its source is
 //! the only one and has a file of version 2 without `payments`.
 
-use billing_client::v1::{EntryKind, StopReason};
 use billing_core::FencingToken;
+use billing_explain::facts::InvoiceFacts;
 
 use super::*;
 
@@ -267,45 +267,52 @@ fn ledger(text: &'static str) -> InLedger {
         }
         balance.entries.push(entry);
     }
-    let debt = match words.first() {
-        "unknown" => return InLedger::Nothing,
+    let mut message = v1::InvoiceBalance::default();
+    match words.first() {
+        "unknown" => return InLedger::new(InvoiceFacts::default()),
         "awaiting" => {
-            return InLedger::Awaiting(
-                v1::Awaited::new(Owner::Unspecified, "ana"),
-                balance.entries,
-            );
+            message.awaits_debt = true;
+            message.awaited = Some(v1::Awaited::new(v1::Owner::Unspecified, "ana"));
+            message.balance = Some(balance);
+            return InLedger::new(message.into());
         }
-        _ => words.debt().unwrap(),
-    };
+        _ => {}
+    }
+    let debt = words.debt().unwrap();
+    let bill = invoice.invoice.get_or_insert_default();
+    bill.invoice_id = "1".to_owned();
+    bill.customer_id = debt.customer.to_string();
+    bill.amount_minor = debt.minor();
+    bill.currency = debt.currency.to_string();
+    bill.due_at.get_or_insert_default().seconds = words.number("date").unwrap_or(0);
     let status = format!("INVOICE_STATUS_{}", words.first().to_uppercase());
-    invoice.set_status(InvoiceStatus::from_str_name(&status).unwrap());
+    invoice.set_status(v1::InvoiceStatus::from_str_name(&status).unwrap());
     invoice.attempts = u32::from(!words.has("new"));
     balance.owed_minor = words.number("owed").unwrap_or(debt.minor());
     balance.refunded_minor = words.number("refunded").unwrap_or(0);
     balance.due_minor = (balance.owed_minor - balance.paid_minor).max(0);
     balance.to_refund_minor = (balance.paid_minor - balance.owed_minor).max(0);
-    let (owner, source) = match words.value("of").as_deref() {
-        Some("api") => (Owner::Api, String::new()),
-        Some("file") => (Owner::Operator, String::new()),
-        name => (Owner::Source, name.unwrap_or("invoices").to_owned()),
-    };
-    InLedger::Stated(Box::new(Recorded {
-        row_open: words.number("row").unwrap_or(debt.minor()),
-        debt,
-        owner,
-        source,
-        invoice,
-        balance,
-        due_s: words.number("date"),
-        row_closed: words.has("closed"),
-        stop_reason: if words.has("by_row") {
-            StopReason::RowClosed
-        } else {
-            StopReason::Unspecified
-        },
-        has_object: words.has("payable"),
-        is_old: words.has("old"),
-        had_failed: false,
-        next_step: v1::NextStepKind::ListPayment,
-    }))
+    message.invoice = Some(invoice);
+    message.balance = Some(balance);
+    match words.value("of").as_deref() {
+        Some("api") => message.set_owner(v1::Owner::Api),
+        Some("file") => message.set_owner(v1::Owner::Operator),
+        name => {
+            message.set_owner(v1::Owner::Source);
+            message.source = name.unwrap_or("invoices").to_owned();
+        }
+    }
+    message.row_open_minor = words.number("row").unwrap_or(debt.minor());
+    message.row_closed = words.has("closed");
+    if words.has("by_row") {
+        message.set_stop_reason(v1::StopReason::RowClosed);
+    }
+    if words.has("payable") {
+        message.provider_object = "pi_1".to_owned();
+    }
+    if !words.has("old") {
+        message.has_due_date = Some(words.number("date").is_some());
+    }
+    message.next_step = Some(v1::NextStep::new(v1::NextStepKind::ListPayment, "", 0));
+    InLedger::new(message.into())
 }

@@ -1,0 +1,181 @@
+//! Answers the questions that a comparison with the provider has about an invoice in the ledger.
+//! Each answer follows from its [`InvoiceFacts`] alone.
+
+use billing_client::v1::EntryKind;
+use billing_core::{Currency, InvoiceStatus, Money, NextStepKind, ObjectId, Reference};
+use billing_explain::facts::InvoiceFacts;
+use billing_gate::ProviderCharge;
+
+use super::next_step::NextStep;
+
+/// What follows from an invoice's facts for a comparison with the provider.
+pub trait ComparedInvoice {
+    /// Returns the status as users see it, such as `PAID`, or `nothing` for an unknown id or status.
+    fn status_name(&self) -> &'static str;
+
+    /// Returns the provider's object that the ledger has recorded and that can still be paid: that
+    /// of the open attempt if there is one.
+    fn recorded_object(&self) -> Option<&ObjectId>;
+
+    /// Whether [`Self::recorded_object`] is reliable. A node without balances does not say which
+    /// object an open invoice has.
+    fn shows_object(&self) -> bool;
+
+    /// Whether the ledger asks for no more money.
+    fn is_closed(&self) -> bool;
+
+    /// Whether only an operator starts another charge. The ledger would refuse a hold.
+    fn waits_for_operator(&self) -> bool;
+
+    /// Whether a worker may charge the invoice, now or once its debt is stated.
+    fn may_be_charged(&self) -> bool;
+
+    /// Whether the ledger asks an operator for a refund.
+    fn advises_refund(&self) -> bool;
+
+    /// Returns what the ledger asks an operator to do. `None`: the invoice needs no decision, or the
+    /// node is too old to name one.
+    fn advice(&self) -> Option<NextStep>;
+
+    /// Returns the invoice's currency. `None`: the debt is not stated, or this version does not know
+    /// its currency.
+    fn known_currency(&self) -> Option<Currency>;
+
+    /// Returns a sum in the invoice's currency. `None`: it is zero, or no currency is known.
+    fn money(&self, minor: u64) -> Option<Money>;
+
+    /// Returns what the customer must pay in all. Without a balance that is the submitted amount.
+    fn owed(&self) -> u64;
+
+    /// Returns the id under which the ledger counts the charge: its own, or that of its object.
+    fn id_of(&self, charge: &ProviderCharge) -> Option<&str>;
+
+    /// Whether the ledger counts the charge as a payment of this invoice.
+    fn counts(&self, charge: &ProviderCharge) -> bool;
+
+    /// Whether the ledger has struck the charge, and has not recorded it again since.
+    fn has_struck(&self, charge: &ProviderCharge) -> bool;
+
+    /// Returns the amount of a recorded payment. Without an entry that is the submitted amount.
+    fn amount_of(&self, payment: &str) -> u64;
+
+    /// Returns the amount of a recorded payment less its recorded refunds and disputes.
+    fn kept_of(&self, payment: &str) -> u64;
+
+    /// Returns the part of a payment that an operator has given to other invoices.
+    fn moved_from(&self, payment: &str) -> u64;
+
+    /// Whether the entry is a part of another invoice's payment.
+    fn is_share(&self, id: &str) -> bool;
+
+    /// Whether the entry is a transfer, which no provider knows.
+    fn is_transfer(&self, id: &str) -> bool;
+}
+
+impl ComparedInvoice for InvoiceFacts {
+    fn status_name(&self) -> &'static str {
+        self.status.map_or("nothing", InvoiceStatus::as_str)
+    }
+
+    fn recorded_object(&self) -> Option<&ObjectId> {
+        match &self.open_attempt {
+            Some(open) => open.object.as_ref(),
+            None => self.object.as_ref(),
+        }
+    }
+
+    fn shows_object(&self) -> bool {
+        self.balance.is_some() || self.bill.is_none() || self.is_closed()
+    }
+
+    fn is_closed(&self) -> bool {
+        use InvoiceStatus::{Cancelled, Paid, Review};
+        matches!(self.status, Some(Paid | Cancelled | Review)) && self.open_attempt.is_none()
+    }
+
+    fn waits_for_operator(&self) -> bool {
+        self.status == Some(InvoiceStatus::Failed)
+            || (self.status == Some(InvoiceStatus::Review) && self.open_attempt.is_none())
+    }
+
+    fn may_be_charged(&self) -> bool {
+        !self.is_closed() && !self.waits_for_operator()
+    }
+
+    fn advises_refund(&self) -> bool {
+        self.next_step == Some(NextStepKind::Refund)
+    }
+
+    fn advice(&self) -> Option<NextStep> {
+        // The report passes the step on as the node sent it, even one that this version cannot name.
+        let step = self.message().next_step.clone()?;
+        let currency = self.bill.as_ref().map(|bill| bill.currency.to_string());
+        Some(NextStep::Ledger {
+            step,
+            currency: currency.unwrap_or_default(),
+        })
+    }
+
+    fn known_currency(&self) -> Option<Currency> {
+        Currency::new(self.bill.as_ref()?.currency.as_str()).ok()
+    }
+
+    fn money(&self, minor: u64) -> Option<Money> {
+        let currency = self.known_currency()?;
+        (minor > 0).then(|| Money::new(minor, currency))
+    }
+
+    fn owed(&self) -> u64 {
+        self.balance
+            .map_or(submitted_amount(self), |sums| sums.owed)
+    }
+
+    fn id_of(&self, charge: &ProviderCharge) -> Option<&str> {
+        self.payments
+            .iter()
+            .map(Reference::as_str)
+            .find(|id| charge.has_reference(id))
+    }
+
+    fn counts(&self, charge: &ProviderCharge) -> bool {
+        self.id_of(charge).is_some()
+    }
+
+    fn has_struck(&self, charge: &ProviderCharge) -> bool {
+        let is_charge = |id: &Reference| charge.has_reference(id.as_str());
+        !self.counts(charge) && self.struck_payments.iter().any(is_charge)
+    }
+
+    fn amount_of(&self, payment: &str) -> u64 {
+        self.entry(payment)
+            .map_or(submitted_amount(self), |entry| entry.amount)
+    }
+
+    fn kept_of(&self, payment: &str) -> u64 {
+        let returned = self
+            .standing_entries()
+            .filter(|entry| entry.takes_from(payment))
+            .map(|entry| entry.amount)
+            .sum();
+        self.amount_of(payment).saturating_sub(returned)
+    }
+
+    fn moved_from(&self, payment: &str) -> u64 {
+        self.entry(payment).map_or(0, |entry| entry.moved)
+    }
+
+    fn is_share(&self, id: &str) -> bool {
+        self.entry(id)
+            .is_some_and(|entry| entry.split_from.is_some())
+    }
+
+    fn is_transfer(&self, id: &str) -> bool {
+        self.entry(id)
+            .is_some_and(|entry| entry.kind == EntryKind::Transfer)
+    }
+}
+
+/// 0 if the invoice was never submitted.
+fn submitted_amount(facts: &InvoiceFacts) -> u64 {
+    facts.bill.as_ref().map_or(0, |bill| bill.amount.get())
+}
