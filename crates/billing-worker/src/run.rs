@@ -121,6 +121,20 @@ struct FinishedCharge {
     set_aside: Option<LeaseGuard>,
 }
 
+/// Why the run has got no session to work under.
+enum NoSession {
+    /// The worker may not work in this cluster, for this reason.
+    Barred(String),
+    /// The cluster did not answer, or refused a request.
+    Failed(Failure),
+}
+
+impl From<Failure> for NoSession {
+    fn from(failure: Failure) -> NoSession {
+        NoSession::Failed(failure)
+    }
+}
+
 /// Why the run stopped working under a session.
 enum SessionEnd {
     RunEnded(Ending),
@@ -189,9 +203,12 @@ impl Run {
         loop {
             let entered = tokio::select! {
                 entered = self.enter_cluster() => match entered {
-                    Ok(entered) => entered.map_err(Ending::Refused),
-                    Err(failure) if is_denied(&failure) => Err(Ending::denied(&failure)),
-                    Err(failure) => return Err(failure),
+                    Ok(session) => Ok(session),
+                    Err(NoSession::Barred(why)) => Err(Ending::Refused(why)),
+                    Err(NoSession::Failed(failure)) if is_denied(&failure) => {
+                        Err(Ending::denied(&failure))
+                    }
+                    Err(NoSession::Failed(failure)) => return Err(failure),
                 },
                 () = stop.received() => Err(Ending::Stopped),
             };
@@ -260,22 +277,23 @@ impl Run {
         admission::wait(&self.charger.client, self.charger.gate.is_live(), patience).await
     }
 
-    /// The inner error says why the worker may not work in this cluster.
-    async fn enter_cluster(&self) -> Result<Result<Session, String>, Failure> {
+    /// Waits until the worker may work in the cluster, opens a session, and checks the ledger's id.
+    async fn enter_cluster(&self) -> Result<Session, NoSession> {
         match self.wait_for_cluster().await? {
             None | Some(Barred::TestOnLiveLedger) => {}
-            Some(barred) => return Ok(Err(barred.to_string())),
+            Some(barred) => return Err(NoSession::Barred(barred.to_string())),
         }
         self.tally.enter(RunPhase::OpeningSession);
         loop {
             let session = self.open_session().await?;
             let Some(expected) = &self.ledger_id else {
-                return Ok(Ok(session));
+                return Ok(session);
             };
             // Only now: a session works in one ledger, and the nodes may have started another one
             // while this worker waited for them.
             match admission::other_ledger(&self.charger.client, expected).await {
-                Ok(other) => return Ok(other.map_or(Ok(session), Err)),
+                Ok(None) => return Ok(session),
+                Ok(Some(why)) => return Err(NoSession::Barred(why)),
                 Err(failure) => tracing::warn!(%failure, "cannot read the ledger's id"),
             }
             self.clock().sleep(FAILED_PAUSE).await;

@@ -1,23 +1,61 @@
 //! Carries out the repairs of `--fix`. Moves no money. An interruption leaves no invoice chargeable
 //! that was not before.
 
+use std::num::TryFromIntError;
 use std::time::Duration;
 
 use anyhow::Context;
 use billing_client::{AcquireOptions, Client, Failure, LeaseGuard, Rejection, v1};
 use billing_core::limits::TTL_MS_MIN;
-use billing_core::{AttemptNumber, CustomerId, IdempotencyKey, InvoiceId, ObjectId};
-use billing_gate::{Closed, EventError, Gate};
+use billing_core::{AttemptNumber, CustomerId, IdempotencyKey, InvoiceId, ObjectId, OutOfBounds};
+use billing_gate::{BooksError, Closed, EventError, Gate};
 use billing_source::{Debt, RowState, Source};
 
 use super::case::{Case, Charge};
 use super::judge::{Action, HOLD_FOR, HOLD_REASON, Judge};
 use super::ledger::ComparedInvoice;
+use crate::source::error::SourceError;
 use crate::source::ledger::history;
 use crate::source::rows;
 
 const HOLDER: &str = "reconcile";
 const LEASE_TTL: Duration = Duration::from_secs(30);
+
+/// Why a repair was not made.
+#[derive(Debug, thiserror::Error)]
+enum RepairError {
+    #[error(transparent)]
+    Cluster(#[from] Failure),
+    /// The gate has not recorded the payment, or only a part of it.
+    #[error(transparent)]
+    NotRecorded(#[from] EventError),
+    #[error(transparent)]
+    Provider(#[from] BooksError),
+    #[error(transparent)]
+    Source(#[from] SourceError),
+    /// An id or a number that the ledger would not accept.
+    #[error(transparent)]
+    OutOfBounds(#[from] OutOfBounds),
+    /// An amount or a time that does not fit its field in a request.
+    #[error(transparent)]
+    Overflow(#[from] TryFromIntError),
+}
+
+impl RepairError {
+    /// Whether the error may concern only this invoice, so that the others are still repaired.
+    fn is_refusal(&self) -> bool {
+        match self {
+            RepairError::Cluster(failure) | RepairError::Source(SourceError::Cluster(failure)) => {
+                matches!(failure, Failure::Rejected(_))
+            }
+            RepairError::NotRecorded(_) => true,
+            RepairError::Provider(_)
+            | RepairError::Source(_)
+            | RepairError::OutOfBounds(_)
+            | RepairError::Overflow(_) => false,
+        }
+    }
+}
 
 /// Repairs one invoice.
 pub struct Repairer<'a> {
@@ -53,7 +91,7 @@ impl Repairer<'_> {
             }
         };
         match done {
-            Err(error) if is_refusal(&error) => {
+            Err(error) if error.is_refusal() => {
                 tracing::warn!(%invoice, "not fixed: {error}");
                 Ok(())
             }
@@ -63,7 +101,7 @@ impl Repairer<'_> {
         }
     }
 
-    async fn record(&self, known: &Charge) -> anyhow::Result<()> {
+    async fn record(&self, known: &Charge) -> Result<(), RepairError> {
         let charge = &known.charge;
         if !self.judge.has_balances() && self.case.ledger.open_attempt.is_none() {
             let id = self.id.as_str();
@@ -97,7 +135,7 @@ impl Repairer<'_> {
 
     /// Submits the invoice from its row, so that the payment has something to pay. False: no row of
     /// this customer is open.
-    async fn submit_row(&self, known: &Charge) -> anyhow::Result<bool> {
+    async fn submit_row(&self, known: &Charge) -> Result<bool, SourceError> {
         let Some(source) = self.source else {
             return Ok(false);
         };
@@ -119,7 +157,7 @@ impl Repairer<'_> {
     }
 
     /// Records a payment that waits for the statement of its debt.
-    async fn record_before_debt(&self, known: &Charge) -> anyhow::Result<()> {
+    async fn record_before_debt(&self, known: &Charge) -> Result<(), RepairError> {
         let (charge, kind) = (&known.charge, v1::EntryKind::Payment);
         let id = self.case.ledger.id_of(charge).unwrap_or(charge.reference());
         let mut entry = v1::RecordEntryRequest::new(self.id.as_str(), id, kind);
@@ -142,7 +180,7 @@ impl Repairer<'_> {
     }
 
     /// Cancels the object that the ledger has recorded.
-    async fn close_object(&self) -> anyhow::Result<()> {
+    async fn close_object(&self) -> Result<(), RepairError> {
         let (ledger, invoice) = (&self.case.ledger, self.id);
         let recorded = ledger.recorded_object().map_or("", ObjectId::as_str);
         let last_key = IdempotencyKey {
@@ -166,7 +204,7 @@ impl Repairer<'_> {
 
     /// Gives the running payment to the open attempt, whose next holder looks it up. Without one,
     /// holds the invoice, also if its debt is not stated.
-    async fn hold(&self, known: &Charge) -> anyhow::Result<()> {
+    async fn hold(&self, known: &Charge) -> Result<(), RepairError> {
         let (client, id, payment) = (self.client, self.id.as_str(), known.charge.reference());
         let lease = self.acquire().await?;
         if lease.open_attempt().is_some() {
@@ -229,9 +267,4 @@ fn awaited(known: &Charge) -> v1::Awaited {
     let mut awaited = v1::Awaited::new(v1::Owner::Unspecified, customer);
     awaited.provider_customer_id = known.paid_by.at_provider().unwrap_or_default().to_owned();
     awaited
-}
-
-/// Whether the error may concern only this invoice, so that the others are still repaired.
-fn is_refusal(error: &anyhow::Error) -> bool {
-    matches!(error.downcast_ref(), Some(Failure::Rejected(_))) || error.is::<EventError>()
 }

@@ -4,7 +4,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use anyhow::{Result, ensure};
+use anyhow::anyhow;
 use billing_client::v1;
 use billing_client::{AcquireOptions, Failure, FencingToken};
 use billing_core::StopReason;
@@ -12,6 +12,7 @@ use billing_source::{BATCH_ROWS, Config, Debt};
 use futures::TryStreamExt;
 
 use super::Source;
+use super::error::SourceError;
 use super::ledger::is_payment;
 use super::plan::{Question, Step};
 use super::released::{REPEAT_REASON, was_stopped_as_repeat};
@@ -31,7 +32,7 @@ pub struct LostPayments<'a> {
 }
 
 impl<'a> LostPayments<'a> {
-    pub async fn read(source: &'a Source, state: &'a RefCell<State>) -> Result<Self> {
+    pub async fn read(source: &'a Source, state: &'a RefCell<State>) -> Result<Self, SourceError> {
         notice_restore(source, state).await?;
         let ids = Vec::from_iter(state.borrow().lost.clone());
         let mut by_debt = BTreeMap::<_, Vec<_>>::new();
@@ -53,7 +54,11 @@ impl<'a> LostPayments<'a> {
     /// Cancels the invoice of the first new row with the customer and amount of a lost payment.
     /// Row 4 was paid with 80 and is lost, so a new row 34 for 80 may be the same debt. Returns
     /// whether the row must not be charged now.
-    pub async fn stop_repeat(&mut self, planned: &Planned, debt: &Debt) -> Result<bool> {
+    pub async fn stop_repeat(
+        &mut self,
+        planned: &Planned,
+        debt: &Debt,
+    ) -> Result<bool, SourceError> {
         let (source, id, known) = (self.source, &*planned.row.id, planned.ledger.stated());
         let is_new = known.is_none_or(|invoice| invoice.facts.attempts == 0);
         let alike = self.by_debt.get_mut(debt).filter(|_| is_new);
@@ -101,7 +106,7 @@ impl<'a> LostPayments<'a> {
 
 /// Records the lost payments if the last one that this worker wrote is gone. Call it before each
 /// write, which replaces that witness.
-pub async fn notice_restore(source: &Source, state: &RefCell<State>) -> Result<()> {
+pub async fn notice_restore(source: &Source, state: &RefCell<State>) -> Result<(), SourceError> {
     let Some((id, token)) = state.borrow().witness.clone() else {
         return Ok(());
     };
@@ -123,11 +128,12 @@ pub async fn notice_restore(source: &Source, state: &RefCell<State>) -> Result<(
         tracing::warn!(
             "the database has lost the result of row {id:?}, as after a restore; `billing-worker reconcile --source` lists all differences"
         );
-        ensure!(
-            state.lost.len() + lost.len() <= LOST_MAX,
-            "the database has lost more than {LOST_MAX} paid rows: repair it, then delete {}",
-            source.state_file.display()
-        );
+        if state.lost.len() + lost.len() > LOST_MAX {
+            return Err(SourceError::Other(anyhow!(
+                "the database has lost more than {LOST_MAX} paid rows: repair it, then delete {}",
+                source.state_file.display()
+            )));
+        }
         for (id, debt) in lost {
             let problem =
                 format!("the ledger has received {debt} for it, but the database has lost the row");
@@ -136,7 +142,7 @@ pub async fn notice_restore(source: &Source, state: &RefCell<State>) -> Result<(
         }
     }
     state.witness.take_if(|witness| *witness == (id, token));
-    state.write(&source.state_file)
+    Ok(state.write(&source.state_file)?)
 }
 
 /// Returns the lost payments up to the audit record `last`, and whether any paid invoice that it
@@ -145,7 +151,7 @@ pub async fn notice_restore(source: &Source, state: &RefCell<State>) -> Result<(
 async fn search_backwards(
     source: &Source,
     mut last: u64,
-) -> Result<(BTreeMap<String, Debt>, bool)> {
+) -> Result<(BTreeMap<String, Debt>, bool), SourceError> {
     let (mut lost, mut has_paid_rows) = (BTreeMap::new(), false);
     while last > 0 && lost.len() <= LOST_MAX {
         let first = last.saturating_sub(AUDIT_RECORDS_PER_READ) + 1;

@@ -4,6 +4,7 @@
 //! ledger. It is called by `scan.rs` for all rows, by `row_check.rs` before a charge, and by
 //! `write_back.rs` before a result is written. `lost.rs` notices a restore of the database.
 
+pub(crate) mod error;
 mod health;
 pub(crate) mod ledger;
 mod lost;
@@ -21,8 +22,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Result, bail};
-use billing_client::Client;
+use anyhow::bail;
+use billing_client::{Client, is_denied};
 use billing_core::LedgerId;
 use billing_gate::Gate;
 use billing_source::{Config, Debt, Row, Survey};
@@ -30,9 +31,10 @@ use billing_source::{Config, Debt, Row, Survey};
 use crate::admission::{Barred, barred, other_ledger};
 use crate::run::{Ending, Run, RunOptions};
 use crate::stop::StopSignal;
+use error::SourceError;
 pub use health::Health;
 use health::Job;
-use registration::NameTaken;
+
 use row_check::RowCheck;
 pub use rows::report;
 use rows::{Planned, Rows};
@@ -49,7 +51,7 @@ const ROUNDS_MAX: usize = 4;
 
 /// Decides whether the worker may charge under a new mapping. It gets the totals of the due rows, as
 /// lines for the operator. After an error the worker submits nothing, and fails with that error.
-pub type Confirm = Box<dyn FnOnce(&str) -> Result<()> + Send>;
+pub type Confirm = Box<dyn FnOnce(&str) -> anyhow::Result<()> + Send>;
 
 /// The database from which a worker charges.
 #[non_exhaustive]
@@ -107,7 +109,7 @@ impl Source {
         ledger_id: Option<LedgerId>,
         has_payers: bool,
         health: Arc<Health>,
-    ) -> Result<Arc<Source>> {
+    ) -> anyhow::Result<Arc<Source>> {
         if let Some(question) = options.config.questions().first() {
             bail!(
                 "nothing was submitted: the --source file has open questions. Answer each in the file, and delete it from `questions`. The first: {question}"
@@ -134,7 +136,7 @@ impl Source {
         Ok(Arc::new(source))
     }
 
-    fn read_state(&self) -> Result<State> {
+    fn read_state(&self) -> anyhow::Result<State> {
         let mapping = format!("live={} {}", self.gate.is_live(), self.database.mapping());
         State::read(&self.state_file, mapping, self.client.env().clock.wall_ms())
     }
@@ -144,7 +146,7 @@ impl Source {
         self.state_file.parent().unwrap_or(&self.state_file)
     }
 
-    async fn confirm(&self, confirm: Confirm) -> Result<()> {
+    async fn confirm(&self, confirm: Confirm) -> anyhow::Result<()> {
         let mut state = self.read_state()?;
         if state.confirmed {
             for warning in self.database.warnings().await? {
@@ -175,7 +177,7 @@ impl Source {
     }
 
     /// Runs the charges beside the scans and the write-back, and then writes the last results.
-    pub async fn run(self: &Arc<Self>, run: Run, mut stop: StopSignal) -> Result<Ending> {
+    pub async fn run(self: &Arc<Self>, run: Run, mut stop: StopSignal) -> anyhow::Result<Ending> {
         let barred = tokio::select! {
             barred = run.wait_for_cluster() => barred?,
             () = stop.received() => return Ok(Ending::Stopped),
@@ -188,12 +190,12 @@ impl Source {
         self.database.create_tables().await?;
         self.database.check_writable().await?;
         match self.charge_rows(run, stop).await {
-            Err(error) => Ok(Ending::Refused(error.downcast::<NameTaken>()?.to_string())),
-            ending => ending,
+            Err(SourceError::NameTaken(taken)) => Ok(Ending::Refused(taken.to_string())),
+            ending => Ok(ending?),
         }
     }
 
-    async fn charge_rows(&self, run: Run, mut stop: StopSignal) -> Result<Ending> {
+    async fn charge_rows(&self, run: Run, mut stop: StopSignal) -> Result<Ending, SourceError> {
         let write_back = WriteBack::new(self, self.read_state()?);
         // With --until-empty, a run that began before the first scan would end at once.
         tokio::select! {
@@ -231,7 +233,7 @@ impl Source {
         run: &Run,
         write_back: &WriteBack<'_>,
         stop: StopSignal,
-    ) -> Result<Ending> {
+    ) -> Result<Ending, SourceError> {
         let write = |patience| self.retry(Job::WriteBack, patience, || write_back.catch_up());
         let clock = &self.client.env().clock;
         let scans = async {
@@ -248,7 +250,7 @@ impl Source {
                 clock.sleep(write_back::PAUSE).await;
             }
         };
-        let ending: Result<Ending> = tokio::select! {
+        let ending: Result<Ending, SourceError> = tokio::select! {
             ending = run.run(stop) => Ok(ending?),
             failed = scans => failed,
             failed = writes => failed,
@@ -277,24 +279,27 @@ impl Source {
         &self,
         write_back: &WriteBack<'_>,
         kind: ScanKind,
-    ) -> Result<Duration> {
+    ) -> Result<Duration, SourceError> {
         let pause = self.retry(Job::Scan, self.patience(), || self.scan(write_back, kind));
         Ok(pause.await?.max(self.poll))
     }
 
     /// Repeats `step` until it succeeds, is denied, or has failed for `patience`. Leaves it undone
     /// while the worker is barred, which the run reports.
-    async fn retry<T: Default, F: Future<Output = Result<T>>>(
+    async fn retry<T: Default, F: Future<Output = Result<T, SourceError>>>(
         &self,
         job: Job,
         patience: Option<Duration>,
         step: impl Fn() -> F,
-    ) -> Result<T> {
+    ) -> Result<T, SourceError> {
         let clock = &self.client.env().clock;
         let mut failing_since = None;
         loop {
             let result = step().await;
-            let barred = result.as_ref().err().and_then(|error| error.downcast_ref());
+            let barred = match &result {
+                Err(SourceError::Barred(barred)) => Some(barred),
+                _ => None,
+            };
             self.health.record_barred(job, barred);
             if barred.is_some() {
                 return Ok(T::default());
@@ -306,10 +311,14 @@ impl Source {
             };
             let now = clock.monotonic();
             let failing_for = now.since(*failing_since.get_or_insert(now));
-            let denied = error.downcast_ref().is_some_and(billing_client::is_denied);
-            let is_final = denied || error.is::<NameTaken>();
+            let is_final = match &error {
+                SourceError::NameTaken(_) => return Err(error),
+                SourceError::Cluster(failure) => is_denied(failure),
+                SourceError::Barred(_) | SourceError::Database(_) | SourceError::Other(_) => false,
+            };
+            let error = anyhow::Error::from(error);
             if is_final || patience.is_some_and(|patience| failing_for >= patience) {
-                return Err(error.context(job.failure()));
+                return Err(SourceError::Other(error.context(job.failure())));
             }
             tracing::warn!("{}; trying again: {error:#}", job.failure());
             clock.sleep(FAILED_PAUSE).await;
@@ -329,7 +338,7 @@ impl Source {
 
     /// Fails with [`Barred`] unless the worker may change the ledger and the database. Call it
     /// between reading the ledger and acting on it: the cluster may have been restored meanwhile.
-    async fn check_admitted(&self) -> Result<()> {
+    async fn check_admitted(&self) -> Result<(), SourceError> {
         if let Some(expected) = &self.ledger_id
             && other_ledger(&self.client, expected).await?.is_some()
         {
@@ -342,7 +351,7 @@ impl Source {
     }
 
     /// As [`Rows::follow`].
-    async fn follow(&self, ids: &[&str]) -> Result<(Vec<Planned>, bool)> {
+    async fn follow(&self, ids: &[&str]) -> Result<(Vec<Planned>, bool), SourceError> {
         let (plans, has_changed) = self.rows().follow(ids).await?;
         self.has_changed.fetch_or(has_changed, Ordering::Relaxed);
         Ok((plans, has_changed))

@@ -4,25 +4,15 @@
 use std::path::Path;
 use std::pin::pin;
 
-use anyhow::Result;
 use billing_client::{Client, v1};
 use billing_core::release::DEBTS;
 use billing_source::{RowState, Source};
 use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
 
+use super::error::{NameTaken, SourceError};
 use super::ledger::StatedInvoice;
 use super::rows::{Planned, Rows, UNFINISHED, fingerprint};
-
-/// The ledger knows the name of this source as that of other rows.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "the ledger knows the source {name:?} with another database or query. Are these other invoices, as of a second seller? Set `name` in billing.toml to a new one, and if this file has charged before, add former_name = {name:?}. Are they the same invoices, after a move or an edit? Add fingerprints = [{fingerprint:?}]"
-)]
-pub struct NameTaken {
-    name: String,
-    fingerprint: String,
-}
 
 /// What a worker remembers of its registration, so that an edited query keeps the name.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -48,7 +38,7 @@ pub async fn register(
     source: &Source,
     state_file: &Path,
     before: &Option<Registered>,
-) -> Result<Option<Registered>> {
+) -> Result<Option<Registered>, SourceError> {
     let (ledger, name) = (client.ledger(false).await?, source.source_name());
     if ledger.release < DEBTS {
         return Ok(before.clone());
@@ -83,7 +73,7 @@ pub async fn register(
 
 /// Whether the query omits the row of an unfinished invoice. After an edit from `seller = 1` to
 /// `seller = 2`, the first seller's open 40 look voided, and the worker would cancel them.
-async fn hides_invoices(client: &Client, source: &Source) -> Result<bool> {
+async fn hides_invoices(client: &Client, source: &Source) -> Result<bool, SourceError> {
     let is_hidden = |Planned { ledger, row, .. }: &Planned| {
         let is_open = |invoice: &StatedInvoice| {
             invoice.source_name() == source.source_name() && !invoice.facts.row_closed

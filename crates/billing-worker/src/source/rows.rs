@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::Result;
 use billing_client::v1;
 use billing_client::{Client, Failure, Rejection};
 use billing_core::ledger::ROW_CLOSED;
@@ -13,6 +12,7 @@ use billing_source::{BATCH_ROWS, Row, Source};
 use futures::{Stream, StreamExt, TryStreamExt};
 use ring::digest::{SHA256, digest};
 
+use super::error::SourceError;
 use super::ledger::InLedger;
 use super::plan::{Question, Setup, Step, open_row_report, plan};
 use super::released;
@@ -69,7 +69,7 @@ pub async fn submit(
     client: &Client,
     database: &Source,
     rows: impl IntoIterator<Item = Row>,
-) -> Result<Vec<String>> {
+) -> Result<Vec<String>, SourceError> {
     let (mut ids, mut reports) = (Vec::new(), Vec::new());
     for mut row in rows.into_iter().filter(|it| it.owed && it.hold.is_none()) {
         database.add_counted(&mut row).await?;
@@ -85,7 +85,12 @@ pub async fn submit(
 
 /// Brings these invoices in step with their rows, also while charges are not allowed. `live`: the
 /// provider account has real money.
-pub async fn report(client: &Client, database: &Source, live: bool, ids: &[&str]) -> Result<()> {
+pub async fn report(
+    client: &Client,
+    database: &Source,
+    live: bool,
+    ids: &[&str],
+) -> anyhow::Result<()> {
     for ids in ids.chunks(BATCH_ROWS) {
         Rows::new(client, database, live).follow(ids).await?;
     }
@@ -127,7 +132,7 @@ impl<'a> Rows<'a> {
     }
 
     /// In the order of `ids`.
-    pub async fn read_ledger(&self, ids: &[&str]) -> Result<Vec<InLedger>> {
+    pub async fn read_ledger(&self, ids: &[&str]) -> Result<Vec<InLedger>, SourceError> {
         let found = self.client.get_balances(ids, false).await?.into_iter();
         Ok(Vec::from_iter(found.map(|it| {
             it.map_or(InLedger::Nothing, |it| in_ledger(it).1)
@@ -135,7 +140,7 @@ impl<'a> Rows<'a> {
     }
 
     /// One plan for each of these rows. Those with an unusable id come last.
-    pub async fn plan_rows(&self, rows: Vec<Row>) -> Result<Vec<Planned>> {
+    pub async fn plan_rows(&self, rows: Vec<Row>) -> Result<Vec<Planned>, SourceError> {
         let needs = |row: &Row| InvoiceId::new(&row.id).map_or(u32::MAX, |id| id.min_release());
         let mut release = BALANCES;
         if rows.iter().any(|row| needs(row) == DEBTS) {
@@ -162,7 +167,7 @@ impl<'a> Rows<'a> {
         Ok(plans)
     }
 
-    pub async fn plan_ids(&self, ids: &[impl AsRef<str>]) -> Result<Vec<Planned>> {
+    pub async fn plan_ids(&self, ids: &[impl AsRef<str>]) -> Result<Vec<Planned>, SourceError> {
         let ids: Vec<_> = ids.iter().map(AsRef::as_ref).collect();
         let invoices = self.read_ledger(&ids).await?;
         let invoices = BTreeMap::from_iter(ids.into_iter().map(String::from).zip(invoices));
@@ -173,7 +178,7 @@ impl<'a> Rows<'a> {
     pub fn plan_listed(
         self,
         status: InvoiceStatus,
-    ) -> impl Stream<Item = Result<Vec<Planned>>> + Send + 'a {
+    ) -> impl Stream<Item = Result<Vec<Planned>, SourceError>> + Send + 'a {
         let mut request = v1::ListBalancesRequest::default();
         let list = request.list.get_or_insert_default();
         list.set_status(status.into());
@@ -188,7 +193,10 @@ impl<'a> Rows<'a> {
     }
 
     /// Reads the rows after their invoices, so that no report rests on an older row.
-    async fn plan_invoices(&self, invoices: BTreeMap<String, InLedger>) -> Result<Vec<Planned>> {
+    async fn plan_invoices(
+        &self,
+        invoices: BTreeMap<String, InLedger>,
+    ) -> Result<Vec<Planned>, SourceError> {
         let ids: Vec<_> = invoices.keys().map(String::as_str).collect();
         let rows = self.database.rows(&ids).await?.into_iter();
         let mut rows: BTreeMap<_, _> = rows.map(|row| (row.id.clone(), row)).collect();
@@ -200,7 +208,11 @@ impl<'a> Rows<'a> {
         Ok(plans)
     }
 
-    async fn plan_one(mut self, mut ledger: InLedger, mut row: Row) -> Result<Planned> {
+    async fn plan_one(
+        mut self,
+        mut ledger: InLedger,
+        mut row: Row,
+    ) -> Result<Planned, SourceError> {
         if let (InLedger::Stated(invoice), true) = (&mut ledger, row.owed) {
             released::read_cancellation(self.client, &row.id, invoice).await?;
         }
@@ -245,7 +257,7 @@ impl<'a> Rows<'a> {
 
     /// Changes the ledger until it is in step with these rows. Returns what remains to be done, and
     /// whether the ledger has changed.
-    pub async fn follow(mut self, ids: &[&str]) -> Result<(Vec<Planned>, bool)> {
+    pub async fn follow(mut self, ids: &[&str]) -> Result<(Vec<Planned>, bool), SourceError> {
         let mut ids = Vec::from_iter(ids.iter().map(|id| (*id).to_owned()));
         let (mut done, mut has_changed, mut steps) = (Vec::new(), false, 0);
         while !ids.is_empty() {
@@ -261,7 +273,7 @@ impl<'a> Rows<'a> {
 
     /// Takes one step of each plan. A refused report becomes a question. Returns whether the ledger
     /// has changed.
-    pub async fn carry_out(&self, plans: &mut [Planned]) -> Result<bool> {
+    pub async fn carry_out(&self, plans: &mut [Planned]) -> Result<bool, SourceError> {
         let client = self.client;
         let needs_leave = self.is_worker && plans.iter().any(|it| it.step.changes_ledger());
         // The cluster may have been restored since the invoices were read.

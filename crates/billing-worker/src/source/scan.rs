@@ -5,7 +5,6 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::Result;
 use billing_core::InvoiceStatus;
 use billing_core::money::grouped;
 use billing_core::rule;
@@ -14,6 +13,7 @@ use billing_source::{BATCH_ROWS, RowState};
 use futures::TryStreamExt;
 
 use super::Source;
+use super::error::SourceError;
 use super::lost::LostPayments;
 use super::plan::Step;
 use super::registration::register;
@@ -76,7 +76,7 @@ impl Source {
         &self,
         write_back: &WriteBack<'_>,
         kind: ScanKind,
-    ) -> Result<Duration> {
+    ) -> Result<Duration, SourceError> {
         let clock = &self.client.env().clock;
         let began = clock.monotonic();
         self.check_admitted().await?;
@@ -173,7 +173,11 @@ impl Source {
     }
 
     /// Takes the steps of invoices that the ledger has. Returns their plans afterwards.
-    async fn act(&self, plans: Vec<Planned>, write_back: &WriteBack<'_>) -> Result<Vec<Planned>> {
+    async fn act(
+        &self,
+        plans: Vec<Planned>,
+        write_back: &WriteBack<'_>,
+    ) -> Result<Vec<Planned>, SourceError> {
         // A charge between the two reads looks like a difference, so `follow` reads them again.
         let differs = |it: &Planned| it.step.changes_ledger() || matches!(it.step, Step::Ask(_));
         let (differing, mut plans): (Vec<_>, Vec<_>) = plans.into_iter().partition(differs);

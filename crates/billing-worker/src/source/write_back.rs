@@ -10,13 +10,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::anyhow;
 use billing_client::{AcquireOptions, FencingToken, v1};
 use billing_core::rule;
 use billing_source::{BATCH_ROWS, Row, Stage, Written};
 use futures::TryStreamExt;
 
 use super::Source;
+use super::error::SourceError;
 use super::ledger::{InLedger, history, is_payment};
 use super::lost::notice_restore;
 use super::plan::{Question, Step, plan};
@@ -105,7 +106,7 @@ impl<'a> WriteBack<'a> {
     }
 
     /// Writes all results up to the end of the audit log. Safe to cancel and to repeat.
-    pub async fn catch_up(&self) -> Result<()> {
+    pub async fn catch_up(&self) -> Result<(), SourceError> {
         // The log already has the results that these rows lacked.
         let suspects = self.suspects.borrow().clone();
         while self.unwritten() < UNWRITTEN_MAX && self.follow_audit_log().await? {}
@@ -119,24 +120,25 @@ impl<'a> WriteBack<'a> {
                 .await?;
             self.retry_due.set(false);
         }
-        ensure!(
-            unwritten.len().max(self.unwritten()) < UNWRITTEN_MAX,
-            "{UNWRITTEN_MAX} rows are locked or refuse their results"
-        );
+        if unwritten.len().max(self.unwritten()) >= UNWRITTEN_MAX {
+            return Err(anyhow!("{UNWRITTEN_MAX} rows are locked or refuse their results").into());
+        }
         self.write(&(&suspects - &unwritten), Cause::Vanished, Payments::new())
             .await?;
         self.suspects
             .borrow_mut()
             .retain(|id| !suspects.contains(id));
-        ensure!(
-            !self.is_refused(),
-            "the database has refused {REFUSED_IN_A_ROW_MAX} payments in a row"
-        );
+        if self.is_refused() {
+            return Err(anyhow!(
+                "the database has refused {REFUSED_IN_A_ROW_MAX} payments in a row"
+            )
+            .into());
+        }
         Ok(())
     }
 
     /// Handles the next audit records. Returns whether there may be more.
-    async fn follow_audit_log(&self) -> Result<bool> {
+    async fn follow_audit_log(&self) -> Result<bool, SourceError> {
         let from = self.state.borrow().audit_index;
         let mut records = pin!(
             self.source
@@ -179,7 +181,7 @@ impl<'a> WriteBack<'a> {
         ids: &BTreeSet<String>,
         cause: Cause,
         mut payments: Payments,
-    ) -> Result<()> {
+    ) -> Result<(), SourceError> {
         let (source, ids) = (self.source, Vec::from_iter(ids.iter().map(String::as_str)));
         for ids in ids.chunks(BATCH_ROWS) {
             source.check_admitted().await?;
@@ -197,14 +199,15 @@ impl<'a> WriteBack<'a> {
             unwritten.retain(|id| ids.binary_search(&id.as_str()).is_err());
             unwritten.extend(missed);
         }
-        match cause == Cause::Changed || ids.is_empty() {
-            true => Ok(()),
-            false => self.state.borrow().write(&source.state_file),
+        // After new audit records, the caller saves the state together with its position.
+        if cause != Cause::Changed && !ids.is_empty() {
+            self.state.borrow().write(&source.state_file)?;
         }
+        Ok(())
     }
 
     /// Reports new payments without a row. The application may have archived that of an older one.
-    async fn report_gone(&self, ids: &[&str], payments: &Payments) -> Result<()> {
+    async fn report_gone(&self, ids: &[&str], payments: &Payments) -> Result<(), SourceError> {
         let mut gone = Vec::new();
         for ((id, _), at_ms) in payments {
             let state = self.state.borrow();
@@ -226,7 +229,7 @@ impl<'a> WriteBack<'a> {
         rows: Vec<Row>,
         cause: Cause,
         payments: &mut Payments,
-    ) -> Result<Vec<String>> {
+    ) -> Result<Vec<String>, SourceError> {
         let source = self.source;
         let ids: Vec<_> = rows.iter().map(|row| &*row.id).collect();
         let (token, invoices) = self.read_under_lease(&ids).await?;
@@ -312,7 +315,7 @@ impl<'a> WriteBack<'a> {
 
     /// Tells the ledger about rows that have not taken a new payment, and about rows that may end
     /// a review.
-    async fn report_rows(&self, ids: &[&str]) -> Result<()> {
+    async fn report_rows(&self, ids: &[&str]) -> Result<(), SourceError> {
         let (plans, has_changed) = self.source.follow(ids).await?;
         // The new result of a changed invoice follows at once.
         self.has_more.set(has_changed || self.has_more.get());
@@ -326,7 +329,10 @@ impl<'a> WriteBack<'a> {
         Ok(())
     }
 
-    async fn read_under_lease(&self, ids: &[&str]) -> Result<(FencingToken, Vec<InLedger>)> {
+    async fn read_under_lease(
+        &self,
+        ids: &[&str],
+    ) -> Result<(FencingToken, Vec<InLedger>), SourceError> {
         let Source {
             client, options, ..
         } = self.source;
@@ -335,10 +341,9 @@ impl<'a> WriteBack<'a> {
         let (token, recorded) = (lease.token(), self.source.rows().read_ledger(ids).await?);
         self.source.check_admitted().await?;
         // The cluster's answer proves that the lease outlasted the reads. No clock is trusted.
-        ensure!(
-            lease.release().await?,
-            "the lease on {LEASE_ID} ended early"
-        );
+        if !lease.release().await? {
+            return Err(anyhow!("the lease on {LEASE_ID} ended early").into());
+        }
         Ok((token, recorded))
     }
 }

@@ -1,0 +1,35 @@
+//! Why a scan or a write-back has failed. The worker treats each cause in its own way.
+
+use billing_client::Failure;
+
+use crate::admission::Barred;
+
+/// Why the worker could not bring the ledger and the database in step.
+#[derive(Debug, thiserror::Error)]
+pub enum SourceError {
+    /// The worker may change nothing at present. It leaves the job undone, and that is no failure.
+    #[error(transparent)]
+    Barred(#[from] Barred),
+    /// Only an operator can end this, so the run ends.
+    #[error(transparent)]
+    NameTaken(#[from] NameTaken),
+    /// The worker tries again, unless the cluster has denied it access.
+    #[error(transparent)]
+    Cluster(#[from] Failure),
+    /// The worker tries again.
+    #[error(transparent)]
+    Database(#[from] billing_source::Error),
+    /// Any other cause, such as a state file that cannot be written. Only people read it.
+    #[error(transparent)]
+    Other(#[from] anyhow::Error),
+}
+
+/// The ledger has registered the name of this source for another database or query.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the ledger knows the source {name:?} with another database or query. Are these other invoices, as of a second seller? Set `name` in billing.toml to a new one, and if this file has charged before, add former_name = {name:?}. Are they the same invoices, after a move or an edit? Add fingerprints = [{fingerprint:?}]"
+)]
+pub struct NameTaken {
+    pub(super) name: String,
+    pub(super) fingerprint: String,
+}
