@@ -1,4 +1,9 @@
-//! An invoice together with its balance, and the facts that follow from both.
+//! An invoice as `billingctl` and the web UI show it, and what follows from its balance for their
+//! texts and forms.
+//!
+//! [`InvoiceState`] keeps the node's messages, because those programs print them field by field,
+//! even values that only a newer node knows. The worker decides from
+//! [`crate::facts::InvoiceFacts`].
 
 use std::ops::Deref;
 
@@ -10,7 +15,8 @@ use crate::{
     text::money,
 };
 
-/// Only a worker can ask the provider which method that is.
+/// The words for the customer's default payment method. Only a worker can ask the provider which
+/// method that is.
 pub const DEFAULT_METHOD: &str = "the customer's present default at the provider";
 
 /// An invoice with its balance. It dereferences to the answer of `GetInvoice`.
@@ -82,24 +88,25 @@ impl Deref for InvoiceState {
 }
 
 impl InvoiceState {
-    /// False for an id that was only leased, or named by a payment.
+    /// Whether the invoice's debt is stated. False for an id that was only leased, or named by a
+    /// payment.
     pub fn is_submitted(&self) -> bool {
         !self.customer_id().is_empty()
     }
 
-    /// Empty if the invoice was never submitted.
+    /// Returns the customer's id. Empty if the invoice was never submitted.
     pub fn customer_id(&self) -> &str {
         self.invoice.as_ref().map_or("", |bill| &bill.customer_id)
     }
 
-    /// The invoice's currency, or else that of its first entry. May be empty.
+    /// Returns the invoice's currency, or else that of its first entry. May be empty.
     pub fn currency(&self) -> &str {
         let own = self.invoice.iter().map(|bill| &bill.currency);
         let mut all = own.chain(self.entries().iter().map(|entry| &entry.currency));
         all.find(|code| !code.is_empty()).map_or("", |code| code)
     }
 
-    /// Minor units of the invoice's currency as `362.63 EUR`. Empty for zero.
+    /// Formats minor units of the invoice's currency as `362.63 EUR`. Empty for zero.
     pub fn money(&self, minor: i64) -> String {
         match minor {
             ..=0 => String::new(),
@@ -107,7 +114,7 @@ impl InvoiceState {
         }
     }
 
-    /// The payment method that an application has named for the next attempt.
+    /// Returns the payment method that an application has named for the next attempt.
     pub fn named_method(&self) -> Option<&str> {
         Some(self.order.as_ref()?.payment_method.as_str()).filter(|it| !it.is_empty())
     }
@@ -117,7 +124,7 @@ impl InvoiceState {
         self.owner == i32::from(v1::Owner::Api) && self.order.is_none()
     }
 
-    /// The payment method of a retry, in words.
+    /// Says in words which payment method a retry would charge.
     pub fn retry_method(&self) -> String {
         match self.named_method() {
             Some(method) => format!("{method}, which the application named"),
@@ -128,12 +135,12 @@ impl InvoiceState {
         }
     }
 
-    /// The submitted amount.
+    /// Returns the submitted amount, or 0.
     pub fn amount_minor(&self) -> i64 {
         self.invoice.as_ref().map_or(0, |bill| bill.amount_minor)
     }
 
-    /// What remains to be paid.
+    /// Returns what remains to be paid. Without a balance that is all or nothing.
     pub fn open_minor(&self) -> i64 {
         match &self.balance {
             Some(balance) => balance.due_minor,
@@ -142,7 +149,7 @@ impl InvoiceState {
         }
     }
 
-    /// What remains to be paid, or would remain if the invoice had not been cancelled.
+    /// Returns what remains to be paid, or would remain if the invoice had not been cancelled.
     pub fn uncancelled_minor(&self) -> i64 {
         let is_cancelled = self.status() == InvoiceStatus::Cancelled
             || (self.is_withdrawn() && !self.attempt_outdated);
@@ -155,35 +162,36 @@ impl InvoiceState {
         }
     }
 
-    /// The sum that the customer still owes, plus the gap that a restore has left.
+    /// Returns what the customer still owes, plus the gap: the part of the debt whose transfer or
+    /// credit note a restore has lost.
     pub fn uncovered_minor(&self) -> i64 {
         self.open_minor() + self.sum(|it| it.gap_minor)
     }
 
-    /// One sum of the balance. Zero if the node sends none.
+    /// Returns one sum of the balance. Zero if the node sends none.
     pub fn sum(&self, field: fn(&v1::Balance) -> i64) -> i64 {
         self.balance.as_ref().map_or(0, field)
     }
 
-    /// The oldest first.
+    /// Returns all entries of the balance, the oldest first.
     pub fn entries(&self) -> &[v1::Entry] {
         self.balance.as_ref().map_or(&[], |it| &it.entries)
     }
 
-    /// The payments and transfers that count, the oldest first.
+    /// Returns the payments and transfers that count, the oldest first.
     pub fn receipts(&self) -> impl DoubleEndedIterator<Item = &v1::Entry> {
         let entries = self.entries().iter();
         entries.filter(|entry| is_receipt(entry) && !entry.struck)
     }
 
-    /// When the newest payment or transfer was made. None: there is none, or an earlier release
-    /// recorded it.
+    /// Returns when the newest payment or transfer was made. `None`: there is none, or an earlier
+    /// release recorded it.
     pub fn payment_date(&self) -> Option<Timestamp> {
         let dates = self.receipts().filter_map(|entry| entry.at);
         dates.max_by_key(|at| (at.seconds, at.nanos))
     }
 
-    /// The part of a payment that no refund, dispute or split has taken.
+    /// Returns the part of a payment that no refund, dispute or split has taken.
     pub fn kept_minor(&self, payment: &v1::Entry) -> i64 {
         let entries = self.entries().iter();
         let back = entries.filter(|entry| !entry.struck && entry.payment_id == payment.entry_id);
@@ -191,8 +199,9 @@ impl InvoiceState {
         back.fold(own, |kept, entry| kept.saturating_sub(entry.amount_minor))
     }
 
-    /// The payment to refund for this step, and the amount. If 50 are too much and no payment has
-    /// more than 30 left, that is 30. The next step names the other 20.
+    /// Returns the payment that can cover the most of this step's refund, and that amount. For
+    /// example, if 50 are too much and no payment has more than 30 left, that is 30. The next step
+    /// then names the other 20.
     pub fn refund_for<'a>(&'a self, step: &'a v1::NextStep) -> (&'a str, i64) {
         let part = |it: &v1::Entry| self.kept_minor(it).min(step.amount_minor);
         let receipts = self.receipts().filter(|it| it.currency == self.currency());
@@ -202,21 +211,24 @@ impl InvoiceState {
         }
     }
 
-    /// What a confirmation of this step's payment would keep, if that is only a part of it. We
-    /// charged 90 and the row asks for 2, so that is 88.
+    /// Returns the overpayment that the merchant would keep by confirming this step's payment, if
+    /// that is only a part of the payment. For example, we charged 90 and the row asks for 2, so
+    /// that is 88.
     pub fn partial_excess(&self, step: &v1::NextStep) -> Option<i64> {
         let excess = self.sum(|it| it.paid_minor - it.refunded_minor - it.owed_minor);
         (1..step.amount_minor).contains(&excess).then_some(excess)
     }
 
-    /// Whether a refund by hand must wait for disputes. A card and a transfer have each paid 80. If
-    /// the transfer goes back and the bank then takes the card's 80, nothing is paid.
+    /// Whether a bank can still take back one of the payments, so that a refund by hand must wait.
+    /// For example, a card and a transfer have each paid 80. If the merchant returns the transfer
+    /// and the bank then takes the card's 80, nothing is paid.
     pub fn may_lose_payment(&self) -> bool {
         self.receipts().any(|it| self.is_at_stripe(&it.entry_id))
     }
 
-    /// Whether the application may have stated only the rest of a debt. After a deposit of 50, a
-    /// job's first call asks for the other 30, or repeats that after a restore. Nothing is too much.
+    /// Whether the application may have stated only the rest of a debt, so that a seeming
+    /// overpayment is none. For example, after a deposit of 50 a job's first call asks for the
+    /// other 30, or repeats that after a restore.
     pub fn may_be_rest(&self) -> bool {
         self.owner == i32::from(v1::Owner::Api)
             && self.revision == 1
@@ -224,15 +236,17 @@ impl InvoiceState {
             && self.receipts().any(|it| !it.own)
     }
 
-    /// The newest transfer or credit note that counts. Only such an entry can have a mistyped
-    /// invoice id. If our payment of 80 were struck, a worker would take 80 again.
+    /// Returns the newest transfer or credit note that counts. Only such an entry can have a
+    /// mistyped invoice id, so only it is offered for a strike. If our payment of 80 were struck, a
+    /// worker would take 80 again.
     pub fn last_typed_entry(&self) -> Option<&v1::Entry> {
         let is_typed = |kind| matches!(kind, EntryKind::Transfer | EntryKind::CreditNote);
         let mut entries = self.entries().iter();
         entries.rfind(|it| is_typed(it.kind()) && !it.struck)
     }
 
-    /// The attempts to charge. The ledger also gives a number to each payment from outside.
+    /// Returns the number of attempts to charge. The ledger's own count is higher, because it also
+    /// numbers each payment from outside.
     pub fn charge_attempts(&self) -> usize {
         let outside = self.entries().iter().filter(|it| is_receipt(it) && !it.own);
         (self.attempts as usize).saturating_sub(outside.count())
@@ -262,14 +276,14 @@ impl InvoiceState {
                 .is_none_or(|terms| matches!(&*terms.provider, "stripe" | "stripe-charges"))
     }
 
-    /// What an operator must do. None: nothing.
+    /// Returns what an operator must do. `None`: nothing.
     pub fn step(&self) -> Option<v1::NextStep> {
         let is_review = self.status() == InvoiceStatus::Review;
         let derived = || is_review.then(|| self.step_of_older_node());
         self.next_step.clone().or_else(derived)
     }
 
-    /// A node older than 0.4 names no step for a REVIEW.
+    /// Derives the step for a REVIEW from the entries, because a node older than 0.4 names none.
     fn step_of_older_node(&self) -> v1::NextStep {
         use NextStepKind::{CheckDispute, ConfirmOrStrike, ListPayment, Refund, ResolveAttempt};
         let is_foreign = |entry: &&v1::Entry| entry.currency != self.currency();
@@ -297,12 +311,12 @@ impl InvoiceState {
     }
 }
 
-/// Whether money came in by this entry.
+/// Whether the entry is a payment or a transfer.
 pub fn is_receipt(entry: &v1::Entry) -> bool {
     matches!(entry.kind(), EntryKind::Payment | EntryKind::Transfer)
 }
 
-/// `payment`, `credit note` and so on.
+/// Returns the kind in words: `payment`, `credit note` and so on.
 pub fn kind_name(kind: EntryKind) -> &'static str {
     match kind {
         EntryKind::Payment => "payment",
@@ -314,7 +328,7 @@ pub fn kind_name(kind: EntryKind) -> &'static str {
     }
 }
 
-/// The amount of an entry as `40.00 EUR`. Empty: it was never reported.
+/// Formats the amount of an entry as `40.00 EUR`. Empty: it was never reported.
 pub fn entry_amount(entry: &v1::Entry) -> String {
     match entry.amount_minor {
         ..=0 => String::new(),
@@ -322,7 +336,7 @@ pub fn entry_amount(entry: &v1::Entry) -> String {
     }
 }
 
-/// What is special about an entry, such as `of pi_1` and `struck`.
+/// Returns remarks on what is special about an entry, such as `of pi_1` and `test mode`.
 pub fn entry_remarks(entry: &v1::Entry) -> Vec<String> {
     let is_outside = entry.kind() == EntryKind::Payment && !entry.own;
     let of_payment = format!("of {}", entry.payment_id);

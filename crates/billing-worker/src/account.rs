@@ -14,6 +14,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(5);
 /// call. So an error ends after this time, which exceeds an invoice's first wait.
 const ERROR_STANDS_FOR: Duration = Duration::from_secs(90);
 
+/// Whether the provider refuses the worker's key or account at present.
 #[derive(Debug, Default)]
 pub struct AccountHealth {
     errors: AtomicU64,
@@ -25,10 +26,13 @@ impl AccountHealth {
         self.is_refused.load(Relaxed)
     }
 
+    /// Returns how often the provider has refused the key or the account.
     pub fn errors(&self) -> u64 {
         self.errors.load(Relaxed)
     }
 
+    /// Counts a refusal by the provider, and marks the account as refused. Logs only the first in a
+    /// row.
     pub fn note_error(&self, why: &str) {
         self.errors.fetch_add(1, Relaxed);
         if !self.is_refused.swap(true, Relaxed) {
@@ -36,6 +40,7 @@ impl AccountHealth {
         }
     }
 
+    /// Marks the account as working again.
     pub fn clear(&self) {
         if self.is_refused.swap(false, Relaxed) {
             tracing::info!("the pause after an error of the account is over");

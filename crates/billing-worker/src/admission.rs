@@ -42,7 +42,8 @@ impl fmt::Display for Barred {
 
 impl std::error::Error for Barred {}
 
-/// `live`: the worker charges real money. `None`: it may work.
+/// Asks the cluster whether the worker may change anything, and returns why not. `None`: it may.
+/// `live`: the worker charges real money.
 pub async fn barred(client: &Client, live: bool) -> Result<Option<Barred>, Failure> {
     let ledger = client.ledger(false).await?;
     let waits = rule!(WorkerWaitsForAllowCharges);
@@ -55,7 +56,7 @@ pub async fn barred(client: &Client, live: bool) -> Result<Option<Barred>, Failu
     })
 }
 
-/// `None`: the cluster has the ledger `expected`. Otherwise, why the worker must leave it alone.
+/// Returns why the worker must leave the cluster alone, if its ledger is not `expected`.
 pub async fn other_ledger(client: &Client, expected: &LedgerId) -> Result<Option<String>, Failure> {
     let found = client.ledger(false).await?.ledger_id;
     Ok((found != expected.as_str())

@@ -22,12 +22,15 @@ const WRONG_PAYER_CODES: [&str; 2] = ["resource_missing", "payment_method_detach
 pub struct Charger {
     pub client: Client,
     pub gate: Arc<Gate>,
+    /// The invoices that wait for a payment method.
     pub without_payer: Arc<InvoicesWithoutPayer>,
+    /// Reads an invoice's row before its charge. `None`: the worker has no source.
     pub check: Option<Arc<dyn ChargeCheck>>,
 }
 
 /// What became of a leased invoice.
 pub enum Handled {
+    /// The gate has had the invoice, with this outcome.
     ByGate(Outcome),
     /// Nothing was sent, for this reason. The next holder of the lease tries again.
     Left(&'static str),
@@ -36,12 +39,18 @@ pub enum Handled {
 }
 
 impl Charger {
-    /// The table whose rows this worker checks. `None`: it has no source.
+    /// Returns the name of the source whose rows this worker checks. `None`: it has no source.
     pub fn source_name(&self) -> Option<&str> {
         self.check.as_ref().map(|check| check.source_name())
     }
 
-    /// `invoice` has the amount that is due. `order` must have been read under this lease.
+    /// Lets the gate begin or continue the attempt of a leased invoice, and logs the outcome. The
+    /// caller ends the lease, with [`end_lease`].
+    ///
+    /// `invoice` has the amount that is due. `order` is an application's request for the charge,
+    /// and must have been read under this lease. With an order the gate charges its payment method,
+    /// and otherwise the payer of the row or the configuration. An attempt in which the customer
+    /// was to pay is only brought to its end.
     pub async fn charge(
         &self,
         guard: &LeaseGuard,
@@ -88,7 +97,8 @@ impl Charger {
         Handled::ByGate(outcome)
     }
 
-    /// `None`: the source does not allow a charge.
+    /// Returns whom the gate should charge, after the source has checked the invoice's row. `None`:
+    /// the source does not allow a charge.
     pub async fn payer(&self, bill: &Bill, guard: &LeaseGuard) -> Option<PayerChoice> {
         match &self.check {
             Some(check) => check.check(bill, guard).await,
@@ -96,6 +106,8 @@ impl Charger {
         }
     }
 
+    /// Adds the invoice to those that wait for a payment method, or removes it, as the outcome
+    /// says.
     fn note_payer(&self, bill: Bill, outcome: &Outcome) {
         match outcome {
             Outcome::Postponed { .. } => self.without_payer.add(bill.invoice, bill.customer),
@@ -117,7 +129,8 @@ pub async fn end_lease(guard: LeaseGuard, outcome: &Outcome) {
     }
 }
 
-/// `took`: the time from the start of the charge until its outcome was recorded.
+/// Logs one line about the outcome. `took`: the time from the start of the charge until its outcome
+/// was recorded.
 fn log_outcome(invoice: &InvoiceId, outcome: &Outcome, took: Duration) {
     match outcome {
         Outcome::Charged {

@@ -7,10 +7,12 @@ use futures::future::BoxFuture;
 
 /// Compares a claimed invoice with its source, which may have changed since the submission.
 pub trait ChargeCheck: Send + Sync {
-    /// The run claims the invoices of this source, beside those of none.
+    /// Returns the source's name. The run claims the invoices of this source, and those without
+    /// one.
     fn source_name(&self) -> &str;
 
-    /// `None`: the run sends nothing and releases the lease.
+    /// Returns whom the gate should charge for the leased invoice. `None`: the run sends nothing
+    /// and releases the lease.
     fn check<'a>(
         &'a self,
         bill: &'a Bill,

@@ -53,6 +53,8 @@ impl Closer {
         }
     }
 
+    /// Keeps cancelling the provider objects that the ledger lists as no longer needed. Never
+    /// returns.
     pub async fn run(&self) -> Infallible {
         loop {
             self.client.env().clock.sleep(POLL_EVERY).await;
@@ -62,8 +64,8 @@ impl Closer {
         }
     }
 
-    /// Whether each listed object was tried, and none was closed since the last call. The invoice of
-    /// a closed object may be due.
+    /// Whether each listed object was tried, and none was closed since the last call. The invoice
+    /// of a closed object may be due.
     pub async fn is_done(&self) -> Result<bool, Failure> {
         self.round().await?;
         Ok(!self.has_worked.swap(false, Ordering::Relaxed))

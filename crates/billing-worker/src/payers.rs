@@ -30,8 +30,8 @@ const COLUMNS: [Column; 4] = [
     Column::optional("mandate"),
 ];
 
-/// A table with the columns `customer_id`, `provider_customer` and `payment_method`. One of the last
-/// two may be empty: a test card belongs to no customer of the provider, and without a payment
+/// A table with the columns `customer_id`, `provider_customer` and `payment_method`. One of the
+/// last two may be empty: a test card belongs to no customer of the provider, and without a payment
 /// method the customer's default one is charged. The column `mandate` is optional.
 #[derive(Clone, Debug)]
 pub struct PayersFile {
@@ -50,6 +50,7 @@ fn version(path: &Path) -> Option<Version> {
 }
 
 impl PayersFile {
+    /// Notes the file's present version, and does not read it yet.
     pub fn new(path: impl Into<PathBuf>, options: Options) -> PayersFile {
         let path = path.into();
         let first_version = version(&path);
@@ -60,6 +61,7 @@ impl PayersFile {
         }
     }
 
+    /// Reads and parses the file. An error names the file.
     pub fn read(&self) -> Result<Payers> {
         let shown = self.path.display().to_string();
         let file = billing_sheets::open_file(&self.path);

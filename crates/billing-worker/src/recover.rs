@@ -1,5 +1,5 @@
-//! Brings a restored ledger up to date with the provider, and decides whether charges may be allowed.
-//! See docs/operate/backup.md.
+//! Brings a restored ledger up to date with the provider, and decides whether charges may be
+//! allowed. See docs/operate/backup.md.
 
 use std::fmt::{self, Display};
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::reconcile::{self, NextStep, Period, Report, Steps, now, reconcile};
 /// time show whether the key belongs to the right account.
 const OVERLAP_S: i64 = 86_400;
 
-/// What leaves no trace at the provider.
+/// The changes that a restore loses and that leave no trace at the provider.
 const CANNOT_KNOW: &[&str] = &[
     "corrections of an amount or a customer: repeat them first",
     "transfers and credit notes that were recorded by hand or over HTTP: record all of them again, or these amounts may be charged",
@@ -145,6 +145,7 @@ pub async fn recover(
     })
 }
 
+/// Returns each reason why charges must not be allowed yet, with the operator's next step.
 fn obstacles(report: &Report, again_in_s: Option<u64>) -> Vec<(String, NextStep)> {
     let mut obstacles = Vec::new();
     if let Some(in_s) = again_in_s {

@@ -31,8 +31,9 @@ const IDLE_MIN: Duration = Duration::from_millis(50);
 const FAILED_PAUSE: Duration = Duration::from_millis(500);
 /// The pause while the cluster or the provider refuses all charges.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
-/// How long the worker keeps the lease on an invoice that it may not charge. If it released the
-/// lease at once, its next claim would return the same invoice before all that are due later.
+/// How long the worker keeps the lease on an invoice that it may not charge: it sets that lease
+/// aside. If it released the lease at once, its next claim would return the same invoice before all
+/// that are due later.
 const SET_ASIDE_FOR: Duration = Duration::from_secs(60);
 /// When more leases are set aside, the oldest one is released.
 const SET_ASIDE_MAX: usize = 1_000;
@@ -72,14 +73,15 @@ pub enum Ending {
 }
 
 impl Ending {
-    /// The cluster does not accept the worker's certificate, token or roles.
+    /// Returns the ending for a cluster that does not accept the worker's certificate, token or
+    /// roles.
     fn denied(failure: &Failure) -> Ending {
         let status = billing_client::types::Status::from(failure.clone());
         Ending::Refused(status.message().to_owned())
     }
 }
 
-/// One charge run.
+/// A charge run: it claims due invoices under a session, and charges them.
 pub struct Run {
     charger: Charger,
     tally: Arc<Tally>,
@@ -149,8 +151,12 @@ enum NextStep {
 }
 
 impl Run {
-    /// The run ends if the cluster has another ledger than `ledger_id`. With `calls_only` it claims
-    /// no invoice.
+    /// Prepares a run, and sends nothing. The run ends if the cluster has another ledger than
+    /// `ledger_id`. With `calls_only` it claims no invoice.
+    ///
+    /// # Panics
+    ///
+    /// If `options.concurrency` is 0.
     pub fn new(
         charger: Charger,
         tally: Arc<Tally>,
@@ -270,7 +276,8 @@ impl Run {
         }
     }
 
-    /// Waits until the cluster has work for this worker. Returns what still bars it.
+    /// Waits until the cluster answers, is upgraded and allows charges. With `until_empty` it waits
+    /// only for a limited time. Returns what still bars the worker.
     pub(crate) async fn wait_for_cluster(&self) -> Result<Option<Barred>, Failure> {
         self.tally.enter(RunPhase::WaitingForCluster);
         let patience = self.options.until_empty.then_some(self.options.patience);
@@ -300,7 +307,8 @@ impl Run {
         }
     }
 
-    /// Retries for as long as it takes, or with `until_empty` for as long as `patience` says.
+    /// Opens a session. Retries until the cluster refuses for good, or with `until_empty` at most
+    /// for `patience`.
     async fn open_session(&self) -> Result<Session, Failure> {
         let clock = self.clock();
         let since = clock.monotonic();
@@ -330,7 +338,7 @@ impl Run {
         }
     }
 
-    /// Claims and charges under one session.
+    /// Claims and charges under one session, until the run ends or the session is lost.
     async fn work_under(
         &self,
         session: &Session,
@@ -350,15 +358,15 @@ impl Run {
             {
                 return SessionEnd::RunEnded(Ending::LimitReached);
             }
-            let room = self.room_for_claims(work);
+            let wanted = self.claims_wanted(work);
             // Few large claims are cheaper than many small ones.
-            let worth_it =
-                room * 2 > self.concurrency() || (room > 0 && self.options.limit.is_some());
-            if claim.is_none() && pause.is_none() && worth_it {
+            let should_claim =
+                wanted * 2 > self.concurrency() || (wanted > 0 && self.options.limit.is_some());
+            if claim.is_none() && pause.is_none() && should_claim {
                 let now = clock.monotonic();
                 work.set_aside
                     .retain(|(since, _)| now.since(*since) < SET_ASIDE_FOR);
-                let max = u32::try_from(room)
+                let max = u32::try_from(wanted)
                     .unwrap_or(u32::MAX)
                     .min(billing_core::limits::CLAIM_MAX.into());
                 claim = Some(Box::pin(self.claim(session, max)));
@@ -382,7 +390,7 @@ impl Run {
                     claim = None;
                     tokio::select! {
                         biased;
-                        next = self.after_claim(claimed, room, work) => next,
+                        next = self.after_claim(claimed, wanted, work) => next,
                         () = stop.received() => NextStep::End(Ending::Stopped),
                     }
                 }
@@ -400,7 +408,8 @@ impl Run {
         }
     }
 
-    /// The answer to a claim has no orders, so one read fetches them. No order changes under a lease.
+    /// Leases up to `max` due invoices, and reads their orders: the charge requests of
+    /// applications. The answer to a claim lacks those. No order changes under a lease.
     async fn claim(&self, session: &Session, max: u32) -> Result<Claimed, Failure> {
         let account = self.charger.gate.provider_account();
         let source = self.charger.source_name();
@@ -414,7 +423,8 @@ impl Run {
         })
     }
 
-    /// How many charges may run at the moment.
+    /// Returns how many charges may run at the moment. While the provider refuses the account, that
+    /// is one.
     fn concurrency(&self) -> usize {
         match self.tally.account.is_refused() {
             true => 1,
@@ -425,7 +435,7 @@ impl Run {
         }
     }
 
-    /// How many more charges may begin under the limit.
+    /// Returns how many more charges may begin under the limit.
     fn charges_left(&self, work: &Work) -> usize {
         if self.calls_only {
             return 0;
@@ -435,13 +445,14 @@ impl Run {
         self.options.limit.map_or(usize::MAX, left)
     }
 
-    /// How many more invoices the run may hold for its next charges.
-    fn room_for_claims(&self, work: &Work) -> usize {
+    /// Returns how many more invoices the run may hold for its next charges.
+    fn claims_wanted(&self, work: &Work) -> usize {
         self.concurrency()
             .min(self.charges_left(work))
             .saturating_sub(work.claimed.len())
     }
 
+    /// Spawns a task for each claimed invoice, as far as the concurrency and the limit allow.
     fn start_charges(&self, work: &mut Work) {
         while work.charges.len() < self.concurrency() && self.charges_left(work) > 0 {
             let Some((claimed, order)) = work.claimed.pop_front() else {
@@ -462,11 +473,12 @@ impl Run {
         }
     }
 
-    /// `room`: how many invoices the run could take.
+    /// Queues the claimed invoices, and returns what the run does next. `wanted`: how many invoices
+    /// the run could take.
     async fn after_claim(
         &self,
         claimed: Result<Claimed, Failure>,
-        room: usize,
+        wanted: usize,
         work: &mut Work,
     ) -> NextStep {
         let claimed = match claimed {
@@ -486,7 +498,7 @@ impl Run {
         };
         let count = claimed.invoices.len();
         work.claimed.extend(claimed.invoices);
-        // An application may wait for these.
+        // Invoices with an order come first, because an application may be waiting for them.
         let claimed_now = work.claimed.make_contiguous();
         claimed_now.sort_by_key(|(_, order)| order.is_none());
         let idle = work.charges.is_empty() && work.claimed.is_empty();
@@ -512,7 +524,7 @@ impl Run {
             }
             self.log_wait(work);
         }
-        if count > 0 && count >= room {
+        if count > 0 && count >= wanted {
             return NextStep::Continue;
         }
         let pause = match count {
@@ -522,7 +534,7 @@ impl Run {
         NextStep::Pause(pause.clamp(IDLE_MIN, IDLE_MAX))
     }
 
-    /// Tells an operator who expects the run to end why it does not.
+    /// Logs why a run with `--until-empty` or `--limit` has not ended, once after each charge.
     fn log_wait(&self, work: &mut Work) {
         let attempted = work.attempted;
         if work.wait_logged_after.replace(attempted) == Some(attempted) {
@@ -540,6 +552,7 @@ impl Run {
         }
     }
 
+    /// Counts the outcome of a charge, and returns what the run does next.
     fn after_charge(
         &self,
         finished: Result<FinishedCharge, JoinError>,
@@ -593,7 +606,7 @@ impl Run {
             Outcome::Refused(
                 rejection @ (Rejection::ChargesNotAllowed | Rejection::ProviderPaused { .. }),
             ) => self.after_refusal(&rejection),
-            // This ends without a command: the nodes compare their clocks again.
+            // This refusal ends without an operator, when the nodes compare their clocks again.
             Outcome::Refused(rejection @ Rejection::ClocksDisagree { .. }) => {
                 tracing::warn!(%rejection, "the cluster refuses all charges");
                 NextStep::Pause(REFUSED_PAUSE)
@@ -606,7 +619,8 @@ impl Run {
         }
     }
 
-    /// The cluster or the provider refuses all charges until an operator acts.
+    /// Returns what the run does when the cluster or the provider refuses all charges until an
+    /// operator acts. With `until_empty` it ends, and otherwise it pauses.
     fn after_refusal(&self, why: &impl Display) -> NextStep {
         tracing::warn!(%why, "all charges are refused");
         match self.options.until_empty {
@@ -615,8 +629,8 @@ impl Run {
         }
     }
 
-    /// Returns how an idle run ends, or `None` if an invoice may still become due within `patience`.
-    /// `set_aside`: how many leases this worker has set aside.
+    /// Returns how an idle run ends, or `None` if an invoice may still become due within
+    /// `patience`. `set_aside`: how many leases this worker has set aside.
     async fn ending(
         &self,
         next_due_in: Option<Duration>,
@@ -655,7 +669,7 @@ impl Run {
         Ok(Some(Ending::Unfinished { in_doubt }))
     }
 
-    /// Whether an invoice with this status is work for a run.
+    /// Whether any invoice with this status is work for a run.
     async fn any_invoice(&self, status: v1::InvoiceStatus) -> Result<bool, Failure> {
         let mut request = v1::ListBalancesRequest::default();
         request.list.get_or_insert_default().set_status(status);
@@ -676,8 +690,8 @@ impl Run {
         Ok(false)
     }
 
-    /// Waits for the charges that have begun, at most for `grace`. The rest stays in doubt, and
-    /// another worker continues it.
+    /// Waits for the charges that have begun, at most for `grace`. Unfinished ones stay in doubt,
+    /// and another worker continues them.
     async fn finish_charges(&self, work: &mut Work) {
         self.tally.enter(RunPhase::Ending);
         work.claimed.clear();

@@ -16,7 +16,8 @@ impl Stopper {
         (Stopper(sender), StopSignal(receiver))
     }
 
-    /// The run claims nothing more, finishes the charges that have begun, and releases its leases.
+    /// Asks the run to end. It claims nothing more, finishes the charges that have begun, and
+    /// releases its leases.
     pub fn stop(&self) {
         self.0.send_replace(true);
     }

@@ -55,6 +55,7 @@ pub struct Totals {
 }
 
 impl Tally {
+    /// Counts the outcome of a charge, and notes what it shows about the provider account.
     pub fn count(&self, outcome: &Outcome) {
         match outcome {
             Outcome::NotHandled { why, key_refused } if *key_refused => {
@@ -103,6 +104,7 @@ impl Tally {
         *self.phase.lock()
     }
 
+    /// Records the phase that the run is in from now on.
     pub(crate) fn enter(&self, phase: RunPhase) {
         *self.phase.lock() = phase;
     }

@@ -1,5 +1,5 @@
-//! Puts a whole worker together: client, gate, charge run, payers file, source and webhooks. Runs on
-//! the caller's runtime, and reads no flag and no terminal.
+//! Puts a whole worker together: client, gate, charge run, payers file, source and webhooks. Runs
+//! on the caller's runtime, and reads no flag and no terminal.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -30,15 +30,15 @@ pub struct InvoiceFacts {
     pub id: Option<InvoiceId>,
     /// `None`: the ledger does not know the id, or this version does not know the status.
     pub status: Option<InvoiceStatus>,
-    /// The debt as it was submitted or last corrected, before payments and credit notes. `None`: the
-    /// id was only leased, cancelled or named by a payment.
+    /// The debt as it was submitted or last corrected, before payments and credit notes. `None`:
+    /// the id was only leased, cancelled or named by a payment.
     pub bill: Option<Bill>,
     /// Who has stated the debt. `None`: nobody, or an owner that this version does not know.
     pub owner: Option<Owner>,
     /// 1 for the first statement of the debt, and one more for each correction. 0: not stated.
     pub revision: u32,
-    /// Whether the owner has named the bill's due date. `None`: the debt is not stated, or a version
-    /// before 0.4 has stored it.
+    /// Whether the owner has named the bill's due date. `None`: the debt is not stated, or a
+    /// version before 0.4 has stored it.
     pub has_due_date: Option<bool>,
     /// Set while entries, a hold or a cancellation wait for the first statement of the debt. It
     /// says from which owner and for which customer the ledger expects that statement.

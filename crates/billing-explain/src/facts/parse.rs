@@ -11,8 +11,8 @@ use serde::de::{DeserializeOwned, IntoDeserializer, value};
 
 use super::{AttemptFacts, DeclineFacts, EntryFacts, InvoiceFacts, OrderFacts};
 
-/// Replaces a currency that is not three letters, which no node sends. ISO 4217 has no such code, so
-/// it equals the currency of no call, row or payment.
+/// Replaces a currency that is not three letters, which no node sends. ISO 4217 has no such code,
+/// so it equals the currency of no call, row or payment.
 const NO_CURRENCY: &str = "ZZZ";
 
 impl From<v1::InvoiceBalance> for InvoiceFacts {

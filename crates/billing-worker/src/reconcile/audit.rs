@@ -37,7 +37,7 @@ pub struct Restore {
 }
 
 impl Restore {
-    /// None: there was no restore lately.
+    /// Searches the audit log backwards for the last restore. `None`: its newest records have none.
     pub async fn newest(client: &Client) -> anyhow::Result<Option<Restore>> {
         let oldest = record_from(client, 0)
             .await?
@@ -79,7 +79,8 @@ impl Restore {
         Ok(found)
     }
 
-    /// No payment that the provider dates before this Unix second was in the lost log.
+    /// Returns the Unix second from which the ledger may lack payments. No payment that the
+    /// provider dates earlier was in the log that the restore has lost.
     pub fn lost_since_s(&self) -> u64 {
         self.backup_s
             .unsigned_abs()
@@ -87,7 +88,8 @@ impl Restore {
     }
 }
 
-/// The earliest Unix second at which a period may begin.
+/// Returns the earliest Unix second at which a period may begin. The cluster has dropped the audit
+/// records before it.
 pub async fn earliest_since(client: &Client) -> anyhow::Result<i64> {
     let oldest = record_from(client, 0)
         .await?
@@ -103,7 +105,7 @@ pub struct AuditAnchor {
 }
 
 impl AuditAnchor {
-    /// The newest record.
+    /// Reads the newest record.
     pub async fn newest(client: &Client) -> anyhow::Result<AuditAnchor> {
         let record = last_record_where(client, |_| true).await?;
         Ok(AuditAnchor {
@@ -132,7 +134,8 @@ pub struct RecordedPayment {
 pub struct RecordedPayments(Vec<RecordedPayment>);
 
 impl RecordedPayments {
-    /// Fails if the audit log no longer reaches back to the start of the period.
+    /// Reads the payments from the audit log. Fails if the log no longer reaches back to the start
+    /// of the period.
     pub async fn read(client: &Client, period: Period, steps: &Steps) -> anyhow::Result<Self> {
         let since = period.since.as_second();
         let first = last_record_where(client, |second| second < since - CLOCK_STEP_S_MAX).await?;
@@ -187,16 +190,18 @@ impl RecordedPayments {
         Ok(RecordedPayments(payments.collect()))
     }
 
+    /// Returns the payments that the ledger recorded within the period.
     pub fn in_period(&self) -> impl Iterator<Item = &RecordedPayment> {
         self.0.iter().filter(|payment| payment.in_period)
     }
 
+    /// Returns the payment with this reference, if it was recorded for this invoice.
     pub fn get(&self, reference: &str, invoice: &InvoiceId) -> Option<&RecordedPayment> {
         let found = self.first_from(reference, invoice.as_str());
         found.filter(|payment| payment.invoice == *invoice)
     }
 
-    /// The invoice in the charge's metadata, or else the first one that records the charge.
+    /// Returns the invoice in the charge's metadata, or else the first one that records the charge.
     pub fn invoice_of(&self, charge: &ProviderCharge) -> Option<InvoiceId> {
         let recording = |reference| Some(self.first_from(reference, "")?.invoice.clone());
         let named = charge.invoice.clone();
@@ -205,6 +210,7 @@ impl RecordedPayments {
             .or_else(|| recording(charge.id.as_str()))
     }
 
+    /// Returns the first payment with this reference whose invoice id is `invoice` or a later one.
     fn first_from(&self, reference: &str, invoice: &str) -> Option<&RecordedPayment> {
         let position = self.0.partition_point(|payment| {
             (payment.reference.as_str(), payment.invoice.as_str()) < (reference, invoice)
@@ -219,7 +225,7 @@ fn second_of(record: &v1::AuditRecord) -> i64 {
     record.wall_time.map_or(0, |time| time.seconds)
 }
 
-/// The oldest record with this index or a higher one.
+/// Reads the oldest record with this index or a higher one.
 async fn record_from(client: &Client, index: u64) -> anyhow::Result<Option<v1::AuditRecord>> {
     Ok(pin!(client.read_audit_log(index, 1)).try_next().await?)
 }

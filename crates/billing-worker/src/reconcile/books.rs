@@ -21,7 +21,7 @@ const DISPUTE_LASTS_S: u64 = 180 * DAY_S;
 /// Charges that are looked up concurrently.
 const LOOK_UPS_MAX: usize = 16;
 
-/// What the provider showed while the lists were read.
+/// The provider's charges, refunds, disputes and unpaid objects, as it has listed them.
 pub struct Books {
     /// Each with the invoice to which it belongs. In order of that invoice, then of time.
     charges: Vec<(Option<InvoiceId>, NamedCharge)>,
@@ -145,7 +145,8 @@ impl Books {
         objects.dedup_by(|a, b| a.id == b.id);
     }
 
-    /// A charge with all of its refunds and disputes. None: it belongs to no invoice.
+    /// Looks up a charge from before the lists, with all of its refunds and disputes. `None`: it
+    /// belongs to no invoice.
     async fn older_charge(
         &self,
         (client, gate): (&Client, &Gate),
@@ -176,29 +177,33 @@ impl Books {
         Ok(Some((named, returns)))
     }
 
-    /// With repeats.
+    /// Returns the invoice of each charge and unpaid object. An invoice may come several times.
     pub fn invoices(&self) -> impl Iterator<Item = &InvoiceId> {
         let charged = self.charges.iter().flat_map(|(invoice, _)| invoice);
         charged.chain(self.objects.iter().map(|object| &object.invoice))
     }
 
-    /// The oldest first. None: the charges without an invoice.
+    /// Returns the charges of an invoice, the oldest first. For `None`, returns those without an
+    /// invoice.
     pub fn charges_of(&self, id: Option<&InvoiceId>) -> impl Iterator<Item = &NamedCharge> {
         let charges = equal_range(&self.charges, |(invoice, _)| invoice.as_ref().cmp(&id));
         charges.iter().map(|(_, charge)| charge)
     }
 
+    /// Returns the listed refunds and disputes of a charge.
     pub fn returns_of(&self, charge: &ProviderCharge) -> Vec<ProviderReturn> {
         let listed = equal_range(&self.returns, |returned| returned.charge.cmp(&charge.id));
         charge.own_returns(listed.to_vec())
     }
 
+    /// Returns the unpaid objects of an invoice.
     pub fn objects_of(&self, id: &InvoiceId) -> &[OpenObject] {
         equal_range(&self.objects, |object| object.invoice.cmp(id))
     }
 }
 
-/// The invoice to which a charge belongs. If it lists several, the gate chooses one of them.
+/// Returns the invoice to which a charge belongs. If the charge lists several, the gate chooses one
+/// of them.
 pub async fn invoice_of(
     (client, gate): (&Client, &Gate),
     charge: &mut NamedCharge,

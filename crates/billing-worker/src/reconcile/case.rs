@@ -48,7 +48,7 @@ pub struct Charge {
 }
 
 impl Charge {
-    /// The sum of its disputes in this state.
+    /// Returns the sum of the charge's disputes in this state.
     fn disputed(&self, state: ReturnState) -> u64 {
         let returns = self.returns.iter();
         returns
@@ -56,7 +56,8 @@ impl Charge {
             .fold(0, |sum, dispute| dispute.amount_minor.saturating_add(sum))
     }
 
-    /// What the merchant has, or may still get.
+    /// Returns what the merchant has of this charge, or may still get: its amount less refunds and
+    /// lost disputes.
     pub fn kept(&self) -> u64 {
         let ProviderCharge {
             amount_minor,
@@ -72,11 +73,13 @@ impl Charge {
         self.charge.state == ChargeState::Pending
     }
 
+    /// Returns an amount in the charge's currency.
     pub fn money(&self, amount_minor: u64) -> Money {
         Money::new(amount_minor, self.charge.currency)
     }
 
-    /// Whether its metadata has a key of this ledger for this invoice.
+    /// Whether the charge's metadata has an idempotency key of this ledger for the invoice that it
+    /// names.
     pub fn is_of_ledger(&self, ledger_id: &str) -> bool {
         let key = self.charge.idempotency_key.as_deref();
         key.and_then(|key| IdempotencyKey::parse(key).ok())
@@ -99,6 +102,7 @@ pub enum Unmatched {
 }
 
 impl Unmatched {
+    /// Whether the provider should show this payment for the invoice.
     fn is_missing(&self) -> bool {
         matches!(self, Unmatched::NotFound | Unmatched::OfInvoice(_))
     }
@@ -115,6 +119,8 @@ impl Case {
         })
     }
 
+    /// Whether the invoice's open attempt has made this charge: by its object, or else by its
+    /// idempotency key.
     pub fn is_of_open_attempt(&self, charge: &ProviderCharge) -> bool {
         let Some(open) = &self.ledger.open_attempt else {
             return false;
@@ -138,7 +144,7 @@ impl Case {
         charges.any(|known| known.charge.has_reference(reference))
     }
 
-    /// The refunds and lost disputes of a charge that the ledger lacks.
+    /// Returns the refunds and lost disputes of a charge that the ledger lacks, and has not struck.
     pub fn unrecorded_returns<'a>(
         &self,
         known: &'a Charge,
@@ -151,7 +157,8 @@ impl Case {
         })
     }
 
-    /// The recorded refunds and disputes of a charge for which no money has gone back after all.
+    /// Returns the entries for refunds and disputes of a charge by which no money has gone back
+    /// after all: the refund has failed, or the merchant has won the dispute.
     pub fn void_returns(&self, known: &Charge) -> impl Iterator<Item = &EntryFacts> {
         self.ledger.entries.iter().filter(|entry| {
             let mut returns = known.returns.iter();
@@ -168,8 +175,8 @@ impl Case {
         })
     }
 
-    /// The payments in the invoice's currency, each with the part that remains for this invoice. Of
-    /// 130, a refund of 10 and a share of 50 for another invoice leave 70.
+    /// Returns the payments in the invoice's currency, each with the part that remains for this
+    /// invoice. For example, a refund of 10 and a share of 50 for another invoice leave 70 of 130.
     pub fn kept_payments(&self) -> Vec<(&str, u64)> {
         let (ledger, mut payments) = (&self.ledger, Vec::new());
         let currency = ledger.bill.as_ref().map(|bill| bill.currency);
@@ -195,8 +202,9 @@ impl Case {
         self.charges.iter().all(is_equal) && !self.unmatched.iter().any(|(_, it)| it.is_missing())
     }
 
-    /// The newest payment from outside, if the table lists it. A file has stated 80, we have charged
-    /// them, and the table lists 10 more: they may be a fee that only the shop knows.
+    /// Returns the newest payment from outside if it may be no overpayment, because the table lists
+    /// it. For example, a file has stated 80, we have charged them, and the table lists 10 more.
+    /// Those 10 may be a fee that only the shop knows.
     pub fn possible_fee(&self) -> Option<&str> {
         let ledger = &self.ledger;
         let id = ledger.receipts().rfind(|payment| !payment.own)?.id.as_str();
@@ -209,9 +217,11 @@ impl Case {
         (is_booked && is_whole && ledger.owed() > 0).then_some(id)
     }
 
-    /// What the customer has paid too much, once all debits have arrived. The provider's books give
-    /// an upper bound: 30 and 50 for a row of 50 look like 30 too much. The ledger knows whether the
-    /// row may have subtracted the 30, so its sum holds if it has all payments or asks about one.
+    /// Returns what the customer has paid too much, once all running debits have arrived.
+    ///
+    /// The provider's charges give only an upper bound. For example, 30 and 50 for a row of 50 look
+    /// like 30 too much, but the row may have had the 30 subtracted. The ledger knows that, so its
+    /// lower sum holds if it has all payments or asks an operator about one.
     pub fn excess(&self) -> Option<Money> {
         let payments = self.kept_payments().into_iter();
         let paid = payments.fold(0, |sum, (_, kept)| kept.saturating_add(sum));
@@ -224,7 +234,8 @@ impl Case {
         self.ledger.money(excess)
     }
 
-    /// As [`Finding::advise`]. The invoice's own step gets the words of `billingctl invoice get`.
+    /// Adds the next step to a finding, as [`Finding::advise`] does. If it is the ledger's own
+    /// step, uses the more detailed words of `billingctl invoice get`.
     pub fn advise(&self, finding: Finding, step: NextStep) -> Finding {
         let mut finding = finding.advise(step);
         if finding.next_step == self.ledger.advice() {
@@ -234,6 +245,7 @@ impl Case {
         finding
     }
 
+    /// Returns a finding about this invoice, without a next step.
     pub fn finding(&self, kind: FindingKind, references: &[&str], detail: String) -> Finding {
         let references = references.iter().take(REFERENCES_MAX);
         let references = references.map(ToString::to_string).collect();
@@ -241,6 +253,7 @@ impl Case {
     }
 }
 
+/// Whether one of the references is the id of the charge or of its object.
 pub fn names(references: &[String], charge: &ProviderCharge) -> bool {
     references
         .iter()
@@ -248,7 +261,8 @@ pub fn names(references: &[String], charge: &ProviderCharge) -> bool {
 }
 
 impl Payment {
-    /// A payment that only the ledger knows. None: it counts in the totals of another invoice.
+    /// Returns the report's line for a payment that only the ledger knows. `None`: it counts in the
+    /// totals of another invoice.
     pub fn of_ledger(case: &Case, reference: &str, why: &Unmatched) -> Option<Payment> {
         let (state, paid) = match why {
             Unmatched::Share => return None,
@@ -261,6 +275,7 @@ impl Payment {
         })
     }
 
+    /// Returns the report's line for a charge at the provider.
     pub fn of_charge(case: &Case, known: &Charge) -> anyhow::Result<Payment> {
         let charge = &known.charge;
         let (state, kept) = match (charge.state, known.disputed(ReturnState::Open)) {

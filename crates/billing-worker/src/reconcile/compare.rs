@@ -31,7 +31,8 @@ const CONCURRENCY: usize = 64;
 const POLL_EVERY: Duration = Duration::from_millis(250);
 /// The comparison fails if an invoice changes during this many checks in a row.
 const CHECKS_MAX: u32 = 10;
-/// Rounds of repairs for one invoice: by the lists, by a fresh read, and for what happened meanwhile.
+/// Rounds of repairs for one invoice: by the lists, by a fresh read, and for what happened
+/// meanwhile.
 const REPAIR_ROUNDS: u32 = 3;
 /// The built-in profiles that share one list of charges.
 const STRIPE_PROFILES: [&str; 2] = ["stripe", "stripe-charges"];
@@ -72,7 +73,9 @@ impl Default for CompareOptions {
     }
 }
 
-/// Calls `compared` for each charge without an invoice, then for each invoice in order of its id.
+/// Compares the provider with the ledger, and repairs the ledger with `--fix`. Passes each result
+/// to `compared`: first those of the charges without an invoice, then those of the invoices in
+/// order of id.
 pub async fn compare(
     client: &Client,
     gate: &Gate,
@@ -165,6 +168,7 @@ pub async fn compare(
     Ok(())
 }
 
+/// All that the comparisons of the single invoices share.
 struct Comparison<'a> {
     client: &'a Client,
     gate: &'a Gate,
@@ -182,6 +186,7 @@ struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
+    /// Returns the listed charges of an invoice. For `None`, returns those without an invoice.
     fn listed_for(&self, id: Option<&InvoiceId>) -> impl Iterator<Item = Charge> {
         self.books.charges_of(id).map(|named| Charge {
             charge: named.charge.clone(),
@@ -190,7 +195,8 @@ impl Comparison<'_> {
         })
     }
 
-    /// None: the invoice belongs to an earlier period, and the ledger has its outcome.
+    /// Compares one invoice, repairs it with `--fix`, and returns the result. `None`: the invoice
+    /// belongs to an earlier period, and the ledger has its outcome.
     async fn compare_invoice(&self, id: &InvoiceId) -> anyhow::Result<Option<Compared>> {
         let ledger = self.read_invoice(id).await?;
         if ledger
@@ -239,7 +245,7 @@ impl Comparison<'_> {
         }))
     }
 
-    /// Whether a second read can change nothing in the result.
+    /// Whether both sides agree, so that a second read could change nothing in the result.
     fn agrees(&self, case: &Case) -> bool {
         let has_repairs = !self.judge.repairs(case).is_empty();
         let differs = case.is_in_flight() || !self.judge.findings(case).is_empty();
@@ -249,8 +255,11 @@ impl Comparison<'_> {
         }
     }
 
-    /// Returns whether it has tried anything, and adds that to `tried`. `is_fresh`: the provider's
-    /// side was read just now. Without that, only records what no worker is busy with.
+    /// Makes the case's repairs, adds their changes to `tried`, and returns whether it has tried
+    /// anything.
+    ///
+    /// `is_fresh`: the provider's side was read just now. Without that, it only records payments,
+    /// and only if no worker is busy with the invoice. Each repair sets `is_fresh` to false.
     async fn repair(
         &self,
         id: &InvoiceId,
@@ -297,7 +306,8 @@ impl Comparison<'_> {
         Ok(has_tried)
     }
 
-    /// Reads the provider between two equal reads of the invoice, so both sides are of one moment.
+    /// Returns the case as it is now. Reads the provider between two equal reads of the invoice, so
+    /// that both sides are of one moment. Before that, waits up to `--wait` for a worker to finish.
     async fn check_again(&self, id: &InvoiceId, known: &Case) -> anyhow::Result<Case> {
         let clock = &self.client.env().clock;
         let mut ledger = self.read_invoice(id).await?;
@@ -343,6 +353,7 @@ impl Comparison<'_> {
         bail!("invoice {id} keeps changing: try again")
     }
 
+    /// Reads the refunds and disputes of a charge from the provider.
     async fn with_returns(&self, mut named: NamedCharge) -> anyhow::Result<Charge> {
         named.choose_invoice(self.client).await?;
         let (charge, paid_by) = (named.charge, named.paid_by);
@@ -354,6 +365,7 @@ impl Comparison<'_> {
         })
     }
 
+    /// Reads the invoice. Returns the default for an id that the ledger does not know or accept.
     async fn read_invoice(&self, id: &InvoiceId) -> anyhow::Result<InvoiceFacts> {
         if !self.judge.accepts_id(id) {
             return Ok(InvoiceFacts::default());
@@ -366,7 +378,9 @@ impl Comparison<'_> {
         }
     }
 
-    /// Asks the provider for each recorded payment that is not among `charges`, however old it is.
+    /// Builds the case from an invoice and its charges. Asks the provider for each recorded payment
+    /// that is not among `charges`, however old it is, and reads from the database what the case
+    /// needs.
     async fn join(
         &self,
         id: &InvoiceId,
@@ -448,8 +462,11 @@ impl Comparison<'_> {
         Ok(case)
     }
 
-    /// A deposit that the database has subtracted is no payment of the ledger's invoice: 30 were
-    /// paid, the row asked for 50, and we charged 50. A payment since our charge is no deposit.
+    /// Removes the charges that are deposits: the database has subtracted them before it stated the
+    /// debt, so they are no payments of the ledger's invoice.
+    ///
+    /// For example, 30 were paid, the row asked for 50, and we charged 50. A payment since our
+    /// charge is no deposit.
     async fn remove_deposits(&self, id: &InvoiceId, case: &mut Case) -> anyhow::Result<()> {
         let (ledger, charges) = (&case.ledger, &mut case.charges);
         // No worker submits an open row that the lost log has called paid.
@@ -478,7 +495,8 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// How the customer paid. None: the provider must know this payment.
+    /// Returns how the customer paid, if it was by hand or through another account. `None`: the
+    /// compared account must show this payment.
     fn paid_elsewhere(
         &self,
         id: &InvoiceId,
@@ -509,13 +527,15 @@ impl Comparison<'_> {
         }
     }
 
-    /// Ignores the mode, so a payment in the other mode is reported as missing.
+    /// Whether this is the compared account. Ignores test and live mode, so a payment in the other
+    /// mode is reported as missing.
     fn is_our_account(&self, used: &ProviderAccount) -> bool {
         let names = [used.provider.as_str(), self.scope.provider.as_str()];
         let both_stripe = names.iter().all(|name| STRIPE_PROFILES.contains(name));
         used.account.as_str() == self.scope.account && (names[0] == names[1] || both_stripe)
     }
 
+    /// Returns the payments, sums and findings of a case for the report.
     fn describe(&self, case: &Case) -> anyhow::Result<Compared> {
         let recorded_in_period = |reference: &str| {
             let payment = case

@@ -16,11 +16,12 @@ use super::ledger::ComparedInvoice;
 use super::next_step::NextStep;
 use super::report::{Finding, FindingKind};
 
-/// The facts that all invoices of a comparison share.
+/// Derives the findings and repairs of each [`Case`]. Its fields are the facts that all invoices of
+/// a comparison share.
 #[derive(Default)]
 pub struct Judge {
     pub ledger: v1::GetLedgerResponse,
-    /// The provider's books are about real money.
+    /// The provider account has real money.
     pub live: bool,
     /// Set between a restore and the first charges: the Unix second from which the log is lost.
     pub lost_since: Option<u64>,
@@ -37,7 +38,8 @@ impl Judge {
         self.ledger.release >= DEBTS
     }
 
-    /// Older nodes refuse an id such as `RE 17`, which a shop may have put into its metadata.
+    /// Whether the cluster's release can read this id. Older nodes refuse an id such as `RE 17`,
+    /// which a shop may have put into its metadata.
     pub fn accepts_id(&self, id: &InvoiceId) -> bool {
         id.min_release() <= self.ledger.release.max(1)
     }
@@ -47,7 +49,7 @@ impl Judge {
         known.is_of_ledger(&self.ledger.ledger_id)
     }
 
-    /// All differences, each with its next step.
+    /// Returns all differences between the ledger and the provider, each with its next step.
     pub fn findings(&self, case: &Case) -> Vec<Finding> {
         let twice = paid_twice(case);
         let is_paid_twice = twice.is_some();
@@ -64,7 +66,9 @@ impl Judge {
             .collect()
     }
 
-    /// An awaited debt or a gap. Neither is a difference, and no worker charges either.
+    /// Returns a notice if the ledger awaits the invoice's debt, or if the invoice has a gap: a
+    /// part of the debt that no entry covers since a restore. Neither is a difference, and no
+    /// worker charges either.
     pub fn notice(&self, case: &Case) -> Option<Finding> {
         let ledger = &case.ledger;
         let payments: Vec<_> = ledger.payments.iter().map(Reference::as_str).collect();
@@ -99,7 +103,7 @@ impl Judge {
             || self.notice(case).is_some()
     }
 
-    /// The charges with this ledger's key of which it has no record.
+    /// Returns the charges with this ledger's idempotency key of which the ledger has no record.
     fn lost_payments<'a>(&self, case: &'a Case) -> impl Iterator<Item = &'a Charge> {
         case.charges.iter().filter(move |known| {
             let (charge, ledger) = (&known.charge, &case.ledger);
@@ -108,8 +112,11 @@ impl Judge {
         })
     }
 
-    /// The ledger advises only when it has all facts. With two payments of 80 for a debt of 80, a
-    /// refund is wrong if one of them can still fail, has gone back, or pays another invoice.
+    /// Returns the next step for all findings about the invoice's sums.
+    ///
+    /// The ledger's own advice comes last, and holds only if the ledger has all facts. For example,
+    /// with two payments of 80 for a debt of 80, a refund is wrong if one of them can still fail,
+    /// has gone back, or pays another invoice.
     fn step_about_sums(&self, case: &Case) -> NextStep {
         let ledger = &case.ledger;
         if !self.payments_to_record(case).is_empty() {
@@ -138,7 +145,8 @@ impl Judge {
             return NextStep::IdentifyPayment { payment };
         }
         if ledger.advises_refund() && self.lost_since.is_some() {
-            // The customer has paid 85 and the backup says 80. The lost log may have added a fee.
+            // After a restore, an overpayment may be a lost correction. For example, the customer
+            // has paid 85 and the backup says 80. The lost log may have added a fee.
             return NextStep::RepeatCorrection;
         }
         if !case.has_equal_sides() {
@@ -152,7 +160,8 @@ impl Judge {
         }
     }
 
-    /// The objects through which a customer could pay what the ledger does not ask for.
+    /// Returns a finding for each object through which a customer could pay what the ledger does
+    /// not ask for.
     fn payable_objects(&self, case: &Case) -> Vec<Finding> {
         let finding = |object: &str, what: &str| {
             let status = case.ledger.status_name();
@@ -168,8 +177,8 @@ impl Judge {
         outdated.into_iter().chain(strays).collect()
     }
 
-    /// Whether the object is left over from an attempt that the ledger knows, as after a lost reply.
-    /// A gate confirms only the recorded one, so no customer has seen it.
+    /// Whether the object is left over from an attempt that the ledger knows, as after a lost
+    /// reply. A gate confirms only the recorded one, so no customer has seen it.
     fn was_never_confirmed(&self, case: &Case, object: &ObjectId) -> bool {
         let invoice = &case.ledger;
         let open = case.objects.iter().find(|open| open.id == *object);
@@ -179,7 +188,8 @@ impl Judge {
             && key.is_some_and(|key| key.number.get() <= invoice.attempts)
     }
 
-    /// A running debit of the lost log, beside which a worker or an operator could charge again.
+    /// Returns a finding if a debit is running whose attempt a restore has lost, and a worker or an
+    /// operator could charge the invoice beside it.
     fn unguarded_debit(&self, case: &Case) -> Option<Finding> {
         let ledger = &case.ledger;
         let (debit, step) = if ledger.waits_for_operator() {
@@ -197,8 +207,9 @@ impl Judge {
         Some(finding.advise(step))
     }
 
-    /// Before the upgrade only a submitted invoice can be held. Submitting it is safe only while
-    /// charges are not allowed.
+    /// Returns how the operator gets a hold on an invoice with a lost debit. Before the upgrade
+    /// only a submitted invoice can be held, and submitting it is safe only while charges are not
+    /// allowed.
     fn step_towards_hold(&self, case: &Case) -> NextStep {
         let ledger = &case.ledger;
         let is_known = ledger.bill.is_some() || ledger.open_attempt.is_some();
@@ -214,7 +225,8 @@ impl Judge {
     }
 }
 
-/// The recorded payments that the provider should show for this invoice, and does not.
+/// Returns a finding for each recorded payment that the provider should show for this invoice, and
+/// does not.
 fn missing_payments(case: &Case) -> impl Iterator<Item = Finding> {
     case.unmatched.iter().filter_map(|(reference, unmatched)| {
         let why = match unmatched {
@@ -229,7 +241,8 @@ fn missing_payments(case: &Case) -> impl Iterator<Item = Finding> {
     })
 }
 
-/// Payments of 80 and 30 for a debt of 80 are 30 too much. Two payments of 40 are no finding.
+/// Returns a finding if several payments add up to more than is owed. Payments of 80 and 30 for a
+/// debt of 80 are 30 too much. Two payments of 40 are no finding.
 fn paid_twice(case: &Case) -> Option<Finding> {
     let payments = Vec::from_iter(case.kept_payments().into_iter().map(|(id, _)| id));
     let excess = case.excess().filter(|_| payments.len() > 1)?;
@@ -240,7 +253,7 @@ fn paid_twice(case: &Case) -> Option<Finding> {
     )
 }
 
-/// The first difference about the refunds and disputes of a recorded payment.
+/// Returns the first difference about the refunds and disputes of a recorded payment.
 fn returns_differ(case: &Case, known: &Charge) -> Option<Finding> {
     let (charge, status) = (&known.charge, case.ledger.status_name());
     if !case.ledger.counts(charge) {
@@ -274,7 +287,7 @@ fn returns_differ(case: &Case, known: &Charge) -> Option<Finding> {
     Some(finding(format!("no money went back with {}", void.id)))
 }
 
-/// The first difference about the payment itself.
+/// Returns the first difference about the payment itself.
 fn payment_differs(case: &Case, known: &Charge, is_paid_twice: bool) -> Option<Finding> {
     let (charge, ledger) = (&known.charge, &case.ledger);
     let (is_recorded, is_kept) = (ledger.counts(charge), known.kept() > 0);
@@ -316,7 +329,7 @@ fn payment_differs(case: &Case, known: &Charge, is_paid_twice: bool) -> Option<F
     why_not_paid(case, known).map(|why| finding(FindingKind::NotPaid, &why))
 }
 
-/// Why the charge does not pay its invoice. None: it does, or its money has gone back.
+/// Returns why the charge does not pay its invoice. `None`: it does, or its money has gone back.
 fn why_not_paid(case: &Case, known: &Charge) -> Option<String> {
     let (charge, ledger, status) = (&known.charge, &case.ledger, case.ledger.status_name());
     if ledger.has_struck(charge) {
@@ -325,7 +338,8 @@ fn why_not_paid(case: &Case, known: &Charge) -> Option<String> {
         let is_in_review = ledger.status == Some(InvoiceStatus::Review);
         (known.kept() > 0 && is_in_review).then(|| format!("the ledger says {status}"))
     } else {
-        // The customer paid 80, and the merchant refunded it. An open invoice would charge 80 again.
+        // A refunded payment must be recorded too while the invoice is open. Otherwise a worker
+        // would charge the 80 that the merchant has just given back.
         let is_forgiven = charge.refunded_minor > 0 && !ledger.is_closed();
         (known.kept() > 0 || is_forgiven).then(|| format!("the ledger lacks it and says {status}"))
     }

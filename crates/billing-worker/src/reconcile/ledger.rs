@@ -10,7 +10,8 @@ use super::next_step::NextStep;
 
 /// What follows from an invoice's facts for a comparison with the provider.
 pub trait ComparedInvoice {
-    /// Returns the status as users see it, such as `PAID`, or `nothing` for an unknown id or status.
+    /// Returns the status as users see it, such as `PAID`, or `nothing` for an unknown id or
+    /// status.
     fn status_name(&self) -> &'static str;
 
     /// Returns the provider's object that the ledger has recorded and that can still be paid: that
@@ -33,12 +34,12 @@ pub trait ComparedInvoice {
     /// Whether the ledger asks an operator for a refund.
     fn advises_refund(&self) -> bool;
 
-    /// Returns what the ledger asks an operator to do. `None`: the invoice needs no decision, or the
-    /// node is too old to name one.
+    /// Returns what the ledger asks an operator to do. `None`: the invoice needs no decision, or
+    /// the node is too old to name one.
     fn advice(&self) -> Option<NextStep>;
 
-    /// Returns the invoice's currency. `None`: the debt is not stated, or this version does not know
-    /// its currency.
+    /// Returns the invoice's currency. `None`: the debt is not stated, or this version does not
+    /// know its currency.
     fn known_currency(&self) -> Option<Currency>;
 
     /// Returns a sum in the invoice's currency. `None`: it is zero, or no currency is known.
@@ -107,7 +108,8 @@ impl ComparedInvoice for InvoiceFacts {
     }
 
     fn advice(&self) -> Option<NextStep> {
-        // The report passes the step on as the node sent it, even one that this version cannot name.
+        // The report passes the step on as the node sent it, even one that this version cannot
+        // name.
         let step = self.message().next_step.clone()?;
         let currency = self.bill.as_ref().map(|bill| bill.currency.to_string());
         Some(NextStep::Ledger {

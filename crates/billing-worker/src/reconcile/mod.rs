@@ -81,8 +81,11 @@ impl StatementOptions {
     }
 }
 
-/// Compares, and reports its progress to `steps`. Takes the time from the client's [`Env`]. Dropping
-/// the future removes an unfinished statement.
+/// Compares the ledger with the provider, and with the database if `options` names one. Repairs and
+/// signs as `options` says, and returns the report.
+///
+/// Reports its progress to `steps`, and takes the time from the client's [`Env`]. Dropping the
+/// future removes an unfinished statement.
 pub async fn reconcile(
     client: &Client,
     gate: &Gate,
@@ -178,6 +181,8 @@ pub async fn reconcile(
     Ok(report)
 }
 
+/// Creates the statement's file. Fails unless the previous statement is valid, ends where this one
+/// begins, and belongs to this cluster's audit log.
 async fn begin_statement(
     options: StatementOptions,
     client: &Client,
@@ -207,6 +212,7 @@ async fn begin_statement(
     StatementWriter::create(&file, key, scope, previous_hash)
 }
 
+/// Returns the time of day on the environment's clock.
 pub(crate) fn now(env: &Env) -> anyhow::Result<Timestamp> {
     Ok(Timestamp::from_millisecond(
         env.clock.wall_ms().try_into()?,

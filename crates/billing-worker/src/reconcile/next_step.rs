@@ -1,4 +1,5 @@
-//! What an operator does about a finding or an obstacle. Every sentence of advice is made here.
+//! What an operator does about a finding of `reconcile`, or about an obstacle that `recover` has
+//! met. Every sentence of advice is made here.
 
 use std::time::Duration;
 
@@ -62,7 +63,7 @@ pub enum NextStep {
 }
 
 impl NextStep {
-    /// The step in words. The steps of obstacles ignore `invoice_id`.
+    /// Returns the step in words. The steps for the obstacles of `recover` ignore `invoice_id`.
     pub fn advice(&self, invoice_id: &str) -> String {
         let id = quoted(invoice_id);
         match self {

@@ -16,7 +16,8 @@ pub struct Period {
 }
 
 impl Period {
-    /// Reads days and months in the time zone of `now`. Ends with the current second at the latest.
+    /// Parses the values of `--since` and `--until`. Reads days and months in the time zone of
+    /// `now`. The period ends with the current second at the latest.
     pub fn parse(since: &str, until: Option<&str>, now: &Zoned) -> anyhow::Result<Period> {
         let start = TimeArg::from_str(since).and_then(|since| since.start(now));
         let since = start.context("--since")?;
@@ -34,7 +35,7 @@ impl Period {
         })
     }
 
-    /// In Unix seconds.
+    /// Returns the period as a range of Unix seconds.
     pub fn seconds(&self) -> std::ops::Range<u64> {
         self.since.as_second().unsigned_abs()..self.until.as_second().unsigned_abs()
     }

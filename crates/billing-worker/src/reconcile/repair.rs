@@ -68,7 +68,8 @@ pub struct Repairer<'a> {
 }
 
 impl Repairer<'_> {
-    /// Logs a refusal, because the next comparison shows what is left.
+    /// Makes one repair. Only logs a refusal, because the next comparison shows what is left. Any
+    /// other error ends the reconciliation.
     pub async fn apply(&self, action: &Action<'_>) -> anyhow::Result<()> {
         let (invoice, client) = (self.id, self.client);
         let done = match action {
@@ -101,6 +102,8 @@ impl Repairer<'_> {
         }
     }
 
+    /// Records the charge with its refunds and disputes. If the ledger lacks the invoice, first
+    /// submits its row, or else lets the payment wait for its debt.
     async fn record(&self, known: &Charge) -> Result<(), RepairError> {
         let charge = &known.charge;
         if !self.judge.has_balances() && self.case.ledger.open_attempt.is_none() {
@@ -112,7 +115,8 @@ impl Repairer<'_> {
         }
         let ledger = &self.case.ledger;
         if ledger.bill.is_none() && !self.case.is_of_open_attempt(charge) {
-            // Only a debt that is stated after our payment gets a gap in place of a rest to charge.
+            // After a payment of ours, the row is submitted only later. The ledger then takes an
+            // uncovered rest for a lost transfer or credit note (a gap), and does not charge it.
             let mut charges = self.case.charges.iter();
             let was_charged = charges.any(|it| self.judge.is_ours(it) && !it.is_pending());
             if was_charged || !self.submit_row(known).await? {
@@ -164,8 +168,9 @@ impl Repairer<'_> {
         let mut awaited = awaited(known);
         if self.judge.is_ours(known) {
             entry.idempotency_key = charge.idempotency_key.as_deref().unwrap_or("").to_owned();
-            // We charged 80, and an open row of 80 has no trace of that. A restored database may
-            // have given the id to the next debt, so a statement by that row must be a REVIEW.
+            // An open row without a fence may be another debt, so its report must lead to a REVIEW.
+            // Awaiting another owner does that. For example, we charged 80, and a restored database
+            // has given the id to the customer's next 80.
             if self.case.row.iter().any(|it| it.owed && it.fence.is_none()) {
                 awaited.set_owner(v1::Owner::Api);
             }
@@ -202,8 +207,9 @@ impl Repairer<'_> {
         Ok(())
     }
 
-    /// Gives the running payment to the open attempt, whose next holder looks it up. Without one,
-    /// holds the invoice, also if its debt is not stated.
+    /// Keeps workers from charging beside a running payment. Gives the payment to the open attempt,
+    /// whose next lease holder looks it up. Without an open attempt, holds the invoice, even if its
+    /// debt is not stated.
     async fn hold(&self, known: &Charge) -> Result<(), RepairError> {
         let (client, id, payment) = (self.client, self.id.as_str(), known.charge.reference());
         let lease = self.acquire().await?;
@@ -232,7 +238,7 @@ impl Repairer<'_> {
         Ok(())
     }
 
-    /// Waits while a restored ledger grants no leases.
+    /// Acquires the invoice's lease. Waits while a restored ledger grants none.
     async fn acquire(&self) -> Result<LeaseGuard, Failure> {
         let shortest = Duration::from_millis(TTL_MS_MIN);
         let mut ttl = LEASE_TTL;
@@ -257,7 +263,8 @@ impl Repairer<'_> {
     }
 }
 
-/// A debt of the customer whom the charge names, from any owner.
+/// Returns the debt that a payment waits for: one of the customer whom the charge names, from any
+/// owner.
 fn awaited(known: &Charge) -> v1::Awaited {
     let customer = known
         .charge

@@ -58,7 +58,7 @@ impl Display for Scope {
     }
 }
 
-/// Such as `stripe/default (live)`.
+/// Returns the name of a provider account for people, such as `stripe/default (live)`.
 pub fn account_name(provider: &str, account: &str, live: bool) -> String {
     let mode = if live { "live" } else { "test" };
     format!("{provider}/{account} ({mode})")
@@ -105,12 +105,14 @@ impl Finding {
         }
     }
 
+    /// Adds the next step, and its words.
     pub(super) fn advise(mut self, step: NextStep) -> Finding {
         self.advice = Some(step.advice(self.invoice_id.as_ref().map_or("ID", InvoiceId::as_str)));
         self.next_step = Some(step);
         self
     }
 
+    /// Adds the sum that the finding is about.
     pub(super) fn about(self, sum: Money) -> Finding {
         Finding {
             amount_minor: sum.minor.try_into().ok(),
@@ -119,6 +121,7 @@ impl Finding {
         }
     }
 
+    /// Whether both findings have the same kind and the same references.
     pub(super) fn is_about_the_same(&self, other: &Finding) -> bool {
         self.kind == other.kind && self.references == other.references
     }
@@ -154,6 +157,8 @@ pub enum FindingKind {
     BookedOnly,
     /// This and the next kind occur only in [`Report::notices`].
     AwaitsDebt,
+    /// A part of the debt that no entry covers, because a restore has lost a transfer or a credit
+    /// note.
     Gap,
 }
 
@@ -217,7 +222,7 @@ impl Payment {
         self.charged_in_period || self.recorded_in_period
     }
 
-    /// None: the payment is part of no total.
+    /// Returns the total to which the payment belongs. `None`: it is part of none.
     fn total_kind(&self) -> Option<TotalKind> {
         match self.state {
             _ if !self.is_in_period() => None,
@@ -249,6 +254,7 @@ pub struct Compared {
 }
 
 impl Compared {
+    /// Whether a payment was charged or recorded in the period, or money went back in it.
     pub fn is_in_period(&self) -> bool {
         let went_back = self.sums.iter().any(|(kind, _)| *kind != SumKind::ToRefund);
         went_back || self.payments.iter().any(Payment::is_in_period)
@@ -265,7 +271,8 @@ enum TotalKind {
     NotCompared,
 }
 
-/// Apart from [`TotalKind`], because the released verifier refuses a total of another kind.
+/// The kinds of further sums in a summary. They are apart from [`TotalKind`], because the released
+/// verifier refuses a total of another kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SumKind {
@@ -427,6 +434,7 @@ impl Report {
         }
     }
 
+    /// Adds one result to the counts, the totals and the lists of findings.
     pub(super) fn add(&mut self, compared: Compared) {
         let summary = &mut self.summary;
         for payment in compared.payments {

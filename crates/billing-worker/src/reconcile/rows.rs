@@ -1,4 +1,5 @@
-//! Compares the user's database with the ledger, as the third side beside the provider. Writes no row.
+//! Compares the user's database with the ledger, as the third side beside the provider. Writes no
+//! row.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -121,7 +122,8 @@ pub async fn submit_lost_failures(
     Ok(fixed)
 }
 
-/// `None`: the database has the invoice's money right, even if its row is not charged.
+/// Returns the finding that follows from a row's plan. `None`: the database has the invoice's money
+/// right, even if its row is not charged.
 fn finding(Planned { ledger, row, step }: &Planned, gate: &Gate) -> Option<Finding> {
     let invoice = ledger.stated();
     let mut references = invoice.map(StatedInvoice::payment_ids).unwrap_or_default();

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use billing_gate::{Gate, Slowed};
 
-/// The current step.
+/// The progress of a reconciliation: its current step, and how many items of that step are done.
 #[derive(Default)]
 pub struct Steps {
     name: Cell<&'static str>,
@@ -13,17 +13,19 @@ pub struct Steps {
 }
 
 impl Steps {
+    /// Begins the next step. `total`: its number of items, if that is known.
     pub(super) fn begin(&self, name: &'static str, total: Option<u64>) {
         self.name.set(name);
         self.done.set(0);
         self.total.set(total);
     }
 
+    /// Counts one item as done.
     pub(super) fn advance(&self) {
         self.done.set(self.done.get() + 1);
     }
 
-    /// A progress line for people.
+    /// Returns a progress line for people.
     pub fn line(&self, gate: &Gate) -> String {
         let mut line = format!("{}: {}", self.name.get(), self.done.get());
         if let Some(total) = self.total.get() {

@@ -22,6 +22,7 @@ pub enum Job {
 }
 
 impl Job {
+    /// Returns the words that say that this job has failed.
     pub fn failure(self) -> &'static str {
         match self {
             Job::Scan => "cannot submit the due rows",
@@ -30,7 +31,7 @@ impl Job {
     }
 }
 
-/// The state of a source.
+/// Whether a source's jobs succeed, and which problems with rows it has logged.
 #[derive(Default)]
 pub struct Health(Mutex<Facts>);
 
@@ -44,6 +45,7 @@ struct Facts {
     reports_in_this_scan: u64,
     reports_in_last_scan: u64,
     failed_rows: u64,
+    /// The charges that have begun and whose results the write-back has not handled.
     backlog: usize,
 }
 
@@ -57,11 +59,14 @@ impl Health {
             .map_or(Ok(()), |job| Err(job.failure()))
     }
 
-    /// The problems that the worker met from the end of one scan to the end of the next.
+    /// Returns how many problems with rows the worker met from the end of one scan to the end of
+    /// the next.
     pub fn problems(&self) -> u64 {
         self.0.lock().reports_in_last_scan
     }
 
+    /// Records whether a try of the job has succeeded. A successful scan ends the count of its
+    /// problems, and a successful write-back empties the backlog.
     pub(super) fn record(&self, job: Job, succeeded: bool) {
         let mut facts = self.0.lock();
         if !succeeded {
@@ -73,10 +78,10 @@ impl Health {
             facts.backlog = 0;
         } else {
             facts.reports_in_last_scan = std::mem::take(&mut facts.reports_in_this_scan);
-            let has_room = facts.logged.len() < PROBLEMS_MAX;
+            let has_space = facts.logged.len() < PROBLEMS_MAX;
             facts
                 .logged
-                .retain(|_, is_recent| std::mem::take(is_recent) || has_room);
+                .retain(|_, is_recent| std::mem::take(is_recent) || has_space);
         }
     }
 
@@ -91,15 +96,17 @@ impl Health {
         }
     }
 
-    /// Counts a charge, unless the write-back is too far behind.
+    /// Counts a charge and returns true, unless the write-back is too far behind.
     pub(super) fn try_add_charge(&self) -> bool {
         let mut facts = self.0.lock();
-        let has_room = facts.backlog < BACKLOG_MAX;
-        facts.backlog += usize::from(has_room);
-        has_room
+        if facts.backlog >= BACKLOG_MAX {
+            return false;
+        }
+        facts.backlog += 1;
+        true
     }
 
-    /// Makes room for as many charges as the write-back has handled results.
+    /// Allows as many further charges as the write-back has handled results.
     pub(super) fn count_results(&self, results: usize) {
         let mut facts = self.0.lock();
         facts.backlog = facts.backlog.saturating_sub(results);
@@ -118,6 +125,7 @@ impl Health {
         }
     }
 
+    /// Logs a question about one row with its advice, once.
     pub(super) fn ask(&self, id: &str, question: &Question) {
         self.report(id, question.with_advice());
     }
@@ -127,6 +135,7 @@ impl Health {
         std::mem::replace(&mut self.0.lock().failed_rows, rows) < rows
     }
 
+    /// Whether any row has had a problem since the worker started.
     pub(super) fn has_reported(&self) -> bool {
         self.0.lock().has_reported
     }

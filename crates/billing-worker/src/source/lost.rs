@@ -32,6 +32,8 @@ pub struct LostPayments<'a> {
 }
 
 impl<'a> LostPayments<'a> {
+    /// Checks for a restore of the database, and then reads the debts of all lost payments. Forgets
+    /// those whose rows are back.
     pub async fn read(source: &'a Source, state: &'a RefCell<State>) -> Result<Self, SourceError> {
         notice_restore(source, state).await?;
         let ids = Vec::from_iter(state.borrow().lost.clone());
@@ -51,9 +53,11 @@ impl<'a> LostPayments<'a> {
         })
     }
 
-    /// Cancels the invoice of the first new row with the customer and amount of a lost payment.
-    /// Row 4 was paid with 80 and is lost, so a new row 34 for 80 may be the same debt. Returns
-    /// whether the row must not be charged now.
+    /// Cancels the invoice of a new row if it has the customer and the amount of a lost payment.
+    /// Returns whether the row must not be charged now.
+    ///
+    /// For example, row 4 was paid with 80 and is lost, so a new row 34 for 80 may be the same
+    /// debt. Each lost payment stops one row, and an operator's requeue of that row stands.
     pub async fn stop_repeat(
         &mut self,
         planned: &Planned,
@@ -87,6 +91,8 @@ impl<'a> LostPayments<'a> {
         Ok(!is_decided)
     }
 
+    /// Submits the row if `step` is its report, and cancels the invoice before a worker can claim
+    /// it.
     async fn submit_cancelled(&self, id: &str, step: &Step, reason: &str) -> Result<(), Failure> {
         let Source {
             client, options, ..
@@ -104,8 +110,10 @@ impl<'a> LostPayments<'a> {
     }
 }
 
-/// Records the lost payments if the last one that this worker wrote is gone. Call it before each
-/// write, which replaces that witness.
+/// Checks that the database still has the last payment that this worker wrote. If not, searches for
+/// all lost payments, logs them, and records them in the state file.
+///
+/// Call it before each write of results, because that write replaces the payment to check.
 pub async fn notice_restore(source: &Source, state: &RefCell<State>) -> Result<(), SourceError> {
     let Some((id, token)) = state.borrow().witness.clone() else {
         return Ok(());
@@ -180,7 +188,7 @@ async fn search_backwards(
     Ok((lost, has_paid_rows))
 }
 
-/// The debt of a paid invoice whose row is gone, or is another invoice now.
+/// Returns the debt of a paid invoice if its row is gone, or is another debt now.
 fn lost_debt(Planned { ledger, row, step }: &Planned) -> Option<Debt> {
     let paid = ledger
         .stated()

@@ -49,8 +49,8 @@ const LAST_WRITE_TRIES: u32 = 4;
 /// With `--until-empty`, how often the run starts again because the worker has changed invoices.
 const ROUNDS_MAX: usize = 4;
 
-/// Decides whether the worker may charge under a new mapping. It gets the totals of the due rows, as
-/// lines for the operator. After an error the worker submits nothing, and fails with that error.
+/// Decides whether the worker may charge under a new mapping. It gets the totals of the due rows,
+/// as lines for the operator. After an error the worker submits nothing, and fails with that error.
 pub type Confirm = Box<dyn FnOnce(&str) -> anyhow::Result<()> + Send>;
 
 /// The database from which a worker charges.
@@ -99,8 +99,10 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// Opens the database, and has a new mapping confirmed. `has_payers`: the gate knows each
-    /// customer's own payment method.
+    /// Opens the database, and asks the operator to confirm a new mapping from rows to invoices.
+    /// Submits nothing.
+    ///
+    /// `has_payers`: the gate knows each customer's own payment method.
     pub async fn open(
         options: SourceOptions,
         client: &Client,
@@ -136,16 +138,19 @@ impl Source {
         Ok(Arc::new(source))
     }
 
+    /// Reads the state file. It starts anew if the mode or the mapping has changed.
     fn read_state(&self) -> anyhow::Result<State> {
         let mapping = format!("live={} {}", self.gate.is_live(), self.database.mapping());
         State::read(&self.state_file, mapping, self.client.env().clock.wall_ms())
     }
 
-    /// For temporary files. A container may have no other writable folder.
+    /// Returns the folder for temporary files. A container may have no other writable one.
     fn state_folder(&self) -> &Path {
         self.state_file.parent().unwrap_or(&self.state_file)
     }
 
+    /// Shows the totals of the due rows to the operator, unless this mapping was confirmed before.
+    /// Fails if the operator declines.
     async fn confirm(&self, confirm: Confirm) -> anyhow::Result<()> {
         let mut state = self.read_state()?;
         if state.confirmed {
@@ -195,6 +200,8 @@ impl Source {
         }
     }
 
+    /// Scans all rows once, and then charges until the run ends. Turns a good ending into a refusal
+    /// if results are unwritten, or rows need an operator.
     async fn charge_rows(&self, run: Run, mut stop: StopSignal) -> Result<Ending, SourceError> {
         let write_back = WriteBack::new(self, self.read_state()?);
         // With --until-empty, a run that began before the first scan would end at once.
@@ -223,11 +230,14 @@ impl Source {
         })
     }
 
-    /// Reads each invoice's row before its charge. The run must have it.
+    /// Returns the check that reads each invoice's row before its charge. The run's charger must
+    /// use it.
     pub fn row_check(self: &Arc<Self>, stop: StopSignal) -> Arc<dyn crate::check::ChargeCheck> {
         Arc::new(RowCheck::new(self.clone(), stop))
     }
 
+    /// Runs the charges once, beside repeated scans and the write-back. Then tries a few times to
+    /// write the last results.
     async fn round(
         &self,
         run: &Run,
@@ -270,11 +280,12 @@ impl Source {
         Ok(ending)
     }
 
+    /// Returns how long a job may keep failing before the worker exits. `None`: for ever.
     fn patience(&self) -> Option<Duration> {
         self.options.until_empty.then_some(self.options.patience)
     }
 
-    /// Returns the pause before the next scan.
+    /// Repeats a scan until it succeeds, and returns the pause before the next one.
     async fn scan_until_done(
         &self,
         write_back: &WriteBack<'_>,
@@ -284,8 +295,11 @@ impl Source {
         Ok(pause.await?.max(self.poll))
     }
 
-    /// Repeats `step` until it succeeds, is denied, or has failed for `patience`. Leaves it undone
-    /// while the worker is barred, which the run reports.
+    /// Repeats `step` until it succeeds, and records each try in [`Health`].
+    ///
+    /// Fails at once if the cluster denies access or the source's name is taken, and otherwise
+    /// after `patience`. While the worker is [`Barred`], leaves the step undone and returns the
+    /// default value. The charge run reports that cause.
     async fn retry<T: Default, F: Future<Output = Result<T, SourceError>>>(
         &self,
         job: Job,
@@ -325,10 +339,12 @@ impl Source {
         }
     }
 
+    /// Whether the row or the gate has a payment method for the row's customer.
     fn can_pay(&self, row: &Row, debt: &Debt) -> bool {
         row.names_payer() || (!self.payers_only_in_rows && self.gate.knows_payer(&debt.customer))
     }
 
+    /// Returns a planner with this worker's settings.
     fn rows(&self) -> Rows<'_> {
         let mut rows = Rows::new(&self.client, &self.database, self.gate.is_live());
         rows.setup.trust_row_ids = self.trust_row_ids;
@@ -350,7 +366,7 @@ impl Source {
         }
     }
 
-    /// As [`Rows::follow`].
+    /// As [`Rows::follow`], and notes whether the ledger has changed.
     async fn follow(&self, ids: &[&str]) -> Result<(Vec<Planned>, bool), SourceError> {
         let (plans, has_changed) = self.rows().follow(ids).await?;
         self.has_changed.fetch_or(has_changed, Ordering::Relaxed);

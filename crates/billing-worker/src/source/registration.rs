@@ -1,5 +1,5 @@
-//! Keeps two sources from sharing a name. Each would take the other's invoices for closed rows, or
-//! book the other's payment of 80 on its own row with that id.
+//! Keeps two sources from sharing a name. Otherwise each would take the other's invoices for closed
+//! rows, or book the other's payment of 80 on its own row with that id.
 
 use std::path::Path;
 use std::pin::pin;
@@ -22,7 +22,9 @@ pub struct Registered {
     place: String,
 }
 
-/// A file confirms only its own fingerprint, so a copy that selects other rows is refused again.
+/// Fails if the ledger has registered the source's name for another fingerprint, unless
+/// `fingerprints` in billing.toml has the source's own. So a copy of that file which selects other
+/// rows is refused again.
 pub fn check_name(source: &Source, known: &[v1::RegisteredSource]) -> Result<(), NameTaken> {
     let (name, fingerprint) = (source.source_name().to_owned(), fingerprint(source));
     let is_other = |it: &v1::RegisteredSource| it.name == name && it.identity != fingerprint;
@@ -32,7 +34,11 @@ pub fn check_name(source: &Source, known: &[v1::RegisteredSource]) -> Result<(),
     Ok(())
 }
 
-/// Binds the source's name to its rows, or fails with [`NameTaken`]. Returns the next `before`.
+/// Binds the source's name to its fingerprint in the ledger, or fails with [`NameTaken`]. Returns
+/// what the worker must remember, and pass as `before` the next time.
+///
+/// The worker that has made the present registration may replace it after an edit of its query,
+/// unless the new query hides an unfinished invoice.
 pub async fn register(
     client: &Client,
     source: &Source,
@@ -71,8 +77,9 @@ pub async fn register(
     Ok(Some(now))
 }
 
-/// Whether the query omits the row of an unfinished invoice. After an edit from `seller = 1` to
-/// `seller = 2`, the first seller's open 40 look voided, and the worker would cancel them.
+/// Whether the query omits the row of an unfinished invoice. For example, after an edit from
+/// `seller = 1` to `seller = 2`, the first seller's open 40 look void, and the worker would cancel
+/// them.
 async fn hides_invoices(client: &Client, source: &Source) -> Result<bool, SourceError> {
     let is_hidden = |Planned { ledger, row, .. }: &Planned| {
         let is_open = |invoice: &StatedInvoice| {

@@ -7,12 +7,15 @@ use billing_core::{InvoiceStatus, Owner, StopReason};
 
 use super::ledger::{StatedInvoice, history};
 
-/// Workers of those versions know the cancellation by these words.
+/// Begins the reason with which a worker cancels a row that may repeat a lost one. Workers before
+/// 0.4 recognize the cancellation by these words.
 pub const REPEAT_REASON: &str = "it may repeat a paid invoice that the database has lost";
 
+/// Derives the due date and the row's last open amount where the ledger has not stored them.
 pub fn complete(invoice: &mut StatedInvoice) {
     if invoice.predates_0_4() {
-        // They stored the time of the submission for a missing date. A row's date has no fraction.
+        // Those versions stored the time of the submission in place of a missing date. Only a date
+        // in whole seconds can be a row's.
         let due_ms = invoice.bill.due_at.0.cast_signed();
         invoice.due_s = (due_ms % 1_000 == 0).then_some(due_ms / 1_000);
     }
@@ -23,8 +26,11 @@ pub fn complete(invoice: &mut StatedInvoice) {
     }
 }
 
-/// Finds out who has cancelled the invoice, and in which status. Also fetches the words that
-/// tell the operator which invoice a row may repeat.
+/// Reads from the audit log why a CANCELLED invoice was cancelled, and whether it had failed
+/// before. Sets `stop_reason`, `reason` and `had_failed`.
+///
+/// Only two kinds of invoice need that: those from before 0.4, and those that may repeat a lost
+/// one. For these, only the words of the reason name the lost invoice.
 pub async fn read_cancellation(
     client: &Client,
     id: &str,
@@ -62,6 +68,7 @@ pub async fn read_cancellation(
     Ok(())
 }
 
+/// Whether a worker has ever cancelled the invoice as a possible repeat of a lost one.
 pub async fn was_stopped_as_repeat(client: &Client, id: &str) -> Result<bool, Failure> {
     let records = history(client, id).await?;
     Ok(records

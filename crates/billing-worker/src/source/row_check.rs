@@ -25,9 +25,10 @@ const HOLD_FOR: Duration = Duration::from_secs(15 * 60);
 /// The ledger refuses to correct a leased invoice. For this time no worker claims it.
 const CORRECT_WITHIN: Duration = Duration::from_secs(1);
 
-/// `None`: the run sends nothing to the provider.
+/// Whom the gate charges. `None`: the run sends nothing to the provider.
 type Choice = Option<PayerChoice>;
 
+/// The [`ChargeCheck`] of a worker with a source.
 pub struct RowCheck {
     source: Arc<Source>,
     stop: StopSignal,
@@ -71,12 +72,14 @@ impl RowCheck {
         RowCheck { source, stop }
     }
 
+    /// Reads the row. Fails while the last scan or write-back has failed.
     async fn read_row(&self, id: &str) -> Result<Row> {
         self.source.health.check().map_err(anyhow::Error::msg)?;
         let row = self.source.database.row_to_charge(id).await?;
         Ok(row.unwrap_or_else(|| Row::missing(id)))
     }
 
+    /// Plans the row's step, and takes it. Returns a payer only if that step is a charge.
     async fn decide(&self, row: Row, bill: &Bill, lease: &LeaseGuard) -> Result<Choice> {
         let source = &self.source;
         let (attempt, live) = (lease.open_attempt(), source.gate.is_live());
@@ -92,13 +95,14 @@ impl RowCheck {
         let planned = &mut plans[0];
         match &planned.step {
             Step::Charge(_) if is_barred => return Ok(Some(self.payer(&planned.row, bill))),
-            Step::Charge(_) => return self.clear(&planned.row, bill, lease).await,
+            Step::Charge(_) => return self.announce_charge(&planned.row, bill, lease).await,
             Step::Ask(question) => return self.hold(lease, question).await,
             Step::NotOurs => return self.hold(lease, &Question::RowGone).await,
             Step::Nothing | Step::Book | Step::Requeue => {
                 return self.hold(lease, &Question::AsksLess(bill.into())).await;
             }
-            // If the attempt for 80 won against a cancellation, the 80 would be refunded.
+            // The debt stands, so an open attempt is not cancelled. If its charge of 80 won against
+            // the cancellation, the ledger would ask for a refund of 80.
             Step::Wait if attempt.is_some() => return withheld,
             Step::Wait => planned.step = Step::Cancel,
             Step::Report(_) | Step::Cancel => {}
@@ -113,8 +117,9 @@ impl RowCheck {
         Ok(None)
     }
 
-    /// The last step before a charge.
-    async fn clear(&self, row: &Row, bill: &Bill, lease: &LeaseGuard) -> Result<Choice> {
+    /// Writes the row's fence, which is the last step before a charge, and returns the payer. If
+    /// the database does not take the fence, nothing is charged.
+    async fn announce_charge(&self, row: &Row, bill: &Bill, lease: &LeaseGuard) -> Result<Choice> {
         match self.source.database.announce_charge(row).await {
             Ok(()) => Ok(Some(self.payer(row, bill))),
             Err(error @ (Error::Refused(_) | Error::Denied(_))) => {
@@ -130,6 +135,7 @@ impl RowCheck {
         }
     }
 
+    /// Returns the payer that the row names, or else leaves the choice to the gate's configuration.
     fn payer(&self, row: &Row, bill: &Bill) -> PayerChoice {
         if row.names_payer() {
             PayerChoice::Given(Payer {
@@ -146,6 +152,7 @@ impl RowCheck {
         }
     }
 
+    /// Logs the question for the operator, and keeps the invoice from being charged.
     async fn hold(&self, lease: &LeaseGuard, question: &Question) -> Result<Choice> {
         let why = question.with_advice();
         self.source.health.report(lease.invoice_id(), &why);
@@ -156,6 +163,7 @@ impl RowCheck {
         }
     }
 
+    /// Keeps workers from claiming the invoice for `wait`. Returns that nothing is sent.
     async fn postpone(&self, lease: &LeaseGuard, why: &str, wait: Duration) -> Result<Choice> {
         let (client, id, token) = (&self.source.client, lease.invoice_id(), lease.token());
         client.postpone_invoice(id, token, why, wait).await?;

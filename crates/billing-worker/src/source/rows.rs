@@ -1,4 +1,5 @@
-//! Reads the facts for `plan`, and takes the steps that change the ledger. Writes no row.
+//! Reads invoices and their rows for [`plan`], and takes the steps that change the ledger. Writes
+//! no row.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,8 @@ use crate::admission::barred;
 /// One step may lead to another, as a report leads to a requeue. The next scan takes further ones.
 const STEPS_MAX: usize = 2;
 
-/// The holder of a lease reads the row itself, so these lack the statuses with a lease.
+/// The statuses of the invoices whose rows each scan reads. PROCESSING and CHARGING are left out,
+/// because the holder of the lease reads the row itself.
 pub(super) const UNFINISHED: [InvoiceStatus; 5] = [
     InvoiceStatus::Review,
     InvoiceStatus::Pending,
@@ -30,17 +32,18 @@ pub(super) const UNFINISHED: [InvoiceStatus; 5] = [
     InvoiceStatus::InDoubt,
 ];
 
-/// Compares invoices with their rows.
+/// Compares invoices with their rows, and tells the ledger what has changed.
 #[derive(Clone, Copy)]
 pub struct Rows<'a> {
     client: &'a Client,
     database: &'a Source,
     pub setup: Setup<'a>,
-    /// Only a worker requeues, and it changes nothing while it is barred.
+    /// The caller is a worker, and not `reconcile`. Only a worker requeues invoices, and only a
+    /// worker changes nothing while it is barred, as after a restore.
     pub is_worker: bool,
 }
 
-/// A step with its facts.
+/// A step, with the invoice and the row from which it follows.
 pub struct Planned {
     pub ledger: InLedger,
     pub row: Row,
@@ -48,16 +51,19 @@ pub struct Planned {
 }
 
 impl Planned {
+    /// Returns the ids of the rows.
     pub fn ids(plans: &[Planned]) -> Vec<&str> {
         plans.iter().map(|it| &*it.row.id).collect()
     }
 
+    /// Returns the invoice's status. `None`: its debt is not stated, or the status is unknown.
     pub fn status(&self) -> Option<InvoiceStatus> {
         self.ledger.stated()?.facts.status
     }
 }
 
-/// Tells the rows of this database and query from all others.
+/// Returns a hash of the database's address and of the query that selects the rows. The ledger
+/// binds the source's name to it.
 pub(super) fn fingerprint(source: &Source) -> String {
     let text = format!("{}\n{}", source.place(), source.selection());
     hex::encode(&digest(&SHA256, text.as_bytes()).as_ref()[..16])
@@ -113,6 +119,7 @@ fn in_ledger(message: v1::InvoiceBalance) -> (String, InLedger) {
 }
 
 impl<'a> Rows<'a> {
+    /// Returns a planner that may change the ledger. `live`: the provider account has real money.
     pub fn new(client: &'a Client, database: &'a Source, live: bool) -> Self {
         let setup = Setup {
             name: database.source_name(),
@@ -131,7 +138,7 @@ impl<'a> Rows<'a> {
         }
     }
 
-    /// In the order of `ids`.
+    /// Reads what the ledger has under these ids, in their order.
     pub async fn read_ledger(&self, ids: &[&str]) -> Result<Vec<InLedger>, SourceError> {
         let found = self.client.get_balances(ids, false).await?.into_iter();
         Ok(Vec::from_iter(found.map(|it| {
@@ -139,7 +146,8 @@ impl<'a> Rows<'a> {
         })))
     }
 
-    /// One plan for each of these rows. Those with an unusable id come last.
+    /// Reads the invoices of these rows, and returns one plan for each row. Rows with an id that
+    /// the cluster does not accept come last.
     pub async fn plan_rows(&self, rows: Vec<Row>) -> Result<Vec<Planned>, SourceError> {
         let needs = |row: &Row| InvoiceId::new(&row.id).map_or(u32::MAX, |id| id.min_release());
         let mut release = BALANCES;
@@ -167,6 +175,7 @@ impl<'a> Rows<'a> {
         Ok(plans)
     }
 
+    /// Reads the invoices with these ids and then their rows, and returns the plans in order of id.
     pub async fn plan_ids(&self, ids: &[impl AsRef<str>]) -> Result<Vec<Planned>, SourceError> {
         let ids: Vec<_> = ids.iter().map(AsRef::as_ref).collect();
         let invoices = self.read_ledger(&ids).await?;
@@ -174,7 +183,7 @@ impl<'a> Rows<'a> {
         self.plan_invoices(invoices).await
     }
 
-    /// The plans of all invoices with this status, in batches.
+    /// Lists all invoices with this status, and yields their plans in batches.
     pub fn plan_listed(
         self,
         status: InvoiceStatus,
@@ -192,7 +201,8 @@ impl<'a> Rows<'a> {
             })
     }
 
-    /// Reads the rows after their invoices, so that no report rests on an older row.
+    /// Reads the rows of these invoices, and returns the plans. Each row is read after its invoice,
+    /// so that no report rests on a row that is older than the invoice.
     async fn plan_invoices(
         &self,
         invoices: BTreeMap<String, InLedger>,
@@ -208,6 +218,8 @@ impl<'a> Rows<'a> {
         Ok(plans)
     }
 
+    /// Returns the plan for one row. Reads those further facts from the ledger and the database
+    /// that this case needs.
     async fn plan_one(
         mut self,
         mut ledger: InLedger,
@@ -232,8 +244,9 @@ impl<'a> Rows<'a> {
             self.setup.has_former_rows =
                 (sources.iter()).any(|it| it.name == former && it.identity == own);
         }
-        // A row's payments cost further queries, and most rows do not need them. A new row does:
-        // its 50 may count a deposit of 30, which would later look like 30 too much.
+        // The row's list of payments costs further queries, so it is read only where it can change
+        // the step. That includes each new row: its 50 may count a deposit of 30, which would later
+        // look like 30 too much.
         let mut step = plan(&self.setup, &ledger, &row);
         let is_plain = ledger
             .stated()
@@ -271,13 +284,13 @@ impl<'a> Rows<'a> {
         Ok((done, has_changed))
     }
 
-    /// Takes one step of each plan. A refused report becomes a question. Returns whether the ledger
-    /// has changed.
+    /// Takes each plan's step if it changes the ledger, and returns whether the ledger has changed.
+    /// If the ledger refuses a report, that plan's step becomes a question.
     pub async fn carry_out(&self, plans: &mut [Planned]) -> Result<bool, SourceError> {
         let client = self.client;
-        let needs_leave = self.is_worker && plans.iter().any(|it| it.step.changes_ledger());
+        let must_ask_cluster = self.is_worker && plans.iter().any(|it| it.step.changes_ledger());
         // The cluster may have been restored since the invoices were read.
-        if needs_leave && let Some(barred) = barred(client, self.setup.live).await? {
+        if must_ask_cluster && let Some(barred) = barred(client, self.setup.live).await? {
             return Err(barred.into());
         }
         let (mut reports, mut has_changed) = (Vec::new(), false);

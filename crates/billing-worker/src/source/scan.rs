@@ -1,6 +1,6 @@
 //! Submits the due rows that the ledger lacks. Each scan reads all due rows: a position in the
-//! table would miss rows that commit out of order, and rows that are opened again. It also reads the
-//! row of each unfinished invoice, because a row that has closed is not among the due ones.
+//! table would miss rows that commit out of order, and rows that are opened again. It also reads
+//! the row of each unfinished invoice, because a row that has closed is not among the due ones.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -47,6 +47,7 @@ struct ScanBreaks<'a, 'b> {
 }
 
 impl ScanBreaks<'_, '_> {
+    /// Counts the rows that the scan has read, and takes a break after each full batch.
     async fn after(&mut self, rows: usize) {
         self.rows_since_last += rows;
         if self.rows_since_last < BATCH_ROWS {
@@ -70,8 +71,11 @@ impl ScanBreaks<'_, '_> {
 }
 
 impl Source {
-    /// Returns the shortest pause before the next scan. With `--limit` it ends after that many
-    /// chargeable rows, so that a trial with a wrong mapping does not fill the ledger.
+    /// Tells the ledger about changed rows of unfinished invoices, and then submits the new due
+    /// rows. Returns the shortest pause before the next scan.
+    ///
+    /// With `--limit` it ends after that many chargeable rows, so that a trial with a wrong mapping
+    /// does not fill the ledger.
     pub(super) async fn scan(
         &self,
         write_back: &WriteBack<'_>,
@@ -172,7 +176,8 @@ impl Source {
         Ok(PAUSE_MAX.min(took.saturating_sub(breaks.rested) * PAUSE_FACTOR))
     }
 
-    /// Takes the steps of invoices that the ledger has. Returns their plans afterwards.
+    /// Takes the steps for invoices that the ledger has: changes the ledger, logs the questions,
+    /// and passes unbooked rows to the write-back. Returns the plans that remain.
     async fn act(
         &self,
         plans: Vec<Planned>,

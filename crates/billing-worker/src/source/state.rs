@@ -15,16 +15,19 @@ const VERSION: u32 = 1;
 /// Above the size of a state with the most ids of the greatest length.
 const BYTES_MAX: u64 = 16 << 20;
 
+/// The contents of the file `--source-state`, as JSON.
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub struct State {
     version: u32,
     /// The confirmation and the position hold only for this mapping.
     mapping: String,
+    /// The operator has confirmed the totals of this mapping.
     pub confirmed: bool,
     /// Each result up to this audit record is in the table, or its invoice is in `unwritten`.
     pub audit_index: u64,
     /// That record's hash. After a restore, another record may have the same index.
     pub audit_hash: Vec<u8>,
+    /// The invoices whose rows were locked or have refused their results.
     pub unwritten: BTreeSet<String>,
     /// The payments that the database has refused since it last accepted one.
     #[serde(default)]
@@ -53,7 +56,8 @@ pub struct State {
 }
 
 impl State {
-    /// Starts anew if the file is missing, empty, or about another mapping.
+    /// Reads the file. If it is missing or empty, returns a new state. If it is about another
+    /// mapping, keeps only the source's registration and what is needed to notice lost payments.
     pub fn read(path: &Path, mapping: String, now_ms: u64) -> Result<State> {
         let mut bytes = Vec::new();
         match File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_end(&mut bytes)) {
@@ -102,7 +106,7 @@ impl State {
     }
 }
 
-/// The mode and the version of billing.toml. They stand before the mapping's JSON.
+/// Returns the mode and the version of billing.toml. They stand before the mapping's JSON.
 fn kind(mapping: &str) -> Option<&str> {
     mapping.split('[').next()
 }

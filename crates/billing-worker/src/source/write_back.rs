@@ -58,11 +58,13 @@ enum Cause {
     Vanished,
 }
 
+/// Follows the audit log, and writes the result of each changed invoice to its row.
 pub struct WriteBack<'a> {
     source: &'a Source,
     state: RefCell<State>,
     /// Rows that lacked their payment or failure in a scan.
     suspects: RefCell<BTreeSet<String>>,
+    /// The next `catch_up` tries the unwritten rows again.
     retry_due: Cell<bool>,
     /// The write-back itself has added records to the audit log.
     has_more: Cell<bool>,
@@ -79,11 +81,13 @@ impl<'a> WriteBack<'a> {
         }
     }
 
+    /// Returns the contents of the state file, which the scan shares.
     pub fn state(&self) -> &RefCell<State> {
         &self.state
     }
 
-    /// Notes a row that lacks its result. Without room, a later scan finds the row again.
+    /// Notes a row that lacks its result, so that the next `catch_up` writes it. Ignores the row if
+    /// too many are waiting. A later scan finds it again.
     pub fn suspect(&self, id: &str) {
         let mut suspects = self.suspects.borrow_mut();
         if suspects.len() + self.unwritten() < UNWRITTEN_MAX / 2 {
@@ -91,6 +95,7 @@ impl<'a> WriteBack<'a> {
         }
     }
 
+    /// Returns how many rows were locked or have refused their results.
     pub fn unwritten(&self) -> usize {
         self.state.borrow().unwritten.len()
     }
@@ -176,6 +181,7 @@ impl<'a> WriteBack<'a> {
         Ok(self.has_more.take() || index + 1 >= from + AUDIT_RECORDS_PER_READ)
     }
 
+    /// Writes the results of these invoices in batches, and updates the set of unwritten rows.
     async fn write(
         &self,
         ids: &BTreeSet<String>,
@@ -206,7 +212,8 @@ impl<'a> WriteBack<'a> {
         Ok(())
     }
 
-    /// Reports new payments without a row. The application may have archived that of an older one.
+    /// Logs each new payment whose invoice has no row. Ignores older payments, because the
+    /// application may have archived their rows.
     async fn report_gone(&self, ids: &[&str], payments: &Payments) -> Result<(), SourceError> {
         let mut gone = Vec::new();
         for ((id, _), at_ms) in payments {
@@ -223,7 +230,8 @@ impl<'a> WriteBack<'a> {
         Ok(())
     }
 
-    /// Returns the ids of the rows that still lack their result.
+    /// Writes the present result of each row's invoice, unless the plan forbids it. Returns the ids
+    /// of the rows that must be tried again.
     async fn write_rows(
         &self,
         rows: Vec<Row>,
@@ -329,6 +337,7 @@ impl<'a> WriteBack<'a> {
         Ok(())
     }
 
+    /// Reads the invoices under the lease on [`LEASE_ID`], and returns them with its fencing token.
     async fn read_under_lease(
         &self,
         ids: &[&str],
@@ -348,6 +357,7 @@ impl<'a> WriteBack<'a> {
     }
 }
 
+/// Returns the item for [`Payments`] if the record is that of a payment.
 fn payment_of(record: &v1::AuditRecord) -> Option<((String, String), i64)> {
     let time = record.wall_time.filter(|_| is_payment(record))?;
     let at_ms = time.seconds * 1_000 + i64::from(time.nanos / 1_000_000);

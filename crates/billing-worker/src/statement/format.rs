@@ -61,7 +61,8 @@ pub struct StatementWriter {
 }
 
 impl StatementWriter {
-    /// `previous`: the hash of the statement before this one.
+    /// Begins a statement, and writes its header. `previous`: the hash of the statement before this
+    /// one.
     pub fn create(
         path: &Path,
         key: SigningKey,
@@ -82,6 +83,7 @@ impl StatementWriter {
         Ok(writer)
     }
 
+    /// Writes one line for each payment, repair and finding of a result.
     pub fn add(&mut self, compared: &Compared) -> anyhow::Result<()> {
         for payment in &compared.payments {
             self.write("payment", payment)?;

@@ -28,6 +28,7 @@ impl SigningKey {
         file.publish()
     }
 
+    /// Reads a key from its file. Fails if other users have access to that file.
     pub fn read(path: &Path) -> anyhow::Result<SigningKey> {
         let name = path.display();
         let unreadable = || format!("cannot read the signing key {name}");

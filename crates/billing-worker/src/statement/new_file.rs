@@ -14,6 +14,7 @@ pub struct NewFile {
 }
 
 impl NewFile {
+    /// Begins a temporary file beside `path`. Fails if `path` exists.
     pub fn create(path: &Path) -> anyhow::Result<NewFile> {
         ensure!(
             !path.exists(),

@@ -23,9 +23,11 @@ pub enum Action<'a> {
     Record(&'a Charge),
     /// Cancels the object that the ledger has recorded.
     CloseObject,
+    /// Cancels an unpaid object with this ledger's key that the ledger has not recorded.
     CancelStray(&'a ObjectId),
     /// Keeps workers from charging the invoice while this payment runs.
     Hold(&'a Charge),
+    /// Lets workers charge the invoice again, because that payment has failed.
     EndHold,
 }
 
@@ -36,7 +38,7 @@ pub struct Repair<'a> {
 }
 
 impl Judge {
-    /// All that `--fix` has to do, in order.
+    /// Returns all that `--fix` has to do, in order.
     pub fn repairs<'a>(&self, case: &'a Case) -> Vec<Repair<'a>> {
         use FindingKind::{Payable, Running};
         let mut repairs = self.payments_to_record(case);
@@ -62,10 +64,13 @@ impl Judge {
         repairs
     }
 
+    /// Returns a repair for each payment of the invoice that the ledger lacks, or whose refunds and
+    /// disputes differ.
     pub(super) fn payments_to_record<'a>(&self, case: &'a Case) -> Vec<Repair<'a>> {
         let mut payments = Vec::from_iter(case.charges.iter().filter(|it| self.pays(case, it)));
         if case.ledger.bill.is_none() {
-            // A deposit of 30, then our 50. If 80 is stated between the two, 50 must not be due.
+            // Our payments are recorded first. With a deposit of 30 and our 50, a debt of 80 may be
+            // stated between the two records, and 50 must not be due then.
             payments.sort_by_key(|known| !self.is_ours(known));
         }
         let repairs = payments.into_iter().map(|known| Repair {
@@ -93,7 +98,11 @@ impl Judge {
         }
     }
 
-    /// A rehearsal leaves a test charge of 80 with the invoice's id. It must not pay the real 80.
+    /// Whether a charge of the compared mode may pay the invoice. A live charge always may. A test
+    /// charge pays only a test invoice, and only if no other ledger has made it.
+    ///
+    /// For example, a rehearsal leaves a test charge of 80 with the invoice's id. It must not pay
+    /// the real 80.
     fn fits_mode(&self, case: &Case, known: &Charge) -> bool {
         let has_ours = case.charges.iter().any(|it| self.is_ours(it));
         let is_test_invoice = match &case.ledger.last_account {
@@ -118,14 +127,15 @@ impl Judge {
         }
         let may_be_stated = match &case.row {
             Some(row) => row.owed || row.state == RowState::Missing,
-            // If 130 waited for an invoice `a,b`, both `a` and `b` would be charged again.
+            // An id that lists several invoices is never stated. If 130 waited for an invoice
+            // `a,b`, both `a` and `b` would be charged again.
             None => listed_ids(id.as_str()).is_empty(),
         };
         let may_be_lost = self.lost_since.is_some_and(|it| it <= known.charge.created);
         case.ledger.awaits_debt() || (may_be_lost && may_be_stated)
     }
 
-    /// What recording the charge would add to the ledger, or strike.
+    /// Returns the entries that recording the charge would add to the ledger, or strike.
     fn entries_to_change(&self, case: &Case, known: &Charge) -> Vec<Finding> {
         use FindingKind::{NotPaid, Returned};
         let mut changes = Vec::new();
@@ -163,7 +173,7 @@ impl Judge {
         changes
     }
 
-    /// The recorded object, if it is unpaid and must not be paid any more.
+    /// Returns the recorded object if it is unpaid and must not be paid any more.
     pub(super) fn outdated_object<'a>(&self, case: &'a Case) -> Option<&'a str> {
         let ledger = &case.ledger;
         let id = ledger.recorded_object()?.as_str();
@@ -179,7 +189,8 @@ impl Judge {
         (is_outdated && is_in_mode && !case.has_charge(id)).then_some(id)
     }
 
-    /// The unpaid objects with this ledger's key that it has not recorded.
+    /// Returns the unpaid objects with this ledger's idempotency key that the ledger has not
+    /// recorded.
     pub(super) fn stray_objects<'a>(&self, case: &'a Case) -> impl Iterator<Item = &'a ObjectId> {
         let ledger = &case.ledger;
         // A worker may be about to record the object of its attempt.
@@ -193,13 +204,14 @@ impl Judge {
             })
     }
 
-    /// A running debit that this ledger has begun, and that a restore has lost.
+    /// Returns a running debit that this ledger has begun, and whose attempt a restore has lost.
     fn lost_debit<'a>(&self, case: &'a Case) -> Option<&'a Charge> {
         let mut running = case.charges.iter().filter(|it| it.is_pending());
         running.find(|it| self.is_ours(it) && !case.is_expected(&it.charge))
     }
 
-    /// A lost debit of 80 is running. Without a hold, a worker would take another 80.
+    /// Returns a lost debit for which the invoice needs a hold, or a renewal of its hold. While a
+    /// lost debit of 80 is running, a worker would otherwise take another 80.
     pub(super) fn debit_to_hold<'a>(&self, case: &'a Case) -> Option<&'a Charge> {
         let ledger = &case.ledger;
         // Before the upgrade only a submitted invoice can be held, and no closed row is submitted.
@@ -210,7 +222,8 @@ impl Judge {
             .filter(|_| needs_hold && can_be_held && ledger.shows_object())
     }
 
-    /// Whether the debit has failed, and no other payment has taken its place.
+    /// Whether the invoice is held for a debit that has failed, and no other payment has taken its
+    /// place.
     fn is_held_for_nothing(&self, case: &Case) -> bool {
         let is_unrecorded = |it: &Charge| it.kept() > 0 && !case.ledger.counts(&it.charge);
         !hold_left(case).is_zero()
@@ -220,7 +233,7 @@ impl Judge {
     }
 }
 
-/// Zero: the invoice is not held for a running payment.
+/// Returns how long the invoice is still held for a running payment. Zero: it is not.
 fn hold_left(case: &Case) -> Duration {
     let invoice = &case.ledger;
     let is_held = match invoice.stop_reason {
@@ -231,7 +244,8 @@ fn hold_left(case: &Case) -> Duration {
     Duration::from_millis(left_ms.unwrap_or(0))
 }
 
-/// A ledger without balances can record only one payment of 80 for an open invoice of 80.
+/// Whether a ledger without balances can record the charge. It takes only a single payment of
+/// exactly 80 for an unpaid invoice of 80.
 fn is_whole_payment(case: &Case, known: &Charge) -> bool {
     let (charge, ledger) = (&known.charge, &case.ledger);
     let pays = ledger.bill.as_ref().is_some_and(|bill| {

@@ -67,8 +67,8 @@ impl Pair<'_> {
             _ if is_cancelled && !has_lost_ours => return Step::Nothing,
             _ if has_open_loss && !has_lost_ours => Question::LossNotInRow,
             _ if self.is_gone() && has_payment => Question::PaidRowGone(invoice.debt.clone()),
-            // The advice is to cancel, and an operator's cancellation would outlast the row's return.
-            // So the worker does not ask once the ledger has given up the debt.
+            // The advice is to cancel, and an operator's cancellation would outlast the row's
+            // return. So the worker does not ask once the ledger has given up the debt.
             _ if row.has_no_trace() && !is_given_up => Question::RowGone,
             _ if !has_payment && has_booked_payment(row) => Question::LedgerLacksPayment,
             _ if !has_payment || facts.row_closed || self.shows_payments() => return Step::Nothing,
@@ -83,9 +83,9 @@ impl Pair<'_> {
         self.row.state == RowState::Missing
     }
 
-    /// Whether the application has given up the debt. A missing row means that only while no payment
-    /// has gone back, because an application may archive paid rows. For example, it has not given up
-    /// the 80 that the bank took back after the row was archived.
+    /// Whether the application has given up the debt. A missing row means that only while no
+    /// payment has gone back, because an application may archive paid rows. For example, it has not
+    /// given up the 80 that the bank took back after the row was archived.
     fn is_void(self) -> bool {
         self.row.is_void() && !(self.is_gone() && self.invoice.has_loss())
     }
@@ -122,8 +122,9 @@ impl Pair<'_> {
 
     /// Whether the worker may tell the ledger that the row is closed.
     ///
-    /// It may not if our own payment may have closed the row, and an archive or a restore has removed
-    /// the traces of that. The ledger would take our 80 for an overpayment, and ask for a refund.
+    /// It may not if our own payment may have closed the row, and an archive or a restore has
+    /// removed the traces of that. The ledger would take our 80 for an overpayment, and ask for a
+    /// refund.
     fn may_report_closing(self) -> bool {
         let Pair {
             setup,
@@ -165,8 +166,8 @@ impl Pair<'_> {
         }
     }
 
-    /// Returns the report that the row is closed. It counts the entries that have closed the row. The
-    /// ledger takes each other payment for an overpayment, or asks an operator about it.
+    /// Returns the report that the row is closed. It counts the entries that have closed the row.
+    /// The ledger takes each other payment for an overpayment, or asks an operator about it.
     fn closed_report(self) -> v1::Row {
         let Pair {
             setup,
@@ -229,9 +230,9 @@ impl Pair<'_> {
         }
     }
 
-    /// Whether the report may count the unlisted payments from outside. It may if they are known not
-    /// to be deposits, which the last open amount had subtracted already. Otherwise the report leaves
-    /// them out, and the ledger asks about them in a REVIEW.
+    /// Whether the report may count the unlisted payments from outside. It may if they are known
+    /// not to be deposits, which the last open amount had subtracted already. Otherwise the report
+    /// leaves them out, and the ledger asks about them in a REVIEW.
     fn outside_payments_fit(self) -> bool {
         let Pair {
             setup,

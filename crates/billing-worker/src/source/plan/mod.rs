@@ -1,17 +1,16 @@
-//! Decides the next step for an invoice and its row in the user's database. Pure: reads no clock and
-//! does no I/O. `tests.rs` is the table of its cases.
+//! Decides the next step for an invoice and its row in the user's database. Pure: reads no clock
+//! and does no I/O. `tests.rs` is the table of its cases.
 //!
 //! These words have a fixed meaning here:
 //!
-//! | word | meaning |
-//! |---|---|
-//! | open, closed | the row asks for money, or does not: it is paid, void, gone or hidden |
-//! | report | a message that tells the ledger what the row shows. The first one submits the invoice |
-//! | our payment | a payment that this ledger has started. Any other one is from outside |
-//! | the row lists an entry | the table names its id, or a worker has booked it there |
-//! | the row counts an entry | the row's amount has that entry subtracted already |
-//! | book | write a payment, or its return, into the database |
-//! | fence | the fencing token that a worker writes with each result. A row gets its first one just before the charge, so a fence shows that billingd has worked on this very row |
+//! - A row is *open* if it asks for money. Otherwise it is *closed*: paid, void, gone or hidden.
+//! - A *report* tells the ledger what the row shows. The first one submits the invoice.
+//! - *Our* payments are those that this ledger has started. All others are from *outside*.
+//! - A row *lists* an entry if the table names its id, or a worker has booked it there.
+//! - A row *counts* an entry if its amount has that entry subtracted already.
+//! - To *book* is to write a payment, or its return, into the database.
+//! - A row's *fence* is the fencing token of its last result. A worker writes the first fence just
+//!   before the charge, so a fence shows that billingd has worked on this very row.
 
 mod closed;
 mod open;
@@ -89,8 +88,8 @@ impl Step {
     }
 }
 
-/// Returns the next step for a row and for what the ledger has under its id. A step that changes the
-/// ledger may lead to another, so the caller reads both sides again and repeats the call.
+/// Returns the next step for a row and for what the ledger has under its id. A step that changes
+/// the ledger may lead to another, so the caller reads both sides again and repeats the call.
 pub fn plan(setup: &Setup, ledger: &InLedger, row: &Row) -> Step {
     let step = match ledger {
         InLedger::Nothing => plan_new(row),
@@ -133,8 +132,8 @@ fn plan_new(row: &Row) -> Step {
 /// For example, we charged 80, and the row has no trace of that. It may be another database's row
 /// with that id, or the customer's next 80 in a restored database. So an operator decides.
 ///
-/// No proof is needed with `--trust-row-ids`, or if the ledger awaits a statement by an application:
-/// it then answers a row's statement with a REVIEW by itself.
+/// No proof is needed with `--trust-row-ids`, or if the ledger awaits a statement by an
+/// application: it then answers a row's statement with a REVIEW by itself.
 fn plan_awaited(setup: &Setup, awaited: &Awaited, entries: &[EntryFacts], row: &Row) -> Step {
     let needs_proof = awaited.owner != Some(Owner::Api) && !setup.trust_row_ids;
     let unproved = entries
@@ -192,8 +191,8 @@ fn was_charged_for(setup: &Setup, row: &Row, payment: &EntryFacts) -> bool {
         && row.written_by.iter().all(|source| source == setup.name)
 }
 
-/// Returns the report that the row is open with this debt. The report counts all that the row lists,
-/// and those of `entries` that are disputes which a worker has booked.
+/// Returns the report that the row is open with this debt. The report counts all that the row
+/// lists, and those of `entries` that are disputes which a worker has booked.
 pub fn open_row_report(row: &Row, debt: &Debt, entries: &[EntryFacts]) -> v1::Row {
     let mut invoice = v1::Invoice {
         invoice_id: row.id.clone(),
@@ -211,8 +210,8 @@ pub fn open_row_report(row: &Row, debt: &Debt, entries: &[EntryFacts]) -> v1::Ro
     report
 }
 
-/// Returns the ids that a report counts: the chosen entries, and then the ids in the row's list that
-/// the ledger does not know. The ledger may record those payments later.
+/// Returns the ids that a report counts: the chosen entries, and then the ids in the row's list
+/// that the ledger does not know. The ledger may record those payments later.
 fn counted_ids(
     row: &Row,
     entries: &[EntryFacts],
@@ -268,8 +267,8 @@ struct Pair<'a> {
 }
 
 impl Pair<'_> {
-    /// Returns the step. First decides whether the two are the same debt, and then follows the rules
-    /// for an open row or for a closed one.
+    /// Returns the step. First decides whether the two are the same debt, and then follows the
+    /// rules for an open row or for a closed one.
     fn plan(self) -> Step {
         let Pair {
             setup,
@@ -323,7 +322,8 @@ impl Pair<'_> {
         match facts.owner {
             Some(Owner::Source) if invoice.source_name() == setup.name => true,
             Some(Owner::Source) if setup.has_former_rows && !invoice.predates_0_4() => true,
-            // Another source may have had that name too, so the row must show that it is the invoice.
+            // Another source may have had that name too, so the row must show that it is the
+            // invoice.
             Some(Owner::Source) if setup.former_name == Some(invoice.source_name()) => {
                 let is_unattempted =
                     !invoice.has_attempt_or_entry() && row.debt.as_ref() == Ok(&invoice.debt);
@@ -331,8 +331,8 @@ impl Pair<'_> {
             }
             // Version 0.2 has submitted rows as an operator does.
             Some(Owner::Operator) if invoice.predates_0_4() && (is_open || is_paid) => true,
-            // The customers must agree: a file's invoice 17 for Ana's 80 is not the row 17 for Ben's
-            // 50, whether that is open or closed.
+            // The customers must agree: a file's invoice 17 for Ana's 80 is not the row 17 for
+            // Ben's 50, whether that is open or closed.
             Some(Owner::Operator) => match &row.debt {
                 Ok(debt) => debt.customer == invoice.debt.customer,
                 Err(_) if is_open => true,
@@ -361,8 +361,8 @@ impl Pair<'_> {
             return Some(Question::Rehearsal);
         }
         // Another due date may mean that the id was given out twice. For example, invoice 3 of
-        // January was paid with 80. After a restore of the database, February's 80 has got the id 3.
-        // But a row that already has the result of a decline is the same debt with a later date.
+        // January was paid with 80. After a restore of the database, February's 80 has got the id
+        // 3. But a row that already has the result of a decline is the same debt with a later date.
         let is_known = row.is_recognised && !(row.state == RowState::Paid && facts.attempts == 1);
         let may_differ = row.owed && facts.attempts > 0 && !is_known && !setup.trust_row_ids;
         let time = |seconds| Timestamp::from_second(seconds).unwrap_or_default();
@@ -374,8 +374,8 @@ impl Pair<'_> {
         })
     }
 
-    /// Returns the report that the row is open with `amount_minor`, and counts the chosen entries. It
-    /// leaves the invoice's customer, currency and due date as they are.
+    /// Returns the report that the row is open with `amount_minor`, and counts the chosen entries.
+    /// It leaves the invoice's customer, currency and due date as they are.
     fn report(self, amount_minor: i64, is_counted: impl Fn(&EntryFacts) -> bool) -> v1::Row {
         let mut report = v1::Row::new(v1::Invoice {
             amount_minor,

@@ -75,8 +75,8 @@ impl Pair<'_> {
         }
     }
 
-    /// Returns the step for an open row whose invoice is PAID. It is never a charge. The worker books
-    /// the payment if the row is still the debt that was charged.
+    /// Returns the step for an open row whose invoice is PAID. It is never a charge. The worker
+    /// books the payment if the row is still the debt that was charged.
     fn plan_open_and_paid(self) -> Result<Step, Question> {
         let Pair {
             setup,
@@ -124,8 +124,8 @@ impl Pair<'_> {
         }
     }
 
-    /// Returns the report that brings the ledger in step with the open row. `None`: it is in step, or
-    /// the caller may not change it. Fails if the row may be another debt than the invoice.
+    /// Returns the report that brings the ledger in step with the open row. `None`: it is in step,
+    /// or the caller may not change it. Fails if the row may be another debt than the invoice.
     fn report_of_changes(self, debt: &Debt) -> Result<Option<v1::Row>, Question> {
         let Pair {
             setup,
@@ -153,9 +153,9 @@ impl Pair<'_> {
             }
             is_news |= *debt != invoice.debt || bill.due_at.is_some();
         } else if invoice.is_partly_disputed() && is_total && amount >= invoice.expected_in_row() {
-            // A table without part payments asks for its total again after a dispute, and the ledger
-            // then only needs to hear that the row is open. For example, the bank took back 30 of
-            // 80. The row asks for 80, but only 30 is due.
+            // A table without part payments asks for its total again after a dispute, and the
+            // ledger then only needs to hear that the row is open. For example, the bank took back
+            // 30 of 80. The row asks for 80, but only 30 is due.
             let rest = amount - invoice.received(counts);
             report = self.report(rest, counts);
             is_news = invoice.facts.row_closed && rest > 0;
@@ -208,8 +208,8 @@ impl Pair<'_> {
         let returned = total(entries.iter().filter(|entry| entry.struck))
             + invoice.facts.sums().disputed.cast_signed();
         let dropped = invoice.received(|payment| payment.counted_by_source && !counts(payment));
-        // The row may rise above the stated debt by what the bank took back of outside payments. The
-        // stated 50 may already have been 80 less a deposit of 30.
+        // The row may rise above the stated debt by what the bank took back of outside payments.
+        // The stated 50 may already have been 80 less a deposit of 30.
         let lost: i64 = entries
             .iter()
             .filter(|entry| !entry.own)

@@ -1,15 +1,17 @@
-//! What only a person can decide about a row.
+//! The problems with a row that only an operator can decide, each with its fact and its advice.
 
 use billing_core::Money;
 use billing_source::Debt;
 use jiff::Timestamp;
 
+/// What to do about a void row whose invoice was paid. `reconcile` gives the same advice.
 pub const VOID_ROW_ADVICE: &str = "if your books have the payment as owed, book it in the application. Only if the row was void before the payment, refund it";
 
-/// Its text states the fact. [`Question::with_advice`] adds what to do.
+/// Why the worker leaves a row to an operator. `Display` states the fact, and
+/// [`Question::with_advice`] adds what to do.
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub enum Question {
-    /// With the reason that the database or the ledger gives.
+    /// The row cannot be charged, for the reason that the database or the ledger gives.
     #[error("{0}")]
     Unusable(String),
     #[error("the invoice with this id comes from the HTTP API or a file")]
@@ -22,8 +24,10 @@ pub enum Question {
     Rehearsal,
     #[error("it is due at {row}, but its invoice was due at {invoice}")]
     OtherDueDate { row: Timestamp, invoice: Timestamp },
+    /// With the row's debt and the invoice's.
     #[error("the row says {0}, but the invoice is for {1} and can only be lowered")]
     OtherDebt(Debt, Debt),
+    /// With the row's debt, the invoice's, and the ids of the payments.
     #[error("the row says {0}, but the invoice is for {1}, and was paid with {2}")]
     OtherPaidDebt(Debt, Debt, String),
     #[error("its row does not ask for {0}")]
@@ -32,7 +36,8 @@ pub enum Question {
     MayCount(String),
     #[error("received {excess} too much with {payment}, so it is in REVIEW")]
     Overpaid { payment: String, excess: Money },
-    /// With the reason of the cancellation, which names the lost invoice.
+    /// The row may be a paid debt under a new id. With the reason of the cancellation, which names
+    /// the paid invoice that the database has lost.
     #[error("cancelled, because {0}")]
     MayRepeat(String),
     #[error("its attempts were used up under another ledger")]
@@ -60,7 +65,8 @@ pub enum Question {
 }
 
 impl Question {
-    /// Whether the invoice's result must stay out of the row.
+    /// Whether the worker must not write the invoice's result to the row. The row may be another
+    /// debt, or the result would undo a change by the application.
     pub fn bars_result(&self) -> bool {
         matches!(
             self,
@@ -82,6 +88,7 @@ impl Question {
         )
     }
 
+    /// Returns the fact and what the operator should do, as one line for the log.
     pub fn with_advice(&self) -> String {
         let advice = match self {
             Self::Unusable(_) => "it is not charged",
