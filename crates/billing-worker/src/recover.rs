@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::reconcile::audit::{Restore, earliest_since};
-use crate::reconcile::{self, NextStep, Period, Report, Steps, now, reconcile};
+use crate::reconcile::{self, OperatorStep, Period, Report, Steps, now, reconcile};
 
 /// The period begins this long before the backup. The payments that the ledger recorded in that
 /// time show whether the key belongs to the right account.
@@ -56,7 +56,7 @@ pub struct Recovery {
     /// Why the ledger is not ready.
     pub obstacles: Vec<String>,
     /// One for each obstacle.
-    pub next_steps: Vec<NextStep>,
+    pub next_steps: Vec<OperatorStep>,
     /// Set while a request of an old worker can still charge unseen: run it again after this time.
     pub again_in_s: Option<u64>,
     /// What an operator must repeat or check, for people.
@@ -146,20 +146,20 @@ pub async fn recover(
 }
 
 /// Returns each reason why charges must not be allowed yet, with the operator's next step.
-fn obstacles(report: &Report, again_in_s: Option<u64>) -> Vec<(String, NextStep)> {
+fn obstacles(report: &Report, again_in_s: Option<u64>) -> Vec<(String, OperatorStep)> {
     let mut obstacles = Vec::new();
     if let Some(in_s) = again_in_s {
         let why = "a request of an old worker can still succeed";
-        obstacles.push((why.to_owned(), NextStep::RecoverAgain { in_s }));
+        obstacles.push((why.to_owned(), OperatorStep::RecoverAgain { in_s }));
     }
     if report.unrepaired > 0 {
         let count = grouped(report.unrepaired);
         let why = format!("{count} of the invoices could not be repaired");
-        obstacles.push((why, NextStep::FollowFindings));
+        obstacles.push((why, OperatorStep::FollowFindings));
     }
     if report.summary.suggests_another_account() {
         let why = "the provider shows none of the ledger's payments";
-        obstacles.push((why.to_owned(), NextStep::CheckKey));
+        obstacles.push((why.to_owned(), OperatorStep::CheckKey));
     }
     obstacles
 }

@@ -94,7 +94,7 @@ pub struct Run {
 }
 
 /// The leases and charges of a run.
-struct Work {
+struct RunWork {
     /// Charges that count towards `limit`.
     attempted: u64,
     /// When the last of them ended, or when the run began.
@@ -111,7 +111,7 @@ struct Work {
 }
 
 /// The invoices of one claim, each with its order.
-struct Claimed {
+struct ClaimedBatch {
     invoices: Vec<(ClaimedInvoice, Option<v1::Order>)>,
     next_due_in: Option<Duration>,
 }
@@ -144,7 +144,7 @@ enum SessionEnd {
 }
 
 /// What the run does after a claim or a charge.
-enum NextStep {
+enum RunAction {
     Continue,
     Pause(Duration),
     End(Ending),
@@ -197,7 +197,7 @@ impl Run {
         }
         self.tally.account.clear();
         let clock = self.clock();
-        let mut work = Work {
+        let mut work = RunWork {
             attempted: self.attempted.load(Ordering::Relaxed),
             attempted_at: clock.monotonic(),
             wait_logged_after: None,
@@ -342,11 +342,11 @@ impl Run {
     async fn work_under(
         &self,
         session: &Session,
-        work: &mut Work,
+        work: &mut RunWork,
         stop: &mut StopSignal,
     ) -> SessionEnd {
         let clock = self.clock();
-        let mut claim: Option<BoxFuture<'_, Result<Claimed, Failure>>> = None;
+        let mut claim: Option<BoxFuture<'_, Result<ClaimedBatch, Failure>>> = None;
         let mut pause: Option<BoxFuture<'static, ()>> = None;
         let mut lost = Box::pin(session.lost());
         loop {
@@ -381,7 +381,7 @@ impl Run {
                 _ = &mut lost => return SessionEnd::SessionLost,
                 Some(finished) = work.charges.join_next(), if !work.charges.is_empty() => {
                     let next = self.after_charge(finished, work);
-                    if let NextStep::Pause(_) = next {
+                    if let RunAction::Pause(_) = next {
                         work.claimed.clear();
                     }
                     next
@@ -391,33 +391,33 @@ impl Run {
                     tokio::select! {
                         biased;
                         next = self.after_claim(claimed, wanted, work) => next,
-                        () = stop.received() => NextStep::End(Ending::Stopped),
+                        () = stop.received() => RunAction::End(Ending::Stopped),
                     }
                 }
-                () = wait_if_some(&mut ask_gate) => NextStep::Continue,
+                () = wait_if_some(&mut ask_gate) => RunAction::Continue,
                 () = wait_if_some(&mut pause) => {
                     pause = None;
-                    NextStep::Continue
+                    RunAction::Continue
                 }
             };
             match next {
-                NextStep::Continue => {}
-                NextStep::Pause(length) => pause = Some(clock.sleep(length)),
-                NextStep::End(ending) => return SessionEnd::RunEnded(ending),
+                RunAction::Continue => {}
+                RunAction::Pause(length) => pause = Some(clock.sleep(length)),
+                RunAction::End(ending) => return SessionEnd::RunEnded(ending),
             }
         }
     }
 
     /// Leases up to `max` due invoices, and reads their orders: the charge requests of
     /// applications. The answer to a claim lacks those. No order changes under a lease.
-    async fn claim(&self, session: &Session, max: u32) -> Result<Claimed, Failure> {
+    async fn claim(&self, session: &Session, max: u32) -> Result<ClaimedBatch, Failure> {
         let account = self.charger.gate.provider_account();
         let source = self.charger.source_name();
         let claimed = session.claim_work(max, &account, source).await?;
         let ids = Vec::from_iter(claimed.invoices.iter().map(|it| it.guard.invoice_id()));
         let states = self.charger.client.get_balances(&ids, false).await?;
         let orders = states.into_iter().map(|state| state?.order);
-        Ok(Claimed {
+        Ok(ClaimedBatch {
             invoices: claimed.invoices.into_iter().zip(orders).collect(),
             next_due_in: claimed.next_due_in,
         })
@@ -436,7 +436,7 @@ impl Run {
     }
 
     /// Returns how many more charges may begin under the limit.
-    fn charges_left(&self, work: &Work) -> usize {
+    fn charges_left(&self, work: &RunWork) -> usize {
         if self.calls_only {
             return 0;
         }
@@ -446,14 +446,14 @@ impl Run {
     }
 
     /// Returns how many more invoices the run may hold for its next charges.
-    fn claims_wanted(&self, work: &Work) -> usize {
+    fn claims_wanted(&self, work: &RunWork) -> usize {
         self.concurrency()
             .min(self.charges_left(work))
             .saturating_sub(work.claimed.len())
     }
 
     /// Spawns a task for each claimed invoice, as far as the concurrency and the limit allow.
-    fn start_charges(&self, work: &mut Work) {
+    fn start_charges(&self, work: &mut RunWork) {
         while work.charges.len() < self.concurrency() && self.charges_left(work) > 0 {
             let Some((claimed, order)) = work.claimed.pop_front() else {
                 return;
@@ -477,10 +477,10 @@ impl Run {
     /// the run could take.
     async fn after_claim(
         &self,
-        claimed: Result<Claimed, Failure>,
+        claimed: Result<ClaimedBatch, Failure>,
         wanted: usize,
-        work: &mut Work,
-    ) -> NextStep {
+        work: &mut RunWork,
+    ) -> RunAction {
         let claimed = match claimed {
             Ok(claimed) => claimed,
             Err(Failure::Rejected(rejection @ Rejection::ChargesNotAllowed)) => {
@@ -488,12 +488,12 @@ impl Run {
             }
             Err(Failure::Rejected(rejection)) => {
                 tracing::info!(%rejection, "claim refused");
-                return NextStep::Pause(FAILED_PAUSE);
+                return RunAction::Pause(FAILED_PAUSE);
             }
-            Err(failure) if is_denied(&failure) => return NextStep::End(Ending::denied(&failure)),
+            Err(failure) if is_denied(&failure) => return RunAction::End(Ending::denied(&failure)),
             Err(failure) => {
                 tracing::warn!(%failure, "no answer to a claim; trying again");
-                return NextStep::Pause(FAILED_PAUSE);
+                return RunAction::Pause(FAILED_PAUSE);
             }
         };
         let count = claimed.invoices.len();
@@ -513,29 +513,29 @@ impl Run {
                 // A lease may have ended since the claim. The next claim knows when that is due.
                 Ok(Some(Ending::Unfinished { .. })) if !seemed_unfinished => {
                     work.seemed_unfinished = true;
-                    return NextStep::Continue;
+                    return RunAction::Continue;
                 }
-                Ok(Some(ending)) => return NextStep::End(ending),
+                Ok(Some(ending)) => return RunAction::End(ending),
                 Ok(None) => {}
                 Err(failure) if is_denied(&failure) => {
-                    return NextStep::End(Ending::denied(&failure));
+                    return RunAction::End(Ending::denied(&failure));
                 }
                 Err(failure) => tracing::warn!(%failure, "cannot list the remaining invoices"),
             }
             self.log_wait(work);
         }
         if count > 0 && count >= wanted {
-            return NextStep::Continue;
+            return RunAction::Continue;
         }
         let pause = match count {
             0 => claimed.next_due_in.unwrap_or(IDLE_MAX),
             _ => IDLE_MIN,
         };
-        NextStep::Pause(pause.clamp(IDLE_MIN, IDLE_MAX))
+        RunAction::Pause(pause.clamp(IDLE_MIN, IDLE_MAX))
     }
 
     /// Logs why a run with `--until-empty` or `--limit` has not ended, once after each charge.
-    fn log_wait(&self, work: &mut Work) {
+    fn log_wait(&self, work: &mut RunWork) {
         let attempted = work.attempted;
         if work.wait_logged_after.replace(attempted) == Some(attempted) {
             return;
@@ -556,14 +556,14 @@ impl Run {
     fn after_charge(
         &self,
         finished: Result<FinishedCharge, JoinError>,
-        work: &mut Work,
-    ) -> NextStep {
+        work: &mut RunWork,
+    ) -> RunAction {
         let finished = match finished {
             Ok(finished) => finished,
             Err(error) => {
                 // A bug. The dropped guard releases the lease, and the attempt is in doubt.
                 tracing::error!(%error, "a charge panicked");
-                return NextStep::Pause(FAILED_PAUSE);
+                return RunAction::Pause(FAILED_PAUSE);
             }
         };
         if let Some(guard) = finished.set_aside {
@@ -575,7 +575,7 @@ impl Run {
         }
         let Some(outcome) = finished.outcome else {
             self.tally.count_unreadable();
-            return NextStep::Continue;
+            return RunAction::Continue;
         };
         self.tally.count(&outcome);
         let attempted = match &outcome {
@@ -609,23 +609,23 @@ impl Run {
             // This refusal ends without an operator, when the nodes compare their clocks again.
             Outcome::Refused(rejection @ Rejection::ClocksDisagree { .. }) => {
                 tracing::warn!(%rejection, "the cluster refuses all charges");
-                NextStep::Pause(REFUSED_PAUSE)
+                RunAction::Pause(REFUSED_PAUSE)
             }
             Outcome::NotBegun(failure) if is_denied(&failure) => {
-                NextStep::End(Ending::denied(&failure))
+                RunAction::End(Ending::denied(&failure))
             }
-            Outcome::NotBegun(_) => NextStep::Pause(FAILED_PAUSE),
-            _ => NextStep::Continue,
+            Outcome::NotBegun(_) => RunAction::Pause(FAILED_PAUSE),
+            _ => RunAction::Continue,
         }
     }
 
     /// Returns what the run does when the cluster or the provider refuses all charges until an
     /// operator acts. With `until_empty` it ends, and otherwise it pauses.
-    fn after_refusal(&self, why: &impl Display) -> NextStep {
+    fn after_refusal(&self, why: &impl Display) -> RunAction {
         tracing::warn!(%why, "all charges are refused");
         match self.options.until_empty {
-            true => NextStep::End(Ending::Refused(why.to_string())),
-            false => NextStep::Pause(REFUSED_PAUSE),
+            true => RunAction::End(Ending::Refused(why.to_string())),
+            false => RunAction::Pause(REFUSED_PAUSE),
         }
     }
 
@@ -692,7 +692,7 @@ impl Run {
 
     /// Waits for the charges that have begun, at most for `grace`. Unfinished ones stay in doubt,
     /// and another worker continues them.
-    async fn finish_charges(&self, work: &mut Work) {
+    async fn finish_charges(&self, work: &mut RunWork) {
         self.tally.enter(RunPhase::Ending);
         work.claimed.clear();
         let grace = self.clock().sleep(self.options.grace);

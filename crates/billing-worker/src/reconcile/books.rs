@@ -22,7 +22,7 @@ const DISPUTE_LASTS_S: u64 = 180 * DAY_S;
 const LOOK_UPS_MAX: usize = 16;
 
 /// The provider's charges, refunds, disputes and unpaid objects, as it has listed them.
-pub struct Books {
+pub struct ProviderLists {
     /// Each with the invoice to which it belongs. In order of that invoice, then of time.
     charges: Vec<(Option<InvoiceId>, NamedCharge)>,
     /// In order of charge.
@@ -31,7 +31,7 @@ pub struct Books {
     objects: Vec<OpenObject>,
 }
 
-impl Books {
+impl ProviderLists {
     /// Reads what was created in the period and its look-back, and the older charges of which money
     /// went back in that time. `to_the_present`: also reads all that is newer than the period.
     pub async fn read(
@@ -40,7 +40,7 @@ impl Books {
         to_the_present: bool,
         recorded: &RecordedPayments,
         steps: &Steps,
-    ) -> anyhow::Result<Books> {
+    ) -> anyhow::Result<ProviderLists> {
         let period = scope.period.seconds();
         let from = period.start.saturating_sub(scope.look_back_s);
         // The provider's clock may be ahead of ours.
@@ -87,7 +87,7 @@ impl Books {
             })
             .await?;
         }
-        let mut books = Books {
+        let mut books = ProviderLists {
             charges,
             returns,
             objects,
@@ -132,7 +132,7 @@ impl Books {
     }
 
     fn sort(&mut self) {
-        let Books {
+        let ProviderLists {
             charges,
             returns,
             objects,

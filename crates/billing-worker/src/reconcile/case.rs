@@ -10,7 +10,7 @@ use billing_source::Row;
 use jiff::Timestamp;
 
 use super::ledger::ComparedInvoice;
-use super::next_step::NextStep;
+use super::next_step::OperatorStep;
 use super::report::{Finding, FindingKind, Payment, PaymentState};
 
 /// References in one finding. The finding's text has the full count.
@@ -18,7 +18,7 @@ const REFERENCES_MAX: usize = 20;
 
 /// What both sides know about one invoice.
 #[derive(Default)]
-pub struct Case {
+pub struct InvoiceCase {
     /// None: a charge that names no invoice.
     pub id: Option<InvoiceId>,
     /// The default if the ledger does not know the id.
@@ -27,7 +27,7 @@ pub struct Case {
     /// `Gate::payer_ids`.
     pub payer_ids: Vec<String>,
     /// The oldest first.
-    pub charges: Vec<Charge>,
+    pub charges: Vec<ChargeWithReturns>,
     /// The recorded payments that are not among `charges`.
     pub unmatched: Vec<(String, Unmatched)>,
     /// The unpaid objects that this ledger may have created.
@@ -41,13 +41,13 @@ pub struct Case {
 
 /// A charge at the provider, with its refunds and disputes.
 #[derive(Clone)]
-pub struct Charge {
+pub struct ChargeWithReturns {
     pub charge: ProviderCharge,
     pub paid_by: PaidBy,
     pub returns: Vec<ProviderReturn>,
 }
 
-impl Charge {
+impl ChargeWithReturns {
     /// Returns the sum of the charge's disputes in this state.
     fn disputed(&self, state: ReturnState) -> u64 {
         let returns = self.returns.iter();
@@ -108,13 +108,13 @@ impl Unmatched {
     }
 }
 
-impl Case {
+impl InvoiceCase {
     /// Whether a charge succeeded that a worker is going to record without an operator.
     pub fn is_in_flight(&self) -> bool {
         matches!(
             self.ledger.status,
             Some(InvoiceStatus::Charging | InvoiceStatus::Waiting)
-        ) && self.charges.iter().any(|Charge { charge, .. }| {
+        ) && self.charges.iter().any(|ChargeWithReturns { charge, .. }| {
             charge.state == ChargeState::Succeeded && self.is_of_open_attempt(charge)
         })
     }
@@ -147,7 +147,7 @@ impl Case {
     /// Returns the refunds and lost disputes of a charge that the ledger lacks, and has not struck.
     pub fn unrecorded_returns<'a>(
         &self,
-        known: &'a Charge,
+        known: &'a ChargeWithReturns,
     ) -> impl Iterator<Item = &'a ProviderReturn> {
         known.returns.iter().filter(|returned| {
             let mut struck = self.ledger.struck_payments.iter();
@@ -159,7 +159,7 @@ impl Case {
 
     /// Returns the entries for refunds and disputes of a charge by which no money has gone back
     /// after all: the refund has failed, or the merchant has won the dispute.
-    pub fn void_returns(&self, known: &Charge) -> impl Iterator<Item = &EntryFacts> {
+    pub fn void_returns(&self, known: &ChargeWithReturns) -> impl Iterator<Item = &EntryFacts> {
         self.ledger.entries.iter().filter(|entry| {
             let mut returns = known.returns.iter();
             let is_void = match returns.find(|returned| returned.id.as_str() == entry.id.as_str()) {
@@ -180,7 +180,7 @@ impl Case {
     pub fn kept_payments(&self) -> Vec<(&str, u64)> {
         let (ledger, mut payments) = (&self.ledger, Vec::new());
         let currency = ledger.bill.as_ref().map(|bill| bill.currency);
-        for known @ Charge { charge, .. } in &self.charges {
+        for known @ ChargeWithReturns { charge, .. } in &self.charges {
             if Some(charge.currency) == currency {
                 let moved = ledger.id_of(charge).map_or(0, |id| ledger.moved_from(id));
                 payments.push((charge.reference(), known.kept().saturating_sub(moved)));
@@ -195,7 +195,7 @@ impl Case {
 
     /// Whether the ledger and the provider show the same money for each payment.
     pub fn has_equal_sides(&self) -> bool {
-        let is_equal = |known: &Charge| {
+        let is_equal = |known: &ChargeWithReturns| {
             let id = self.ledger.id_of(&known.charge);
             known.kept() == id.map_or(0, |id| self.ledger.kept_of(id))
         };
@@ -236,7 +236,7 @@ impl Case {
 
     /// Adds the next step to a finding, as [`Finding::advise`] does. If it is the ledger's own
     /// step, uses the more detailed words of `billingctl invoice get`.
-    pub fn advise(&self, finding: Finding, step: NextStep) -> Finding {
+    pub fn advise(&self, finding: Finding, step: OperatorStep) -> Finding {
         let mut finding = finding.advise(step);
         if finding.next_step == self.ledger.advice() {
             let invoice = self.ledger.message().clone().into();
@@ -263,7 +263,7 @@ pub fn names(references: &[String], charge: &ProviderCharge) -> bool {
 impl Payment {
     /// Returns the report's line for a payment that only the ledger knows. `None`: it counts in the
     /// totals of another invoice.
-    pub fn of_ledger(case: &Case, reference: &str, why: &Unmatched) -> Option<Payment> {
+    pub fn of_ledger(case: &InvoiceCase, reference: &str, why: &Unmatched) -> Option<Payment> {
         let (state, paid) = match why {
             Unmatched::Share => return None,
             Unmatched::Elsewhere(how) => (PaymentState::Elsewhere, Some(how.clone())),
@@ -276,7 +276,7 @@ impl Payment {
     }
 
     /// Returns the report's line for a charge at the provider.
-    pub fn of_charge(case: &Case, known: &Charge) -> anyhow::Result<Payment> {
+    pub fn of_charge(case: &InvoiceCase, known: &ChargeWithReturns) -> anyhow::Result<Payment> {
         let charge = &known.charge;
         let (state, kept) = match (charge.state, known.disputed(ReturnState::Open)) {
             (ChargeState::Succeeded, _) => (PaymentState::Succeeded, known.kept()),
@@ -298,7 +298,7 @@ impl Payment {
         })
     }
 
-    fn new(case: &Case, reference: &str, state: PaymentState) -> Payment {
+    fn new(case: &InvoiceCase, reference: &str, state: PaymentState) -> Payment {
         let bill = case.ledger.bill.as_ref();
         Payment {
             invoice_id: case.id.clone(),

@@ -16,9 +16,9 @@ use billing_source::{RowState, Source};
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::audit::{RecordedPayments, Restore};
-use super::books::{Books, invoice_of};
-use super::case::{Case, Charge, Unmatched, names};
-use super::judge::{Action, Judge};
+use super::books::{ProviderLists, invoice_of};
+use super::case::{ChargeWithReturns, InvoiceCase, Unmatched, names};
+use super::judge::{InvoiceJudge, RepairAction};
 use super::ledger::ComparedInvoice;
 use super::repair::Repairer;
 use super::report::{Compared, Finding, FindingKind, Payment, Scope, SumKind, account_name};
@@ -95,13 +95,14 @@ pub async fn compare(
         true => None,
         false => Restore::newest(client).await?,
     };
-    let judge = Judge {
+    let judge = InvoiceJudge {
         ledger,
         live: scope.live,
         lost_since: restore.as_ref().map(Restore::lost_since_s),
     };
     let to_the_present = judge.lost_since.is_some() && options.fix;
-    let books = Books::read((client, gate), scope, to_the_present, &recorded, steps).await?;
+    let books =
+        ProviderLists::read((client, gate), scope, to_the_present, &recorded, steps).await?;
 
     // The ledger knows these objects at any age.
     let to_close = client.objects_to_close(Some(&gate.provider_account()));
@@ -132,9 +133,9 @@ pub async fn compare(
         other_account: OnceCell::new(),
     };
     for charge in comparison.listed_for(None) {
-        let case = Case {
+        let case = InvoiceCase {
             charges: vec![charge],
-            ..Case::default()
+            ..InvoiceCase::default()
         };
         compared(comparison.describe(&case)?)?;
     }
@@ -176,8 +177,8 @@ struct Comparison<'a> {
     scope: &'a Scope,
     options: &'a CompareOptions,
     recorded: &'a RecordedPayments,
-    books: &'a Books,
-    judge: &'a Judge,
+    books: &'a ProviderLists,
+    judge: &'a InvoiceJudge,
     listed_at: MonoTime,
     /// An invoice has an attempt through the compared account.
     account_used: Cell<bool>,
@@ -187,8 +188,8 @@ struct Comparison<'a> {
 
 impl Comparison<'_> {
     /// Returns the listed charges of an invoice. For `None`, returns those without an invoice.
-    fn listed_for(&self, id: Option<&InvoiceId>) -> impl Iterator<Item = Charge> {
-        self.books.charges_of(id).map(|named| Charge {
+    fn listed_for(&self, id: Option<&InvoiceId>) -> impl Iterator<Item = ChargeWithReturns> {
+        self.books.charges_of(id).map(|named| ChargeWithReturns {
             charge: named.charge.clone(),
             paid_by: named.paid_by.clone(),
             returns: self.books.returns_of(named),
@@ -210,7 +211,7 @@ impl Comparison<'_> {
         let mut case = self
             .join(id, ledger, charges.collect(), objects.to_vec())
             .await?;
-        let is_relevant = |case: &Case| {
+        let is_relevant = |case: &InvoiceCase| {
             anyhow::Ok(self.describe(case)?.is_in_period() || self.judge.needs_attention(case))
         };
         if !is_relevant(&case)? {
@@ -246,7 +247,7 @@ impl Comparison<'_> {
     }
 
     /// Whether both sides agree, so that a second read could change nothing in the result.
-    fn agrees(&self, case: &Case) -> bool {
+    fn agrees(&self, case: &InvoiceCase) -> bool {
         let has_repairs = !self.judge.repairs(case).is_empty();
         let differs = case.is_in_flight() || !self.judge.findings(case).is_empty();
         match case.ledger.bill {
@@ -263,7 +264,7 @@ impl Comparison<'_> {
     async fn repair(
         &self,
         id: &InvoiceId,
-        case: &Case,
+        case: &InvoiceCase,
         is_fresh: &mut bool,
         tried: &mut Vec<Finding>,
     ) -> anyhow::Result<bool> {
@@ -283,7 +284,7 @@ impl Comparison<'_> {
         };
         let is_idle = !case.ledger.is_leased && case.ledger.open_attempt.is_none();
         let mut repairs = judge.repairs(case);
-        let is_record = |action: &Action<'_>| matches!(action, Action::Record(_));
+        let is_record = |action: &RepairAction<'_>| matches!(action, RepairAction::Record(_));
         if !*is_fresh {
             repairs.retain(|repair| is_idle && is_record(&repair.action));
         }
@@ -308,7 +309,11 @@ impl Comparison<'_> {
 
     /// Returns the case as it is now. Reads the provider between two equal reads of the invoice, so
     /// that both sides are of one moment. Before that, waits up to `--wait` for a worker to finish.
-    async fn check_again(&self, id: &InvoiceId, known: &Case) -> anyhow::Result<Case> {
+    async fn check_again(
+        &self,
+        id: &InvoiceId,
+        known: &InvoiceCase,
+    ) -> anyhow::Result<InvoiceCase> {
         let clock = &self.client.env().clock;
         let mut ledger = self.read_invoice(id).await?;
         while (matches!(
@@ -321,7 +326,7 @@ impl Comparison<'_> {
             ledger = self.read_invoice(id).await?;
         }
         for _ in 0..CHECKS_MAX {
-            let (mut charges, mut objects) = (Vec::<Charge>::new(), Vec::new());
+            let (mut charges, mut objects) = (Vec::<ChargeWithReturns>::new(), Vec::new());
             let mut payments: Vec<_> = known.charges.iter().map(|known| &known.charge.id).collect();
             for object in &known.objects {
                 objects.extend(self.gate.find_open_object(&object.id).await?);
@@ -354,11 +359,11 @@ impl Comparison<'_> {
     }
 
     /// Reads the refunds and disputes of a charge from the provider.
-    async fn with_returns(&self, mut named: NamedCharge) -> anyhow::Result<Charge> {
+    async fn with_returns(&self, mut named: NamedCharge) -> anyhow::Result<ChargeWithReturns> {
         named.choose_invoice(self.client).await?;
         let (charge, paid_by) = (named.charge, named.paid_by);
         let returns = self.gate.returns_of(&charge).await?;
-        Ok(Charge {
+        Ok(ChargeWithReturns {
             charge,
             paid_by,
             returns,
@@ -385,9 +390,9 @@ impl Comparison<'_> {
         &self,
         id: &InvoiceId,
         ledger: InvoiceFacts,
-        mut charges: Vec<Charge>,
+        mut charges: Vec<ChargeWithReturns>,
         objects: Vec<OpenObject>,
-    ) -> anyhow::Result<Case> {
+    ) -> anyhow::Result<InvoiceCase> {
         let is_unknown = ledger.bill.is_none();
         let has_source = ledger.source.is_some();
         let mut payer_ids = self.gate.payer_ids(ledger.message());
@@ -406,7 +411,7 @@ impl Comparison<'_> {
         {
             payer_ids.extend(row.provider_customer);
         }
-        let is_share = |it: &Charge| {
+        let is_share = |it: &ChargeWithReturns| {
             ledger
                 .id_of(&it.charge)
                 .is_some_and(|id| ledger.is_share(id))
@@ -448,7 +453,7 @@ impl Comparison<'_> {
         {
             booked = source.counted_payments(id.as_str()).await?;
         }
-        let mut case = Case {
+        let mut case = InvoiceCase {
             id: Some(id.clone()),
             ledger,
             payer_ids,
@@ -467,7 +472,7 @@ impl Comparison<'_> {
     ///
     /// For example, 30 were paid, the row asked for 50, and we charged 50. A payment since our
     /// charge is no deposit.
-    async fn remove_deposits(&self, id: &InvoiceId, case: &mut Case) -> anyhow::Result<()> {
+    async fn remove_deposits(&self, id: &InvoiceId, case: &mut InvoiceCase) -> anyhow::Result<()> {
         let (ledger, charges) = (&case.ledger, &mut case.charges);
         // No worker submits an open row that the lost log has called paid.
         let is_lost = self.judge.lost_since.is_some()
@@ -481,7 +486,7 @@ impl Comparison<'_> {
         let is_awaited = ledger.awaits_debt()
             || (is_unknown && last_charged.is_some() && self.judge.can_await_debts());
         let is_recordable = self.options.fix && (ledger.source.is_some() || is_awaited || is_lost);
-        let may_be_deposit = |Charge { charge, .. }: &Charge| {
+        let may_be_deposit = |ChargeWithReturns { charge, .. }: &ChargeWithReturns| {
             charge.idempotency_key.is_none()
                 && !ledger.counts(charge)
                 && !is_recordable
@@ -536,7 +541,7 @@ impl Comparison<'_> {
     }
 
     /// Returns the payments, sums and findings of a case for the report.
-    fn describe(&self, case: &Case) -> anyhow::Result<Compared> {
+    fn describe(&self, case: &InvoiceCase) -> anyhow::Result<Compared> {
         let recorded_in_period = |reference: &str| {
             let payment = case
                 .id

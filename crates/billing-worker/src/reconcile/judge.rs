@@ -10,16 +10,16 @@ use billing_core::release::{BALANCES, DEBTS};
 use billing_core::{InvoiceId, InvoiceStatus, ObjectId, Reference};
 use billing_gate::{ChargeState, ReturnKind};
 
-pub use self::repairs::{Action, HOLD_FOR, HOLD_REASON};
-use super::case::{Case, Charge, Unmatched};
+pub use self::repairs::{HOLD_FOR, HOLD_REASON, RepairAction};
+use super::case::{ChargeWithReturns, InvoiceCase, Unmatched};
 use super::ledger::ComparedInvoice;
-use super::next_step::NextStep;
+use super::next_step::OperatorStep;
 use super::report::{Finding, FindingKind};
 
-/// Derives the findings and repairs of each [`Case`]. Its fields are the facts that all invoices of
+/// Derives the findings and repairs of each [`InvoiceCase`]. Its fields are the facts that all invoices of
 /// a comparison share.
 #[derive(Default)]
-pub struct Judge {
+pub struct InvoiceJudge {
     pub ledger: v1::GetLedgerResponse,
     /// The provider account has real money.
     pub live: bool,
@@ -27,7 +27,7 @@ pub struct Judge {
     pub lost_since: Option<u64>,
 }
 
-impl Judge {
+impl InvoiceJudge {
     /// Whether the ledger records part payments and refunds. False until every node is upgraded.
     pub fn has_balances(&self) -> bool {
         self.ledger.release >= BALANCES
@@ -45,12 +45,12 @@ impl Judge {
     }
 
     /// Whether this ledger has made the charge, before or after a restore.
-    pub fn is_ours(&self, known: &Charge) -> bool {
+    pub fn is_ours(&self, known: &ChargeWithReturns) -> bool {
         known.is_of_ledger(&self.ledger.ledger_id)
     }
 
     /// Returns all differences between the ledger and the provider, each with its next step.
-    pub fn findings(&self, case: &Case) -> Vec<Finding> {
+    pub fn findings(&self, case: &InvoiceCase) -> Vec<Finding> {
         let twice = paid_twice(case);
         let is_paid_twice = twice.is_some();
         let mut about_sums = Vec::from_iter(twice);
@@ -69,7 +69,7 @@ impl Judge {
     /// Returns a notice if the ledger awaits the invoice's debt, or if the invoice has a gap: a
     /// part of the debt that no entry covers since a restore. Neither is a difference, and no
     /// worker charges either.
-    pub fn notice(&self, case: &Case) -> Option<Finding> {
+    pub fn notice(&self, case: &InvoiceCase) -> Option<Finding> {
         let ledger = &case.ledger;
         let payments: Vec<_> = ledger.payments.iter().map(Reference::as_str).collect();
         let notice = if ledger.awaits_debt() {
@@ -84,16 +84,17 @@ impl Judge {
     }
 
     /// Whether a worker could charge the invoice although this ledger has charged it before.
-    pub fn would_charge_again(&self, case: &Case) -> bool {
+    pub fn would_charge_again(&self, case: &InvoiceCase) -> bool {
         let is_open = case.ledger.bill.is_some() && !case.ledger.is_closed();
         is_open && (self.lost_payments(case)).any(|it| !it.is_pending() && it.kept() > 0)
     }
 
     /// Whether to report an invoice of an earlier period. A payment can succeed or go back after
     /// its period was compared.
-    pub fn needs_attention(&self, case: &Case) -> bool {
-        let concerns_us = |known: &&Charge| case.ledger.bill.is_some() || self.is_ours(known);
-        let lacks_outcome = |known: &Charge| match known.charge.state {
+    pub fn needs_attention(&self, case: &InvoiceCase) -> bool {
+        let concerns_us =
+            |known: &&ChargeWithReturns| case.ledger.bill.is_some() || self.is_ours(known);
+        let lacks_outcome = |known: &ChargeWithReturns| match known.charge.state {
             ChargeState::Succeeded => !case.ledger.counts(&known.charge),
             ChargeState::DisputeOpen => true,
             ChargeState::Pending | ChargeState::Refunded | ChargeState::Disputed => false,
@@ -104,7 +105,10 @@ impl Judge {
     }
 
     /// Returns the charges with this ledger's idempotency key of which the ledger has no record.
-    fn lost_payments<'a>(&self, case: &'a Case) -> impl Iterator<Item = &'a Charge> {
+    fn lost_payments<'a>(
+        &self,
+        case: &'a InvoiceCase,
+    ) -> impl Iterator<Item = &'a ChargeWithReturns> {
         case.charges.iter().filter(move |known| {
             let (charge, ledger) = (&known.charge, &case.ledger);
             let is_recorded = ledger.counts(charge) || ledger.has_struck(charge);
@@ -117,10 +121,10 @@ impl Judge {
     /// The ledger's own advice comes last, and holds only if the ledger has all facts. For example,
     /// with two payments of 80 for a debt of 80, a refund is wrong if one of them can still fail,
     /// has gone back, or pays another invoice.
-    fn step_about_sums(&self, case: &Case) -> NextStep {
+    fn step_about_sums(&self, case: &InvoiceCase) -> OperatorStep {
         let ledger = &case.ledger;
         if !self.payments_to_record(case).is_empty() {
-            return NextStep::Fix;
+            return OperatorStep::Fix;
         }
         if let Some(entry) = case
             .charges
@@ -128,45 +132,45 @@ impl Judge {
             .find_map(|it| case.void_returns(it).next())
         {
             let entry_id = entry.id.to_string();
-            return NextStep::Strike { entry_id };
+            return OperatorStep::Strike { entry_id };
         }
         if self.would_charge_again(case) {
             // `--fix` cannot record our payment: the lost log has changed the customer.
-            return NextStep::RepeatCorrection;
+            return OperatorStep::RepeatCorrection;
         }
         let is_undecided =
-            |it: &Charge| it.is_pending() || it.charge.state == ChargeState::DisputeOpen;
+            |it: &ChargeWithReturns| it.is_pending() || it.charge.state == ChargeState::DisputeOpen;
         if case.charges.iter().any(is_undecided) {
-            return NextStep::Wait;
+            return OperatorStep::Wait;
         }
-        let is_unrecorded = |it: &&Charge| it.kept() > 0 && !ledger.counts(&it.charge);
+        let is_unrecorded = |it: &&ChargeWithReturns| it.kept() > 0 && !ledger.counts(&it.charge);
         if let Some(known) = case.charges.iter().find(is_unrecorded) {
             let payment = known.charge.reference().to_owned();
-            return NextStep::IdentifyPayment { payment };
+            return OperatorStep::IdentifyPayment { payment };
         }
         if ledger.advises_refund() && self.lost_since.is_some() {
             // After a restore, an overpayment may be a lost correction. For example, the customer
             // has paid 85 and the backup says 80. The lost log may have added a fee.
-            return NextStep::RepeatCorrection;
+            return OperatorStep::RepeatCorrection;
         }
         if !case.has_equal_sides() {
-            return NextStep::Explain;
+            return OperatorStep::Explain;
         }
         match case.possible_fee() {
-            Some(payment) => NextStep::CheckDebt {
+            Some(payment) => OperatorStep::CheckDebt {
                 payment: payment.to_owned(),
             },
-            None => ledger.advice().unwrap_or(NextStep::Explain),
+            None => ledger.advice().unwrap_or(OperatorStep::Explain),
         }
     }
 
     /// Returns a finding for each object through which a customer could pay what the ledger does
     /// not ask for.
-    fn payable_objects(&self, case: &Case) -> Vec<Finding> {
+    fn payable_objects(&self, case: &InvoiceCase) -> Vec<Finding> {
         let finding = |object: &str, what: &str| {
             let status = case.ledger.status_name();
             let detail = format!("the ledger says {status}, but {what} can still be paid");
-            (case.finding(FindingKind::Payable, &[object], detail)).advise(NextStep::Fix)
+            (case.finding(FindingKind::Payable, &[object], detail)).advise(OperatorStep::Fix)
         };
         let outdated = self
             .outdated_object(case)
@@ -179,7 +183,7 @@ impl Judge {
 
     /// Whether the object is left over from an attempt that the ledger knows, as after a lost
     /// reply. A gate confirms only the recorded one, so no customer has seen it.
-    fn was_never_confirmed(&self, case: &Case, object: &ObjectId) -> bool {
+    fn was_never_confirmed(&self, case: &InvoiceCase, object: &ObjectId) -> bool {
         let invoice = &case.ledger;
         let open = case.objects.iter().find(|open| open.id == *object);
         let key = open.and_then(|open| open.key.as_ref());
@@ -190,12 +194,12 @@ impl Judge {
 
     /// Returns a finding if a debit is running whose attempt a restore has lost, and a worker or an
     /// operator could charge the invoice beside it.
-    fn unguarded_debit(&self, case: &Case) -> Option<Finding> {
+    fn unguarded_debit(&self, case: &InvoiceCase) -> Option<Finding> {
         let ledger = &case.ledger;
         let (debit, step) = if ledger.waits_for_operator() {
             (
                 self.lost_payments(case).find(|it| it.is_pending())?,
-                NextStep::Wait,
+                OperatorStep::Wait,
             )
         } else {
             (self.debit_to_hold(case)?, self.step_towards_hold(case))
@@ -210,24 +214,24 @@ impl Judge {
     /// Returns how the operator gets a hold on an invoice with a lost debit. Before the upgrade
     /// only a submitted invoice can be held, and submitting it is safe only while charges are not
     /// allowed.
-    fn step_towards_hold(&self, case: &Case) -> NextStep {
+    fn step_towards_hold(&self, case: &InvoiceCase) -> OperatorStep {
         let ledger = &case.ledger;
         let is_known = ledger.bill.is_some() || ledger.open_attempt.is_some();
         if self.can_await_debts() || is_known || case.row.is_some() {
-            NextStep::Fix
+            OperatorStep::Fix
         } else if self.ledger.charges_allowed {
-            NextStep::Wait
+            OperatorStep::Wait
         } else {
             let step = v1::NextStep::new(v1::NextStepKind::StateDebt, "", 0);
             let currency = String::new();
-            NextStep::Ledger { step, currency }
+            OperatorStep::Ledger { step, currency }
         }
     }
 }
 
 /// Returns a finding for each recorded payment that the provider should show for this invoice, and
 /// does not.
-fn missing_payments(case: &Case) -> impl Iterator<Item = Finding> {
+fn missing_payments(case: &InvoiceCase) -> impl Iterator<Item = Finding> {
     case.unmatched.iter().filter_map(|(reference, unmatched)| {
         let why = match unmatched {
             Unmatched::Elsewhere(_) | Unmatched::Share => return None,
@@ -237,13 +241,13 @@ fn missing_payments(case: &Case) -> impl Iterator<Item = Finding> {
         let detail = format!("{}, but {why}", case.ledger.status_name());
         let finding = case.finding(FindingKind::Missing, &[reference], detail);
         let entry_id = reference.clone();
-        Some(finding.advise(NextStep::Strike { entry_id }))
+        Some(finding.advise(OperatorStep::Strike { entry_id }))
     })
 }
 
 /// Returns a finding if several payments add up to more than is owed. Payments of 80 and 30 for a
 /// debt of 80 are 30 too much. Two payments of 40 are no finding.
-fn paid_twice(case: &Case) -> Option<Finding> {
+fn paid_twice(case: &InvoiceCase) -> Option<Finding> {
     let payments = Vec::from_iter(case.kept_payments().into_iter().map(|(id, _)| id));
     let excess = case.excess().filter(|_| payments.len() > 1)?;
     let detail = format!("{} payments, {excess} too much", payments.len());
@@ -254,7 +258,7 @@ fn paid_twice(case: &Case) -> Option<Finding> {
 }
 
 /// Returns the first difference about the refunds and disputes of a recorded payment.
-fn returns_differ(case: &Case, known: &Charge) -> Option<Finding> {
+fn returns_differ(case: &InvoiceCase, known: &ChargeWithReturns) -> Option<Finding> {
     let (charge, status) = (&known.charge, case.ledger.status_name());
     if !case.ledger.counts(charge) {
         return None;
@@ -288,7 +292,11 @@ fn returns_differ(case: &Case, known: &Charge) -> Option<Finding> {
 }
 
 /// Returns the first difference about the payment itself.
-fn payment_differs(case: &Case, known: &Charge, is_paid_twice: bool) -> Option<Finding> {
+fn payment_differs(
+    case: &InvoiceCase,
+    known: &ChargeWithReturns,
+    is_paid_twice: bool,
+) -> Option<Finding> {
     let (charge, ledger) = (&known.charge, &case.ledger);
     let (is_recorded, is_kept) = (ledger.counts(charge), known.kept() > 0);
     let finding = |kind, why: &str| {
@@ -330,7 +338,7 @@ fn payment_differs(case: &Case, known: &Charge, is_paid_twice: bool) -> Option<F
 }
 
 /// Returns why the charge does not pay its invoice. `None`: it does, or its money has gone back.
-fn why_not_paid(case: &Case, known: &Charge) -> Option<String> {
+fn why_not_paid(case: &InvoiceCase, known: &ChargeWithReturns) -> Option<String> {
     let (charge, ledger, status) = (&known.charge, &case.ledger, case.ledger.status_name());
     if ledger.has_struck(charge) {
         (charge.state == ChargeState::Succeeded).then(|| "the ledger has struck it".to_owned())

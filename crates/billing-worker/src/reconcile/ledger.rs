@@ -6,7 +6,7 @@ use billing_core::{Currency, InvoiceStatus, Money, NextStepKind, ObjectId, Refer
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::ProviderCharge;
 
-use super::next_step::NextStep;
+use super::next_step::OperatorStep;
 
 /// What follows from an invoice's facts for a comparison with the provider.
 pub trait ComparedInvoice {
@@ -36,7 +36,7 @@ pub trait ComparedInvoice {
 
     /// Returns what the ledger asks an operator to do. `None`: the invoice needs no decision, or
     /// the node is too old to name one.
-    fn advice(&self) -> Option<NextStep>;
+    fn advice(&self) -> Option<OperatorStep>;
 
     /// Returns the invoice's currency. `None`: the debt is not stated, or this version does not
     /// know its currency.
@@ -107,12 +107,12 @@ impl ComparedInvoice for InvoiceFacts {
         self.next_step == Some(NextStepKind::Refund)
     }
 
-    fn advice(&self) -> Option<NextStep> {
+    fn advice(&self) -> Option<OperatorStep> {
         // The report passes the step on as the node sent it, even one that this version cannot
         // name.
         let step = self.message().next_step.clone()?;
         let currency = self.bill.as_ref().map(|bill| bill.currency.to_string());
-        Some(NextStep::Ledger {
+        Some(OperatorStep::Ledger {
             step,
             currency: currency.unwrap_or_default(),
         })

@@ -28,7 +28,7 @@ use jiff::Timestamp;
 use self::audit::AuditAnchor;
 pub use self::compare::CompareOptions;
 use self::compare::compare;
-pub use self::next_step::NextStep;
+pub use self::next_step::{OperatorStep, OperatorStep as NextStep};
 pub use self::period::Period;
 use self::report::Compared;
 pub use self::report::{Finding, FindingKind, Report, Scope, Summary};
@@ -162,7 +162,7 @@ pub async fn reconcile(
         let mut findings =
             compare_rows((client, gate, source), paid, options.compare.wait, steps).await?;
         if is_source_unsure {
-            let unsure = |it: Finding| it.advise(NextStep::IdentifySource);
+            let unsure = |it: Finding| it.advise(OperatorStep::IdentifySource);
             findings = findings.into_iter().map(unsure).collect();
         }
         if options.compare.fix {

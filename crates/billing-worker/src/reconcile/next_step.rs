@@ -14,7 +14,7 @@ use crate::source::plan::VOID_ROW_ADVICE;
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(tag = "action", rename_all = "snake_case")]
 #[non_exhaustive]
-pub enum NextStep {
+pub enum OperatorStep {
     /// The invoice's own step. Only this one names a sum to refund.
     Ledger {
         #[serde(serialize_with = "ledger_step")]
@@ -62,41 +62,41 @@ pub enum NextStep {
     CheckKey,
 }
 
-impl NextStep {
+impl OperatorStep {
     /// Returns the step in words. The steps for the obstacles of `recover` ignore `invoice_id`.
     pub fn advice(&self, invoice_id: &str) -> String {
         let id = quoted(invoice_id);
         match self {
-            NextStep::Ledger { step, currency } => billing_explain::advice(invoice_id, currency, step),
-            NextStep::Fix => "run `billing-worker reconcile --fix`. If this stays, its log says why".to_owned(),
-            NextStep::Wait => "collect nothing and give nothing back until the running payment or the dispute has ended".to_owned(),
-            NextStep::Strike { entry_id } => format!(
+            OperatorStep::Ledger { step, currency } => billing_explain::advice(invoice_id, currency, step),
+            OperatorStep::Fix => "run `billing-worker reconcile --fix`. If this stays, its log says why".to_owned(),
+            OperatorStep::Wait => "collect nothing and give nothing back until the running payment or the dispute has ended".to_owned(),
+            OperatorStep::Strike { entry_id } => format!(
                 "check that the key belongs to the right account. If it does: billingctl charge strike {id} --reference {} --evidence TEXT",
                 quoted(entry_id)
             ),
-            NextStep::IdentifyPayment { payment } => format!(
+            OperatorStep::IdentifyPayment { payment } => format!(
                 "find out which debt {payment} pays. If billingd collects that debt, record the payment with `billingctl invoice paid` before it is charged"
             ),
-            NextStep::CheckDebt { payment } => format!(
+            OperatorStep::CheckDebt { payment } => format!(
                 "your table lists {payment}, so find out whether more was owed than billingd was told, such as a fee. If so, state the whole debt again; a file needs --correct-attempted. If not, this names the refund: billingctl invoice get {id}"
             ),
-            NextStep::RepeatCorrection => "repeat its corrections, splits and decisions since the backup, then compare again".to_owned(),
-            NextStep::Explain => format!("compare the provider's records with: billingctl invoice explain {id}"),
-            NextStep::RestoreRow => "restore the row with its id".to_owned(),
-            NextStep::CorrectRow => "if the row was changed by mistake, change the row back to the invoice that was charged. Otherwise leave it, and compare the payments with your books".to_owned(),
-            NextStep::IdentifyRow => format!("if the row is another debt, change nothing. If it is the same, record what has paid it, or open the row again, or: billingctl invoice cancel {id} --reason TEXT"),
-            NextStep::IdentifySource => "change nothing, because the workers read another database or query under this name. Do what the warning about billing.toml says, then compare again".to_owned(),
-            NextStep::RunWorker => "run a worker with --source, and read its log".to_owned(),
-            NextStep::BookPayment => "book the payment in the application".to_owned(),
-            NextStep::CheckVoidRow => VOID_ROW_ADVICE.to_owned(),
-            NextStep::ReopenRow => "if other money has paid the row, record that with `billingctl invoice paid`. Otherwise open the row again".to_owned(),
-            NextStep::CancelInvoice => format!("if the row was deleted on purpose: billingctl invoice cancel {id} --reason TEXT"),
-            NextStep::RecoverAgain { in_s } => {
+            OperatorStep::RepeatCorrection => "repeat its corrections, splits and decisions since the backup, then compare again".to_owned(),
+            OperatorStep::Explain => format!("compare the provider's records with: billingctl invoice explain {id}"),
+            OperatorStep::RestoreRow => "restore the row with its id".to_owned(),
+            OperatorStep::CorrectRow => "if the row was changed by mistake, change the row back to the invoice that was charged. Otherwise leave it, and compare the payments with your books".to_owned(),
+            OperatorStep::IdentifyRow => format!("if the row is another debt, change nothing. If it is the same, record what has paid it, or open the row again, or: billingctl invoice cancel {id} --reason TEXT"),
+            OperatorStep::IdentifySource => "change nothing, because the workers read another database or query under this name. Do what the warning about billing.toml says, then compare again".to_owned(),
+            OperatorStep::RunWorker => "run a worker with --source, and read its log".to_owned(),
+            OperatorStep::BookPayment => "book the payment in the application".to_owned(),
+            OperatorStep::CheckVoidRow => VOID_ROW_ADVICE.to_owned(),
+            OperatorStep::ReopenRow => "if other money has paid the row, record that with `billingctl invoice paid`. Otherwise open the row again".to_owned(),
+            OperatorStep::CancelInvoice => format!("if the row was deleted on purpose: billingctl invoice cancel {id} --reason TEXT"),
+            OperatorStep::RecoverAgain { in_s } => {
                 let wait = humantime::format_duration(Duration::from_secs(*in_s));
                 format!("run this command again in {wait}")
             }
-            NextStep::FollowFindings => "do what the findings say, then run this command again".to_owned(),
-            NextStep::CheckKey => "check that the key belongs to the workers' account".to_owned(),
+            OperatorStep::FollowFindings => "do what the findings say, then run this command again".to_owned(),
+            OperatorStep::CheckKey => "check that the key belongs to the workers' account".to_owned(),
         }
     }
 }

@@ -11,8 +11,8 @@ use billing_core::{AttemptNumber, CustomerId, IdempotencyKey, InvoiceId, ObjectI
 use billing_gate::{BooksError, Closed, EventError, Gate};
 use billing_source::{Debt, RowState, Source};
 
-use super::case::{Case, Charge};
-use super::judge::{Action, HOLD_FOR, HOLD_REASON, Judge};
+use super::case::{ChargeWithReturns, InvoiceCase};
+use super::judge::{HOLD_FOR, HOLD_REASON, InvoiceJudge, RepairAction};
 use super::ledger::ComparedInvoice;
 use crate::source::error::SourceError;
 use crate::source::ledger::history;
@@ -62,27 +62,27 @@ pub struct Repairer<'a> {
     pub client: &'a Client,
     pub gate: &'a Gate,
     pub source: Option<&'a Source>,
-    pub judge: &'a Judge,
+    pub judge: &'a InvoiceJudge,
     pub id: &'a InvoiceId,
-    pub case: &'a Case,
+    pub case: &'a InvoiceCase,
 }
 
 impl Repairer<'_> {
     /// Makes one repair. Only logs a refusal, because the next comparison shows what is left. Any
     /// other error ends the reconciliation.
-    pub async fn apply(&self, action: &Action<'_>) -> anyhow::Result<()> {
+    pub async fn apply(&self, action: &RepairAction<'_>) -> anyhow::Result<()> {
         let (invoice, client) = (self.id, self.client);
         let done = match action {
-            Action::Record(known) => self.record(known).await,
-            Action::CloseObject => self.close_object().await,
-            Action::CancelStray(id) => self
+            RepairAction::Record(known) => self.record(known).await,
+            RepairAction::CloseObject => self.close_object().await,
+            RepairAction::CancelStray(id) => self
                 .gate
                 .cancel_stray_object(id)
                 .await
                 .map(drop)
                 .map_err(Into::into),
-            Action::Hold(known) => self.hold(known).await,
-            Action::EndHold => {
+            RepairAction::Hold(known) => self.hold(known).await,
+            RepairAction::EndHold => {
                 let reason = "the payment from before the restore has failed";
                 client
                     .retry_waiting_invoice(invoice.as_str(), reason)
@@ -104,7 +104,7 @@ impl Repairer<'_> {
 
     /// Records the charge with its refunds and disputes. If the ledger lacks the invoice, first
     /// submits its row, or else lets the payment wait for its debt.
-    async fn record(&self, known: &Charge) -> Result<(), RepairError> {
+    async fn record(&self, known: &ChargeWithReturns) -> Result<(), RepairError> {
         let charge = &known.charge;
         if !self.judge.has_balances() && self.case.ledger.open_attempt.is_none() {
             let id = self.id.as_str();
@@ -139,7 +139,7 @@ impl Repairer<'_> {
 
     /// Submits the invoice from its row, so that the payment has something to pay. False: no row of
     /// this customer is open.
-    async fn submit_row(&self, known: &Charge) -> Result<bool, SourceError> {
+    async fn submit_row(&self, known: &ChargeWithReturns) -> Result<bool, SourceError> {
         let Some(source) = self.source else {
             return Ok(false);
         };
@@ -161,7 +161,7 @@ impl Repairer<'_> {
     }
 
     /// Records a payment that waits for the statement of its debt.
-    async fn record_before_debt(&self, known: &Charge) -> Result<(), RepairError> {
+    async fn record_before_debt(&self, known: &ChargeWithReturns) -> Result<(), RepairError> {
         let (charge, kind) = (&known.charge, v1::EntryKind::Payment);
         let id = self.case.ledger.id_of(charge).unwrap_or(charge.reference());
         let mut entry = v1::RecordEntryRequest::new(self.id.as_str(), id, kind);
@@ -210,7 +210,7 @@ impl Repairer<'_> {
     /// Keeps workers from charging beside a running payment. Gives the payment to the open attempt,
     /// whose next lease holder looks it up. Without an open attempt, holds the invoice, even if its
     /// debt is not stated.
-    async fn hold(&self, known: &Charge) -> Result<(), RepairError> {
+    async fn hold(&self, known: &ChargeWithReturns) -> Result<(), RepairError> {
         let (client, id, payment) = (self.client, self.id.as_str(), known.charge.reference());
         let lease = self.acquire().await?;
         if lease.open_attempt().is_some() {
@@ -265,7 +265,7 @@ impl Repairer<'_> {
 
 /// Returns the debt that a payment waits for: one of the customer whom the charge names, from any
 /// owner.
-fn awaited(known: &Charge) -> v1::Awaited {
+fn awaited(known: &ChargeWithReturns) -> v1::Awaited {
     let customer = known
         .charge
         .customer

@@ -11,7 +11,7 @@ use billing_sheets::Totals;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::next_step::NextStep;
+use super::next_step::OperatorStep;
 use super::period::Period;
 
 /// The scope of a comparison.
@@ -80,7 +80,7 @@ pub struct Finding {
     pub currency: Option<Currency>,
     /// None: this describes a change by `--fix`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub next_step: Option<NextStep>,
+    pub next_step: Option<OperatorStep>,
     /// The next step in words.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advice: Option<String>,
@@ -106,7 +106,7 @@ impl Finding {
     }
 
     /// Adds the next step, and its words.
-    pub(super) fn advise(mut self, step: NextStep) -> Finding {
+    pub(super) fn advise(mut self, step: OperatorStep) -> Finding {
         self.advice = Some(step.advice(self.invoice_id.as_ref().map_or("ID", InvoiceId::as_str)));
         self.next_step = Some(step);
         self

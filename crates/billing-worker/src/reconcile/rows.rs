@@ -14,13 +14,13 @@ use billing_source::{BATCH_ROWS, RowState, Source};
 use futures::TryStreamExt;
 
 use super::audit::Restore;
-use super::next_step::NextStep;
+use super::next_step::OperatorStep;
 use super::report::Finding;
 use super::report::FindingKind::{BookedOnly, NotBooked, ReusedId, RowLost, Unknown};
 use super::steps::Steps;
 use crate::source::ledger::{InLedger, StatedInvoice};
-use crate::source::plan::{Question, Step, has_booked_payment};
-use crate::source::rows::{Planned, Rows, submit};
+use crate::source::plan::{RowQuestion, RowStep, has_booked_payment};
+use crate::source::rows::{RowPlan, RowPlanner, submit};
 
 /// How often a row that lacks its result is read during `--wait`.
 const POLL_EVERY: Duration = Duration::from_millis(500);
@@ -34,10 +34,10 @@ pub async fn compare_rows(
     steps: &Steps,
 ) -> Result<Vec<Finding>> {
     steps.begin("comparing rows", None);
-    let mut rows = Rows::new(client, source, gate.is_live());
+    let mut rows = RowPlanner::new(client, source, gate.is_live());
     rows.setup.may_change_ledger = false;
     let (folder, mut differing) = (std::env::temp_dir(), paid);
-    let mut note = |plans: Vec<Planned>| {
+    let mut note = |plans: Vec<RowPlan>| {
         for planned in plans {
             match finding(&planned, gate) {
                 Some(_) => differing.insert(planned.row.id),
@@ -86,7 +86,7 @@ pub async fn fix_rows(
     (client, gate, source): (&Client, &Gate, &Source),
     findings: &[Finding],
 ) -> Result<()> {
-    let mut rows = Rows::new(client, source, gate.is_live());
+    let mut rows = RowPlanner::new(client, source, gate.is_live());
     rows.setup.was_written = true;
     let fixable = findings
         .iter()
@@ -110,8 +110,10 @@ pub async fn submit_lost_failures(
         lost.retain(|row| {
             row.state == RowState::Failed && row.fence.is_some_and(|it| it.0 > restore.backup_token)
         });
-        let mut plans = Rows::new(client, source, false).plan_rows(lost).await?;
-        plans.retain(|it| it.step == Step::Ask(Question::FailedElsewhere));
+        let mut plans = RowPlanner::new(client, source, false)
+            .plan_rows(lost)
+            .await?;
+        plans.retain(|it| it.step == RowStep::Ask(RowQuestion::FailedElsewhere));
         let lost = Vec::from_iter(plans.into_iter().map(|it| it.row));
         for id in submit(client, source, lost).await? {
             let detail = "submitted it again: it had failed after the backup".to_owned();
@@ -124,7 +126,7 @@ pub async fn submit_lost_failures(
 
 /// Returns the finding that follows from a row's plan. `None`: the database has the invoice's money
 /// right, even if its row is not charged.
-fn finding(Planned { ledger, row, step }: &Planned, gate: &Gate) -> Option<Finding> {
+fn finding(RowPlan { ledger, row, step }: &RowPlan, gate: &Gate) -> Option<Finding> {
     let invoice = ledger.stated();
     let mut references = invoice.map(StatedInvoice::payment_ids).unwrap_or_default();
     if references.is_empty() {
@@ -136,37 +138,39 @@ fn finding(Planned { ledger, row, step }: &Planned, gate: &Gate) -> Option<Findi
         Some(Finding::new(kind, Some(id), references.clone(), detail).advise(step))
     };
     let question = match step {
-        Step::Ask(question) => question,
-        Step::Book if is_paid => {
+        RowStep::Ask(question) => question,
+        RowStep::Book if is_paid => {
             let debt = &invoice?.debt;
             let detail = format!("paid as an invoice of {debt}, but the row is open");
-            return found(NotBooked, detail, NextStep::RunWorker);
+            return found(NotBooked, detail, OperatorStep::RunWorker);
         }
-        Step::Book if row.state == RowState::Paid => &Question::LossNotInRow,
+        RowStep::Book if row.state == RowState::Paid => &RowQuestion::LossNotInRow,
         // A file without `on_paid` still returns the rows that an earlier ledger has paid.
         _ if matches!(ledger, InLedger::Nothing) && has_booked_payment(row) => {
-            &Question::LedgerLacksPayment
+            &RowQuestion::LedgerLacksPayment
         }
         _ => return None,
     };
     // The application may have written a reference of its own.
     let is_ours = invoice.is_none() || references.iter().any(|it| gate.is_payment_id(it));
     let (kind, next_step) = match question {
-        Question::OtherOwner | Question::OtherSource(_) => return None,
+        RowQuestion::OtherOwner | RowQuestion::OtherSource(_) => return None,
         _ if question.is_other_debt() && invoice?.has_attempt_or_entry() => {
-            (ReusedId, NextStep::CorrectRow)
+            (ReusedId, OperatorStep::CorrectRow)
         }
-        _ if *step == Step::Book => (BookedOnly, NextStep::RunWorker),
-        Question::MayBeSubmitted(_) => (ReusedId, NextStep::IdentifyRow),
-        Question::PaidRowGone(_) => (RowLost, NextStep::RestoreRow),
-        Question::RowGone => (RowLost, NextStep::CancelInvoice),
-        Question::ClosedWithoutPayment(_) => (NotBooked, NextStep::BookPayment),
-        Question::VoidWithoutPayment(_) => (NotBooked, NextStep::CheckVoidRow),
-        Question::LossNotInRow => (BookedOnly, NextStep::ReopenRow),
-        Question::Rehearsal if has_booked_payment(row) => (BookedOnly, NextStep::ReopenRow),
-        Question::LedgerLacksPayment if is_ours => (BookedOnly, NextStep::Fix),
-        Question::Overpaid { .. } | Question::PaymentLost(_) => (NotBooked, NextStep::RunWorker),
-        _ if is_paid => (NotBooked, NextStep::RunWorker),
+        _ if *step == RowStep::Book => (BookedOnly, OperatorStep::RunWorker),
+        RowQuestion::MayBeSubmitted(_) => (ReusedId, OperatorStep::IdentifyRow),
+        RowQuestion::PaidRowGone(_) => (RowLost, OperatorStep::RestoreRow),
+        RowQuestion::RowGone => (RowLost, OperatorStep::CancelInvoice),
+        RowQuestion::ClosedWithoutPayment(_) => (NotBooked, OperatorStep::BookPayment),
+        RowQuestion::VoidWithoutPayment(_) => (NotBooked, OperatorStep::CheckVoidRow),
+        RowQuestion::LossNotInRow => (BookedOnly, OperatorStep::ReopenRow),
+        RowQuestion::Rehearsal if has_booked_payment(row) => (BookedOnly, OperatorStep::ReopenRow),
+        RowQuestion::LedgerLacksPayment if is_ours => (BookedOnly, OperatorStep::Fix),
+        RowQuestion::Overpaid { .. } | RowQuestion::PaymentLost(_) => {
+            (NotBooked, OperatorStep::RunWorker)
+        }
+        _ if is_paid => (NotBooked, OperatorStep::RunWorker),
         _ => return None,
     };
     found(kind, question.to_string(), next_step)

@@ -6,7 +6,7 @@ use std::fmt::Display;
 
 use parking_lot::Mutex;
 
-use super::plan::Question;
+use super::plan::RowQuestion;
 use crate::admission::Barred;
 
 /// A problem is logged once. Beyond this many in one scan, further ones are not logged.
@@ -16,29 +16,29 @@ const BACKLOG_MAX: usize = 2_000;
 
 /// The worker's recurring jobs in the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Job {
+pub enum SourceJob {
     Scan,
     WriteBack,
 }
 
-impl Job {
+impl SourceJob {
     /// Returns the words that say that this job has failed.
     pub fn failure(self) -> &'static str {
         match self {
-            Job::Scan => "cannot submit the due rows",
-            Job::WriteBack => "cannot write the results",
+            SourceJob::Scan => "cannot submit the due rows",
+            SourceJob::WriteBack => "cannot write the results",
         }
     }
 }
 
 /// Whether a source's jobs succeed, and which problems with rows it has logged.
 #[derive(Default)]
-pub struct Health(Mutex<Facts>);
+pub struct Health(Mutex<HealthState>);
 
 #[derive(Default)]
-struct Facts {
-    failing: BTreeSet<Job>,
-    barred: BTreeSet<Job>,
+struct HealthState {
+    failing: BTreeSet<SourceJob>,
+    barred: BTreeSet<SourceJob>,
     /// Each line, and whether its problem has come up during this scan.
     logged: BTreeMap<String, bool>,
     has_reported: bool,
@@ -67,66 +67,66 @@ impl Health {
 
     /// Records whether a try of the job has succeeded. A successful scan ends the count of its
     /// problems, and a successful write-back empties the backlog.
-    pub(super) fn record(&self, job: Job, succeeded: bool) {
-        let mut facts = self.0.lock();
+    pub(super) fn record(&self, job: SourceJob, succeeded: bool) {
+        let mut state = self.0.lock();
         if !succeeded {
-            facts.failing.insert(job);
+            state.failing.insert(job);
             return;
         }
-        facts.failing.remove(&job);
-        if job == Job::WriteBack {
-            facts.backlog = 0;
+        state.failing.remove(&job);
+        if job == SourceJob::WriteBack {
+            state.backlog = 0;
         } else {
-            facts.reports_in_last_scan = std::mem::take(&mut facts.reports_in_this_scan);
-            let has_space = facts.logged.len() < PROBLEMS_MAX;
-            facts
+            state.reports_in_last_scan = std::mem::take(&mut state.reports_in_this_scan);
+            let has_space = state.logged.len() < PROBLEMS_MAX;
+            state
                 .logged
                 .retain(|_, is_recent| std::mem::take(is_recent) || has_space);
         }
     }
 
     /// Logs once why a job is left undone.
-    pub(super) fn record_barred(&self, job: Job, barred: Option<&Barred>) {
+    pub(super) fn record_barred(&self, job: SourceJob, barred: Option<&Barred>) {
         let jobs = &mut self.0.lock().barred;
         match (barred, job) {
             (None, _) => drop(jobs.remove(&job)),
             (Some(_), _) if !jobs.insert(job) => {}
-            (Some(why), Job::Scan) => tracing::warn!("the due rows wait: {why}"),
-            (Some(why), Job::WriteBack) => tracing::warn!("the results wait: {why}"),
+            (Some(why), SourceJob::Scan) => tracing::warn!("the due rows wait: {why}"),
+            (Some(why), SourceJob::WriteBack) => tracing::warn!("the results wait: {why}"),
         }
     }
 
     /// Counts a charge and returns true, unless the write-back is too far behind.
     pub(super) fn try_add_charge(&self) -> bool {
-        let mut facts = self.0.lock();
-        if facts.backlog >= BACKLOG_MAX {
+        let mut state = self.0.lock();
+        if state.backlog >= BACKLOG_MAX {
             return false;
         }
-        facts.backlog += 1;
+        state.backlog += 1;
         true
     }
 
     /// Allows as many further charges as the write-back has handled results.
     pub(super) fn count_results(&self, results: usize) {
-        let mut facts = self.0.lock();
-        facts.backlog = facts.backlog.saturating_sub(results);
+        let mut state = self.0.lock();
+        state.backlog = state.backlog.saturating_sub(results);
     }
 
     /// Logs a problem with one row, once.
     pub(super) fn report(&self, id: &str, problem: impl Display) {
-        let (mut facts, line) = (self.0.lock(), format!("row {id:?}: {problem}"));
-        facts.reports_in_this_scan += 1;
-        facts.has_reported = true;
-        if let Some(is_recent) = facts.logged.get_mut(&line) {
+        let (mut state, line) = (self.0.lock(), format!("row {id:?}: {problem}"));
+        state.reports_in_this_scan += 1;
+        state.has_reported = true;
+        if let Some(is_recent) = state.logged.get_mut(&line) {
             *is_recent = true;
-        } else if facts.logged.len() < PROBLEMS_MAX {
+        } else if state.logged.len() < PROBLEMS_MAX {
             tracing::warn!("{line}");
-            facts.logged.insert(line, true);
+            state.logged.insert(line, true);
         }
     }
 
     /// Logs a question about one row with its advice, once.
-    pub(super) fn ask(&self, id: &str, question: &Question) {
+    pub(super) fn ask(&self, id: &str, question: &RowQuestion) {
         self.report(id, question.with_advice());
     }
 
@@ -156,7 +156,7 @@ mod tests {
         assert_eq!(admitted(), BACKLOG_MAX);
         health.count_results(7);
         assert_eq!(admitted(), 7);
-        health.record(Job::WriteBack, true);
+        health.record(SourceJob::WriteBack, true);
         assert_eq!(admitted(), BACKLOG_MAX);
     }
 }

@@ -14,10 +14,10 @@ use futures::TryStreamExt;
 use super::Source;
 use super::error::SourceError;
 use super::ledger::is_payment;
-use super::plan::{Question, Step};
+use super::plan::{RowQuestion, RowStep};
 use super::released::{REPEAT_REASON, was_stopped_as_repeat};
-use super::rows::Planned;
-use super::state::State;
+use super::rows::RowPlan;
+use super::state::SourceState;
 
 const AUDIT_RECORDS_PER_READ: u64 = 4_000;
 /// With more lost rows, the worker charges nothing.
@@ -26,7 +26,7 @@ const LOST_MAX: usize = 10_000;
 /// The lost payments for which no new row has appeared yet.
 pub struct LostPayments<'a> {
     source: &'a Source,
-    state: &'a RefCell<State>,
+    state: &'a RefCell<SourceState>,
     /// The ids of their invoices.
     by_debt: BTreeMap<Debt, Vec<String>>,
 }
@@ -34,7 +34,10 @@ pub struct LostPayments<'a> {
 impl<'a> LostPayments<'a> {
     /// Checks for a restore of the database, and then reads the debts of all lost payments. Forgets
     /// those whose rows are back.
-    pub async fn read(source: &'a Source, state: &'a RefCell<State>) -> Result<Self, SourceError> {
+    pub async fn read(
+        source: &'a Source,
+        state: &'a RefCell<SourceState>,
+    ) -> Result<Self, SourceError> {
         notice_restore(source, state).await?;
         let ids = Vec::from_iter(state.borrow().lost.clone());
         let mut by_debt = BTreeMap::<_, Vec<_>>::new();
@@ -60,7 +63,7 @@ impl<'a> LostPayments<'a> {
     /// debt. Each lost payment stops one row, and an operator's requeue of that row stands.
     pub async fn stop_repeat(
         &mut self,
-        planned: &Planned,
+        planned: &RowPlan,
         debt: &Debt,
     ) -> Result<bool, SourceError> {
         let (source, id, known) = (self.source, &*planned.row.id, planned.ledger.stated());
@@ -83,7 +86,7 @@ impl<'a> LostPayments<'a> {
                 Err(Failure::Rejected(_)) => return Ok(true),
                 cancelled => cancelled?,
             }
-            source.health.ask(id, &Question::MayRepeat(reason));
+            source.health.ask(id, &RowQuestion::MayRepeat(reason));
         }
         let mut state = self.state.borrow_mut();
         state.lost.remove(&lost);
@@ -93,14 +96,19 @@ impl<'a> LostPayments<'a> {
 
     /// Submits the row if `step` is its report, and cancels the invoice before a worker can claim
     /// it.
-    async fn submit_cancelled(&self, id: &str, step: &Step, reason: &str) -> Result<(), Failure> {
+    async fn submit_cancelled(
+        &self,
+        id: &str,
+        step: &RowStep,
+        reason: &str,
+    ) -> Result<(), Failure> {
         let Source {
             client, options, ..
         } = self.source;
         // The lease keeps every worker from claiming the invoice in between.
         let terms = AcquireOptions::default().ttl(options.session_ttl);
         let lease = client.acquire(id, &options.holder, terms).await?;
-        if let Step::Report(report) = step {
+        if let RowStep::Report(report) = step {
             let name = self.source.database.source_name();
             client.report_rows(name, vec![report.clone()]).await?;
         }
@@ -114,8 +122,11 @@ impl<'a> LostPayments<'a> {
 /// all lost payments, logs them, and records them in the state file.
 ///
 /// Call it before each write of results, because that write replaces the payment to check.
-pub async fn notice_restore(source: &Source, state: &RefCell<State>) -> Result<(), SourceError> {
-    let Some((id, token)) = state.borrow().witness.clone() else {
+pub async fn notice_restore(
+    source: &Source,
+    state: &RefCell<SourceState>,
+) -> Result<(), SourceError> {
+    let Some((id, token)) = state.borrow().last_payment.clone() else {
         return Ok(());
     };
     let row = source.database.rows(&[&id]).await?.pop();
@@ -149,7 +160,9 @@ pub async fn notice_restore(source: &Source, state: &RefCell<State>) -> Result<(
             state.lost.insert(id);
         }
     }
-    state.witness.take_if(|witness| *witness == (id, token));
+    state
+        .last_payment
+        .take_if(|last_payment| *last_payment == (id, token));
     Ok(state.write(&source.state_file)?)
 }
 
@@ -189,14 +202,14 @@ async fn search_backwards(
 }
 
 /// Returns the debt of a paid invoice if its row is gone, or is another debt now.
-fn lost_debt(Planned { ledger, row, step }: &Planned) -> Option<Debt> {
+fn lost_debt(RowPlan { ledger, row, step }: &RowPlan) -> Option<Debt> {
     let paid = ledger
         .stated()
         .filter(|invoice| !invoice.facts.payments.is_empty())?;
     let is_other = |debt: &Debt| *debt != paid.debt_with_amount(paid.row_open);
     let is_lost = match step {
-        Step::NotOurs => false,
-        Step::Ask(question) if question.is_other_debt() => true,
+        RowStep::NotOurs => false,
+        RowStep::Ask(question) if question.is_other_debt() => true,
         _ => row.has_no_trace() || (!row.owed && row.debt.iter().any(is_other)),
     };
     (is_lost && !paid.is_payment_named_in(row)).then(|| paid.debt.clone())

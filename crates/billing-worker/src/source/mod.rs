@@ -33,13 +33,13 @@ use crate::run::{Ending, Run, RunOptions};
 use crate::stop::StopSignal;
 use error::SourceError;
 pub use health::Health;
-use health::Job;
+use health::SourceJob;
 
 use row_check::RowCheck;
 pub use rows::report;
-use rows::{Planned, Rows};
+use rows::{RowPlan, RowPlanner};
 use scan::ScanKind;
-use state::State;
+use state::SourceState;
 use write_back::WriteBack;
 
 /// The pause after a failed request to the database or the cluster.
@@ -139,9 +139,9 @@ impl Source {
     }
 
     /// Reads the state file. It starts anew if the mode or the mapping has changed.
-    fn read_state(&self) -> anyhow::Result<State> {
+    fn read_state(&self) -> anyhow::Result<SourceState> {
         let mapping = format!("live={} {}", self.gate.is_live(), self.database.mapping());
-        State::read(&self.state_file, mapping, self.client.env().clock.wall_ms())
+        SourceState::read(&self.state_file, mapping, self.client.env().clock.wall_ms())
     }
 
     /// Returns the folder for temporary files. A container may have no other writable one.
@@ -210,7 +210,8 @@ impl Source {
             () = stop.received() => return Ok(Ending::Stopped),
         };
         // No charge begins while the database still refuses the payments of an earlier run.
-        self.health.record(Job::WriteBack, !write_back.is_refused());
+        self.health
+            .record(SourceJob::WriteBack, !write_back.is_refused());
         let mut ending = Ending::Empty;
         for _ in 0..ROUNDS_MAX {
             self.has_changed.store(false, Ordering::Relaxed);
@@ -244,7 +245,7 @@ impl Source {
         write_back: &WriteBack<'_>,
         stop: StopSignal,
     ) -> Result<Ending, SourceError> {
-        let write = |patience| self.retry(Job::WriteBack, patience, || write_back.catch_up());
+        let write = |patience| self.retry(SourceJob::WriteBack, patience, || write_back.catch_up());
         let clock = &self.client.env().clock;
         let scans = async {
             // The first scan has submitted all rows, so its length says nothing about the next one.
@@ -291,7 +292,9 @@ impl Source {
         write_back: &WriteBack<'_>,
         kind: ScanKind,
     ) -> Result<Duration, SourceError> {
-        let pause = self.retry(Job::Scan, self.patience(), || self.scan(write_back, kind));
+        let pause = self.retry(SourceJob::Scan, self.patience(), || {
+            self.scan(write_back, kind)
+        });
         Ok(pause.await?.max(self.poll))
     }
 
@@ -302,7 +305,7 @@ impl Source {
     /// default value. The charge run reports that cause.
     async fn retry<T: Default, F: Future<Output = Result<T, SourceError>>>(
         &self,
-        job: Job,
+        job: SourceJob,
         patience: Option<Duration>,
         step: impl Fn() -> F,
     ) -> Result<T, SourceError> {
@@ -345,8 +348,8 @@ impl Source {
     }
 
     /// Returns a planner with this worker's settings.
-    fn rows(&self) -> Rows<'_> {
-        let mut rows = Rows::new(&self.client, &self.database, self.gate.is_live());
+    fn rows(&self) -> RowPlanner<'_> {
+        let mut rows = RowPlanner::new(&self.client, &self.database, self.gate.is_live());
         rows.setup.trust_row_ids = self.trust_row_ids;
         rows.is_worker = true;
         rows
@@ -366,8 +369,8 @@ impl Source {
         }
     }
 
-    /// As [`Rows::follow`], and notes whether the ledger has changed.
-    async fn follow(&self, ids: &[&str]) -> Result<(Vec<Planned>, bool), SourceError> {
+    /// As [`RowPlanner::follow`], and notes whether the ledger has changed.
+    async fn follow(&self, ids: &[&str]) -> Result<(Vec<RowPlan>, bool), SourceError> {
         let (plans, has_changed) = self.rows().follow(ids).await?;
         self.has_changed.fetch_or(has_changed, Ordering::Relaxed);
         Ok((plans, has_changed))

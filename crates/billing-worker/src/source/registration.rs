@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 
 use super::error::{NameTaken, SourceError};
 use super::ledger::StatedInvoice;
-use super::rows::{Planned, Rows, UNFINISHED, fingerprint};
+use super::rows::{RowPlan, RowPlanner, UNFINISHED, fingerprint};
 
 /// What a worker remembers of its registration, so that an edited query keeps the name.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-pub struct Registered {
+pub struct Registration {
     identity: String,
     /// Database, table and state file. A copy of the folder for a second seller has another place.
     place: String,
@@ -43,19 +43,19 @@ pub async fn register(
     client: &Client,
     source: &Source,
     state_file: &Path,
-    before: &Option<Registered>,
-) -> Result<Option<Registered>, SourceError> {
+    before: &Option<Registration>,
+) -> Result<Option<Registration>, SourceError> {
     let (ledger, name) = (client.ledger(false).await?, source.source_name());
     if ledger.release < DEBTS {
         return Ok(before.clone());
     }
     let known = ledger.sources.iter().find(|it| it.name == name);
     let mut wanted = known.cloned().unwrap_or_default();
-    let now = Registered {
+    let now = Registration {
         identity: fingerprint(source),
         place: format!("{} {} {state_file:?}", source.place(), source.name()),
     };
-    let is_edited = |it: &Registered| it.identity == wanted.identity && it.place == now.place;
+    let is_edited = |it: &Registration| it.identity == wanted.identity && it.place == now.place;
     if !before.iter().any(is_edited)
         || (now.identity != wanted.identity && hides_invoices(client, source).await?)
     {
@@ -81,7 +81,7 @@ pub async fn register(
 /// `seller = 1` to `seller = 2`, the first seller's open 40 look void, and the worker would cancel
 /// them.
 async fn hides_invoices(client: &Client, source: &Source) -> Result<bool, SourceError> {
-    let is_hidden = |Planned { ledger, row, .. }: &Planned| {
+    let is_hidden = |RowPlan { ledger, row, .. }: &RowPlan| {
         let is_open = |invoice: &StatedInvoice| {
             invoice.source_name() == source.source_name() && !invoice.facts.row_closed
         };
@@ -89,7 +89,7 @@ async fn hides_invoices(client: &Client, source: &Source) -> Result<bool, Source
         ledger.stated().is_some_and(is_open) && !row.owed && !has_ended
     };
     for status in UNFINISHED {
-        let mut pages = pin!(Rows::new(client, source, false).plan_listed(status));
+        let mut pages = pin!(RowPlanner::new(client, source, false).plan_listed(status));
         while let Some(plans) = pages.try_next().await? {
             if plans.iter().any(is_hidden) {
                 return Ok(true);

@@ -13,7 +13,7 @@ use billing_gate::{Payer, PayerChoice, RowPayers};
 use billing_source::{Error, Row};
 use futures::future::BoxFuture;
 
-use super::plan::{Question, Step};
+use super::plan::{RowQuestion, RowStep};
 use super::{FAILED_PAUSE, Source};
 use crate::admission::barred;
 use crate::check::ChargeCheck;
@@ -94,18 +94,18 @@ impl RowCheck {
         let mut plans = rows.plan_rows(vec![row]).await?;
         let planned = &mut plans[0];
         match &planned.step {
-            Step::Charge(_) if is_barred => return Ok(Some(self.payer(&planned.row, bill))),
-            Step::Charge(_) => return self.announce_charge(&planned.row, bill, lease).await,
-            Step::Ask(question) => return self.hold(lease, question).await,
-            Step::NotOurs => return self.hold(lease, &Question::RowGone).await,
-            Step::Nothing | Step::Book | Step::Requeue => {
-                return self.hold(lease, &Question::AsksLess(bill.into())).await;
+            RowStep::Charge(_) if is_barred => return Ok(Some(self.payer(&planned.row, bill))),
+            RowStep::Charge(_) => return self.announce_charge(&planned.row, bill, lease).await,
+            RowStep::Ask(question) => return self.hold(lease, question).await,
+            RowStep::NotOurs => return self.hold(lease, &RowQuestion::RowGone).await,
+            RowStep::Nothing | RowStep::Book | RowStep::Requeue => {
+                return self.hold(lease, &RowQuestion::AsksLess(bill.into())).await;
             }
             // The debt stands, so an open attempt is not cancelled. If its charge of 80 won against
             // the cancellation, the ledger would ask for a refund of 80.
-            Step::Wait if attempt.is_some() => return withheld,
-            Step::Wait => planned.step = Step::Cancel,
-            Step::Report(_) | Step::Cancel => {}
+            RowStep::Wait if attempt.is_some() => return withheld,
+            RowStep::Wait => planned.step = RowStep::Cancel,
+            RowStep::Report(_) | RowStep::Cancel => {}
         }
         if attempt.is_none() {
             self.postpone(lease, "its row has changed", CORRECT_WITHIN)
@@ -123,7 +123,7 @@ impl RowCheck {
         match self.source.database.announce_charge(row).await {
             Ok(()) => Ok(Some(self.payer(row, bill))),
             Err(error @ (Error::Refused(_) | Error::Denied(_))) => {
-                let question = Question::Unusable(format!("cannot write its fence: {error}"));
+                let question = RowQuestion::Unusable(format!("cannot write its fence: {error}"));
                 self.hold(lease, &question).await
             }
             // The next lease holder reads the row again.
@@ -153,7 +153,7 @@ impl RowCheck {
     }
 
     /// Logs the question for the operator, and keeps the invoice from being charged.
-    async fn hold(&self, lease: &LeaseGuard, question: &Question) -> Result<Choice> {
+    async fn hold(&self, lease: &LeaseGuard, question: &RowQuestion) -> Result<Choice> {
         let why = question.with_advice();
         self.source.health.report(lease.invoice_id(), &why);
         match lease.open_attempt() {

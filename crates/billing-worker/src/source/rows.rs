@@ -15,7 +15,7 @@ use ring::digest::{SHA256, digest};
 
 use super::error::SourceError;
 use super::ledger::InLedger;
-use super::plan::{Question, Setup, Step, open_row_report, plan};
+use super::plan::{PlanSetup, RowQuestion, RowStep, open_row_report, plan};
 use super::released;
 use crate::admission::barred;
 
@@ -34,25 +34,25 @@ pub(super) const UNFINISHED: [InvoiceStatus; 5] = [
 
 /// Compares invoices with their rows, and tells the ledger what has changed.
 #[derive(Clone, Copy)]
-pub struct Rows<'a> {
+pub struct RowPlanner<'a> {
     client: &'a Client,
     database: &'a Source,
-    pub setup: Setup<'a>,
+    pub setup: PlanSetup<'a>,
     /// The caller is a worker, and not `reconcile`. Only a worker requeues invoices, and only a
     /// worker changes nothing while it is barred, as after a restore.
     pub is_worker: bool,
 }
 
 /// A step, with the invoice and the row from which it follows.
-pub struct Planned {
+pub struct RowPlan {
     pub ledger: InLedger,
     pub row: Row,
-    pub step: Step,
+    pub step: RowStep,
 }
 
-impl Planned {
+impl RowPlan {
     /// Returns the ids of the rows.
-    pub fn ids(plans: &[Planned]) -> Vec<&str> {
+    pub fn ids(plans: &[RowPlan]) -> Vec<&str> {
         plans.iter().map(|it| &*it.row.id).collect()
     }
 
@@ -98,7 +98,7 @@ pub async fn report(
     ids: &[&str],
 ) -> anyhow::Result<()> {
     for ids in ids.chunks(BATCH_ROWS) {
-        Rows::new(client, database, live).follow(ids).await?;
+        RowPlanner::new(client, database, live).follow(ids).await?;
     }
     Ok(())
 }
@@ -118,19 +118,19 @@ fn in_ledger(message: v1::InvoiceBalance) -> (String, InLedger) {
     (id, ledger)
 }
 
-impl<'a> Rows<'a> {
+impl<'a> RowPlanner<'a> {
     /// Returns a planner that may change the ledger. `live`: the provider account has real money.
     pub fn new(client: &'a Client, database: &'a Source, live: bool) -> Self {
-        let setup = Setup {
+        let setup = PlanSetup {
             name: database.source_name(),
             former_name: database.config().former_name(),
             lists_payments: database.config().lists_payments(),
             marks_failures: database.marks_failures(),
             live,
             may_change_ledger: true,
-            ..Setup::default()
+            ..PlanSetup::default()
         };
-        Rows {
+        RowPlanner {
             client,
             database,
             setup,
@@ -148,7 +148,7 @@ impl<'a> Rows<'a> {
 
     /// Reads the invoices of these rows, and returns one plan for each row. Rows with an id that
     /// the cluster does not accept come last.
-    pub async fn plan_rows(&self, rows: Vec<Row>) -> Result<Vec<Planned>, SourceError> {
+    pub async fn plan_rows(&self, rows: Vec<Row>) -> Result<Vec<RowPlan>, SourceError> {
         let needs = |row: &Row| InvoiceId::new(&row.id).map_or(u32::MAX, |id| id.min_release());
         let mut release = BALANCES;
         if rows.iter().any(|row| needs(row) == DEBTS) {
@@ -176,7 +176,7 @@ impl<'a> Rows<'a> {
     }
 
     /// Reads the invoices with these ids and then their rows, and returns the plans in order of id.
-    pub async fn plan_ids(&self, ids: &[impl AsRef<str>]) -> Result<Vec<Planned>, SourceError> {
+    pub async fn plan_ids(&self, ids: &[impl AsRef<str>]) -> Result<Vec<RowPlan>, SourceError> {
         let ids: Vec<_> = ids.iter().map(AsRef::as_ref).collect();
         let invoices = self.read_ledger(&ids).await?;
         let invoices = BTreeMap::from_iter(ids.into_iter().map(String::from).zip(invoices));
@@ -187,7 +187,7 @@ impl<'a> Rows<'a> {
     pub fn plan_listed(
         self,
         status: InvoiceStatus,
-    ) -> impl Stream<Item = Result<Vec<Planned>, SourceError>> + Send + 'a {
+    ) -> impl Stream<Item = Result<Vec<RowPlan>, SourceError>> + Send + 'a {
         let mut request = v1::ListBalancesRequest::default();
         let list = request.list.get_or_insert_default();
         list.set_status(status.into());
@@ -206,7 +206,7 @@ impl<'a> Rows<'a> {
     async fn plan_invoices(
         &self,
         invoices: BTreeMap<String, InLedger>,
-    ) -> Result<Vec<Planned>, SourceError> {
+    ) -> Result<Vec<RowPlan>, SourceError> {
         let ids: Vec<_> = invoices.keys().map(String::as_str).collect();
         let rows = self.database.rows(&ids).await?.into_iter();
         let mut rows: BTreeMap<_, _> = rows.map(|row| (row.id.clone(), row)).collect();
@@ -224,7 +224,7 @@ impl<'a> Rows<'a> {
         mut self,
         mut ledger: InLedger,
         mut row: Row,
-    ) -> Result<Planned, SourceError> {
+    ) -> Result<RowPlan, SourceError> {
         if let (InLedger::Stated(invoice), true) = (&mut ledger, row.owed) {
             released::read_cancellation(self.client, &row.id, invoice).await?;
         }
@@ -251,10 +251,10 @@ impl<'a> Rows<'a> {
         let is_plain = ledger
             .stated()
             .is_some_and(|invoice| match invoice.facts.status {
-                Some(InvoiceStatus::Paid) => step == Step::Nothing && !invoice.has_loss(),
+                Some(InvoiceStatus::Paid) => step == RowStep::Nothing && !invoice.has_loss(),
                 _ => invoice.facts.entries.is_empty() && !step.changes_ledger(),
             });
-        if !is_plain && step != Step::NotOurs && !row.has_no_trace() {
+        if !is_plain && step != RowStep::NotOurs && !row.has_no_trace() {
             self.database.add_counted(&mut row).await?;
             step = plan(&self.setup, &ledger, &row);
         }
@@ -262,15 +262,15 @@ impl<'a> Rows<'a> {
         if !row.owed && row.returns.values().any(|is_undone| *is_undone) {
             let again = self.database.rows(&[&row.id]).await?;
             if again.iter().any(|it| it.owed) {
-                step = Step::Nothing;
+                step = RowStep::Nothing;
             }
         }
-        Ok(Planned { ledger, row, step })
+        Ok(RowPlan { ledger, row, step })
     }
 
     /// Changes the ledger until it is in step with these rows. Returns what remains to be done, and
     /// whether the ledger has changed.
-    pub async fn follow(mut self, ids: &[&str]) -> Result<(Vec<Planned>, bool), SourceError> {
+    pub async fn follow(mut self, ids: &[&str]) -> Result<(Vec<RowPlan>, bool), SourceError> {
         let mut ids = Vec::from_iter(ids.iter().map(|id| (*id).to_owned()));
         let (mut done, mut has_changed, mut steps) = (Vec::new(), false, 0);
         while !ids.is_empty() {
@@ -286,7 +286,7 @@ impl<'a> Rows<'a> {
 
     /// Takes each plan's step if it changes the ledger, and returns whether the ledger has changed.
     /// If the ledger refuses a report, that plan's step becomes a question.
-    pub async fn carry_out(&self, plans: &mut [Planned]) -> Result<bool, SourceError> {
+    pub async fn carry_out(&self, plans: &mut [RowPlan]) -> Result<bool, SourceError> {
         let client = self.client;
         let must_ask_cluster = self.is_worker && plans.iter().any(|it| it.step.changes_ledger());
         // The cluster may have been restored since the invoices were read.
@@ -294,19 +294,19 @@ impl<'a> Rows<'a> {
             return Err(barred.into());
         }
         let (mut reports, mut has_changed) = (Vec::new(), false);
-        for Planned { row, step, .. } in &*plans {
+        for RowPlan { row, step, .. } in &*plans {
             let answer = match step {
-                Step::Report(report) => {
+                RowStep::Report(report) => {
                     reports.push(report.clone());
                     continue;
                 }
-                Step::Cancel => {
+                RowStep::Cancel => {
                     tracing::info!(invoice = row.id, "cancelling: {ROW_CLOSED}");
                     let request =
                         v1::CancelDebtRequest::new(&row.id, ROW_CLOSED, v1::StopReason::RowClosed);
                     client.cancel_debt(request).await
                 }
-                Step::Requeue if self.is_worker => {
+                RowStep::Requeue if self.is_worker => {
                     let reason = "its row in the database is open and due again";
                     client.requeue_invoice(&row.id, reason).await
                 }
@@ -323,8 +323,8 @@ impl<'a> Rows<'a> {
             if let Some(planned) = plans.iter_mut().find(|it| it.row.id == refused.invoice_id) {
                 planned.step = match refused.rejection.map(Rejection::try_from) {
                     // The lease holder compares the row itself.
-                    Some(Ok(Rejection::HeldByOther { .. })) => Step::Nothing,
-                    _ => Step::Ask(Question::Unusable(refused.reason)),
+                    Some(Ok(Rejection::HeldByOther { .. })) => RowStep::Nothing,
+                    _ => RowStep::Ask(RowQuestion::Unusable(refused.reason)),
                 };
             }
         }

@@ -15,9 +15,9 @@ use futures::TryStreamExt;
 use super::Source;
 use super::error::SourceError;
 use super::lost::LostPayments;
-use super::plan::Step;
+use super::plan::RowStep;
 use super::registration::register;
-use super::rows::{Planned, UNFINISHED};
+use super::rows::{RowPlan, UNFINISHED};
 use super::write_back::WriteBack;
 
 /// The pause after a scan is this many times as long as its work took, up to [`PAUSE_MAX`].
@@ -137,7 +137,7 @@ impl Source {
                 failed += u64::from(planned.status() == Some(InvoiceStatus::Failed));
                 let (row, known) = (&planned.row, planned.ledger.stated());
                 let is_chargeable = match (&planned.step, known) {
-                    (Step::Charge(_), Some(known)) => {
+                    (RowStep::Charge(_), Some(known)) => {
                         known.has_status(InvoiceStatus::Pending)
                             && known.facts.next_attempt_in_ms == 0
                     }
@@ -156,7 +156,7 @@ impl Source {
             reader.carry_out(&mut new).await?;
             for planned in new {
                 submitted += u64::from(planned.step.changes_ledger());
-                if let Step::Ask(question) = &planned.step {
+                if let RowStep::Ask(question) = &planned.step {
                     self.health.ask(&planned.row.id, question);
                 }
             }
@@ -180,19 +180,19 @@ impl Source {
     /// and passes unbooked rows to the write-back. Returns the plans that remain.
     async fn act(
         &self,
-        plans: Vec<Planned>,
+        plans: Vec<RowPlan>,
         write_back: &WriteBack<'_>,
-    ) -> Result<Vec<Planned>, SourceError> {
+    ) -> Result<Vec<RowPlan>, SourceError> {
         // A charge between the two reads looks like a difference, so `follow` reads them again.
-        let differs = |it: &Planned| it.step.changes_ledger() || matches!(it.step, Step::Ask(_));
+        let differs = |it: &RowPlan| it.step.changes_ledger() || matches!(it.step, RowStep::Ask(_));
         let (differing, mut plans): (Vec<_>, Vec<_>) = plans.into_iter().partition(differs);
-        plans.extend(self.follow(&Planned::ids(&differing)).await?.0);
-        for Planned { row, step, .. } in &plans {
+        plans.extend(self.follow(&RowPlan::ids(&differing)).await?.0);
+        for RowPlan { row, step, .. } in &plans {
             // `reconcile` asks about the rows that no worker would charge now.
             let is_due = row.owed && !row.due_later && row.state != RowState::Failed;
             match step {
-                Step::Ask(question) if is_due => self.health.ask(&row.id, question),
-                Step::Book => write_back.suspect(&row.id),
+                RowStep::Ask(question) if is_due => self.health.ask(&row.id, question),
+                RowStep::Book => write_back.suspect(&row.id),
                 _ => {}
             }
         }

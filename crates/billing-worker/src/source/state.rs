@@ -9,7 +9,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
-use super::registration::Registered;
+use super::registration::Registration;
 
 const VERSION: u32 = 1;
 /// Above the size of a state with the most ids of the greatest length.
@@ -17,7 +17,7 @@ const BYTES_MAX: u64 = 16 << 20;
 
 /// The contents of the file `--source-state`, as JSON.
 #[derive(Debug, Default, Deserialize, Serialize)]
-pub struct State {
+pub struct SourceState {
     version: u32,
     /// The confirmation and the position hold only for this mapping.
     mapping: String,
@@ -34,14 +34,14 @@ pub struct State {
     pub refused_in_a_row: usize,
     /// The row and the token of the last payment that this worker wrote. If the row no longer has
     /// that fence, the database has lost writes.
-    #[serde(default)]
-    pub witness: Option<(String, u64)>,
+    #[serde(default, rename = "witness")]
+    pub last_payment: Option<(String, u64)>,
     /// Paid invoices whose rows the database has lost.
     #[serde(default)]
     pub lost: BTreeSet<String>,
     /// What this worker has last registered under the source's name.
     #[serde(default)]
-    pub registered: Option<Registered>,
+    pub registered: Option<Registration>,
     /// How far the worker had read the audit log under earlier mappings.
     #[serde(default)]
     pub audit_index_before: u64,
@@ -55,16 +55,16 @@ pub struct State {
     pub since_ms: i64,
 }
 
-impl State {
+impl SourceState {
     /// Reads the file. If it is missing or empty, returns a new state. If it is about another
     /// mapping, keeps only the source's registration and what is needed to notice lost payments.
-    pub fn read(path: &Path, mapping: String, now_ms: u64) -> Result<State> {
+    pub fn read(path: &Path, mapping: String, now_ms: u64) -> Result<SourceState> {
         let mut bytes = Vec::new();
         match File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_end(&mut bytes)) {
             Err(error) if error.kind() == ErrorKind::NotFound => 0,
             read => read.with_context(|| format!("cannot read {}", path.display()))?,
         };
-        Ok(match serde_json::from_slice::<State>(&bytes) {
+        Ok(match serde_json::from_slice::<SourceState>(&bytes) {
             Ok(state) if state.version == VERSION && state.mapping == mapping => state,
             Err(_) if !bytes.is_empty() => bail!(
                 "{} is not a worker's state: delete it, or name another file with --source-state",
@@ -75,15 +75,15 @@ impl State {
                 let earlier = earlier.unwrap_or_default();
                 // The two versions of billing.toml keep their fences in different places.
                 let is_alike = kind(&earlier.mapping) == kind(&mapping);
-                State {
+                SourceState {
                     version: VERSION,
                     mapping,
                     since_ms: now_ms.cast_signed(),
-                    witness: earlier.witness.filter(|_| is_alike),
+                    last_payment: earlier.last_payment.filter(|_| is_alike),
                     audit_index_before: earlier.audit_index.max(earlier.audit_index_before),
                     lost: earlier.lost,
                     registered: earlier.registered,
-                    ..State::default()
+                    ..SourceState::default()
                 }
             }
         })

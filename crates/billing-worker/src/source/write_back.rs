@@ -20,8 +20,8 @@ use super::Source;
 use super::error::SourceError;
 use super::ledger::{InLedger, history, is_payment};
 use super::lost::notice_restore;
-use super::plan::{Question, Step, plan};
-use super::state::State;
+use super::plan::{RowQuestion, RowStep, plan};
+use super::state::SourceState;
 
 /// The pause between two reads of the audit log.
 pub const PAUSE: Duration = Duration::from_millis(500);
@@ -45,11 +45,11 @@ const WITHOUT_RESULT: [&str; 7] = [
 ];
 
 /// When the ledger recorded each payment, in unix milliseconds. By invoice and reference.
-type Payments = BTreeMap<(String, String), i64>;
+type PaymentTimes = BTreeMap<(String, String), i64>;
 
 /// Why the worker writes a result.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Cause {
+enum WriteCause {
     /// The audit log has a new record about the invoice.
     Changed,
     /// An earlier write did not succeed.
@@ -61,7 +61,7 @@ enum Cause {
 /// Follows the audit log, and writes the result of each changed invoice to its row.
 pub struct WriteBack<'a> {
     source: &'a Source,
-    state: RefCell<State>,
+    state: RefCell<SourceState>,
     /// Rows that lacked their payment or failure in a scan.
     suspects: RefCell<BTreeSet<String>>,
     /// The next `catch_up` tries the unwritten rows again.
@@ -71,7 +71,7 @@ pub struct WriteBack<'a> {
 }
 
 impl<'a> WriteBack<'a> {
-    pub fn new(source: &'a Source, state: State) -> Self {
+    pub fn new(source: &'a Source, state: SourceState) -> Self {
         WriteBack {
             source,
             state: RefCell::new(state),
@@ -82,7 +82,7 @@ impl<'a> WriteBack<'a> {
     }
 
     /// Returns the contents of the state file, which the scan shares.
-    pub fn state(&self) -> &RefCell<State> {
+    pub fn state(&self) -> &RefCell<SourceState> {
         &self.state
     }
 
@@ -121,15 +121,19 @@ impl<'a> WriteBack<'a> {
             self.state.borrow_mut().audit_index_before = 0;
         }
         if self.retry_due.get() {
-            self.write(&unwritten, Cause::Unwritten, Payments::new())
+            self.write(&unwritten, WriteCause::Unwritten, PaymentTimes::new())
                 .await?;
             self.retry_due.set(false);
         }
         if unwritten.len().max(self.unwritten()) >= UNWRITTEN_MAX {
             return Err(anyhow!("{UNWRITTEN_MAX} rows are locked or refuse their results").into());
         }
-        self.write(&(&suspects - &unwritten), Cause::Vanished, Payments::new())
-            .await?;
+        self.write(
+            &(&suspects - &unwritten),
+            WriteCause::Vanished,
+            PaymentTimes::new(),
+        )
+        .await?;
         self.suspects
             .borrow_mut()
             .retain(|id| !suspects.contains(id));
@@ -161,7 +165,7 @@ impl<'a> WriteBack<'a> {
                 return Ok(true);
             }
         }
-        let (mut ids, mut payments, mut last) = (BTreeSet::new(), Payments::new(), None);
+        let (mut ids, mut payments, mut last) = (BTreeSet::new(), PaymentTimes::new(), None);
         while let Some(record) = records.try_next().await? {
             payments.extend(payment_of(&record));
             if !WITHOUT_RESULT.contains(&&*record.what)
@@ -174,7 +178,7 @@ impl<'a> WriteBack<'a> {
         let Some((index, hash)) = last else {
             return Ok(false);
         };
-        self.write(&ids, Cause::Changed, payments).await?;
+        self.write(&ids, WriteCause::Changed, payments).await?;
         let mut state = self.state.borrow_mut();
         (state.audit_index, state.audit_hash) = (index, hash);
         state.write(&self.source.state_file)?;
@@ -185,8 +189,8 @@ impl<'a> WriteBack<'a> {
     async fn write(
         &self,
         ids: &BTreeSet<String>,
-        cause: Cause,
-        mut payments: Payments,
+        cause: WriteCause,
+        mut payments: PaymentTimes,
     ) -> Result<(), SourceError> {
         let (source, ids) = (self.source, Vec::from_iter(ids.iter().map(String::as_str)));
         for ids in ids.chunks(BATCH_ROWS) {
@@ -206,7 +210,7 @@ impl<'a> WriteBack<'a> {
             unwritten.extend(missed);
         }
         // After new audit records, the caller saves the state together with its position.
-        if cause != Cause::Changed && !ids.is_empty() {
+        if cause != WriteCause::Changed && !ids.is_empty() {
             self.state.borrow().write(&source.state_file)?;
         }
         Ok(())
@@ -214,7 +218,7 @@ impl<'a> WriteBack<'a> {
 
     /// Logs each new payment whose invoice has no row. Ignores older payments, because the
     /// application may have archived their rows.
-    async fn report_gone(&self, ids: &[&str], payments: &Payments) -> Result<(), SourceError> {
+    async fn report_gone(&self, ids: &[&str], payments: &PaymentTimes) -> Result<(), SourceError> {
         let mut gone = Vec::new();
         for ((id, _), at_ms) in payments {
             let state = self.state.borrow();
@@ -223,7 +227,7 @@ impl<'a> WriteBack<'a> {
             }
         }
         for planned in self.source.rows().plan_rows(gone).await? {
-            if let Step::Ask(question) = &planned.step {
+            if let RowStep::Ask(question) = &planned.step {
                 self.source.health.ask(&planned.row.id, question);
             }
         }
@@ -235,8 +239,8 @@ impl<'a> WriteBack<'a> {
     async fn write_rows(
         &self,
         rows: Vec<Row>,
-        cause: Cause,
-        payments: &mut Payments,
+        cause: WriteCause,
+        payments: &mut PaymentTimes,
     ) -> Result<Vec<String>, SourceError> {
         let source = self.source;
         let ids: Vec<_> = rows.iter().map(|row| &*row.id).collect();
@@ -252,7 +256,7 @@ impl<'a> WriteBack<'a> {
             let Some(mut result) = recorded.result(now_ms) else {
                 continue;
             };
-            setup.was_written = cause == Cause::Vanished;
+            setup.was_written = cause == WriteCause::Vanished;
             let named = result.payment().map(|payment| payment.reference.clone());
             if let Some(reference) = named.filter(|_| !recorded.is_payment_named_in(&row)) {
                 let key = (row.id.clone(), reference);
@@ -268,10 +272,10 @@ impl<'a> WriteBack<'a> {
                 }
             }
             match plan(&setup, &ledger, &row) {
-                Step::NotOurs => {}
-                Step::Ask(why) if why.bars_result() => source.health.ask(&row.id, &why),
+                RowStep::NotOurs => {}
+                RowStep::Ask(why) if why.bars_result() => source.health.ask(&row.id, &why),
                 // The scan has read the row before its payment was written.
-                Step::Nothing if cause == Cause::Vanished && !recorded.has_loss() => {}
+                RowStep::Nothing if cause == WriteCause::Vanished && !recorded.has_loss() => {}
                 // The row was read before the lease, so this cluster has not granted its token.
                 _ if row.fence >= Some(token) => source.health.report(&row.id, FOREIGN_FENCE),
                 _ => {
@@ -291,7 +295,7 @@ impl<'a> WriteBack<'a> {
             let (mut state, is_paid) = (self.state.borrow_mut(), result.stage == Stage::Paid);
             if is_paid && matches!(answer, Written::Done | Written::Mismatch(_)) {
                 state.refused_in_a_row = 0;
-                state.witness = Some((row.id.clone(), token.0));
+                state.last_payment = Some((row.id.clone(), token.0));
             }
             match answer {
                 Written::Done | Written::Skipped => {}
@@ -300,7 +304,8 @@ impl<'a> WriteBack<'a> {
                 Written::Refused(why) => {
                     let problem = format!("cannot write its result: {why}");
                     source.health.report(&row.id, problem);
-                    state.refused_in_a_row += usize::from(is_paid && cause != Cause::Unwritten);
+                    state.refused_in_a_row +=
+                        usize::from(is_paid && cause != WriteCause::Unwritten);
                     missed.push(row.id.clone());
                 }
             }
@@ -314,7 +319,7 @@ impl<'a> WriteBack<'a> {
                     missed.push(row.id);
                 } else if row.reference.is_some() {
                     // Another worker has written a newer result.
-                    self.state.borrow_mut().witness = Some((row.id, token.0));
+                    self.state.borrow_mut().last_payment = Some((row.id, token.0));
                 }
             }
         }
@@ -328,8 +333,8 @@ impl<'a> WriteBack<'a> {
         // The new result of a changed invoice follows at once.
         self.has_more.set(has_changed || self.has_more.get());
         for planned in plans {
-            if let Step::Ask(question) = &planned.step
-                && (planned.row.owed || matches!(question, Question::Overpaid { .. }))
+            if let RowStep::Ask(question) = &planned.step
+                && (planned.row.owed || matches!(question, RowQuestion::Overpaid { .. }))
             {
                 self.source.health.ask(&planned.row.id, question);
             }
@@ -357,7 +362,7 @@ impl<'a> WriteBack<'a> {
     }
 }
 
-/// Returns the item for [`Payments`] if the record is that of a payment.
+/// Returns the item for [`PaymentTimes`] if the record is that of a payment.
 fn payment_of(record: &v1::AuditRecord) -> Option<((String, String), i64)> {
     let time = record.wall_time.filter(|_| is_payment(record))?;
     let at_ms = time.seconds * 1_000 + i64::from(time.nanos / 1_000_000);

@@ -7,8 +7,8 @@ use billing_core::{CustomerId, InvoiceStatus, ObjectId, StopReason, rule};
 use billing_gate::{ChargeState, ReturnKind, listed_ids};
 use billing_source::RowState;
 
-use super::Judge;
-use crate::reconcile::case::{Case, Charge};
+use super::InvoiceJudge;
+use crate::reconcile::case::{ChargeWithReturns, InvoiceCase};
 use crate::reconcile::ledger::ComparedInvoice;
 use crate::reconcile::report::{Finding, FindingKind};
 
@@ -18,28 +18,28 @@ pub const HOLD_REASON: &str = "a payment from before the restore is still runnin
 pub const HOLD_FOR: Duration = Duration::from_millis(billing_core::limits::RETRY_IN_MS_MAX);
 
 /// One step of `--fix`.
-pub enum Action<'a> {
+pub enum RepairAction<'a> {
     /// Records the payment with its refunds and lost disputes.
-    Record(&'a Charge),
+    Record(&'a ChargeWithReturns),
     /// Cancels the object that the ledger has recorded.
     CloseObject,
     /// Cancels an unpaid object with this ledger's key that the ledger has not recorded.
     CancelStray(&'a ObjectId),
     /// Keeps workers from charging the invoice while this payment runs.
-    Hold(&'a Charge),
+    Hold(&'a ChargeWithReturns),
     /// Lets workers charge the invoice again, because that payment has failed.
     EndHold,
 }
 
 /// A step, and each thing that it changes.
 pub struct Repair<'a> {
-    pub action: Action<'a>,
+    pub action: RepairAction<'a>,
     pub changes: Vec<Finding>,
 }
 
-impl Judge {
+impl InvoiceJudge {
     /// Returns all that `--fix` has to do, in order.
-    pub fn repairs<'a>(&self, case: &'a Case) -> Vec<Repair<'a>> {
+    pub fn repairs<'a>(&self, case: &'a InvoiceCase) -> Vec<Repair<'a>> {
         use FindingKind::{Payable, Running};
         let mut repairs = self.payments_to_record(case);
         let mut add = |action, kind, references: &[&str], what: &str| {
@@ -47,26 +47,31 @@ impl Judge {
             repairs.push(Repair { action, changes });
         };
         if let Some(id) = self.outdated_object(case) {
-            add(Action::CloseObject, Payable, &[id], "cancelled its object");
+            add(
+                RepairAction::CloseObject,
+                Payable,
+                &[id],
+                "cancelled its object",
+            );
         }
         for id in self.stray_objects(case) {
             let what = "cancelled an object that the ledger had not recorded";
-            add(Action::CancelStray(id), Payable, &[id.as_str()], what);
+            add(RepairAction::CancelStray(id), Payable, &[id.as_str()], what);
         }
         if let Some(debit) = self.debit_to_hold(case) {
             let (id, what) = (debit.charge.reference(), "it waits for a running payment");
-            add(Action::Hold(debit), Running, &[id], what);
+            add(RepairAction::Hold(debit), Running, &[id], what);
         }
         if self.is_held_for_nothing(case) {
             let what = "ended its wait, because the running payment has failed";
-            add(Action::EndHold, Running, &[], what);
+            add(RepairAction::EndHold, Running, &[], what);
         }
         repairs
     }
 
     /// Returns a repair for each payment of the invoice that the ledger lacks, or whose refunds and
     /// disputes differ.
-    pub(super) fn payments_to_record<'a>(&self, case: &'a Case) -> Vec<Repair<'a>> {
+    pub(super) fn payments_to_record<'a>(&self, case: &'a InvoiceCase) -> Vec<Repair<'a>> {
         let mut payments = Vec::from_iter(case.charges.iter().filter(|it| self.pays(case, it)));
         if case.ledger.bill.is_none() {
             // Our payments are recorded first. With a deposit of 30 and our 50, a debt of 80 may be
@@ -74,14 +79,14 @@ impl Judge {
             payments.sort_by_key(|known| !self.is_ours(known));
         }
         let repairs = payments.into_iter().map(|known| Repair {
-            action: Action::Record(known),
+            action: RepairAction::Record(known),
             changes: self.entries_to_change(case, known),
         });
         repairs.filter(|it| !it.changes.is_empty()).collect()
     }
 
     /// Whether the charge is a payment of this invoice. Never overrules an operator's strike.
-    fn pays(&self, case: &Case, known: &Charge) -> bool {
+    fn pays(&self, case: &InvoiceCase, known: &ChargeWithReturns) -> bool {
         let (charge, ledger) = (&known.charge, &case.ledger);
         if known.is_pending() || ledger.has_struck(charge) {
             return false;
@@ -103,7 +108,7 @@ impl Judge {
     ///
     /// For example, a rehearsal leaves a test charge of 80 with the invoice's id. It must not pay
     /// the real 80.
-    fn fits_mode(&self, case: &Case, known: &Charge) -> bool {
+    fn fits_mode(&self, case: &InvoiceCase, known: &ChargeWithReturns) -> bool {
         let has_ours = case.charges.iter().any(|it| self.is_ours(it));
         let is_test_invoice = match &case.ledger.last_account {
             Some(account) => !account.live,
@@ -115,7 +120,7 @@ impl Judge {
 
     /// Whether to keep a payment for an invoice that the ledger lacks. The account may also have
     /// sales that never become invoices of this ledger.
-    fn pays_unstated_debt(&self, case: &Case, known: &Charge) -> bool {
+    fn pays_unstated_debt(&self, case: &InvoiceCase, known: &ChargeWithReturns) -> bool {
         let Some(id) = case.id.as_ref().filter(|id| self.accepts_id(id)) else {
             return false;
         };
@@ -136,7 +141,7 @@ impl Judge {
     }
 
     /// Returns the entries that recording the charge would add to the ledger, or strike.
-    fn entries_to_change(&self, case: &Case, known: &Charge) -> Vec<Finding> {
+    fn entries_to_change(&self, case: &InvoiceCase, known: &ChargeWithReturns) -> Vec<Finding> {
         use FindingKind::{NotPaid, Returned};
         let mut changes = Vec::new();
         let mut add = |kind, id: &str, what: &str, amount| {
@@ -174,7 +179,7 @@ impl Judge {
     }
 
     /// Returns the recorded object if it is unpaid and must not be paid any more.
-    pub(super) fn outdated_object<'a>(&self, case: &'a Case) -> Option<&'a str> {
+    pub(super) fn outdated_object<'a>(&self, case: &'a InvoiceCase) -> Option<&'a str> {
         let ledger = &case.ledger;
         let id = ledger.recorded_object()?.as_str();
         let is_payable = case.objects.iter().any(|open| open.id.as_str() == id);
@@ -191,7 +196,10 @@ impl Judge {
 
     /// Returns the unpaid objects with this ledger's idempotency key that the ledger has not
     /// recorded.
-    pub(super) fn stray_objects<'a>(&self, case: &'a Case) -> impl Iterator<Item = &'a ObjectId> {
+    pub(super) fn stray_objects<'a>(
+        &self,
+        case: &'a InvoiceCase,
+    ) -> impl Iterator<Item = &'a ObjectId> {
         let ledger = &case.ledger;
         // A worker may be about to record the object of its attempt.
         let is_busy =
@@ -205,14 +213,14 @@ impl Judge {
     }
 
     /// Returns a running debit that this ledger has begun, and whose attempt a restore has lost.
-    fn lost_debit<'a>(&self, case: &'a Case) -> Option<&'a Charge> {
+    fn lost_debit<'a>(&self, case: &'a InvoiceCase) -> Option<&'a ChargeWithReturns> {
         let mut running = case.charges.iter().filter(|it| it.is_pending());
         running.find(|it| self.is_ours(it) && !case.is_expected(&it.charge))
     }
 
     /// Returns a lost debit for which the invoice needs a hold, or a renewal of its hold. While a
     /// lost debit of 80 is running, a worker would otherwise take another 80.
-    pub(super) fn debit_to_hold<'a>(&self, case: &'a Case) -> Option<&'a Charge> {
+    pub(super) fn debit_to_hold<'a>(&self, case: &'a InvoiceCase) -> Option<&'a ChargeWithReturns> {
         let ledger = &case.ledger;
         // Before the upgrade only a submitted invoice can be held, and no closed row is submitted.
         let can_be_held =
@@ -224,8 +232,9 @@ impl Judge {
 
     /// Whether the invoice is held for a debit that has failed, and no other payment has taken its
     /// place.
-    fn is_held_for_nothing(&self, case: &Case) -> bool {
-        let is_unrecorded = |it: &Charge| it.kept() > 0 && !case.ledger.counts(&it.charge);
+    fn is_held_for_nothing(&self, case: &InvoiceCase) -> bool {
+        let is_unrecorded =
+            |it: &ChargeWithReturns| it.kept() > 0 && !case.ledger.counts(&it.charge);
         !hold_left(case).is_zero()
             && case.ledger.may_be_charged()
             && self.lost_debit(case).is_none()
@@ -234,7 +243,7 @@ impl Judge {
 }
 
 /// Returns how long the invoice is still held for a running payment. Zero: it is not.
-fn hold_left(case: &Case) -> Duration {
+fn hold_left(case: &InvoiceCase) -> Duration {
     let invoice = &case.ledger;
     let is_held = match invoice.stop_reason {
         None => invoice.reason.starts_with(HOLD_REASON),
@@ -246,7 +255,7 @@ fn hold_left(case: &Case) -> Duration {
 
 /// Whether a ledger without balances can record the charge. It takes only a single payment of
 /// exactly 80 for an unpaid invoice of 80.
-fn is_whole_payment(case: &Case, known: &Charge) -> bool {
+fn is_whole_payment(case: &InvoiceCase, known: &ChargeWithReturns) -> bool {
     let (charge, ledger) = (&known.charge, &case.ledger);
     let pays = ledger.bill.as_ref().is_some_and(|bill| {
         bill.amount.get() == charge.amount_minor && bill.currency == charge.currency

@@ -86,11 +86,11 @@ fn check(table: &str) -> Result<()> {
         let findings = judge.findings(&case).into_iter().chain(judge.notice(&case));
         let mut found = Vec::from_iter(findings.map(describe));
         found.extend(judge.repairs(&case).iter().map(|it| match it.action {
-            Action::Record(known) => format!("record {}", known.charge.id),
-            Action::CloseObject => "close".to_owned(),
-            Action::CancelStray(_) => "cancel".to_owned(),
-            Action::Hold(_) => "hold".to_owned(),
-            Action::EndHold => "end the hold".to_owned(),
+            RepairAction::Record(known) => format!("record {}", known.charge.id),
+            RepairAction::CloseObject => "close".to_owned(),
+            RepairAction::CancelStray(_) => "cancel".to_owned(),
+            RepairAction::Hold(_) => "hold".to_owned(),
+            RepairAction::EndHold => "end the hold".to_owned(),
         }));
         assert_eq!(found.join(", "), expected.trim(), "{line}");
     }
@@ -99,7 +99,7 @@ fn check(table: &str) -> Result<()> {
 
 fn describe(finding: Finding) -> String {
     let step = match finding.next_step.expect("each finding has a step") {
-        NextStep::Ledger { step, .. } => format!("{:?}", step.kind()),
+        OperatorStep::Ledger { step, .. } => format!("{:?}", step.kind()),
         step => format!("{step:?}"),
     };
     let step = step.split(' ').next().unwrap_or_default();
@@ -114,8 +114,8 @@ fn words(text: &str) -> impl Iterator<Item = (&str, u32)> {
     })
 }
 
-fn read_ledger(text: &str) -> Result<(Judge, Case)> {
-    let (mut judge, mut case) = (Judge::default(), Case::default());
+fn read_ledger(text: &str) -> Result<(InvoiceJudge, InvoiceCase)> {
+    let (mut judge, mut case) = (InvoiceJudge::default(), InvoiceCase::default());
     (judge.live, judge.ledger.charges_allowed) = (true, true);
     (judge.ledger.ledger_id, judge.ledger.release) = ("shop".to_owned(), DEBTS);
     case.id = Some("inv".parse()?);
@@ -179,7 +179,7 @@ fn read_ledger(text: &str) -> Result<(Judge, Case)> {
     Ok((judge, case))
 }
 
-fn read_provider(text: &str, case: &mut Case) -> Result<()> {
+fn read_provider(text: &str, case: &mut InvoiceCase) -> Result<()> {
     for (word, number) in words(text) {
         match (word, case.charges.last_mut()) {
             ("object", _) => {
@@ -194,7 +194,7 @@ fn read_provider(text: &str, case: &mut Case) -> Result<()> {
             ("contested", Some(last)) => last.charge.state = ChargeState::DisputeOpen,
             (
                 "refund",
-                Some(Charge {
+                Some(ChargeWithReturns {
                     charge, returns, ..
                 }),
             ) => {
@@ -203,7 +203,7 @@ fn read_provider(text: &str, case: &mut Case) -> Result<()> {
                 returns.push(ProviderReturn::new(id, of, kind, 0, sum, state));
                 charge.refunded_minor = sum;
             }
-            _ => case.charges.push(Charge {
+            _ => case.charges.push(ChargeWithReturns {
                 paid_by: PaidBy::default(),
                 charge: ProviderCharge {
                     id: word.parse()?,

@@ -6,16 +6,16 @@ use billing_core::InvoiceStatus;
 use billing_explain::facts::EntryFacts;
 use billing_source::RowState;
 
-use super::{Pair, Question, Step, has_booked_payment, has_id, is_listed};
+use super::{InvoiceAndRow, RowQuestion, RowStep, has_booked_payment, has_id, is_listed};
 use crate::source::ledger::{total, unix_second};
 
-impl Pair<'_> {
+impl InvoiceAndRow<'_> {
     /// Returns the step for a closed row. It is never a charge.
     ///
     /// The worker first books what has gone back, and then tells the ledger that the row is closed.
     /// An operator hears of any difference about money that remains after that.
-    pub(super) fn plan_closed(self) -> Step {
-        let Pair {
+    pub(super) fn plan_closed(self) -> RowStep {
+        let InvoiceAndRow {
             setup,
             invoice,
             row,
@@ -23,35 +23,35 @@ impl Pair<'_> {
         let facts = &invoice.facts;
         let sums = facts.sums();
         if invoice.has_status(InvoiceStatus::Paid) && self.shows_payments() {
-            return Step::Nothing;
+            return RowStep::Nothing;
         }
         if row.is_hidden() {
             // The application may have marked the row as deleted, so the customer must no longer be
             // able to complete a payment for it.
             let says_open = row.state != RowState::Failed && row.status.as_deref() == Some("open");
             return match facts.status {
-                Some(InvoiceStatus::Paid) => Step::Book,
+                Some(InvoiceStatus::Paid) => RowStep::Book,
                 Some(InvoiceStatus::Pending | InvoiceStatus::Failed)
                     if says_open && facts.object.is_some() =>
                 {
-                    Step::Cancel
+                    RowStep::Cancel
                 }
-                _ => Step::Wait,
+                _ => RowStep::Wait,
             };
         }
         if !self.is_void() && self.has_unbooked_return() {
-            return Step::Book;
+            return RowStep::Book;
         }
         let is_cancelled = invoice.has_status(InvoiceStatus::Cancelled);
         if setup.may_change_ledger && self.may_report_closing() {
             let report = self.closed_report();
             let is_news = !self.ledger_has(&report) || (report.void && sums.due > 0);
             if invoice.has_attempt_or_entry() && is_news {
-                return Step::Report(report);
+                return RowStep::Report(report);
             }
             // Unlike a report, a cancellation leaves the invoice open to corrections.
             if !invoice.has_attempt_or_entry() && !is_cancelled {
-                return Step::Cancel;
+                return RowStep::Cancel;
             }
         }
         let has_payment = !facts.payments.is_empty();
@@ -62,19 +62,21 @@ impl Pair<'_> {
             && invoice.received(|payment| payment.own && !self.shows_our_payment(payment)) > 0;
         let has_open_loss = sums.due > 0 && invoice.has_loss();
         let is_given_up = facts.row_closed && sums.due == 0;
-        Step::Ask(match self.overpayment() {
+        RowStep::Ask(match self.overpayment() {
             Some(question) => question,
-            _ if is_cancelled && !has_lost_ours => return Step::Nothing,
-            _ if has_open_loss && !has_lost_ours => Question::LossNotInRow,
-            _ if self.is_gone() && has_payment => Question::PaidRowGone(invoice.debt.clone()),
+            _ if is_cancelled && !has_lost_ours => return RowStep::Nothing,
+            _ if has_open_loss && !has_lost_ours => RowQuestion::LossNotInRow,
+            _ if self.is_gone() && has_payment => RowQuestion::PaidRowGone(invoice.debt.clone()),
             // The advice is to cancel, and an operator's cancellation would outlast the row's
             // return. So the worker does not ask once the ledger has given up the debt.
-            _ if row.has_no_trace() && !is_given_up => Question::RowGone,
-            _ if !has_payment && has_booked_payment(row) => Question::LedgerLacksPayment,
-            _ if !has_payment || facts.row_closed || self.shows_payments() => return Step::Nothing,
-            _ if row.is_void() && sums.paid <= sums.refunded => return Step::Nothing,
-            _ if row.is_void() => Question::VoidWithoutPayment(invoice.debt.clone()),
-            _ => Question::ClosedWithoutPayment(invoice.debt.clone()),
+            _ if row.has_no_trace() && !is_given_up => RowQuestion::RowGone,
+            _ if !has_payment && has_booked_payment(row) => RowQuestion::LedgerLacksPayment,
+            _ if !has_payment || facts.row_closed || self.shows_payments() => {
+                return RowStep::Nothing;
+            }
+            _ if row.is_void() && sums.paid <= sums.refunded => return RowStep::Nothing,
+            _ if row.is_void() => RowQuestion::VoidWithoutPayment(invoice.debt.clone()),
+            _ => RowQuestion::ClosedWithoutPayment(invoice.debt.clone()),
         })
     }
 
@@ -96,7 +98,7 @@ impl Pair<'_> {
     /// So our 80 stays booked when the application gives the row a status such as `archived`. The
     /// application knows the payments of other programs by itself.
     fn shows_payments(self) -> bool {
-        let Pair { invoice, row, .. } = self;
+        let InvoiceAndRow { invoice, row, .. } = self;
         let is_named = invoice.is_payment_named_in(row) && !invoice.has_newer_payment_than(row);
         let lists_ours = invoice
             .facts
@@ -108,7 +110,7 @@ impl Pair<'_> {
     /// Whether a worker has booked a payment that was struck or disputed since, and has not taken
     /// that money out of the database yet. Taking it out may open the row.
     fn has_unbooked_return(self) -> bool {
-        let Pair { invoice, row, .. } = self;
+        let InvoiceAndRow { invoice, row, .. } = self;
         // During a REVIEW a worker books no dispute about a part of a payment.
         let books_parts = !invoice.has_status(InvoiceStatus::Review);
         invoice.facts.entries.iter().any(|entry| match entry.kind {
@@ -126,7 +128,7 @@ impl Pair<'_> {
     /// removed the traces of that. The ledger would take our 80 for an overpayment, and ask for a
     /// refund.
     fn may_report_closing(self) -> bool {
-        let Pair {
+        let InvoiceAndRow {
             setup,
             invoice,
             row,
@@ -169,7 +171,7 @@ impl Pair<'_> {
     /// Returns the report that the row is closed. It counts the entries that have closed the row.
     /// The ledger takes each other payment for an overpayment, or asks an operator about it.
     fn closed_report(self) -> v1::Row {
-        let Pair {
+        let InvoiceAndRow {
             setup,
             invoice,
             row,
@@ -215,7 +217,7 @@ impl Pair<'_> {
     /// Whether the row may be closed only because it still counts this struck payment. If it is
     /// closed by 80 that has gone back, the customer still owes the 80.
     fn may_still_count(self, struck: &EntryFacts) -> bool {
-        let Pair {
+        let InvoiceAndRow {
             setup,
             invoice,
             row,
@@ -234,7 +236,7 @@ impl Pair<'_> {
     /// not to be deposits, which the last open amount had subtracted already. Otherwise the report
     /// leaves them out, and the ledger asks about them in a REVIEW.
     fn outside_payments_fit(self) -> bool {
-        let Pair {
+        let InvoiceAndRow {
             setup,
             invoice,
             row,

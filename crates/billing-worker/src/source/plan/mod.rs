@@ -28,12 +28,12 @@ use billing_gate::ModeConflict;
 use billing_source::{Debt, Row, RowState};
 use jiff::Timestamp;
 
-pub use self::question::{Question, VOID_ROW_ADVICE};
+pub use self::question::{RowQuestion, VOID_ROW_ADVICE};
 use super::ledger::{InLedger, StatedInvoice, unix_second};
 
 /// What [`plan`] must know about the source and about its caller.
 #[derive(Clone, Copy, Default)]
-pub struct Setup<'a> {
+pub struct PlanSetup<'a> {
     /// The source's name in the ledger.
     pub name: &'a str,
     /// The name under which the source has submitted invoices before, from `billing.toml`.
@@ -61,7 +61,7 @@ pub struct Setup<'a> {
 
 /// What an invoice and its row need next.
 #[derive(Debug, PartialEq)]
-pub enum Step {
+pub enum RowStep {
     /// There is nothing to do, or nothing that the caller may do.
     Nothing,
     /// The invoice is not of this source, and the database must not get its result.
@@ -79,27 +79,29 @@ pub enum Step {
     /// Write the invoice's result to the database, because the row lacks it.
     Book,
     /// Change nothing, and tell an operator.
-    Ask(Question),
+    Ask(RowQuestion),
 }
 
-impl Step {
+impl RowStep {
     pub fn changes_ledger(&self) -> bool {
-        matches!(self, Step::Report(_) | Step::Cancel | Step::Requeue)
+        matches!(
+            self,
+            RowStep::Report(_) | RowStep::Cancel | RowStep::Requeue
+        )
     }
 }
 
 /// Returns the next step for a row and for what the ledger has under its id. A step that changes
 /// the ledger may lead to another, so the caller reads both sides again and repeats the call.
-pub fn plan(setup: &Setup, ledger: &InLedger, row: &Row) -> Step {
+pub fn plan(setup: &PlanSetup, ledger: &InLedger, row: &Row) -> RowStep {
     let step = match ledger {
         InLedger::Nothing => plan_new(row),
         InLedger::Awaiting(awaited, entries) if row.owed && row.state != RowState::Paid => {
             plan_awaited(setup, awaited, entries, row)
         }
-        InLedger::Awaiting(awaited, entries) => {
-            report_as_charged(setup, awaited, entries, row).map_or(Step::Nothing, Step::Report)
-        }
-        InLedger::Stated(invoice) => Pair {
+        InLedger::Awaiting(awaited, entries) => report_as_charged(setup, awaited, entries, row)
+            .map_or(RowStep::Nothing, RowStep::Report),
+        InLedger::Stated(invoice) => InvoiceAndRow {
             setup,
             invoice,
             row,
@@ -107,22 +109,22 @@ pub fn plan(setup: &Setup, ledger: &InLedger, row: &Row) -> Step {
         .plan(),
     };
     if step.changes_ledger() && !setup.may_change_ledger {
-        return Step::Nothing;
+        return RowStep::Nothing;
     }
     step
 }
 
 /// Returns the step for a row that the ledger does not know. The worker submits an open row, unless
 /// it is unusable or shows a payment or failure of which this ledger has no record.
-fn plan_new(row: &Row) -> Step {
+fn plan_new(row: &Row) -> RowStep {
     match (&row.debt, &row.hold) {
         _ if has_booked_payment(row) && (row.reopened || !row.owed) => {
-            Step::Ask(Question::LedgerLacksPayment)
+            RowStep::Ask(RowQuestion::LedgerLacksPayment)
         }
-        _ if !row.owed || row.state == RowState::Paid => Step::Nothing,
-        (Err(why), _) | (_, Some(why)) => Step::Ask(Question::Unusable(why.clone())),
-        _ if row.state == RowState::Failed => Step::Ask(Question::FailedElsewhere),
-        (Ok(debt), None) => Step::Report(open_row_report(row, debt, &[])),
+        _ if !row.owed || row.state == RowState::Paid => RowStep::Nothing,
+        (Err(why), _) | (_, Some(why)) => RowStep::Ask(RowQuestion::Unusable(why.clone())),
+        _ if row.state == RowState::Failed => RowStep::Ask(RowQuestion::FailedElsewhere),
+        (Ok(debt), None) => RowStep::Report(open_row_report(row, debt, &[])),
     }
 }
 
@@ -134,15 +136,20 @@ fn plan_new(row: &Row) -> Step {
 ///
 /// No proof is needed with `--trust-row-ids`, or if the ledger awaits a statement by an
 /// application: it then answers a row's statement with a REVIEW by itself.
-fn plan_awaited(setup: &Setup, awaited: &Awaited, entries: &[EntryFacts], row: &Row) -> Step {
+fn plan_awaited(
+    setup: &PlanSetup,
+    awaited: &Awaited,
+    entries: &[EntryFacts],
+    row: &Row,
+) -> RowStep {
     let needs_proof = awaited.owner != Some(Owner::Api) && !setup.trust_row_ids;
     let unproved = entries
         .iter()
         .find(|entry| entry.own && !was_charged_for(setup, row, entry));
     match (unproved.filter(|_| needs_proof), usable_debt(row)) {
-        (Some(payment), _) => Step::Ask(Question::PaymentLost(payment.id.to_string())),
-        (None, Ok(debt)) => Step::Report(open_row_report(row, debt, entries)),
-        (None, Err(question)) => Step::Ask(question),
+        (Some(payment), _) => RowStep::Ask(RowQuestion::PaymentLost(payment.id.to_string())),
+        (None, Ok(debt)) => RowStep::Report(open_row_report(row, debt, entries)),
+        (None, Err(question)) => RowStep::Ask(question),
     }
 }
 
@@ -152,7 +159,7 @@ fn plan_awaited(setup: &Setup, awaited: &Awaited, entries: &[EntryFacts], row: &
 /// `None`: the row does not prove the debt, so an operator must state it. For example, if the row
 /// lists our 50 and another 30, those 30 may be a deposit or an overpayment.
 fn report_as_charged(
-    setup: &Setup,
+    setup: &PlanSetup,
     awaited: &Awaited,
     entries: &[EntryFacts],
     row: &Row,
@@ -186,7 +193,7 @@ fn report_as_charged(
 
 /// Whether our payment was for this row: the row has a fence or lists the payment, and no other
 /// source has written its result. Two sellers may share the table of results.
-fn was_charged_for(setup: &Setup, row: &Row, payment: &EntryFacts) -> bool {
+fn was_charged_for(setup: &PlanSetup, row: &Row, payment: &EntryFacts) -> bool {
     (row.fence.is_some() || has_id(&row.counted, &payment.id))
         && row.written_by.iter().all(|source| source == setup.name)
 }
@@ -243,12 +250,12 @@ fn is_listed(row: &Row, entry: &EntryFacts) -> bool {
 
 /// Returns the row's debt, or why the ledger must not hear of it: its values are invalid, or the
 /// database holds the row back.
-fn usable_debt(row: &Row) -> Result<&Debt, Question> {
+fn usable_debt(row: &Row) -> Result<&Debt, RowQuestion> {
     // The database also holds back a row that has not taken its payment. The ledger must still hear
     // of such a row, which has a fence but was not recognised as the ledger's invoice.
     let is_held = row.is_recognised || row.fence.is_none();
     match (&row.debt, row.hold.as_ref().filter(|_| is_held)) {
-        (Err(why), _) | (_, Some(why)) => Err(Question::Unusable(why.clone())),
+        (Err(why), _) | (_, Some(why)) => Err(RowQuestion::Unusable(why.clone())),
         (Ok(debt), None) => Ok(debt),
     }
 }
@@ -260,17 +267,17 @@ pub fn has_booked_payment(row: &Row) -> bool {
 
 /// A stated invoice and the row with its id.
 #[derive(Clone, Copy)]
-struct Pair<'a> {
-    setup: &'a Setup<'a>,
+struct InvoiceAndRow<'a> {
+    setup: &'a PlanSetup<'a>,
     invoice: &'a StatedInvoice,
     row: &'a Row,
 }
 
-impl Pair<'_> {
+impl InvoiceAndRow<'_> {
     /// Returns the step. First decides whether the two are the same debt, and then follows the
     /// rules for an open row or for a closed one.
-    fn plan(self) -> Step {
-        let Pair {
+    fn plan(self) -> RowStep {
+        let InvoiceAndRow {
             setup,
             invoice,
             row,
@@ -285,33 +292,34 @@ impl Pair<'_> {
             || (row.debt.is_ok() && invoice.is_returned_in(row) && !is_replaced);
         let is_due_from_file = facts.owner == Some(Owner::Operator) && facts.sums().due > 0;
         if !self.is_ours(is_open) {
-            return Step::Ask(match facts.owner {
+            return RowStep::Ask(match facts.owner {
                 Some(Owner::Source) if is_open => {
-                    Question::OtherSource(invoice.source_name().to_owned())
+                    RowQuestion::OtherSource(invoice.source_name().to_owned())
                 }
-                _ if is_open => Question::OtherOwner,
+                _ if is_open => RowQuestion::OtherOwner,
                 _ if is_due_from_file && row.debt.is_err() && !row.has_no_trace() => {
-                    Question::MayBeSubmitted(invoice.debt.clone())
+                    RowQuestion::MayBeSubmitted(invoice.debt.clone())
                 }
-                _ => return Step::NotOurs,
+                _ => return RowStep::NotOurs,
             });
         }
         let step = match self.doubt_about_outcome() {
-            Some(question) => Step::Ask(question),
-            None if is_open => self.plan_open().unwrap_or_else(Step::Ask),
+            Some(question) => RowStep::Ask(question),
+            None if is_open => self.plan_open().unwrap_or_else(RowStep::Ask),
             None => self.plan_closed(),
         };
         // The source adopts a file's invoice unchanged if its open row raises a question. Otherwise
         // a worker without the table would charge the file's 80 while an operator decides.
-        if is_open && is_due_from_file && matches!(step, Step::Ask(_)) && setup.may_change_ledger {
-            return Step::Report(self.report(invoice.row_open, |entry| is_listed(row, entry)));
+        if is_open && is_due_from_file && matches!(step, RowStep::Ask(_)) && setup.may_change_ledger
+        {
+            return RowStep::Report(self.report(invoice.row_open, |entry| is_listed(row, entry)));
         }
         step
     }
 
     /// Whether this source owns the invoice, or may adopt it from a file or from its former name.
     fn is_ours(self, is_open: bool) -> bool {
-        let Pair {
+        let InvoiceAndRow {
             setup,
             invoice,
             row,
@@ -346,8 +354,8 @@ impl Pair<'_> {
 
     /// Returns a question if the invoice's outcome may not belong to this row: it comes from test
     /// mode and the worker is live, or the row has another due date than the attempted invoice.
-    fn doubt_about_outcome(self) -> Option<Question> {
-        let Pair {
+    fn doubt_about_outcome(self) -> Option<RowQuestion> {
+        let InvoiceAndRow {
             setup,
             invoice,
             row,
@@ -358,7 +366,7 @@ impl Pair<'_> {
         let is_test = facts.receipts().any(|payment| payment.test)
             || (in_test_mode && (has_no_entries || invoice.has_status(InvoiceStatus::Failed)));
         if ModeConflict::between(setup.live, !is_test) == Some(ModeConflict::LiveOnTest) {
-            return Some(Question::Rehearsal);
+            return Some(RowQuestion::Rehearsal);
         }
         // Another due date may mean that the id was given out twice. For example, invoice 3 of
         // January was paid with 80. After a restore of the database, February's 80 has got the id
@@ -368,7 +376,7 @@ impl Pair<'_> {
         let time = |seconds| Timestamp::from_second(seconds).unwrap_or_default();
         let row_due = time(row.due_s?);
         let invoice_due = time(invoice.due_s?);
-        (may_differ && row_due != invoice_due).then_some(Question::OtherDueDate {
+        (may_differ && row_due != invoice_due).then_some(RowQuestion::OtherDueDate {
             row: row_due,
             invoice: invoice_due,
         })
@@ -403,13 +411,13 @@ impl Pair<'_> {
 
     /// Returns a question if the customer has paid too much, and the row does not count one of our
     /// payments. For example, we charged 80 while the row fell to 50, so 30 is to be refunded.
-    fn overpayment(self) -> Option<Question> {
+    fn overpayment(self) -> Option<RowQuestion> {
         let facts = &self.invoice.facts;
         let payment = facts
             .receipts()
             .find(|payment| payment.own && !payment.counted_by_source)?;
         let excess = facts.sums().to_refund;
-        (excess > 0).then(|| Question::Overpaid {
+        (excess > 0).then(|| RowQuestion::Overpaid {
             payment: payment.id.to_string(),
             excess: Money::new(excess, self.invoice.debt.currency),
         })

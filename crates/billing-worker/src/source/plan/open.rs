@@ -5,16 +5,16 @@ use billing_core::{InvoiceStatus, NextStepKind, Reference, StopReason};
 use billing_explain::facts::EntryFacts;
 use billing_source::{Debt, RowState};
 
-use super::{Pair, Question, Step, has_id, is_listed, open_row_report, usable_debt};
+use super::{InvoiceAndRow, RowQuestion, RowStep, has_id, is_listed, open_row_report, usable_debt};
 use crate::source::ledger::total;
 
-impl Pair<'_> {
+impl InvoiceAndRow<'_> {
     /// Returns the step for an open row, or the question that an operator must answer first.
     ///
     /// It allows a charge only if the ledger has heard of each change of the row, and the row is
     /// due and asks for at least what the ledger would charge.
-    pub(super) fn plan_open(self) -> Result<Step, Question> {
-        let Pair {
+    pub(super) fn plan_open(self) -> Result<RowStep, RowQuestion> {
+        let InvoiceAndRow {
             setup,
             invoice,
             row,
@@ -27,11 +27,11 @@ impl Pair<'_> {
             && setup.marks_failures
             && row.state != RowState::Failed;
         if lacks_failure && setup.was_written && row.reopened && row.state != RowState::Paid {
-            return Err(Question::ReopenedAfterFailure);
+            return Err(RowQuestion::ReopenedAfterFailure);
         }
         let debt = usable_debt(row)?;
         if let Some(report) = self.report_of_changes(debt)? {
-            return Ok(Step::Report(report));
+            return Ok(RowStep::Report(report));
         }
         // The ledger cannot tell whether the row counts a payment from outside. For example, the
         // customer has paid 30 elsewhere, and the row asks for 50. Either 50 or 20 is owed.
@@ -40,21 +40,25 @@ impl Pair<'_> {
                 .receipts()
                 .find(|payment| payment.doubtful && !payment.own)
         {
-            return Err(Question::MayCount(payment.id.to_string()));
+            return Err(RowQuestion::MayCount(payment.id.to_string()));
         }
         let due = facts.sums().due;
         let is_returned = invoice.is_returned_in(row);
         match (facts.status, &row.hold) {
-            (Some(InvoiceStatus::Review), _) => self.overpayment().map_or(Ok(Step::Nothing), Err),
-            (Some(InvoiceStatus::Failed), _) if lacks_failure || is_returned => Ok(Step::Book),
-            (Some(InvoiceStatus::Failed), _) => Ok(Step::Nothing),
-            _ if row.due_later => Ok(Step::Wait),
-            _ if row.state == RowState::Paid && !is_returned => Err(Question::LedgerLacksPayment),
-            (_, Some(why)) => Err(Question::Unusable(why.clone())),
-            (Some(InvoiceStatus::Cancelled), _) if is_returned => Ok(Step::Book),
+            (Some(InvoiceStatus::Review), _) => {
+                self.overpayment().map_or(Ok(RowStep::Nothing), Err)
+            }
+            (Some(InvoiceStatus::Failed), _) if lacks_failure || is_returned => Ok(RowStep::Book),
+            (Some(InvoiceStatus::Failed), _) => Ok(RowStep::Nothing),
+            _ if row.due_later => Ok(RowStep::Wait),
+            _ if row.state == RowState::Paid && !is_returned => {
+                Err(RowQuestion::LedgerLacksPayment)
+            }
+            (_, Some(why)) => Err(RowQuestion::Unusable(why.clone())),
+            (Some(InvoiceStatus::Cancelled), _) if is_returned => Ok(RowStep::Book),
             (Some(InvoiceStatus::Cancelled), _) => self.plan_open_and_cancelled(),
-            _ if debt.amount.get() >= due => Ok(Step::Charge(due)),
-            _ => Err(Question::AsksLess(
+            _ if debt.amount.get() >= due => Ok(RowStep::Charge(due)),
+            _ => Err(RowQuestion::AsksLess(
                 invoice.debt_with_amount(due.cast_signed()),
             )),
         }
@@ -62,23 +66,23 @@ impl Pair<'_> {
 
     /// Returns the step for an open and due row whose invoice is CANCELLED. A worker requeues only
     /// what a worker has cancelled for a closed row, and only if it had not failed before.
-    fn plan_open_and_cancelled(self) -> Result<Step, Question> {
+    fn plan_open_and_cancelled(self) -> Result<RowStep, RowQuestion> {
         let facts = &self.invoice.facts;
         match facts.stop_reason {
-            Some(StopReason::RowRepeated) => Err(Question::MayRepeat(facts.reason.clone())),
+            Some(StopReason::RowRepeated) => Err(RowQuestion::MayRepeat(facts.reason.clone())),
             Some(StopReason::RowClosed) if self.invoice.had_failed => {
-                Err(Question::ClosedAfterFailure)
+                Err(RowQuestion::ClosedAfterFailure)
             }
-            Some(StopReason::RowClosed) => Ok(Step::Requeue),
+            Some(StopReason::RowClosed) => Ok(RowStep::Requeue),
             // An operator's cancellation stands.
-            Some(StopReason::PaymentRunning) | None => Ok(Step::Nothing),
+            Some(StopReason::PaymentRunning) | None => Ok(RowStep::Nothing),
         }
     }
 
     /// Returns the step for an open row whose invoice is PAID. It is never a charge. The worker
     /// books the payment if the row is still the debt that was charged.
-    fn plan_open_and_paid(self) -> Result<Step, Question> {
-        let Pair {
+    fn plan_open_and_paid(self) -> Result<RowStep, RowQuestion> {
+        let InvoiceAndRow {
             setup,
             invoice,
             row,
@@ -88,10 +92,10 @@ impl Pair<'_> {
         let is_proved = row.fence.is_some() || has_same_date || setup.trust_row_ids;
         if setup.was_written && !is_proved {
             let first = facts.payments.first().map(Reference::to_string);
-            return Err(Question::PaymentLost(first.unwrap_or_default()));
+            return Err(RowQuestion::PaymentLost(first.unwrap_or_default()));
         }
         if row.state == RowState::Paid && row.debt.is_err() {
-            return Ok(Step::Nothing);
+            return Ok(RowStep::Nothing);
         }
         let debt = usable_debt(row)?;
         let is_unbooked = invoice.has_newer_payment_than(row);
@@ -109,25 +113,25 @@ impl Pair<'_> {
         if (asks_for_loss || (has_fallen && is_unbooked && is_proved))
             && let Some(report) = self.report_of_changes(debt)?
         {
-            return Ok(Step::Report(report));
+            return Ok(RowStep::Report(report));
         }
         let is_as_charged =
             debt.minor() == invoice.expected_in_row() || invoice.is_partly_disputed();
         if !debt.is_like(&invoice.debt) || !is_as_charged {
             Err(self.other_debt(debt))
         } else if is_unbooked || !invoice.is_payment_named_in(row) {
-            Ok(Step::Book)
+            Ok(RowStep::Book)
         } else if row.is_reopened_after(&invoice.payment_ids()) {
-            Err(Question::ReopenedAfterPayment)
+            Err(RowQuestion::ReopenedAfterPayment)
         } else {
-            Ok(Step::Nothing)
+            Ok(RowStep::Nothing)
         }
     }
 
     /// Returns the report that brings the ledger in step with the open row. `None`: it is in step,
     /// or the caller may not change it. Fails if the row may be another debt than the invoice.
-    fn report_of_changes(self, debt: &Debt) -> Result<Option<v1::Row>, Question> {
-        let Pair {
+    fn report_of_changes(self, debt: &Debt) -> Result<Option<v1::Row>, RowQuestion> {
+        let InvoiceAndRow {
             setup,
             invoice,
             row,
@@ -167,7 +171,7 @@ impl Pair<'_> {
 
     /// Whether the open row's amount takes this entry into account already.
     fn open_amount_counts(self, entry: &EntryFacts) -> bool {
-        let Pair {
+        let InvoiceAndRow {
             setup,
             invoice,
             row,
@@ -229,13 +233,13 @@ impl Pair<'_> {
     }
 
     /// Returns the question for a row that shows `debt`, which does not fit the invoice.
-    fn other_debt(self, debt: &Debt) -> Question {
+    fn other_debt(self, debt: &Debt) -> RowQuestion {
         let stated = self.invoice.debt_with_amount(self.invoice.row_open);
         let payments = self.invoice.payment_ids();
         if payments.is_empty() {
-            Question::OtherDebt(debt.clone(), stated)
+            RowQuestion::OtherDebt(debt.clone(), stated)
         } else {
-            Question::OtherPaidDebt(debt.clone(), stated, payments.join(", "))
+            RowQuestion::OtherPaidDebt(debt.clone(), stated, payments.join(", "))
         }
     }
 }

@@ -8,9 +8,9 @@ use jiff::Timestamp;
 pub const VOID_ROW_ADVICE: &str = "if your books have the payment as owed, book it in the application. Only if the row was void before the payment, refund it";
 
 /// Why the worker leaves a row to an operator. `Display` states the fact, and
-/// [`Question::with_advice`] adds what to do.
+/// [`RowQuestion::with_advice`] adds what to do.
 #[derive(Debug, PartialEq, thiserror::Error)]
-pub enum Question {
+pub enum RowQuestion {
     /// The row cannot be charged, for the reason that the database or the ledger gives.
     #[error("{0}")]
     Unusable(String),
@@ -64,7 +64,7 @@ pub enum Question {
     PaidRowGone(Debt),
 }
 
-impl Question {
+impl RowQuestion {
     /// Whether the worker must not write the invoice's result to the row. The row may be another
     /// debt, or the result would undo a change by the application.
     pub fn bars_result(&self) -> bool {

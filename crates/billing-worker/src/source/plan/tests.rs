@@ -145,7 +145,7 @@ fn each_line_has_its_step() {
     let mut wrong = Vec::new();
     for line in TABLE.lines().filter(|line| line.contains('|')) {
         let cells: Vec<_> = line.split('|').map(str::trim).collect();
-        let setup = Setup {
+        let setup = PlanSetup {
             name: "invoices",
             former_name: Some("former"),
             lists_payments: Words(cells[1]).value("lists").is_some(),
@@ -154,7 +154,7 @@ fn each_line_has_its_step() {
             marks_failures: true,
             may_change_ledger: true,
             was_written: Words(cells[1]).has("written"),
-            ..Setup::default()
+            ..PlanSetup::default()
         };
         let step = shown(plan(&setup, &ledger(cells[0]), &row(Words(cells[1]))));
         if step != cells[2] {
@@ -165,9 +165,9 @@ fn each_line_has_its_step() {
 }
 
 /// A report is the row's state, its open amount, and the entries that it counts.
-fn shown(step: Step) -> String {
+fn shown(step: RowStep) -> String {
     match step {
-        Step::Report(report) => {
+        RowStep::Report(report) => {
             let state = match (report.closed, report.void) {
                 (false, _) => format!("open {}", report.invoice.unwrap().amount_minor),
                 (true, false) => "paid".to_owned(),
@@ -175,7 +175,7 @@ fn shown(step: Step) -> String {
             };
             [vec![state], report.counted_payment_ids].concat().join(" ")
         }
-        Step::Ask(it) => format!("{it:?}").split([' ', '(']).take(1).collect(),
+        RowStep::Ask(it) => format!("{it:?}").split([' ', '(']).take(1).collect(),
         step => format!("{step:?}"),
     }
 }
