@@ -101,9 +101,12 @@ impl InvoiceState {
 
     /// Returns the invoice's currency, or else that of its first entry. May be empty.
     pub fn currency(&self) -> &str {
-        let own = self.invoice.iter().map(|bill| &bill.currency);
-        let mut all = own.chain(self.entries().iter().map(|entry| &entry.currency));
-        all.find(|code| !code.is_empty()).map_or("", |code| code)
+        self.invoice
+            .iter()
+            .map(|bill| &bill.currency)
+            .chain(self.entries().iter().map(|entry| &entry.currency))
+            .find(|code| !code.is_empty())
+            .map_or("", |code| code)
     }
 
     /// Formats minor units of the invoice's currency as `362.63 EUR`. Empty for zero.
@@ -116,7 +119,7 @@ impl InvoiceState {
 
     /// Returns the payment method that an application has named for the next attempt.
     pub fn named_method(&self) -> Option<&str> {
-        Some(self.order.as_ref()?.payment_method.as_str()).filter(|it| !it.is_empty())
+        Some(self.order.as_ref()?.payment_method.as_str()).filter(|method| !method.is_empty())
     }
 
     /// Whether an application has stated the debt, and has not asked for its charge.
@@ -155,7 +158,8 @@ impl InvoiceState {
             || (self.is_withdrawn() && !self.attempt_outdated);
         match self.open_minor() {
             0 if is_cancelled => {
-                let settled = self.sum(|it| it.credited_minor.saturating_add(it.paid_minor));
+                let settled =
+                    self.sum(|balance| balance.credited_minor.saturating_add(balance.paid_minor));
                 self.amount_minor().saturating_sub(settled).max(0)
             }
             open => open,
@@ -165,7 +169,7 @@ impl InvoiceState {
     /// Returns what the customer still owes, plus the gap: the part of the debt whose transfer or
     /// credit note a restore has lost.
     pub fn uncovered_minor(&self) -> i64 {
-        self.open_minor() + self.sum(|it| it.gap_minor)
+        self.open_minor() + self.sum(|balance| balance.gap_minor)
     }
 
     /// Returns one sum of the balance. Zero if the node sends none.
@@ -175,26 +179,32 @@ impl InvoiceState {
 
     /// Returns all entries of the balance, the oldest first.
     pub fn entries(&self) -> &[v1::Entry] {
-        self.balance.as_ref().map_or(&[], |it| &it.entries)
+        self.balance
+            .as_ref()
+            .map_or(&[], |balance| &balance.entries)
     }
 
     /// Returns the payments and transfers that count, the oldest first.
     pub fn receipts(&self) -> impl DoubleEndedIterator<Item = &v1::Entry> {
-        let entries = self.entries().iter();
-        entries.filter(|entry| is_receipt(entry) && !entry.struck)
+        self.entries()
+            .iter()
+            .filter(|entry| is_receipt(entry) && !entry.struck)
     }
 
     /// Returns when the newest payment or transfer was made. `None`: there is none, or an earlier
     /// release recorded it.
     pub fn payment_date(&self) -> Option<Timestamp> {
-        let dates = self.receipts().filter_map(|entry| entry.at);
-        dates.max_by_key(|at| (at.seconds, at.nanos))
+        self.receipts()
+            .filter_map(|entry| entry.at)
+            .max_by_key(|at| (at.seconds, at.nanos))
     }
 
     /// Returns the part of a payment that no refund, dispute or split has taken.
     pub fn kept_minor(&self, payment: &v1::Entry) -> i64 {
-        let entries = self.entries().iter();
-        let back = entries.filter(|entry| !entry.struck && entry.payment_id == payment.entry_id);
+        let back = self
+            .entries()
+            .iter()
+            .filter(|entry| !entry.struck && entry.payment_id == payment.entry_id);
         let own = payment.amount_minor.saturating_sub(payment.moved_minor);
         back.fold(own, |kept, entry| kept.saturating_sub(entry.amount_minor))
     }
@@ -203,9 +213,11 @@ impl InvoiceState {
     /// example, if 50 are too much and no payment has more than 30 left, that is 30. The next step
     /// then names the other 20.
     pub fn refund_for<'a>(&'a self, step: &'a v1::NextStep) -> (&'a str, i64) {
-        let part = |it: &v1::Entry| self.kept_minor(it).min(step.amount_minor);
-        let receipts = self.receipts().filter(|it| it.currency == self.currency());
-        match receipts.max_by_key(|it| (part(it), it.entry_id == step.entry_id)) {
+        let part = |entry: &v1::Entry| self.kept_minor(entry).min(step.amount_minor);
+        let receipts = self
+            .receipts()
+            .filter(|receipt| receipt.currency == self.currency());
+        match receipts.max_by_key(|receipt| (part(receipt), receipt.entry_id == step.entry_id)) {
             Some(best) => (&best.entry_id, part(best)),
             None => (&step.entry_id, step.amount_minor),
         }
@@ -215,7 +227,8 @@ impl InvoiceState {
     /// that is only a part of the payment. For example, we charged 90 and the row asks for 2, so
     /// that is 88.
     pub fn partial_excess(&self, step: &v1::NextStep) -> Option<i64> {
-        let excess = self.sum(|it| it.paid_minor - it.refunded_minor - it.owed_minor);
+        let excess =
+            self.sum(|balance| balance.paid_minor - balance.refunded_minor - balance.owed_minor);
         (1..step.amount_minor).contains(&excess).then_some(excess)
     }
 
@@ -223,7 +236,8 @@ impl InvoiceState {
     /// For example, a card and a transfer have each paid 80. If the merchant returns the transfer
     /// and the bank then takes the card's 80, nothing is paid.
     pub fn may_lose_payment(&self) -> bool {
-        self.receipts().any(|it| self.is_at_stripe(&it.entry_id))
+        self.receipts()
+            .any(|receipt| self.is_at_stripe(&receipt.entry_id))
     }
 
     /// Whether the application may have stated only the rest of a debt, so that a seeming
@@ -232,8 +246,8 @@ impl InvoiceState {
     pub fn may_be_rest(&self) -> bool {
         self.owner == i32::from(v1::Owner::Api)
             && self.revision == 1
-            && self.sum(|it| it.owed_minor) == self.amount_minor()
-            && self.receipts().any(|it| !it.own)
+            && self.sum(|balance| balance.owed_minor) == self.amount_minor()
+            && self.receipts().any(|receipt| !receipt.own)
     }
 
     /// Returns the newest transfer or credit note that counts. Only such an entry can have a
@@ -241,25 +255,31 @@ impl InvoiceState {
     /// worker would take 80 again.
     pub fn last_typed_entry(&self) -> Option<&v1::Entry> {
         let is_typed = |kind| matches!(kind, EntryKind::Transfer | EntryKind::CreditNote);
-        let mut entries = self.entries().iter();
-        entries.rfind(|it| is_typed(it.kind()) && !it.struck)
+        self.entries()
+            .iter()
+            .rfind(|entry| is_typed(entry.kind()) && !entry.struck)
     }
 
     /// Returns the number of attempts to charge. The ledger's own count is higher, because it also
     /// numbers each payment from outside.
     pub fn charge_attempts(&self) -> usize {
-        let outside = self.entries().iter().filter(|it| is_receipt(it) && !it.own);
+        let outside = self
+            .entries()
+            .iter()
+            .filter(|entry| is_receipt(entry) && !entry.own);
         (self.attempts as usize).saturating_sub(outside.count())
     }
 
     /// Whether a payment was struck or disputed. Such an invoice is charged again only by its id.
     pub fn lost_a_payment(&self) -> bool {
-        !self.struck_references.is_empty() || self.sum(|it| it.disputed_minor) > 0
+        !self.struck_references.is_empty() || self.sum(|balance| balance.disputed_minor) > 0
     }
 
     /// Whether a worker must cancel the open attempt.
     pub fn is_withdrawn(&self) -> bool {
-        self.open_attempt.as_ref().is_some_and(|it| it.withdrawn)
+        self.open_attempt
+            .as_ref()
+            .is_some_and(|attempt| attempt.withdrawn)
     }
 
     /// Whether the newest attempt or a payment that counts was made in test mode.
@@ -269,7 +289,8 @@ impl InvoiceState {
 
     /// Whether this payment was made at Stripe. Other programs' payments are known by their prefix.
     pub fn is_at_stripe(&self, payment_id: &str) -> bool {
-        let is_share = |it: &v1::Entry| it.entry_id == payment_id && !it.split_from.is_empty();
+        let is_share =
+            |entry: &v1::Entry| entry.entry_id == payment_id && !entry.split_from.is_empty();
         matches!(payment_id.split_once('_'), Some(("pi" | "ch" | "py", _)))
             && !self.entries().iter().any(is_share)
             && terms(self)
@@ -287,9 +308,11 @@ impl InvoiceState {
     fn step_of_older_node(&self) -> v1::NextStep {
         use NextStepKind::{CheckDispute, ConfirmOrStrike, ListPayment, Refund, ResolveAttempt};
         let is_foreign = |entry: &&v1::Entry| entry.currency != self.currency();
-        let mut entries = self.entries().iter();
-        let unclear = entries.find(|it| !it.struck && (it.doubtful || is_foreign(it)));
-        let to_refund = self.sum(|it| it.to_refund_minor);
+        let unclear = self
+            .entries()
+            .iter()
+            .find(|entry| !entry.struck && (entry.doubtful || is_foreign(entry)));
+        let to_refund = self.sum(|balance| balance.to_refund_minor);
         let (kind, entry_id) = match (unclear, payments(self)) {
             _ if self.open_attempt.is_some() => (ResolveAttempt, ""),
             (_, []) => (ResolveAttempt, ""),
@@ -353,6 +376,9 @@ pub fn entry_remarks(entry: &v1::Entry) -> Vec<String> {
         (entry.doubtful, "in doubt"),
         (entry.struck, "does not count"),
     ];
-    let remarks = remarks.into_iter().filter(|(holds, _)| *holds);
-    remarks.map(|(_, remark)| remark.to_owned()).collect()
+    remarks
+        .into_iter()
+        .filter(|(holds, _)| *holds)
+        .map(|(_, remark)| remark.to_owned())
+        .collect()
 }

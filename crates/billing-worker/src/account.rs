@@ -49,7 +49,9 @@ impl AccountHealth {
 
     /// Ends the error if a refused key works again, or if no charge repeats it.
     pub async fn watch(&self, gate: &Gate, clock: &dyn Clock) -> Infallible {
-        let (mut errors, mut since, mut key_was_refused) = (0, clock.monotonic(), false);
+        let mut errors = 0;
+        let mut since = clock.monotonic();
+        let mut key_was_refused = false;
         loop {
             clock.sleep(CHECK_EVERY).await;
             if !self.is_refused() {
@@ -57,7 +59,8 @@ impl AccountHealth {
                 continue;
             }
             if errors != self.errors() {
-                (errors, since) = (self.errors(), clock.monotonic());
+                errors = self.errors();
+                since = clock.monotonic();
             }
             let is_old = clock.monotonic().since(since) >= ERROR_STANDS_FOR;
             match gate.check_provider().await {

@@ -70,7 +70,8 @@ pub async fn wait_for_ledger(
     patience: Option<Duration>,
 ) -> anyhow::Result<()> {
     let clock = &client.env().clock;
-    let (since, mut logged) = (clock.monotonic(), String::new());
+    let since = clock.monotonic();
+    let mut logged = String::new();
     loop {
         let why = match other_ledger(client, expected).await {
             Ok(None) => return Ok(()),
@@ -97,7 +98,8 @@ pub async fn wait(
     patience: Option<Duration>,
 ) -> Result<Option<Barred>, Failure> {
     let clock = &client.env().clock;
-    let (since, mut logged) = (clock.monotonic(), None);
+    let since = clock.monotonic();
+    let mut logged = None;
     loop {
         let answer = barred(client, live).await;
         let waited = clock.monotonic().since(since);

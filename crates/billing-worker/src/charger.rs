@@ -67,7 +67,8 @@ impl Charger {
                 return Handled::Unreadable;
             }
         };
-        let (client, gate) = (&self.client, &self.gate);
+        let client = &self.client;
+        let gate = &self.gate;
         let outcome = match (attempt.as_ref(), order) {
             (Some(attempt), _) if guard.open_attempt().is_some_and(is_customer_attempt) => {
                 gate.end_customer_attempt(client, guard, &bill, attempt)
@@ -75,9 +76,10 @@ impl Charger {
             }
             (attempt, Some(order)) => {
                 let charge = gate.charge_order(client, guard, &bill, attempt, order);
-                match order.requested {
-                    true => urgently(charge).await,
-                    false => charge.await,
+                if order.requested {
+                    urgently(charge).await
+                } else {
+                    charge.await
                 }
             }
             (attempt, None) => {

@@ -72,7 +72,8 @@ impl Closer {
     }
 
     async fn round(&self) -> Result<(), Failure> {
-        let (client, clock) = (&self.client, &self.client.env().clock);
+        let client = &self.client;
+        let clock = &self.client.env().clock;
         let mut waits = self.waits.lock().await;
         if self.due_objects(&mut waits).await?.is_empty() {
             return Ok(());
@@ -130,11 +131,13 @@ impl Closer {
             .client
             .objects_to_close(Some(&self.gate.provider_account()));
         let mut objects: Vec<_> = listed.take(LISTED_MAX).try_collect().await?;
-        let kept = objects.iter().filter_map(|it| waits.remove_entry(&key(it)));
-        *waits = kept.collect();
+        *waits = objects
+            .iter()
+            .filter_map(|object| waits.remove_entry(&key(object)))
+            .collect();
         let now = self.client.env().clock.monotonic();
-        objects.retain(|it| waits.get(&key(it)).is_none_or(|(_, at)| *at <= now));
-        objects.sort_by_cached_key(|it| waits.contains_key(&key(it)));
+        objects.retain(|object| waits.get(&key(object)).is_none_or(|(_, at)| *at <= now));
+        objects.sort_by_cached_key(|object| waits.contains_key(&key(object)));
         objects.truncate(OBJECTS_PER_LEASE);
         Ok(objects)
     }

@@ -64,15 +64,16 @@ impl PayersFile {
     /// Reads and parses the file. An error names the file.
     pub fn read(&self) -> Result<Payers> {
         let shown = self.path.display().to_string();
-        let file = billing_sheets::open_file(&self.path);
-        let file = file.map_err(|error| anyhow!("payers file {shown}: {error}"))?;
+        let file = billing_sheets::open_file(&self.path)
+            .map_err(|error| anyhow!("payers file {shown}: {error}"))?;
         parse(file, &shown, &self.options)
     }
 
     /// Reads the file again whenever it changes, and lets the ledger offer the invoices whose
     /// customers can pay now. A file with an error is ignored. Never returns.
     pub async fn follow(self, charger: Charger) {
-        let (client, gate) = (&charger.client, &charger.gate);
+        let client = &charger.client;
+        let gate = &charger.gate;
         let mut in_use = self.first_version;
         let mut previous = in_use;
         loop {
@@ -94,7 +95,7 @@ impl PayersFile {
             }
             let payable = charger
                 .without_payer
-                .take_payable(|it| gate.knows_payer(it));
+                .take_payable(|customer| gate.knows_payer(customer));
             tracing::info!(file = %self.path.display(), payable = payable.len(), "payers read again");
             if !matches!(barred(client, gate.is_live()).await, Ok(None)) {
                 continue;

@@ -166,7 +166,8 @@ fn obstacles(report: &Report, again_in_s: Option<u64>) -> Vec<(String, OperatorS
 
 impl Display for Recovery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (backup, restored) = (self.backup_at, self.restored_at);
+        let backup = self.backup_at;
+        let restored = self.restored_at;
         writeln!(
             f,
             "the backup ends at {backup}, and was restored at {restored}\n"

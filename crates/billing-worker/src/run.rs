@@ -168,7 +168,8 @@ impl Run {
             options.concurrency > 0,
             "a run without a concurrent charge never ends"
         );
-        let (holder, ttl) = (options.holder.clone(), options.session_ttl);
+        let holder = options.holder.clone();
+        let ttl = options.session_ttl;
         Run {
             closer: Closer::new(charger.client.clone(), charger.gate.clone(), holder, ttl),
             attempted: AtomicU64::new(0),
@@ -414,7 +415,11 @@ impl Run {
         let account = self.charger.gate.provider_account();
         let source = self.charger.source_name();
         let claimed = session.claim_work(max, &account, source).await?;
-        let ids = Vec::from_iter(claimed.invoices.iter().map(|it| it.guard.invoice_id()));
+        let ids: Vec<_> = claimed
+            .invoices
+            .iter()
+            .map(|claimed| claimed.guard.invoice_id())
+            .collect();
         let states = self.charger.client.get_balances(&ids, false).await?;
         let orders = states.into_iter().map(|state| state?.order);
         Ok(ClaimedBatch {
@@ -426,12 +431,12 @@ impl Run {
     /// Returns how many charges may run at the moment. While the provider refuses the account, that
     /// is one.
     fn concurrency(&self) -> usize {
-        match self.tally.account.is_refused() {
-            true => 1,
-            false => self
-                .options
+        if self.tally.account.is_refused() {
+            1
+        } else {
+            self.options
                 .concurrency
-                .min(self.charger.gate.concurrency_wanted()),
+                .min(self.charger.gate.concurrency_wanted())
         }
     }
 
@@ -623,9 +628,10 @@ impl Run {
     /// operator acts. With `until_empty` it ends, and otherwise it pauses.
     fn after_refusal(&self, why: &impl Display) -> RunAction {
         tracing::warn!(%why, "all charges are refused");
-        match self.options.until_empty {
-            true => RunAction::End(Ending::Refused(why.to_string())),
-            false => RunAction::Pause(REFUSED_PAUSE),
+        if self.options.until_empty {
+            RunAction::End(Ending::Refused(why.to_string()))
+        } else {
+            RunAction::Pause(REFUSED_PAUSE)
         }
     }
 

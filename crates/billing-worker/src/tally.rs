@@ -67,7 +67,9 @@ impl Tally {
         let mut totals = self.totals.lock();
         let counter = match outcome {
             Outcome::Charged { earlier, .. } => {
-                totals.earlier += u64::from(*earlier);
+                if *earlier {
+                    totals.earlier += 1;
+                }
                 &mut totals.charged
             }
             Outcome::Declined { code, .. } => match refusal_kind(code.as_str(), true) {

@@ -144,8 +144,8 @@ async fn an_embedded_worker_charges_a_table_reconciles_and_stops() -> Result<()>
     let owner = async {
         let paid = wait_until("both rows are paid", TIMEOUT, async || {
             Ok(shop.paid_rows()? == 2)
-        });
-        let paid = paid.await;
+        })
+        .await;
         stopper.stop();
         paid
     };
@@ -154,7 +154,7 @@ async fn an_embedded_worker_charges_a_table_reconciles_and_stops() -> Result<()>
     paid?;
     assert_eq!(handle.tally.totals().charged, 2);
     shop.provider.expect_paid(&shop.cluster.client, 2).await?;
-    let mut addresses = BTreeSet::from_iter(shop.cluster.endpoints());
+    let mut addresses: BTreeSet<_> = shop.cluster.endpoints().into_iter().collect();
     addresses.extend([shop.provider.address(), ANY_PORT].map(str::to_owned));
     assert_eq!(*net.0.lock(), addresses);
 

@@ -131,7 +131,8 @@ impl WebhookServer {
             return too_large();
         }
         // Copies each chunk, because `collect` would keep a buffer for each one-byte chunk.
-        let (mut chunks, mut body) = (Limited::new(body, BODY_BYTES_MAX), Vec::new());
+        let mut chunks = Limited::new(body, BODY_BYTES_MAX);
+        let mut body = Vec::new();
         while let Some(frame) = chunks.frame().await {
             match frame {
                 Ok(frame) => body.extend_from_slice(&frame.into_data().unwrap_or_default()),
@@ -140,9 +141,11 @@ impl WebhookServer {
             }
         }
         state.set_busy(true);
-        let signature = sender.and_then(|sender| head.headers.get(sender.signature_header));
-        let signature = signature.and_then(|value| value.to_str().ok());
-        let (signature, rows) = (signature.unwrap_or_default(), self.rows.as_deref());
+        let signature = sender
+            .and_then(|sender| head.headers.get(sender.signature_header))
+            .and_then(|value| value.to_str().ok())
+            .unwrap_or_default();
+        let rows = self.rows.as_deref();
         let received = tokio::select! {
             received = self.recorder.receive_with(signature, &body, rows) => received,
             () = self.clock.sleep(RECORD_TIMEOUT) => {

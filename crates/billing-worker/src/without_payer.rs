@@ -31,8 +31,11 @@ impl InvoicesWithoutPayer {
     /// Removes and returns the invoices whose customers can pay now.
     pub fn take_payable(&self, can_pay: impl Fn(&CustomerId) -> bool) -> Vec<InvoiceId> {
         let mut customers = self.0.lock();
-        let payable = customers.iter().filter(|(_, customer)| can_pay(customer));
-        let payable: Vec<InvoiceId> = payable.map(|(invoice, _)| invoice.clone()).collect();
+        let payable: Vec<InvoiceId> = customers
+            .iter()
+            .filter(|(_, customer)| can_pay(customer))
+            .map(|(invoice, _)| invoice.clone())
+            .collect();
         customers.retain(|invoice, _| payable.binary_search(invoice).is_err());
         payable
     }

@@ -176,7 +176,8 @@ impl Worker {
         }
         let mut source = None;
         if let Some((options, health)) = self.source.take().zip(self.handle.source.clone()) {
-            let (run, id) = (self.options.clone(), self.ledger_id.clone());
+            let run = self.options.clone();
+            let id = self.ledger_id.clone();
             let opened = Source::open(options, client, gate, run, id, self.has_payers, health);
             source = Some(opened.await?);
         }
@@ -227,9 +228,11 @@ impl OpenWorker {
                 .as_ref()
                 .map(|source| source.row_check(shutdown.clone())),
         };
-        let (tally, options) = (worker.handle.tally, worker.options);
+        let tally = worker.handle.tally;
+        let options = worker.options;
         // A panic in a task of its own interrupts no charge. A dropped set aborts its task.
-        let (mut follower, mut server) = (JoinSet::new(), JoinSet::new());
+        let mut follower = JoinSet::new();
+        let mut server = JoinSet::new();
         if let Some(file) = worker.payers_file {
             follower.spawn(file.follow(charger.clone()));
         }
@@ -238,12 +241,16 @@ impl OpenWorker {
             listener, recorder, ..
         }) = self.webhooks
         {
-            let rows = self.source.clone().map(|it| it as Arc<dyn RowPayers>);
+            let rows = self
+                .source
+                .clone()
+                .map(|source| source as Arc<dyn RowPayers>);
             let stop = server_stop.clone();
             server.spawn(serve_webhooks(listener, recorder, rows, stop));
         }
         if let Some(calls) = worker.calls {
-            let (mut shutdown, mut run_ended) = (shutdown.clone(), server_stop);
+            let mut shutdown = shutdown.clone();
+            let mut run_ended = server_stop;
             let until = async move {
                 tokio::select! {
                   biased;
@@ -279,8 +286,13 @@ impl Webhooks {
     async fn bind(options: WebhookOptions, worker: &Handle, run: &RunOptions) -> Result<Webhooks> {
         let WebhookOptions { listen, secrets } = options;
         crate::identity::require_for("--webhook-listen", &worker.client).await?;
-        let listener = worker.client.env().net.listen(&listen).await;
-        let listener = listener.with_context(|| format!("--webhook-listen {listen}"))?;
+        let listener = worker
+            .client
+            .env()
+            .net
+            .listen(&listen)
+            .await
+            .with_context(|| format!("--webhook-listen {listen}"))?;
         let address = listener.local_addr()?;
         tracing::info!("receiving webhooks at http://{address}");
         let recorder = EventRecorder {

@@ -44,11 +44,14 @@ impl Restore {
             .map_or(1, |record| record.index);
         let mut last = AuditAnchor::newest(client).await?.index;
         let oldest = oldest.max(last.saturating_sub(RESTORE_SEARCH_RECORDS));
-        let (mut found, mut has_client) = (None::<Restore>, false);
+        let mut found = None::<Restore>;
+        let mut has_client = false;
         while last >= oldest {
             let first = oldest.max(last.saturating_sub(RECORDS_PER_READ - 1));
-            let records = client.read_audit_log(first, last - first + 1);
-            let records: Vec<_> = records.try_collect().await?;
+            let records: Vec<_> = client
+                .read_audit_log(first, last - first + 1)
+                .try_collect()
+                .await?;
             ensure!(
                 records.len() as u64 == last - first + 1,
                 "audit records are missing after {first}"
@@ -91,10 +94,10 @@ impl Restore {
 /// Returns the earliest Unix second at which a period may begin. The cluster has dropped the audit
 /// records before it.
 pub async fn earliest_since(client: &Client) -> anyhow::Result<i64> {
-    let oldest = record_from(client, 0)
+    Ok(record_from(client, 0)
         .await?
-        .filter(|record| record.index > 1);
-    Ok(oldest.map_or(0, |record| second_of(&record) + 1))
+        .filter(|record| record.index > 1)
+        .map_or(0, |record| second_of(&record) + 1))
 }
 
 /// A record of the audit log. Its hash covers all records before it.

@@ -46,7 +46,9 @@ impl ProviderLists {
         // The provider's clock may be ahead of ours.
         let present = client.env().clock.wall_ms() / 1_000 + DAY_S;
         let until = if to_the_present { present } else { period.end };
-        let (mut charges, mut returns, mut objects) = (Vec::new(), Vec::new(), Vec::new());
+        let mut charges = Vec::new();
+        let mut returns = Vec::new();
+        let mut objects = Vec::new();
 
         // Before the charges, so that an object that is paid meanwhile is in one of the two lists.
         steps.begin("reading the provider's unpaid objects", None);
@@ -108,11 +110,14 @@ impl ProviderLists {
             older.remove(listed);
         }
         steps.begin("reading older charges", Some(older.len() as u64));
-        let found = stream::iter(older).map(|id| async {
-            steps.advance();
-            books.older_charge((client, gate), id, recorded).await
-        });
-        let found: Vec<_> = found.buffered(LOOK_UPS_MAX).try_collect().await?;
+        let found: Vec<_> = stream::iter(older)
+            .map(|id| async {
+                steps.advance();
+                books.older_charge((client, gate), id, recorded).await
+            })
+            .buffered(LOOK_UPS_MAX)
+            .try_collect()
+            .await?;
         for (charge, returns) in found.into_iter().flatten() {
             books.charges.push((charge.invoice.clone(), charge));
             books.returns.extend(returns);
@@ -179,8 +184,10 @@ impl ProviderLists {
 
     /// Returns the invoice of each charge and unpaid object. An invoice may come several times.
     pub fn invoices(&self) -> impl Iterator<Item = &InvoiceId> {
-        let charged = self.charges.iter().flat_map(|(invoice, _)| invoice);
-        charged.chain(self.objects.iter().map(|object| &object.invoice))
+        self.charges
+            .iter()
+            .flat_map(|(invoice, _)| invoice)
+            .chain(self.objects.iter().map(|object| &object.invoice))
     }
 
     /// Returns the charges of an invoice, the oldest first. For `None`, returns those without an

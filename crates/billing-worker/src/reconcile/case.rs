@@ -50,8 +50,8 @@ pub struct ChargeWithReturns {
 impl ChargeWithReturns {
     /// Returns the sum of the charge's disputes in this state.
     fn disputed(&self, state: ReturnState) -> u64 {
-        let returns = self.returns.iter();
-        returns
+        self.returns
+            .iter()
             .filter(|returned| returned.kind == ReturnKind::Dispute && returned.state == state)
             .fold(0, |sum, dispute| dispute.amount_minor.saturating_add(sum))
     }
@@ -140,8 +140,9 @@ impl InvoiceCase {
 
     /// Whether a charge with this id has succeeded or is being processed.
     pub fn has_charge(&self, reference: &str) -> bool {
-        let mut charges = self.charges.iter();
-        charges.any(|known| known.charge.has_reference(reference))
+        self.charges
+            .iter()
+            .any(|known| known.charge.has_reference(reference))
     }
 
     /// Returns the refunds and lost disputes of a charge that the ledger lacks, and has not struck.
@@ -178,7 +179,8 @@ impl InvoiceCase {
     /// Returns the payments in the invoice's currency, each with the part that remains for this
     /// invoice. For example, a refund of 10 and a share of 50 for another invoice leave 70 of 130.
     pub fn kept_payments(&self) -> Vec<(&str, u64)> {
-        let (ledger, mut payments) = (&self.ledger, Vec::new());
+        let ledger = &self.ledger;
+        let mut payments = Vec::new();
         let currency = ledger.bill.as_ref().map(|bill| bill.currency);
         for known @ ChargeWithReturns { charge, .. } in &self.charges {
             if Some(charge.currency) == currency {
@@ -199,7 +201,7 @@ impl InvoiceCase {
             let id = self.ledger.id_of(&known.charge);
             known.kept() == id.map_or(0, |id| self.ledger.kept_of(id))
         };
-        self.charges.iter().all(is_equal) && !self.unmatched.iter().any(|(_, it)| it.is_missing())
+        self.charges.iter().all(is_equal) && !self.unmatched.iter().any(|(_, why)| why.is_missing())
     }
 
     /// Returns the newest payment from outside if it may be no overpayment, because the table lists
@@ -208,9 +210,9 @@ impl InvoiceCase {
     pub fn possible_fee(&self) -> Option<&str> {
         let ledger = &self.ledger;
         let id = ledger.receipts().rfind(|payment| !payment.own)?.id.as_str();
-        let mut charges = self.charges.iter().map(|it| &it.charge);
+        let mut charges = self.charges.iter().map(|known| &known.charge);
         let is_booked = self.booked.iter().any(|booked| booked == id)
-            || charges.any(|it| it.has_reference(id) && names(&self.booked, it));
+            || charges.any(|charge| charge.has_reference(id) && names(&self.booked, charge));
         // A cancelled debt takes no correction.
         let credited = ledger.balance?.credited;
         let is_whole = ledger.owed() + credited >= ledger.bill.as_ref()?.amount.get();
@@ -223,8 +225,10 @@ impl InvoiceCase {
     /// like 30 too much, but the row may have had the 30 subtracted. The ledger knows that, so its
     /// lower sum holds if it has all payments or asks an operator about one.
     pub fn excess(&self) -> Option<Money> {
-        let payments = self.kept_payments().into_iter();
-        let paid = payments.fold(0, |sum, (_, kept)| kept.saturating_add(sum));
+        let paid = self
+            .kept_payments()
+            .into_iter()
+            .fold(0, |sum, (_, kept)| kept.saturating_add(sum));
         let mut excess = paid.saturating_sub(self.ledger.owed());
         if let Some(balance) = &self.ledger.balance
             && (self.has_equal_sides() || self.ledger.entries.iter().any(|entry| entry.doubtful))
@@ -247,8 +251,11 @@ impl InvoiceCase {
 
     /// Returns a finding about this invoice, without a next step.
     pub fn finding(&self, kind: FindingKind, references: &[&str], detail: String) -> Finding {
-        let references = references.iter().take(REFERENCES_MAX);
-        let references = references.map(ToString::to_string).collect();
+        let references = references
+            .iter()
+            .take(REFERENCES_MAX)
+            .map(ToString::to_string)
+            .collect();
         Finding::new(kind, self.id.clone(), references, detail)
     }
 }

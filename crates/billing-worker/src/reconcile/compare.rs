@@ -85,15 +85,17 @@ pub async fn compare(
     steps: &Steps,
     mut compared: impl FnMut(Compared) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    let recorded = RecordedPayments::read(client, scope.period, steps).await;
-    let recorded = recorded.context("cannot read the audit log")?;
+    let recorded = RecordedPayments::read(client, scope.period, steps)
+        .await
+        .context("cannot read the audit log")?;
     let ledger = client
         .ledger(false)
         .await
         .context("cannot read the ledger")?;
-    let restore = match ledger.charges_allowed {
-        true => None,
-        false => Restore::newest(client).await?,
+    let restore = if ledger.charges_allowed {
+        None
+    } else {
+        Restore::newest(client).await?
     };
     let judge = InvoiceJudge {
         ledger,
@@ -106,17 +108,16 @@ pub async fn compare(
 
     // The ledger knows these objects at any age.
     let to_close = client.objects_to_close(Some(&gate.provider_account()));
-    let to_close: Vec<InvoiceId> = match judge.has_balances() {
-        true => {
-            to_close
-                .try_filter_map(async |object| Ok(object.invoice_id.parse().ok()))
-                .try_collect()
-                .await?
-        }
-        false => Vec::new(),
+    let to_close: Vec<InvoiceId> = if judge.has_balances() {
+        to_close
+            .try_filter_map(async |object| Ok(object.invoice_id.parse().ok()))
+            .try_collect()
+            .await?
+    } else {
+        Vec::new()
     };
     let paid = recorded.in_period().map(|payment| &payment.invoice);
-    let invoices = BTreeSet::from_iter(books.invoices().chain(paid).chain(&to_close));
+    let invoices: BTreeSet<_> = books.invoices().chain(paid).chain(&to_close).collect();
 
     steps.begin("comparing invoices", Some(invoices.len() as u64));
     let comparison = Comparison {
@@ -139,8 +140,9 @@ pub async fn compare(
         };
         compared(comparison.describe(&case)?)?;
     }
-    let results = stream::iter(invoices).map(|id| comparison.compare_invoice(id));
-    let mut results = results.buffered(CONCURRENCY);
+    let mut results = stream::iter(invoices)
+        .map(|id| comparison.compare_invoice(id))
+        .buffered(CONCURRENCY);
     while let Some(result) = results.try_next().await? {
         steps.advance();
         if let Some(result) = result {
@@ -207,7 +209,8 @@ impl Comparison<'_> {
         {
             self.account_used.set(true);
         }
-        let (charges, objects) = (self.listed_for(Some(id)), self.books.objects_of(id));
+        let charges = self.listed_for(Some(id));
+        let objects = self.books.objects_of(id);
         let mut case = self
             .join(id, ledger, charges.collect(), objects.to_vec())
             .await?;
@@ -217,7 +220,8 @@ impl Comparison<'_> {
         if !is_relevant(&case)? {
             return Ok(None);
         }
-        let (mut fixed, mut is_fresh) = (Vec::new(), false);
+        let mut fixed = Vec::new();
+        let mut is_fresh = false;
         for _ in 0..REPAIR_ROUNDS {
             if self.options.fix && self.repair(id, &case, &mut is_fresh, &mut fixed).await? {
                 let ledger = self.read_invoice(id).await?;
@@ -226,10 +230,15 @@ impl Comparison<'_> {
             if is_fresh || self.agrees(&case) {
                 break;
             }
-            (case, is_fresh) = (self.check_again(id, &case).await?, true);
+            case = self.check_again(id, &case).await?;
+            is_fresh = true;
         }
-        let left = self.judge.repairs(&case).into_iter();
-        let left: Vec<_> = left.flat_map(|repair| repair.changes).collect();
+        let left: Vec<_> = self
+            .judge
+            .repairs(&case)
+            .into_iter()
+            .flat_map(|repair| repair.changes)
+            .collect();
         fixed.retain(|change| {
             let mut references = change.references.iter();
             let was_paid =
@@ -290,8 +299,10 @@ impl Comparison<'_> {
         }
         let row_may_state_debt = case.ledger.awaits_debt() && case.row.is_some();
         let has_tried = !repairs.is_empty() || row_may_state_debt;
-        let mut changes = repairs.iter().flat_map(|repair| &repair.changes);
-        let has_new_payment = changes.any(|change| change.kind == FindingKind::NotPaid);
+        let has_new_payment = repairs
+            .iter()
+            .flat_map(|repair| &repair.changes)
+            .any(|change| change.kind == FindingKind::NotPaid);
         for repair in repairs {
             repairer.apply(&repair.action).await?;
             *is_fresh = false;
@@ -326,7 +337,8 @@ impl Comparison<'_> {
             ledger = self.read_invoice(id).await?;
         }
         for _ in 0..CHECKS_MAX {
-            let (mut charges, mut objects) = (Vec::<ChargeWithReturns>::new(), Vec::new());
+            let mut charges = Vec::<ChargeWithReturns>::new();
+            let mut objects = Vec::new();
             let mut payments: Vec<_> = known.charges.iter().map(|known| &known.charge.id).collect();
             for object in &known.objects {
                 objects.extend(self.gate.find_open_object(&object.id).await?);
@@ -361,7 +373,8 @@ impl Comparison<'_> {
     /// Reads the refunds and disputes of a charge from the provider.
     async fn with_returns(&self, mut named: NamedCharge) -> anyhow::Result<ChargeWithReturns> {
         named.choose_invoice(self.client).await?;
-        let (charge, paid_by) = (named.charge, named.paid_by);
+        let charge = named.charge;
+        let paid_by = named.paid_by;
         let returns = self.gate.returns_of(&charge).await?;
         Ok(ChargeWithReturns {
             charge,
@@ -401,7 +414,9 @@ impl Comparison<'_> {
             row = source.rows(&[id.as_str()]).await?.pop();
         }
         // Only the row may have the provider's id of the customer.
-        let has_other_payer = charges.iter().any(|it| !it.paid_by.is_among(&payer_ids));
+        let has_other_payer = charges
+            .iter()
+            .any(|known| !known.paid_by.is_among(&payer_ids));
         if let Some(source) = self.source.filter(|_| has_source && has_other_payer)
             && let Some(row) = source.rows(&[id.as_str()]).await?.pop()
             && row
@@ -411,9 +426,9 @@ impl Comparison<'_> {
         {
             payer_ids.extend(row.provider_customer);
         }
-        let is_share = |it: &ChargeWithReturns| {
+        let is_share = |known: &ChargeWithReturns| {
             ledger
-                .id_of(&it.charge)
+                .id_of(&known.charge)
                 .is_some_and(|id| ledger.is_share(id))
         };
         charges.retain(|known| !is_share(known));
@@ -473,15 +488,22 @@ impl Comparison<'_> {
     /// For example, 30 were paid, the row asked for 50, and we charged 50. A payment since our
     /// charge is no deposit.
     async fn remove_deposits(&self, id: &InvoiceId, case: &mut InvoiceCase) -> anyhow::Result<()> {
-        let (ledger, charges) = (&case.ledger, &mut case.charges);
+        let ledger = &case.ledger;
+        let charges = &mut case.charges;
         // No worker submits an open row that the lost log has called paid.
         let is_lost = self.judge.lost_since.is_some()
-            && (case.row.iter()).any(|row| row.owed && row.state == RowState::Paid);
+            && case
+                .row
+                .iter()
+                .any(|row| row.owed && row.state == RowState::Paid);
         // A ledger that knows the table can record a deposit, and then says whether our charge
         // counted it. An awaited debt gets it too: 80 on the shop's page may have paid the row
         // beside our 80.
-        let ours = charges.iter().filter(|it| self.judge.is_ours(it));
-        let last_charged = ours.map(|it| it.charge.created).max();
+        let last_charged = charges
+            .iter()
+            .filter(|known| self.judge.is_ours(known))
+            .map(|known| known.charge.created)
+            .max();
         let is_unknown = ledger.bill.is_none();
         let is_awaited = ledger.awaits_debt()
             || (is_unknown && last_charged.is_some() && self.judge.can_await_debts());
@@ -493,8 +515,10 @@ impl Comparison<'_> {
                 && last_charged.is_none_or(|charged| charge.created < charged)
         };
         if let Some(source) = self.source.filter(|_| charges.iter().any(may_be_deposit)) {
-            let counted = source.counted_payments(id.as_str()).await?;
-            let counted = counted.unwrap_or_default();
+            let counted = source
+                .counted_payments(id.as_str())
+                .await?
+                .unwrap_or_default();
             charges.retain(|known| !(may_be_deposit(known) && names(&counted, &known.charge)));
         }
         Ok(())
@@ -549,7 +573,8 @@ impl Comparison<'_> {
                 .and_then(|id| self.recorded.get(reference, id));
             payment.is_some_and(|payment| payment.in_period)
         };
-        let (mut payments, mut sums) = (Vec::new(), Vec::new());
+        let mut payments = Vec::new();
+        let mut sums = Vec::new();
         let seconds = self.scope.period.seconds();
         for known in &case.charges {
             let charge = &known.charge;

@@ -16,8 +16,8 @@ use super::ledger::ComparedInvoice;
 use super::next_step::OperatorStep;
 use super::report::{Finding, FindingKind};
 
-/// Derives the findings and repairs of each [`InvoiceCase`]. Its fields are the facts that all invoices of
-/// a comparison share.
+/// Derives the findings and repairs of each [`InvoiceCase`]. Its fields are the facts that all
+/// invoices of a comparison share.
 #[derive(Default)]
 pub struct InvoiceJudge {
     pub ledger: v1::GetLedgerResponse,
@@ -53,7 +53,7 @@ impl InvoiceJudge {
     pub fn findings(&self, case: &InvoiceCase) -> Vec<Finding> {
         let twice = paid_twice(case);
         let is_paid_twice = twice.is_some();
-        let mut about_sums = Vec::from_iter(twice);
+        let mut about_sums: Vec<_> = twice.into_iter().collect();
         for known in &case.charges {
             about_sums.extend(returns_differ(case, known));
             about_sums.extend(payment_differs(case, known, is_paid_twice));
@@ -86,7 +86,10 @@ impl InvoiceJudge {
     /// Whether a worker could charge the invoice although this ledger has charged it before.
     pub fn would_charge_again(&self, case: &InvoiceCase) -> bool {
         let is_open = case.ledger.bill.is_some() && !case.ledger.is_closed();
-        is_open && (self.lost_payments(case)).any(|it| !it.is_pending() && it.kept() > 0)
+        is_open
+            && self
+                .lost_payments(case)
+                .any(|known| !known.is_pending() && known.kept() > 0)
     }
 
     /// Whether to report an invoice of an earlier period. A payment can succeed or go back after
@@ -110,7 +113,8 @@ impl InvoiceJudge {
         case: &'a InvoiceCase,
     ) -> impl Iterator<Item = &'a ChargeWithReturns> {
         case.charges.iter().filter(move |known| {
-            let (charge, ledger) = (&known.charge, &case.ledger);
+            let charge = &known.charge;
+            let ledger = &case.ledger;
             let is_recorded = ledger.counts(charge) || ledger.has_struck(charge);
             self.is_ours(known) && !is_recorded && !case.is_expected(charge)
         })
@@ -129,7 +133,7 @@ impl InvoiceJudge {
         if let Some(entry) = case
             .charges
             .iter()
-            .find_map(|it| case.void_returns(it).next())
+            .find_map(|known| case.void_returns(known).next())
         {
             let entry_id = entry.id.to_string();
             return OperatorStep::Strike { entry_id };
@@ -138,12 +142,14 @@ impl InvoiceJudge {
             // `--fix` cannot record our payment: the lost log has changed the customer.
             return OperatorStep::RepeatCorrection;
         }
-        let is_undecided =
-            |it: &ChargeWithReturns| it.is_pending() || it.charge.state == ChargeState::DisputeOpen;
+        let is_undecided = |known: &ChargeWithReturns| {
+            known.is_pending() || known.charge.state == ChargeState::DisputeOpen
+        };
         if case.charges.iter().any(is_undecided) {
             return OperatorStep::Wait;
         }
-        let is_unrecorded = |it: &&ChargeWithReturns| it.kept() > 0 && !ledger.counts(&it.charge);
+        let is_unrecorded =
+            |known: &&ChargeWithReturns| known.kept() > 0 && !ledger.counts(&known.charge);
         if let Some(known) = case.charges.iter().find(is_unrecorded) {
             let payment = known.charge.reference().to_owned();
             return OperatorStep::IdentifyPayment { payment };
@@ -170,12 +176,14 @@ impl InvoiceJudge {
         let finding = |object: &str, what: &str| {
             let status = case.ledger.status_name();
             let detail = format!("the ledger says {status}, but {what} can still be paid");
-            (case.finding(FindingKind::Payable, &[object], detail)).advise(OperatorStep::Fix)
+            case.finding(FindingKind::Payable, &[object], detail)
+                .advise(OperatorStep::Fix)
         };
         let outdated = self
             .outdated_object(case)
             .map(|id| finding(id, "its object"));
-        let strays = (self.stray_objects(case))
+        let strays = self
+            .stray_objects(case)
             .filter(|id| !self.was_never_confirmed(case, id))
             .map(|id| finding(id.as_str(), "an object that it has not recorded"));
         outdated.into_iter().chain(strays).collect()
@@ -198,7 +206,7 @@ impl InvoiceJudge {
         let ledger = &case.ledger;
         let (debit, step) = if ledger.waits_for_operator() {
             (
-                self.lost_payments(case).find(|it| it.is_pending())?,
+                self.lost_payments(case).find(|known| known.is_pending())?,
                 OperatorStep::Wait,
             )
         } else {
@@ -248,7 +256,7 @@ fn missing_payments(case: &InvoiceCase) -> impl Iterator<Item = Finding> {
 /// Returns a finding if several payments add up to more than is owed. Payments of 80 and 30 for a
 /// debt of 80 are 30 too much. Two payments of 40 are no finding.
 fn paid_twice(case: &InvoiceCase) -> Option<Finding> {
-    let payments = Vec::from_iter(case.kept_payments().into_iter().map(|(id, _)| id));
+    let payments: Vec<_> = case.kept_payments().into_iter().map(|(id, _)| id).collect();
     let excess = case.excess().filter(|_| payments.len() > 1)?;
     let detail = format!("{} payments, {excess} too much", payments.len());
     Some(
@@ -259,18 +267,19 @@ fn paid_twice(case: &InvoiceCase) -> Option<Finding> {
 
 /// Returns the first difference about the refunds and disputes of a recorded payment.
 fn returns_differ(case: &InvoiceCase, known: &ChargeWithReturns) -> Option<Finding> {
-    let (charge, status) = (&known.charge, case.ledger.status_name());
+    let charge = &known.charge;
+    let status = case.ledger.status_name();
     if !case.ledger.counts(charge) {
         return None;
     }
     let unrecorded = |kind| {
-        let returns = case.unrecorded_returns(known).filter(|it| it.kind == kind);
-        known.money(returns.fold(0, |sum, it| it.amount_minor.saturating_add(sum)))
+        let returns = case
+            .unrecorded_returns(known)
+            .filter(|returned| returned.kind == kind);
+        known.money(returns.fold(0, |sum, returned| returned.amount_minor.saturating_add(sum)))
     };
-    let (refunded, lost) = (
-        unrecorded(ReturnKind::Refund),
-        unrecorded(ReturnKind::Dispute),
-    );
+    let refunded = unrecorded(ReturnKind::Refund);
+    let lost = unrecorded(ReturnKind::Dispute);
     let finding = |why| {
         let detail = format!("{status}, but {why}");
         case.finding(FindingKind::Returned, &[charge.reference()], detail)
@@ -297,8 +306,10 @@ fn payment_differs(
     known: &ChargeWithReturns,
     is_paid_twice: bool,
 ) -> Option<Finding> {
-    let (charge, ledger) = (&known.charge, &case.ledger);
-    let (is_recorded, is_kept) = (ledger.counts(charge), known.kept() > 0);
+    let charge = &known.charge;
+    let ledger = &case.ledger;
+    let is_recorded = ledger.counts(charge);
+    let is_kept = known.kept() > 0;
     let finding = |kind, why: &str| {
         let detail = format!("charged {}, but {why}", known.money(charge.amount_minor));
         case.finding(kind, &[charge.reference()], detail)
@@ -339,7 +350,9 @@ fn payment_differs(
 
 /// Returns why the charge does not pay its invoice. `None`: it does, or its money has gone back.
 fn why_not_paid(case: &InvoiceCase, known: &ChargeWithReturns) -> Option<String> {
-    let (charge, ledger, status) = (&known.charge, &case.ledger, case.ledger.status_name());
+    let charge = &known.charge;
+    let ledger = &case.ledger;
+    let status = case.ledger.status_name();
     if ledger.has_struck(charge) {
         (charge.state == ChargeState::Succeeded).then(|| "the ledger has struck it".to_owned())
     } else if ledger.counts(charge) {

@@ -72,11 +72,10 @@ pub struct StatementOptions {
 impl StatementOptions {
     /// A statement that continues no other.
     pub fn new(file: PathBuf, key: SigningKey) -> StatementOptions {
-        let previous = None;
         StatementOptions {
             file,
             key,
-            previous,
+            previous: None,
         }
     }
 }
@@ -162,7 +161,7 @@ pub async fn reconcile(
         let mut findings =
             compare_rows((client, gate, source), paid, options.compare.wait, steps).await?;
         if is_source_unsure {
-            let unsure = |it: Finding| it.advise(OperatorStep::IdentifySource);
+            let unsure = |finding: Finding| finding.advise(OperatorStep::IdentifySource);
             findings = findings.into_iter().map(unsure).collect();
         }
         if options.compare.fix {

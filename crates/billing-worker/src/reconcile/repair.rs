@@ -71,7 +71,8 @@ impl Repairer<'_> {
     /// Makes one repair. Only logs a refusal, because the next comparison shows what is left. Any
     /// other error ends the reconciliation.
     pub async fn apply(&self, action: &RepairAction<'_>) -> anyhow::Result<()> {
-        let (invoice, client) = (self.id, self.client);
+        let invoice = self.id;
+        let client = self.client;
         let done = match action {
             RepairAction::Record(known) => self.record(known).await,
             RepairAction::CloseObject => self.close_object().await,
@@ -117,13 +118,17 @@ impl Repairer<'_> {
         if ledger.bill.is_none() && !self.case.is_of_open_attempt(charge) {
             // After a payment of ours, the row is submitted only later. The ledger then takes an
             // uncovered rest for a lost transfer or credit note (a gap), and does not charge it.
-            let mut charges = self.case.charges.iter();
-            let was_charged = charges.any(|it| self.judge.is_ours(it) && !it.is_pending());
+            let was_charged = self
+                .case
+                .charges
+                .iter()
+                .any(|other| self.judge.is_ours(other) && !other.is_pending());
             if was_charged || !self.submit_row(known).await? {
                 self.record_before_debt(known).await?;
             }
         }
-        let (gate, client) = (self.gate, self.client);
+        let gate = self.gate;
+        let client = self.client;
         gate.record_charge(client, self.id, charge, &known.returns)
             .await?;
         Ok(())
@@ -145,8 +150,11 @@ impl Repairer<'_> {
         };
         let mut rows = source.rows(&[self.id.as_str()]).await?;
         // The application may have opened the row after a refund of our payment.
-        let mut charges = self.case.charges.iter();
-        let has_ours = charges.any(|it| it.charge.idempotency_key.is_some());
+        let has_ours = self
+            .case
+            .charges
+            .iter()
+            .any(|other| other.charge.idempotency_key.is_some());
         rows.retain(|row| {
             let is_payer = |debt: &Debt| {
                 let listed = self.gate.id_at_provider(debt.customer.as_str());
@@ -162,7 +170,8 @@ impl Repairer<'_> {
 
     /// Records a payment that waits for the statement of its debt.
     async fn record_before_debt(&self, known: &ChargeWithReturns) -> Result<(), RepairError> {
-        let (charge, kind) = (&known.charge, v1::EntryKind::Payment);
+        let charge = &known.charge;
+        let kind = v1::EntryKind::Payment;
         let id = self.case.ledger.id_of(charge).unwrap_or(charge.reference());
         let mut entry = v1::RecordEntryRequest::new(self.id.as_str(), id, kind);
         let mut awaited = awaited(known);
@@ -171,7 +180,12 @@ impl Repairer<'_> {
             // An open row without a fence may be another debt, so its report must lead to a REVIEW.
             // Awaiting another owner does that. For example, we charged 80, and a restored database
             // has given the id to the customer's next 80.
-            if self.case.row.iter().any(|it| it.owed && it.fence.is_none()) {
+            if self
+                .case
+                .row
+                .iter()
+                .any(|row| row.owed && row.fence.is_none())
+            {
                 awaited.set_owner(v1::Owner::Api);
             }
         }
@@ -186,7 +200,8 @@ impl Repairer<'_> {
 
     /// Cancels the object that the ledger has recorded.
     async fn close_object(&self) -> Result<(), RepairError> {
-        let (ledger, invoice) = (&self.case.ledger, self.id);
+        let ledger = &self.case.ledger;
+        let invoice = self.id;
         let recorded = ledger.recorded_object().map_or("", ObjectId::as_str);
         let last_key = IdempotencyKey {
             ledger: self.judge.ledger.ledger_id.parse()?,
@@ -194,12 +209,15 @@ impl Repairer<'_> {
             invoice: invoice.clone(),
         };
         // The last number may be that of another program's payment.
-        let mut records = history(self.client, invoice.as_str()).await?.into_iter();
-        let attached = records.rfind(|it| it.what == "object attached" && it.detail == recorded);
+        let attached = history(self.client, invoice.as_str())
+            .await?
+            .into_iter()
+            .rfind(|record| record.what == "object attached" && record.detail == recorded);
         let mut object = v1::ObjectToClose::default();
         object.invoice_id = invoice.to_string();
         object.provider_object = recorded.to_owned();
-        object.idempotency_key = attached.map_or(last_key.to_string(), |it| it.idempotency_key);
+        object.idempotency_key =
+            attached.map_or(last_key.to_string(), |record| record.idempotency_key);
         object.account = Some(self.gate.provider_account());
         if let Closed::NotYet(why) = self.gate.close_object(self.client, &object).await? {
             tracing::warn!(%invoice, "not fixed: {why}");
@@ -211,7 +229,9 @@ impl Repairer<'_> {
     /// whose next lease holder looks it up. Without an open attempt, holds the invoice, even if its
     /// debt is not stated.
     async fn hold(&self, known: &ChargeWithReturns) -> Result<(), RepairError> {
-        let (client, id, payment) = (self.client, self.id.as_str(), known.charge.reference());
+        let client = self.client;
+        let id = self.id.as_str();
+        let payment = known.charge.reference();
         let lease = self.acquire().await?;
         if lease.open_attempt().is_some() {
             if known.charge.object.is_some() {
@@ -225,7 +245,8 @@ impl Repairer<'_> {
             }
             let mut hold = v1::HoldInvoiceRequest::default();
             let postpone = hold.postpone.get_or_insert_default();
-            (postpone.invoice_id, postpone.token) = (id.to_owned(), lease.token().0);
+            postpone.invoice_id = id.to_owned();
+            postpone.token = lease.token().0;
             postpone.retry_in_ms = HOLD_FOR.as_millis().try_into()?;
             postpone.reason = format!(
                 "{HOLD_REASON}: {payment}. `billing-worker reconcile --fix` records its outcome"

@@ -31,9 +31,11 @@ pub struct Scope {
 impl Scope {
     /// Fails unless `previous` compares the same two sides and ends where this period begins.
     pub fn check_follows(&self, previous: &Scope) -> anyhow::Result<()> {
-        let (theirs, ours) = (previous.sides(), self.sides());
+        let theirs = previous.sides();
+        let ours = self.sides();
         ensure!(theirs == ours, "it compares {theirs}, not {ours}");
-        let (end, start) = (previous.period.until, self.period.since);
+        let end = previous.period.until;
+        let start = self.period.since;
         ensure!(
             end == start,
             "it ends at {end}, but this period begins at {start}: pass --since {end}"
@@ -131,9 +133,10 @@ impl Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let invoice = self.invoice_id.as_ref().map_or("-", InvoiceId::as_str);
         write!(f, "{invoice}  {}", self.detail)?;
-        match self.references.is_empty() {
-            true => Ok(()),
-            false => write!(f, " ({})", self.references.join(", ")),
+        if self.references.is_empty() {
+            Ok(())
+        } else {
+            write!(f, " ({})", self.references.join(", "))
         }
     }
 }
@@ -230,9 +233,10 @@ impl Payment {
             PaymentState::Elsewhere => Some(TotalKind::NotCompared),
             PaymentState::Pending => Some(TotalKind::Pending),
             PaymentState::Succeeded | PaymentState::Refunded | PaymentState::Disputed => {
-                Some(match self.charged_in_period {
-                    true => TotalKind::Charged,
-                    false => TotalKind::ChargedOutside,
+                Some(if self.charged_in_period {
+                    TotalKind::Charged
+                } else {
+                    TotalKind::ChargedOutside
                 })
             }
         }
@@ -465,7 +469,9 @@ impl Report {
                 .or_default()
                 .add("", minor, sum.currency);
         }
-        self.unrepaired += u64::from(compared.is_unrepaired);
+        if compared.is_unrepaired {
+            self.unrepaired += 1;
+        }
         for finding in &compared.findings {
             *match finding.kind {
                 FindingKind::Twice => &mut summary.twice,
@@ -484,7 +490,9 @@ impl Report {
             } += 1;
         }
         summary.fixed += compared.fixed.len() as u64;
-        summary.in_flight += u64::from(compared.in_flight);
+        if compared.in_flight {
+            summary.in_flight += 1;
+        }
         self.findings.extend(compared.findings);
         self.notices.extend(compared.notice);
         self.fixes.extend(compared.fixed);
@@ -502,7 +510,10 @@ impl Report {
 impl Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let listed = || self.findings.iter().chain(&self.notices);
-        for kind in BTreeSet::from_iter(listed().map(|finding| finding.kind)) {
+        for kind in listed()
+            .map(|finding| finding.kind)
+            .collect::<BTreeSet<_>>()
+        {
             writeln!(f, "{}:", kind.heading())?;
             for finding in listed().filter(|finding| finding.kind == kind) {
                 let advice = finding.advice.as_deref().unwrap_or_default();

@@ -36,7 +36,8 @@ pub async fn compare_rows(
     steps.begin("comparing rows", None);
     let mut rows = RowPlanner::new(client, source, gate.is_live());
     rows.setup.may_change_ledger = false;
-    let (folder, mut differing) = (std::env::temp_dir(), paid);
+    let folder = std::env::temp_dir();
+    let mut differing = paid;
     let mut note = |plans: Vec<RowPlan>| {
         for planned in plans {
             match finding(&planned, gate) {
@@ -61,18 +62,18 @@ pub async fn compare_rows(
         }
     }
     // A charge between two reads looks like a difference, so each one is read again.
-    let ids = Vec::from_iter(differing);
+    let ids: Vec<_> = differing.into_iter().collect();
     let clock = &client.env().clock;
     let began = clock.monotonic();
     loop {
         let mut found = Vec::new();
         for ids in ids.chunks(BATCH_ROWS) {
             let plans = rows.plan_ids(ids).await?;
-            found.extend(plans.iter().filter_map(|it| finding(it, gate)));
+            found.extend(plans.iter().filter_map(|planned| finding(planned, gate)));
         }
         let may_follow = found
             .iter()
-            .any(|it| matches!(it.kind, NotBooked | BookedOnly));
+            .any(|finding| matches!(finding.kind, NotBooked | BookedOnly));
         if !may_follow || clock.monotonic().since(began) >= wait {
             return Ok(found);
         }
@@ -88,10 +89,11 @@ pub async fn fix_rows(
 ) -> Result<()> {
     let mut rows = RowPlanner::new(client, source, gate.is_live());
     rows.setup.was_written = true;
-    let fixable = findings
+    let ids: Vec<_> = findings
         .iter()
-        .filter(|it| matches!(it.kind, NotBooked | RowLost));
-    let ids = Vec::from_iter(fixable.filter_map(|it| Some(it.invoice_id.as_ref()?.as_str())));
+        .filter(|finding| matches!(finding.kind, NotBooked | RowLost))
+        .filter_map(|finding| Some(finding.invoice_id.as_ref()?.as_str()))
+        .collect();
     for ids in ids.chunks(BATCH_ROWS) {
         rows.follow(ids).await?;
     }
@@ -105,16 +107,20 @@ pub async fn submit_lost_failures(
     source: &Source,
     restore: &Restore,
 ) -> Result<Vec<Finding>> {
-    let (mut batches, mut fixed) = (source.due_rows(&std::env::temp_dir()).await?, Vec::new());
+    let mut batches = source.due_rows(&std::env::temp_dir()).await?;
+    let mut fixed = Vec::new();
     while let Some(mut lost) = batches.next().await? {
         lost.retain(|row| {
-            row.state == RowState::Failed && row.fence.is_some_and(|it| it.0 > restore.backup_token)
+            row.state == RowState::Failed
+                && row
+                    .fence
+                    .is_some_and(|fence| fence.0 > restore.backup_token)
         });
         let mut plans = RowPlanner::new(client, source, false)
             .plan_rows(lost)
             .await?;
-        plans.retain(|it| it.step == RowStep::Ask(RowQuestion::FailedElsewhere));
-        let lost = Vec::from_iter(plans.into_iter().map(|it| it.row));
+        plans.retain(|planned| planned.step == RowStep::Ask(RowQuestion::FailedElsewhere));
+        let lost: Vec<_> = plans.into_iter().map(|planned| planned.row).collect();
         for id in submit(client, source, lost).await? {
             let detail = "submitted it again: it had failed after the backup".to_owned();
             let id = InvoiceId::new(&id).ok();
@@ -152,7 +158,10 @@ fn finding(RowPlan { ledger, row, step }: &RowPlan, gate: &Gate) -> Option<Findi
         _ => return None,
     };
     // The application may have written a reference of its own.
-    let is_ours = invoice.is_none() || references.iter().any(|it| gate.is_payment_id(it));
+    let is_ours = invoice.is_none()
+        || references
+            .iter()
+            .any(|reference| gate.is_payment_id(reference));
     let (kind, next_step) = match question {
         RowQuestion::OtherOwner | RowQuestion::OtherSource(_) => return None,
         _ if question.is_other_debt() && invoice?.has_attempt_or_entry() => {

@@ -114,7 +114,8 @@ impl Health {
 
     /// Logs a problem with one row, once.
     pub(super) fn report(&self, id: &str, problem: impl Display) {
-        let (mut state, line) = (self.0.lock(), format!("row {id:?}: {problem}"));
+        let mut state = self.0.lock();
+        let line = format!("row {id:?}: {problem}");
         state.reports_in_this_scan += 1;
         state.has_reported = true;
         if let Some(is_recent) = state.logged.get_mut(&line) {

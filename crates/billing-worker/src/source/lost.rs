@@ -39,7 +39,7 @@ impl<'a> LostPayments<'a> {
         state: &'a RefCell<SourceState>,
     ) -> Result<Self, SourceError> {
         notice_restore(source, state).await?;
-        let ids = Vec::from_iter(state.borrow().lost.clone());
+        let ids: Vec<_> = state.borrow().lost.iter().cloned().collect();
         let mut by_debt = BTreeMap::<_, Vec<_>>::new();
         for ids in ids.chunks(BATCH_ROWS) {
             for planned in source.rows().plan_ids(ids).await? {
@@ -66,10 +66,16 @@ impl<'a> LostPayments<'a> {
         planned: &RowPlan,
         debt: &Debt,
     ) -> Result<bool, SourceError> {
-        let (source, id, known) = (self.source, &*planned.row.id, planned.ledger.stated());
+        let source = self.source;
+        let id = &*planned.row.id;
+        let known = planned.ledger.stated();
         let is_new = known.is_none_or(|invoice| invoice.facts.attempts == 0);
-        let alike = self.by_debt.get_mut(debt).filter(|_| is_new);
-        let Some(lost) = alike.and_then(Vec::pop) else {
+        let Some(lost) = self
+            .by_debt
+            .get_mut(debt)
+            .filter(|_| is_new)
+            .and_then(Vec::pop)
+        else {
             return Ok(false);
         };
         let is_decided = match known {
@@ -173,15 +179,20 @@ async fn search_backwards(
     source: &Source,
     mut last: u64,
 ) -> Result<(BTreeMap<String, Debt>, bool), SourceError> {
-    let (mut lost, mut has_paid_rows) = (BTreeMap::new(), false);
+    let mut lost = BTreeMap::new();
+    let mut has_paid_rows = false;
     while last > 0 && lost.len() <= LOST_MAX {
         let first = last.saturating_sub(AUDIT_RECORDS_PER_READ) + 1;
-        let records = source.client.read_audit_log(first, last - first + 1);
-        let records: Vec<_> = records.try_collect().await?;
-        let payments = records
+        let records: Vec<_> = source
+            .client
+            .read_audit_log(first, last - first + 1)
+            .try_collect()
+            .await?;
+        let ids: Vec<_> = records
             .iter()
-            .filter(|record| record.index <= last && is_payment(record));
-        let ids: Vec<_> = payments.map(|record| &*record.invoice_id).collect();
+            .filter(|record| record.index <= last && is_payment(record))
+            .map(|record| &*record.invoice_id)
+            .collect();
         let mut has_survived = false;
         for batch in ids.chunks(BATCH_ROWS) {
             for planned in source.rows().plan_ids(batch).await? {

@@ -26,8 +26,11 @@ pub struct Registration {
 /// `fingerprints` in billing.toml has the source's own. So a copy of that file which selects other
 /// rows is refused again.
 pub fn check_name(source: &Source, known: &[v1::RegisteredSource]) -> Result<(), NameTaken> {
-    let (name, fingerprint) = (source.source_name().to_owned(), fingerprint(source));
-    let is_other = |it: &v1::RegisteredSource| it.name == name && it.identity != fingerprint;
+    let name = source.source_name().to_owned();
+    let fingerprint = fingerprint(source);
+    let is_other = |registered: &v1::RegisteredSource| {
+        registered.name == name && registered.identity != fingerprint
+    };
     if known.iter().any(is_other) && !source.config().fingerprints().contains(&fingerprint) {
         return Err(NameTaken { name, fingerprint });
     }
@@ -45,17 +48,23 @@ pub async fn register(
     state_file: &Path,
     before: &Option<Registration>,
 ) -> Result<Option<Registration>, SourceError> {
-    let (ledger, name) = (client.ledger(false).await?, source.source_name());
+    let ledger = client.ledger(false).await?;
+    let name = source.source_name();
     if ledger.release < DEBTS {
         return Ok(before.clone());
     }
-    let known = ledger.sources.iter().find(|it| it.name == name);
+    let known = ledger
+        .sources
+        .iter()
+        .find(|registered| registered.name == name);
     let mut wanted = known.cloned().unwrap_or_default();
     let now = Registration {
         identity: fingerprint(source),
         place: format!("{} {} {state_file:?}", source.place(), source.name()),
     };
-    let is_edited = |it: &Registration| it.identity == wanted.identity && it.place == now.place;
+    let is_edited = |remembered: &Registration| {
+        remembered.identity == wanted.identity && remembered.place == now.place
+    };
     if !before.iter().any(is_edited)
         || (now.identity != wanted.identity && hides_invoices(client, source).await?)
     {
@@ -65,7 +74,8 @@ pub async fn register(
     request.replaces_identity.clone_from(&wanted.identity);
     // Only once, or two workers with two addresses of one database would take turns at each scan.
     if known.is_none() || before.as_ref() != Some(&now) {
-        (wanted.name, wanted.identity) = (name.to_owned(), now.identity.clone());
+        wanted.name = name.to_owned();
+        wanted.identity = now.identity.clone();
     }
     if let Some(former_name) = source.config().former_name() {
         wanted.former_name = former_name.to_owned();

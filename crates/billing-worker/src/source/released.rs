@@ -73,5 +73,5 @@ pub async fn was_stopped_as_repeat(client: &Client, id: &str) -> Result<bool, Fa
     let records = history(client, id).await?;
     Ok(records
         .iter()
-        .any(|it| it.detail.starts_with(REPEAT_REASON)))
+        .any(|record| record.detail.starts_with(REPEAT_REASON)))
 }

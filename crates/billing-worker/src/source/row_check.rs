@@ -41,8 +41,10 @@ impl ChargeCheck for RowCheck {
 
     fn check<'a>(&'a self, bill: &'a Bill, lease: &'a LeaseGuard) -> BoxFuture<'a, Choice> {
         Box::pin(async move {
-            let (clock, mut stop) = (&self.source.client.env().clock, self.stop.clone());
-            let (mut has_turn, mut logged) = (false, false);
+            let clock = &self.source.client.env().clock;
+            let mut stop = self.stop.clone();
+            let mut has_turn = false;
+            let mut logged = false;
             let row = loop {
                 has_turn = has_turn || self.source.health.try_add_charge();
                 if has_turn {
@@ -82,7 +84,8 @@ impl RowCheck {
     /// Plans the row's step, and takes it. Returns a payer only if that step is a charge.
     async fn decide(&self, row: Row, bill: &Bill, lease: &LeaseGuard) -> Result<Choice> {
         let source = &self.source;
-        let (attempt, live) = (lease.open_attempt(), source.gate.is_live());
+        let attempt = lease.open_attempt();
+        let live = source.gate.is_live();
         // The gate then only finds out what became of the attempt, or cancels it.
         let withheld = Ok(Some(PayerChoice::Withheld(ROW_CLOSED.to_owned())));
         if attempt.is_some_and(|attempt| attempt.withdrawn) {
@@ -165,7 +168,9 @@ impl RowCheck {
 
     /// Keeps workers from claiming the invoice for `wait`. Returns that nothing is sent.
     async fn postpone(&self, lease: &LeaseGuard, why: &str, wait: Duration) -> Result<Choice> {
-        let (client, id, token) = (&self.source.client, lease.invoice_id(), lease.token());
+        let client = &self.source.client;
+        let id = lease.invoice_id();
+        let token = lease.token();
         client.postpone_invoice(id, token, why, wait).await?;
         Ok(None)
     }
@@ -185,8 +190,9 @@ impl RowPayers for Source {
             let row = rows.map_err(|error| error.to_string())?.pop();
             // The row may have got another customer since its last report.
             let is_same = |row: &Row| {
-                let mut of_row = row.debt.iter();
-                of_row.all(|it| it.customer.as_str() == debt.customer_id)
+                row.debt
+                    .iter()
+                    .all(|of_row| of_row.customer.as_str() == debt.customer_id)
             };
             Ok(row.filter(is_same).and_then(|row| row.provider_customer))
         })

@@ -53,7 +53,7 @@ pub struct RowPlan {
 impl RowPlan {
     /// Returns the ids of the rows.
     pub fn ids(plans: &[RowPlan]) -> Vec<&str> {
-        plans.iter().map(|it| &*it.row.id).collect()
+        plans.iter().map(|planned| &*planned.row.id).collect()
     }
 
     /// Returns the invoice's status. `None`: its debt is not stated, or the status is unknown.
@@ -76,8 +76,12 @@ pub async fn submit(
     database: &Source,
     rows: impl IntoIterator<Item = Row>,
 ) -> Result<Vec<String>, SourceError> {
-    let (mut ids, mut reports) = (Vec::new(), Vec::new());
-    for mut row in rows.into_iter().filter(|it| it.owed && it.hold.is_none()) {
+    let mut ids = Vec::new();
+    let mut reports = Vec::new();
+    for mut row in rows
+        .into_iter()
+        .filter(|row| row.owed && row.hold.is_none())
+    {
         database.add_counted(&mut row).await?;
         if let Ok(debt) = &row.debt {
             reports.push(open_row_report(&row, debt, &[]));
@@ -85,7 +89,12 @@ pub async fn submit(
         }
     }
     let answer = client.report_rows(database.source_name(), reports).await?;
-    ids.retain(|id| answer.refused.iter().all(|it| it.invoice_id != *id));
+    ids.retain(|id| {
+        answer
+            .refused
+            .iter()
+            .all(|refused| refused.invoice_id != *id)
+    });
     Ok(ids)
 }
 
@@ -140,10 +149,13 @@ impl<'a> RowPlanner<'a> {
 
     /// Reads what the ledger has under these ids, in their order.
     pub async fn read_ledger(&self, ids: &[&str]) -> Result<Vec<InLedger>, SourceError> {
-        let found = self.client.get_balances(ids, false).await?.into_iter();
-        Ok(Vec::from_iter(found.map(|it| {
-            it.map_or(InLedger::Nothing, |it| in_ledger(it).1)
-        })))
+        Ok(self
+            .client
+            .get_balances(ids, false)
+            .await?
+            .into_iter()
+            .map(|answer| answer.map_or(InLedger::Nothing, |message| in_ledger(message).1))
+            .collect())
     }
 
     /// Reads the invoices of these rows, and returns one plan for each row. Rows with an id that
@@ -155,9 +167,10 @@ impl<'a> RowPlanner<'a> {
             release = self.client.ledger(false).await?.release;
         }
         let (mut rows, unusable): (Vec<_>, Vec<_>) =
-            rows.into_iter().partition(|it| needs(it) <= release);
+            rows.into_iter().partition(|row| needs(row) <= release);
         let ids: Vec<_> = rows.iter().map(|row| &*row.id).collect();
-        let (ledgers, mut plans) = (self.read_ledger(&ids).await?, Vec::new());
+        let ledgers = self.read_ledger(&ids).await?;
+        let mut plans = Vec::new();
         let mut new = Vec::new();
         for (ledger, row) in ledgers.iter().zip(&mut rows) {
             new.extend((row.owed && ledger.stated().is_none()).then_some(row));
@@ -179,7 +192,7 @@ impl<'a> RowPlanner<'a> {
     pub async fn plan_ids(&self, ids: &[impl AsRef<str>]) -> Result<Vec<RowPlan>, SourceError> {
         let ids: Vec<_> = ids.iter().map(AsRef::as_ref).collect();
         let invoices = self.read_ledger(&ids).await?;
-        let invoices = BTreeMap::from_iter(ids.into_iter().map(String::from).zip(invoices));
+        let invoices: BTreeMap<_, _> = ids.into_iter().map(String::from).zip(invoices).collect();
         self.plan_invoices(invoices).await
     }
 
@@ -197,7 +210,8 @@ impl<'a> RowPlanner<'a> {
             .try_chunks(BATCH_ROWS)
             .then(move |page| async move {
                 let page = page.map_err(|error| error.1)?;
-                self.plan_invoices(BTreeMap::from_iter(page)).await
+                self.plan_invoices(page.into_iter().collect::<BTreeMap<_, _>>())
+                    .await
             })
     }
 
@@ -208,8 +222,13 @@ impl<'a> RowPlanner<'a> {
         invoices: BTreeMap<String, InLedger>,
     ) -> Result<Vec<RowPlan>, SourceError> {
         let ids: Vec<_> = invoices.keys().map(String::as_str).collect();
-        let rows = self.database.rows(&ids).await?.into_iter();
-        let mut rows: BTreeMap<_, _> = rows.map(|row| (row.id.clone(), row)).collect();
+        let mut rows: BTreeMap<_, _> = self
+            .database
+            .rows(&ids)
+            .await?
+            .into_iter()
+            .map(|row| (row.id.clone(), row))
+            .collect();
         let mut plans = Vec::new();
         for (id, ledger) in invoices {
             let row = rows.remove(&id).unwrap_or_else(|| Row::missing(&id));
@@ -225,24 +244,25 @@ impl<'a> RowPlanner<'a> {
         mut ledger: InLedger,
         mut row: Row,
     ) -> Result<RowPlan, SourceError> {
-        if let (InLedger::Stated(invoice), true) = (&mut ledger, row.owed) {
+        if row.owed
+            && let InLedger::Stated(invoice) = &mut ledger
+        {
             released::read_cancellation(self.client, &row.id, invoice).await?;
         }
         if matches!(ledger, InLedger::Awaiting(..)) && !row.owed && !row.has_no_trace() {
             let sources = self.client.ledger(false).await?.sources;
-            self.setup.is_only_source = sources.iter().all(|it| it.name == self.setup.name);
+            self.setup.is_only_source = sources.iter().all(|known| known.name == self.setup.name);
         }
         if let Some(former) = self.setup.former_name
             && ledger
                 .stated()
                 .is_some_and(|invoice| invoice.source_name() == former)
         {
-            let (sources, own) = (
-                self.client.ledger(false).await?.sources,
-                fingerprint(self.database),
-            );
-            self.setup.has_former_rows =
-                (sources.iter()).any(|it| it.name == former && it.identity == own);
+            let sources = self.client.ledger(false).await?.sources;
+            let own = fingerprint(self.database);
+            self.setup.has_former_rows = sources
+                .iter()
+                .any(|known| known.name == former && known.identity == own);
         }
         // The row's list of payments costs further queries, so it is read only where it can change
         // the step. That includes each new row: its 50 may count a deposit of 30, which would later
@@ -261,7 +281,7 @@ impl<'a> RowPlanner<'a> {
         // A worker may have booked a return, and so opened the row, since it was read.
         if !row.owed && row.returns.values().any(|is_undone| *is_undone) {
             let again = self.database.rows(&[&row.id]).await?;
-            if again.iter().any(|it| it.owed) {
+            if again.iter().any(|row| row.owed) {
                 step = RowStep::Nothing;
             }
         }
@@ -271,15 +291,17 @@ impl<'a> RowPlanner<'a> {
     /// Changes the ledger until it is in step with these rows. Returns what remains to be done, and
     /// whether the ledger has changed.
     pub async fn follow(mut self, ids: &[&str]) -> Result<(Vec<RowPlan>, bool), SourceError> {
-        let mut ids = Vec::from_iter(ids.iter().map(|id| (*id).to_owned()));
-        let (mut done, mut has_changed, mut steps) = (Vec::new(), false, 0);
+        let mut ids: Vec<_> = ids.iter().map(|id| (*id).to_owned()).collect();
+        let mut done = Vec::new();
+        let mut has_changed = false;
+        let mut steps = 0;
         while !ids.is_empty() {
             self.setup.may_change_ledger = steps < STEPS_MAX;
             steps += 1;
             let mut plans = self.plan_ids(&ids).await?;
             has_changed |= self.carry_out(&mut plans).await?;
-            done.extend(plans.extract_if(.., |it| !it.step.changes_ledger()));
-            ids = plans.into_iter().map(|it| it.row.id).collect();
+            done.extend(plans.extract_if(.., |planned| !planned.step.changes_ledger()));
+            ids = plans.into_iter().map(|planned| planned.row.id).collect();
         }
         Ok((done, has_changed))
     }
@@ -288,12 +310,14 @@ impl<'a> RowPlanner<'a> {
     /// If the ledger refuses a report, that plan's step becomes a question.
     pub async fn carry_out(&self, plans: &mut [RowPlan]) -> Result<bool, SourceError> {
         let client = self.client;
-        let must_ask_cluster = self.is_worker && plans.iter().any(|it| it.step.changes_ledger());
+        let must_ask_cluster =
+            self.is_worker && plans.iter().any(|planned| planned.step.changes_ledger());
         // The cluster may have been restored since the invoices were read.
         if must_ask_cluster && let Some(barred) = barred(client, self.setup.live).await? {
             return Err(barred.into());
         }
-        let (mut reports, mut has_changed) = (Vec::new(), false);
+        let mut reports = Vec::new();
+        let mut has_changed = false;
         for RowPlan { row, step, .. } in &*plans {
             let answer = match step {
                 RowStep::Report(report) => {
@@ -320,7 +344,10 @@ impl<'a> RowPlanner<'a> {
         }
         let answer = client.report_rows(self.setup.name, reports).await?;
         for refused in answer.refused {
-            if let Some(planned) = plans.iter_mut().find(|it| it.row.id == refused.invoice_id) {
+            if let Some(planned) = plans
+                .iter_mut()
+                .find(|planned| planned.row.id == refused.invoice_id)
+            {
                 planned.step = match refused.rejection.map(Rejection::try_from) {
                     // The lease holder compares the row itself.
                     Some(Ok(Rejection::HeldByOther { .. })) => RowStep::Nothing,

@@ -66,7 +66,8 @@ impl ScanBreaks<'_, '_> {
                 self.rested += rest;
             }
         }
-        (self.rows_since_last, self.last_ended) = (0, clock.monotonic());
+        self.rows_since_last = 0;
+        self.last_ended = clock.monotonic();
     }
 }
 
@@ -119,7 +120,9 @@ impl Source {
         // After the rows, so that it knows of every restore that they show.
         let mut lost = LostPayments::read(self, write_back.state()).await?;
         let mut wanted = self.options.limit.unwrap_or(u64::MAX);
-        let (mut read, mut submitted, mut failed) = (0, 0, 0);
+        let mut read = 0;
+        let mut submitted: u64 = 0;
+        let mut failed = 0;
         while wanted > 0
             && let Some(rows) = batches.next().await?
         {
@@ -129,13 +132,16 @@ impl Source {
             self.check_admitted().await?;
             let finished = [Some(InvoiceStatus::Paid), Some(InvoiceStatus::Cancelled)];
             let finished = plans
-                .extract_if(.., |it| finished.contains(&it.status()))
+                .extract_if(.., |planned| finished.contains(&planned.status()))
                 .collect();
             plans.extend(self.act(finished, write_back).await?);
             let mut new = Vec::new();
             for planned in plans {
-                failed += u64::from(planned.status() == Some(InvoiceStatus::Failed));
-                let (row, known) = (&planned.row, planned.ledger.stated());
+                if planned.status() == Some(InvoiceStatus::Failed) {
+                    failed += 1;
+                }
+                let row = &planned.row;
+                let known = planned.ledger.stated();
                 let is_chargeable = match (&planned.step, known) {
                     (RowStep::Charge(_), Some(known)) => {
                         known.has_status(InvoiceStatus::Pending)
@@ -147,7 +153,9 @@ impl Source {
                     if wanted == 0 || lost.stop_repeat(&planned, debt).await? {
                         continue;
                     }
-                    wanted -= u64::from(self.can_pay(row, debt));
+                    if self.can_pay(row, debt) {
+                        wanted -= 1;
+                    }
                 }
                 if known.is_none() {
                     new.push(planned);
@@ -155,7 +163,9 @@ impl Source {
             }
             reader.carry_out(&mut new).await?;
             for planned in new {
-                submitted += u64::from(planned.step.changes_ledger());
+                if planned.step.changes_ledger() {
+                    submitted += 1;
+                }
                 if let RowStep::Ask(question) = &planned.step {
                     self.health.ask(&planned.row.id, question);
                 }
@@ -184,7 +194,9 @@ impl Source {
         write_back: &WriteBack<'_>,
     ) -> Result<Vec<RowPlan>, SourceError> {
         // A charge between the two reads looks like a difference, so `follow` reads them again.
-        let differs = |it: &RowPlan| it.step.changes_ledger() || matches!(it.step, RowStep::Ask(_));
+        let differs = |planned: &RowPlan| {
+            planned.step.changes_ledger() || matches!(planned.step, RowStep::Ask(_))
+        };
         let (differing, mut plans): (Vec<_>, Vec<_>) = plans.into_iter().partition(differs);
         plans.extend(self.follow(&RowPlan::ids(&differing)).await?.0);
         for RowPlan { row, step, .. } in &plans {

@@ -165,7 +165,9 @@ impl<'a> WriteBack<'a> {
                 return Ok(true);
             }
         }
-        let (mut ids, mut payments, mut last) = (BTreeSet::new(), PaymentTimes::new(), None);
+        let mut ids = BTreeSet::new();
+        let mut payments = PaymentTimes::new();
+        let mut last = None;
         while let Some(record) = records.try_next().await? {
             payments.extend(payment_of(&record));
             if !WITHOUT_RESULT.contains(&&*record.what)
@@ -180,7 +182,8 @@ impl<'a> WriteBack<'a> {
         };
         self.write(&ids, WriteCause::Changed, payments).await?;
         let mut state = self.state.borrow_mut();
-        (state.audit_index, state.audit_hash) = (index, hash);
+        state.audit_index = index;
+        state.audit_hash = hash;
         state.write(&self.source.state_file)?;
         Ok(self.has_more.take() || index + 1 >= from + AUDIT_RECORDS_PER_READ)
     }
@@ -192,17 +195,19 @@ impl<'a> WriteBack<'a> {
         cause: WriteCause,
         mut payments: PaymentTimes,
     ) -> Result<(), SourceError> {
-        let (source, ids) = (self.source, Vec::from_iter(ids.iter().map(String::as_str)));
+        let source = self.source;
+        let ids: Vec<_> = ids.iter().map(String::as_str).collect();
         for ids in ids.chunks(BATCH_ROWS) {
             source.check_admitted().await?;
             let rows = source.database.rows(ids).await?;
             notice_restore(source, &self.state).await?;
             let has_no_row = |id: &&str| rows.iter().all(|row| row.id != *id);
-            let gone = Vec::from_iter(ids.iter().copied().filter(has_no_row));
+            let gone: Vec<_> = ids.iter().copied().filter(has_no_row).collect();
             self.report_gone(&gone, &payments).await?;
-            let missed = match rows.is_empty() {
-                true => Vec::new(),
-                false => self.write_rows(rows, cause, &mut payments).await?,
+            let missed = if rows.is_empty() {
+                Vec::new()
+            } else {
+                self.write_rows(rows, cause, &mut payments).await?
             };
             source.health.count_results(ids.len() - missed.len());
             let unwritten = &mut self.state.borrow_mut().unwritten;
@@ -246,7 +251,8 @@ impl<'a> WriteBack<'a> {
         let ids: Vec<_> = rows.iter().map(|row| &*row.id).collect();
         let (token, invoices) = self.read_under_lease(&ids).await?;
         let now_ms = source.client.env().clock.wall_ms();
-        let (mut results, mut are_new) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut are_new = Vec::new();
         let mut setup = source.rows().setup;
         setup.may_change_ledger = false;
         for (row, ledger) in rows.into_iter().zip(invoices) {
@@ -286,13 +292,16 @@ impl<'a> WriteBack<'a> {
             }
         }
         let answers = source.database.write(token, &results).await?;
-        let (mut missed, mut later, mut differing) = (Vec::new(), Vec::new(), Vec::new());
+        let mut missed = Vec::new();
+        let mut later = Vec::new();
+        let mut differing = Vec::new();
         for (((row, result), answer), is_new) in results.iter().zip(&answers).zip(are_new) {
             let is_unbooked = is_new && matches!(answer, Written::Mismatch(_));
             if result.stage == Stage::Review || (result.stage == Stage::Paid && is_unbooked) {
                 differing.push(&*row.id);
             }
-            let (mut state, is_paid) = (self.state.borrow_mut(), result.stage == Stage::Paid);
+            let mut state = self.state.borrow_mut();
+            let is_paid = result.stage == Stage::Paid;
             if is_paid && matches!(answer, Written::Done | Written::Mismatch(_)) {
                 state.refused_in_a_row = 0;
                 state.last_payment = Some((row.id.clone(), token.0));
@@ -304,8 +313,9 @@ impl<'a> WriteBack<'a> {
                 Written::Refused(why) => {
                     let problem = format!("cannot write its result: {why}");
                     source.health.report(&row.id, problem);
-                    state.refused_in_a_row +=
-                        usize::from(is_paid && cause != WriteCause::Unwritten);
+                    if is_paid && cause != WriteCause::Unwritten {
+                        state.refused_in_a_row += 1;
+                    }
                     missed.push(row.id.clone());
                 }
             }
@@ -352,7 +362,8 @@ impl<'a> WriteBack<'a> {
         } = self.source;
         let terms = AcquireOptions::wait(options.session_ttl).ttl(options.session_ttl);
         let lease = client.acquire(LEASE_ID, &options.holder, terms).await?;
-        let (token, recorded) = (lease.token(), self.source.rows().read_ledger(ids).await?);
+        let token = lease.token();
+        let recorded = self.source.rows().read_ledger(ids).await?;
         self.source.check_admitted().await?;
         // The cluster's answer proves that the lease outlasted the reads. No clock is trusted.
         if !lease.release().await? {

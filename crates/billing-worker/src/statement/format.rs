@@ -195,7 +195,8 @@ fn verify(mut file: impl BufRead, key: &PublicKey) -> Result<Verified, VerifyErr
     let mut number = 1;
     let (last, hash) = loop {
         number += 1;
-        let (bytes, hash) = (read_line(&mut file, number)?, hash_of(&before));
+        let bytes = read_line(&mut file, number)?;
+        let hash = hash_of(&before);
         let line: Line<()> = decode(&bytes, number)?;
         if line.previous.as_ref() != Some(&hash) {
             return Err(VerifyError::Chain(number));
@@ -300,7 +301,9 @@ mod tests {
     fn every_removed_repeated_or_moved_line_is_noticed() {
         let count = lines().len();
         for position in 0..count {
-            let (mut removed, mut repeated, mut moved) = (lines(), lines(), lines());
+            let mut removed = lines();
+            let mut repeated = lines();
+            let mut moved = lines();
             repeated.insert(position, removed.remove(position));
             moved.swap(position, (position + 1) % count);
             for changed in [removed, repeated, moved] {

@@ -76,10 +76,9 @@ impl std::str::FromStr for PublicKey {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<PublicKey, Self::Err> {
-        let bytes = hex::decode(text.trim())
+        hex::decode(text.trim())
             .ok()
-            .filter(|bytes| bytes.len() == 32);
-        bytes
+            .filter(|bytes| bytes.len() == 32)
             .map(PublicKey)
             .ok_or("expected the 64 hexadecimal digits that `billing-worker statement key` prints")
     }

@@ -59,7 +59,8 @@ impl InvoiceJudge {
             add(RepairAction::CancelStray(id), Payable, &[id.as_str()], what);
         }
         if let Some(debit) = self.debit_to_hold(case) {
-            let (id, what) = (debit.charge.reference(), "it waits for a running payment");
+            let id = debit.charge.reference();
+            let what = "it waits for a running payment";
             add(RepairAction::Hold(debit), Running, &[id], what);
         }
         if self.is_held_for_nothing(case) {
@@ -72,22 +73,30 @@ impl InvoiceJudge {
     /// Returns a repair for each payment of the invoice that the ledger lacks, or whose refunds and
     /// disputes differ.
     pub(super) fn payments_to_record<'a>(&self, case: &'a InvoiceCase) -> Vec<Repair<'a>> {
-        let mut payments = Vec::from_iter(case.charges.iter().filter(|it| self.pays(case, it)));
+        let mut payments: Vec<_> = case
+            .charges
+            .iter()
+            .filter(|known| self.pays(case, known))
+            .collect();
         if case.ledger.bill.is_none() {
             // Our payments are recorded first. With a deposit of 30 and our 50, a debt of 80 may be
             // stated between the two records, and 50 must not be due then.
             payments.sort_by_key(|known| !self.is_ours(known));
         }
-        let repairs = payments.into_iter().map(|known| Repair {
-            action: RepairAction::Record(known),
-            changes: self.entries_to_change(case, known),
-        });
-        repairs.filter(|it| !it.changes.is_empty()).collect()
+        payments
+            .into_iter()
+            .map(|known| Repair {
+                action: RepairAction::Record(known),
+                changes: self.entries_to_change(case, known),
+            })
+            .filter(|repair| !repair.changes.is_empty())
+            .collect()
     }
 
     /// Whether the charge is a payment of this invoice. Never overrules an operator's strike.
     fn pays(&self, case: &InvoiceCase, known: &ChargeWithReturns) -> bool {
-        let (charge, ledger) = (&known.charge, &case.ledger);
+        let charge = &known.charge;
+        let ledger = &case.ledger;
         if known.is_pending() || ledger.has_struck(charge) {
             return false;
         }
@@ -109,7 +118,7 @@ impl InvoiceJudge {
     /// For example, a rehearsal leaves a test charge of 80 with the invoice's id. It must not pay
     /// the real 80.
     fn fits_mode(&self, case: &InvoiceCase, known: &ChargeWithReturns) -> bool {
-        let has_ours = case.charges.iter().any(|it| self.is_ours(it));
+        let has_ours = case.charges.iter().any(|other| self.is_ours(other));
         let is_test_invoice = match &case.ledger.last_account {
             Some(account) => !account.live,
             None => !self.ledger.live && (has_ours || self.ledger.has_test_attempts),
@@ -125,9 +134,12 @@ impl InvoiceJudge {
             return false;
         };
         // Our charge of 50 proves the invoice, so the customer's deposit of 30 belongs to it too.
-        if let Some(ours) = case.charges.iter().find(|it| self.is_ours(it)) {
+        if let Some(ours) = case.charges.iter().find(|other| self.is_ours(other)) {
             let payer = ours.charge.customer.as_ref().map(CustomerId::as_str);
-            let ids = Vec::from_iter(payer.into_iter().chain(ours.paid_by.at_provider()));
+            let ids: Vec<_> = payer
+                .into_iter()
+                .chain(ours.paid_by.at_provider())
+                .collect();
             return self.is_ours(known) || payer.is_none() || known.paid_by.is_among(&ids);
         }
         let may_be_stated = match &case.row {
@@ -136,7 +148,9 @@ impl InvoiceJudge {
             // `a,b`, both `a` and `b` would be charged again.
             None => listed_ids(id.as_str()).is_empty(),
         };
-        let may_be_lost = self.lost_since.is_some_and(|it| it <= known.charge.created);
+        let may_be_lost = self
+            .lost_since
+            .is_some_and(|since| since <= known.charge.created);
         case.ledger.awaits_debt() || (may_be_lost && may_be_stated)
     }
 
@@ -149,7 +163,8 @@ impl InvoiceJudge {
             let change = case.finding(kind, &[id], format!("{what} of {money}"));
             changes.push(change.about(money));
         };
-        let (charge, ledger) = (&known.charge, &case.ledger);
+        let charge = &known.charge;
+        let ledger = &case.ledger;
         // An older worker has recorded our payment as an unexpected one, which is a REVIEW.
         let must_await_debt = self.can_await_debts()
             && self.is_ours(known)
@@ -171,7 +186,11 @@ impl InvoiceJudge {
             let amount = entry.amount;
             if entry.kind == EntryKind::Refund {
                 add(Returned, id, "struck a failed refund", amount);
-            } else if known.returns.iter().any(|it| it.id.as_str() == id) {
+            } else if known
+                .returns
+                .iter()
+                .any(|returned| returned.id.as_str() == id)
+            {
                 add(Returned, id, "struck a won dispute", amount);
             }
         }
@@ -204,7 +223,8 @@ impl InvoiceJudge {
         // A worker may be about to record the object of its attempt.
         let is_busy =
             ledger.is_leased || (ledger.open_attempt.is_some() && self.ledger.charges_allowed);
-        (case.objects.iter())
+        case.objects
+            .iter()
             .filter(move |open| open.key.is_some() && !is_busy && ledger.shows_object())
             .map(|open| &open.id)
             .filter(move |id| {
@@ -214,8 +234,10 @@ impl InvoiceJudge {
 
     /// Returns a running debit that this ledger has begun, and whose attempt a restore has lost.
     fn lost_debit<'a>(&self, case: &'a InvoiceCase) -> Option<&'a ChargeWithReturns> {
-        let mut running = case.charges.iter().filter(|it| it.is_pending());
-        running.find(|it| self.is_ours(it) && !case.is_expected(&it.charge))
+        case.charges
+            .iter()
+            .filter(|known| known.is_pending())
+            .find(|known| self.is_ours(known) && !case.is_expected(&known.charge))
     }
 
     /// Returns a lost debit for which the invoice needs a hold, or a renewal of its hold. While a
@@ -224,7 +246,7 @@ impl InvoiceJudge {
         let ledger = &case.ledger;
         // Before the upgrade only a submitted invoice can be held, and no closed row is submitted.
         let can_be_held =
-            self.can_await_debts() || ledger.bill.is_some() || case.row.iter().all(|it| it.owed);
+            self.can_await_debts() || ledger.bill.is_some() || case.row.iter().all(|row| row.owed);
         let needs_hold = ledger.may_be_charged() && hold_left(case) <= HOLD_FOR / 2;
         self.lost_debit(case)
             .filter(|_| needs_hold && can_be_held && ledger.shows_object())
@@ -234,7 +256,7 @@ impl InvoiceJudge {
     /// place.
     fn is_held_for_nothing(&self, case: &InvoiceCase) -> bool {
         let is_unrecorded =
-            |it: &ChargeWithReturns| it.kept() > 0 && !case.ledger.counts(&it.charge);
+            |known: &ChargeWithReturns| known.kept() > 0 && !case.ledger.counts(&known.charge);
         !hold_left(case).is_zero()
             && case.ledger.may_be_charged()
             && self.lost_debit(case).is_none()
@@ -256,7 +278,8 @@ fn hold_left(case: &InvoiceCase) -> Duration {
 /// Whether a ledger without balances can record the charge. It takes only a single payment of
 /// exactly 80 for an unpaid invoice of 80.
 fn is_whole_payment(case: &InvoiceCase, known: &ChargeWithReturns) -> bool {
-    let (charge, ledger) = (&known.charge, &case.ledger);
+    let charge = &known.charge;
+    let ledger = &case.ledger;
     let pays = ledger.bill.as_ref().is_some_and(|bill| {
         bill.amount.get() == charge.amount_minor && bill.currency == charge.currency
     });

@@ -83,15 +83,24 @@ fn check(table: &str) -> Result<()> {
         let (ledger, provider) = sides.split_once('|').context("no provider")?;
         let (judge, mut case) = read_ledger(ledger)?;
         read_provider(provider, &mut case)?;
-        let findings = judge.findings(&case).into_iter().chain(judge.notice(&case));
-        let mut found = Vec::from_iter(findings.map(describe));
-        found.extend(judge.repairs(&case).iter().map(|it| match it.action {
-            RepairAction::Record(known) => format!("record {}", known.charge.id),
-            RepairAction::CloseObject => "close".to_owned(),
-            RepairAction::CancelStray(_) => "cancel".to_owned(),
-            RepairAction::Hold(_) => "hold".to_owned(),
-            RepairAction::EndHold => "end the hold".to_owned(),
-        }));
+        let mut found: Vec<_> = judge
+            .findings(&case)
+            .into_iter()
+            .chain(judge.notice(&case))
+            .map(describe)
+            .collect();
+        found.extend(
+            judge
+                .repairs(&case)
+                .iter()
+                .map(|repair| match repair.action {
+                    RepairAction::Record(known) => format!("record {}", known.charge.id),
+                    RepairAction::CloseObject => "close".to_owned(),
+                    RepairAction::CancelStray(_) => "cancel".to_owned(),
+                    RepairAction::Hold(_) => "hold".to_owned(),
+                    RepairAction::EndHold => "end the hold".to_owned(),
+                }),
+        );
         assert_eq!(found.join(", "), expected.trim(), "{line}");
     }
     Ok(())
@@ -102,9 +111,9 @@ fn describe(finding: Finding) -> String {
         OperatorStep::Ledger { step, .. } => format!("{:?}", step.kind()),
         step => format!("{step:?}"),
     };
-    let step = step.split(' ').next().unwrap_or_default();
+    let name = step.split(' ').next().unwrap_or_default();
     let sum = finding.amount_minor.map(|sum| format!(" {sum}"));
-    format!("{:?}{}: {step}", finding.kind, sum.unwrap_or_default())
+    format!("{:?}{}: {name}", finding.kind, sum.unwrap_or_default())
 }
 
 fn words(text: &str) -> impl Iterator<Item = (&str, u32)> {
@@ -115,9 +124,12 @@ fn words(text: &str) -> impl Iterator<Item = (&str, u32)> {
 }
 
 fn read_ledger(text: &str) -> Result<(InvoiceJudge, InvoiceCase)> {
-    let (mut judge, mut case) = (InvoiceJudge::default(), InvoiceCase::default());
-    (judge.live, judge.ledger.charges_allowed) = (true, true);
-    (judge.ledger.ledger_id, judge.ledger.release) = ("shop".to_owned(), DEBTS);
+    let mut judge = InvoiceJudge::default();
+    let mut case = InvoiceCase::default();
+    judge.live = true;
+    judge.ledger.charges_allowed = true;
+    judge.ledger.ledger_id = "shop".to_owned();
+    judge.ledger.release = DEBTS;
     case.id = Some("inv".parse()?);
     case.payer_ids.push("ana".to_owned());
     let mut message = v1::InvoiceBalance::default();
@@ -132,7 +144,8 @@ fn read_ledger(text: &str) -> Result<(InvoiceJudge, InvoiceCase)> {
         match word {
             "a" | "b" => {
                 let mut entry = v1::Entry::default();
-                (entry.entry_id, entry.amount_minor) = (word.to_owned(), number.into());
+                entry.entry_id = word.to_owned();
+                entry.amount_minor = number.into();
                 entry.set_kind(v1::EntryKind::Payment);
                 sums.entries.push(entry);
                 invoice.charge_references.push(word.to_owned());
@@ -163,7 +176,10 @@ fn read_ledger(text: &str) -> Result<(InvoiceJudge, InvoiceCase)> {
             "two_ids" => case.id = Some("inv,other".parse()?),
             "release" => judge.ledger.release = number,
             "test_key" => judge.live = false,
-            "restored" => (judge.lost_since, judge.ledger.charges_allowed) = (Some(0), false),
+            "restored" => {
+                judge.lost_since = Some(0);
+                judge.ledger.charges_allowed = false;
+            }
             _ if invoice.status == 0 => {
                 let status = v1::InvoiceStatus::from_str_name(&format!("INVOICE_STATUS_{word}"));
                 invoice.set_status(status.context("no status")?);
@@ -183,7 +199,8 @@ fn read_provider(text: &str, case: &mut InvoiceCase) -> Result<()> {
     for (word, number) in words(text) {
         match (word, case.charges.last_mut()) {
             ("object", _) => {
-                let (id, key) = ("pi_1".parse()?, Some("shop.1.inv".parse()?));
+                let id = "pi_1".parse()?;
+                let key = Some("shop.1.inv".parse()?);
                 case.objects.push(OpenObject::new(id, "inv".parse()?, key));
             }
             ("ours", Some(last)) => last.charge.idempotency_key = Some("shop.1.inv".into()),
@@ -198,8 +215,11 @@ fn read_provider(text: &str, case: &mut InvoiceCase) -> Result<()> {
                     charge, returns, ..
                 }),
             ) => {
-                let (id, of, sum) = ("re_1".parse()?, charge.id.clone(), number.into());
-                let (kind, state) = (ReturnKind::Refund, ReturnState::Final);
+                let id = "re_1".parse()?;
+                let of = charge.id.clone();
+                let sum = number.into();
+                let kind = ReturnKind::Refund;
+                let state = ReturnState::Final;
                 returns.push(ProviderReturn::new(id, of, kind, 0, sum, state));
                 charge.refunded_minor = sum;
             }

@@ -175,7 +175,7 @@ fn shown(step: RowStep) -> String {
             };
             [vec![state], report.counted_payment_ids].concat().join(" ")
         }
-        RowStep::Ask(it) => format!("{it:?}").split([' ', '(']).take(1).collect(),
+        RowStep::Ask(question) => format!("{question:?}").split([' ', '(']).take(1).collect(),
         step => format!("{step:?}"),
     }
 }
@@ -193,7 +193,7 @@ impl Words {
     }
 
     fn has(self, word: &str) -> bool {
-        self.0.split(' ').any(|it| it == word)
+        self.0.split(' ').any(|other| other == word)
     }
 
     fn value(self, key: &str) -> Option<String> {
@@ -202,7 +202,7 @@ impl Words {
     }
 
     fn number(self, key: &str) -> Option<i64> {
-        self.value(key).map(|it| it.parse().unwrap())
+        self.value(key).map(|number| number.parse().unwrap())
     }
 
     fn debt(self) -> Option<Debt> {
@@ -226,8 +226,10 @@ fn row(words: Words) -> Row {
     row.status = Some(words.first().replace("hidden", "open"));
     row.debt = words.debt().ok_or_else(String::new);
     row.owed = row.debt.is_ok() && !words.has("void") && !words.has("unowed");
-    (row.written_by, row.reopened) = (words.value("by"), words.has("reopened"));
-    (row.due_s, row.due_later) = (words.number("date"), words.has("later"));
+    row.written_by = words.value("by");
+    row.reopened = words.has("reopened");
+    row.due_s = words.number("date");
+    row.due_later = words.has("later");
     row.is_recognised = !words.has("unfenced");
     row.fence = row.is_recognised.then_some(FencingToken(1));
     row.is_remainder = !words.has("total");
@@ -241,15 +243,19 @@ fn row(words: Words) -> Row {
 
 fn ledger(text: &'static str) -> InLedger {
     let mut parts = text.split(", ").map(Words);
-    let (words, mut balance) = (parts.next().unwrap(), v1::Balance::default());
+    let words = parts.next().unwrap();
+    let mut balance = v1::Balance::default();
     let mut invoice = v1::GetInvoiceResponse::default();
     for (second, words) in (1..).zip(parts) {
         let mut entry = v1::Entry::default();
-        (entry.entry_id, entry.currency) = (words.first().to_owned(), "EUR".to_owned());
+        entry.entry_id = words.first().to_owned();
+        entry.currency = "EUR".to_owned();
         entry.amount_minor = words.amount().unwrap();
         entry.at.get_or_insert_default().seconds = second;
-        (entry.own, entry.struck) = (words.has("ours"), words.has("struck"));
-        (entry.doubtful, entry.counted_by_source) = (words.has("asked"), words.has("counted"));
+        entry.own = words.has("ours");
+        entry.struck = words.has("struck");
+        entry.doubtful = words.has("asked");
+        entry.counted_by_source = words.has("counted");
         entry.set_kind(EntryKind::Payment);
         if words.has("wire") {
             entry.set_kind(EntryKind::Transfer);
