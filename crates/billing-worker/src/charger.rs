@@ -45,7 +45,7 @@ impl Charger {
     }
 
     /// Lets the gate begin or continue the attempt of a leased invoice, and logs the outcome. The
-    /// caller ends the lease, with [`end_lease`].
+    /// caller ends the lease, with `end_lease`.
     ///
     /// `invoice` has the amount that is due. `order` is an application's request for the charge,
     /// and must have been read under this lease. With an order the gate charges its payment method,

@@ -15,7 +15,7 @@ const REMEMBERED_MAX: usize = 100_000;
 pub struct InvoicesWithoutPayer(Mutex<BTreeMap<InvoiceId, CustomerId>>);
 
 impl InvoicesWithoutPayer {
-    /// Remembers the invoice. Beyond [`REMEMBERED_MAX`], forgets the one with the lowest id.
+    /// Remembers the invoice. If there are too many, forgets the one with the lowest id.
     pub fn add(&self, invoice: InvoiceId, customer: CustomerId) {
         let mut customers = self.0.lock();
         customers.insert(invoice, customer);
