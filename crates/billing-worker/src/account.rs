@@ -14,6 +14,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(5);
 /// call. So an error ends after this time, which exceeds an invoice's first wait.
 const ERROR_STANDS_FOR: Duration = Duration::from_secs(90);
 
+/// Whether the provider refuses the worker's key or account at present.
 #[derive(Debug, Default)]
 pub struct AccountHealth {
     errors: AtomicU64,
@@ -25,10 +26,13 @@ impl AccountHealth {
         self.is_refused.load(Relaxed)
     }
 
+    /// Returns how often the provider has refused the key or the account.
     pub fn errors(&self) -> u64 {
         self.errors.load(Relaxed)
     }
 
+    /// Counts a refusal by the provider, and marks the account as refused. Logs only the first in a
+    /// row.
     pub fn note_error(&self, why: &str) {
         self.errors.fetch_add(1, Relaxed);
         if !self.is_refused.swap(true, Relaxed) {
@@ -36,6 +40,7 @@ impl AccountHealth {
         }
     }
 
+    /// Marks the account as working again.
     pub fn clear(&self) {
         if self.is_refused.swap(false, Relaxed) {
             tracing::info!("the pause after an error of the account is over");
@@ -44,7 +49,9 @@ impl AccountHealth {
 
     /// Ends the error if a refused key works again, or if no charge repeats it.
     pub async fn watch(&self, gate: &Gate, clock: &dyn Clock) -> Infallible {
-        let (mut errors, mut since, mut key_was_refused) = (0, clock.monotonic(), false);
+        let mut errors = 0;
+        let mut since = clock.monotonic();
+        let mut key_was_refused = false;
         loop {
             clock.sleep(CHECK_EVERY).await;
             if !self.is_refused() {
@@ -52,7 +59,8 @@ impl AccountHealth {
                 continue;
             }
             if errors != self.errors() {
-                (errors, since) = (self.errors(), clock.monotonic());
+                errors = self.errors();
+                since = clock.monotonic();
             }
             let is_old = clock.monotonic().since(since) >= ERROR_STANDS_FOR;
             match gate.check_provider().await {

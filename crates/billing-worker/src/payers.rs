@@ -30,8 +30,8 @@ const COLUMNS: [Column; 4] = [
     Column::optional("mandate"),
 ];
 
-/// A table with the columns `customer_id`, `provider_customer` and `payment_method`. One of the last
-/// two may be empty: a test card belongs to no customer of the provider, and without a payment
+/// A table with the columns `customer_id`, `provider_customer` and `payment_method`. One of the
+/// last two may be empty: a test card belongs to no customer of the provider, and without a payment
 /// method the customer's default one is charged. The column `mandate` is optional.
 #[derive(Clone, Debug)]
 pub struct PayersFile {
@@ -50,6 +50,7 @@ fn version(path: &Path) -> Option<Version> {
 }
 
 impl PayersFile {
+    /// Notes the file's present version, and does not read it yet.
     pub fn new(path: impl Into<PathBuf>, options: Options) -> PayersFile {
         let path = path.into();
         let first_version = version(&path);
@@ -60,17 +61,19 @@ impl PayersFile {
         }
     }
 
+    /// Reads and parses the file. An error names the file.
     pub fn read(&self) -> Result<Payers> {
         let shown = self.path.display().to_string();
-        let file = billing_sheets::open_file(&self.path);
-        let file = file.map_err(|error| anyhow!("payers file {shown}: {error}"))?;
+        let file = billing_sheets::open_file(&self.path)
+            .map_err(|error| anyhow!("payers file {shown}: {error}"))?;
         parse(file, &shown, &self.options)
     }
 
     /// Reads the file again whenever it changes, and lets the ledger offer the invoices whose
     /// customers can pay now. A file with an error is ignored. Never returns.
     pub async fn follow(self, charger: Charger) {
-        let (client, gate) = (&charger.client, &charger.gate);
+        let client = &charger.client;
+        let gate = &charger.gate;
         let mut in_use = self.first_version;
         let mut previous = in_use;
         loop {
@@ -92,7 +95,7 @@ impl PayersFile {
             }
             let payable = charger
                 .without_payer
-                .take_payable(|it| gate.knows_payer(it));
+                .take_payable(|customer| gate.knows_payer(customer));
             tracing::info!(file = %self.path.display(), payable = payable.len(), "payers read again");
             if !matches!(barred(client, gate.is_live()).await, Ok(None)) {
                 continue;

@@ -1,5 +1,5 @@
-//! Brings a restored ledger up to date with the provider, and decides whether charges may be allowed.
-//! See docs/operate/backup.md.
+//! Brings a restored ledger up to date with the provider, and decides whether charges may be
+//! allowed. See docs/operate/backup.md.
 
 use std::fmt::{self, Display};
 use std::time::Duration;
@@ -14,13 +14,13 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::reconcile::audit::{Restore, earliest_since};
-use crate::reconcile::{self, NextStep, Period, Report, Steps, now, reconcile};
+use crate::reconcile::{self, OperatorStep, Period, Report, Steps, now, reconcile};
 
 /// The period begins this long before the backup. The payments that the ledger recorded in that
 /// time show whether the key belongs to the right account.
 const OVERLAP_S: i64 = 86_400;
 
-/// What leaves no trace at the provider.
+/// The changes that a restore loses and that leave no trace at the provider.
 const CANNOT_KNOW: &[&str] = &[
     "corrections of an amount or a customer: repeat them first",
     "transfers and credit notes that were recorded by hand or over HTTP: record all of them again, or these amounts may be charged",
@@ -56,7 +56,7 @@ pub struct Recovery {
     /// Why the ledger is not ready.
     pub obstacles: Vec<String>,
     /// One for each obstacle.
-    pub next_steps: Vec<NextStep>,
+    pub next_steps: Vec<OperatorStep>,
     /// Set while a request of an old worker can still charge unseen: run it again after this time.
     pub again_in_s: Option<u64>,
     /// What an operator must repeat or check, for people.
@@ -145,27 +145,29 @@ pub async fn recover(
     })
 }
 
-fn obstacles(report: &Report, again_in_s: Option<u64>) -> Vec<(String, NextStep)> {
+/// Returns each reason why charges must not be allowed yet, with the operator's next step.
+fn obstacles(report: &Report, again_in_s: Option<u64>) -> Vec<(String, OperatorStep)> {
     let mut obstacles = Vec::new();
     if let Some(in_s) = again_in_s {
         let why = "a request of an old worker can still succeed";
-        obstacles.push((why.to_owned(), NextStep::RecoverAgain { in_s }));
+        obstacles.push((why.to_owned(), OperatorStep::RecoverAgain { in_s }));
     }
     if report.unrepaired > 0 {
         let count = grouped(report.unrepaired);
         let why = format!("{count} of the invoices could not be repaired");
-        obstacles.push((why, NextStep::FollowFindings));
+        obstacles.push((why, OperatorStep::FollowFindings));
     }
     if report.summary.suggests_another_account() {
         let why = "the provider shows none of the ledger's payments";
-        obstacles.push((why.to_owned(), NextStep::CheckKey));
+        obstacles.push((why.to_owned(), OperatorStep::CheckKey));
     }
     obstacles
 }
 
 impl Display for Recovery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (backup, restored) = (self.backup_at, self.restored_at);
+        let backup = self.backup_at;
+        let restored = self.restored_at;
         writeln!(
             f,
             "the backup ends at {backup}, and was restored at {restored}\n"

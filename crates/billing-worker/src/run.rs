@@ -31,8 +31,9 @@ const IDLE_MIN: Duration = Duration::from_millis(50);
 const FAILED_PAUSE: Duration = Duration::from_millis(500);
 /// The pause while the cluster or the provider refuses all charges.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
-/// How long the worker keeps the lease on an invoice that it may not charge. If it released the
-/// lease at once, its next claim would return the same invoice before all that are due later.
+/// How long the worker keeps the lease on an invoice that it may not charge: it sets that lease
+/// aside. If it released the lease at once, its next claim would return the same invoice before all
+/// that are due later.
 const SET_ASIDE_FOR: Duration = Duration::from_secs(60);
 /// When more leases are set aside, the oldest one is released.
 const SET_ASIDE_MAX: usize = 1_000;
@@ -72,14 +73,15 @@ pub enum Ending {
 }
 
 impl Ending {
-    /// The cluster does not accept the worker's certificate, token or roles.
+    /// Returns the ending for a cluster that does not accept the worker's certificate, token or
+    /// roles.
     fn denied(failure: &Failure) -> Ending {
         let status = billing_client::types::Status::from(failure.clone());
         Ending::Refused(status.message().to_owned())
     }
 }
 
-/// One charge run.
+/// A charge run: it claims due invoices under a session, and charges them.
 pub struct Run {
     charger: Charger,
     tally: Arc<Tally>,
@@ -92,7 +94,7 @@ pub struct Run {
 }
 
 /// The leases and charges of a run.
-struct Work {
+struct RunWork {
     /// Charges that count towards `limit`.
     attempted: u64,
     /// When the last of them ended, or when the run began.
@@ -109,7 +111,7 @@ struct Work {
 }
 
 /// The invoices of one claim, each with its order.
-struct Claimed {
+struct ClaimedBatch {
     invoices: Vec<(ClaimedInvoice, Option<v1::Order>)>,
     next_due_in: Option<Duration>,
 }
@@ -121,6 +123,20 @@ struct FinishedCharge {
     set_aside: Option<LeaseGuard>,
 }
 
+/// Why the run has got no session to work under.
+enum NoSession {
+    /// The worker may not work in this cluster, for this reason.
+    Barred(String),
+    /// The cluster did not answer, or refused a request.
+    Failed(Failure),
+}
+
+impl From<Failure> for NoSession {
+    fn from(failure: Failure) -> NoSession {
+        NoSession::Failed(failure)
+    }
+}
+
 /// Why the run stopped working under a session.
 enum SessionEnd {
     RunEnded(Ending),
@@ -128,15 +144,19 @@ enum SessionEnd {
 }
 
 /// What the run does after a claim or a charge.
-enum NextStep {
+enum RunAction {
     Continue,
     Pause(Duration),
     End(Ending),
 }
 
 impl Run {
-    /// The run ends if the cluster has another ledger than `ledger_id`. With `calls_only` it claims
-    /// no invoice.
+    /// Prepares a run, and sends nothing. The run ends if the cluster has another ledger than
+    /// `ledger_id`. With `calls_only` it claims no invoice.
+    ///
+    /// # Panics
+    ///
+    /// If `options.concurrency` is 0.
     pub fn new(
         charger: Charger,
         tally: Arc<Tally>,
@@ -148,7 +168,8 @@ impl Run {
             options.concurrency > 0,
             "a run without a concurrent charge never ends"
         );
-        let (holder, ttl) = (options.holder.clone(), options.session_ttl);
+        let holder = options.holder.clone();
+        let ttl = options.session_ttl;
         Run {
             closer: Closer::new(charger.client.clone(), charger.gate.clone(), holder, ttl),
             attempted: AtomicU64::new(0),
@@ -177,7 +198,7 @@ impl Run {
         }
         self.tally.account.clear();
         let clock = self.clock();
-        let mut work = Work {
+        let mut work = RunWork {
             attempted: self.attempted.load(Ordering::Relaxed),
             attempted_at: clock.monotonic(),
             wait_logged_after: None,
@@ -189,9 +210,12 @@ impl Run {
         loop {
             let entered = tokio::select! {
                 entered = self.enter_cluster() => match entered {
-                    Ok(entered) => entered.map_err(Ending::Refused),
-                    Err(failure) if is_denied(&failure) => Err(Ending::denied(&failure)),
-                    Err(failure) => return Err(failure),
+                    Ok(session) => Ok(session),
+                    Err(NoSession::Barred(why)) => Err(Ending::Refused(why)),
+                    Err(NoSession::Failed(failure)) if is_denied(&failure) => {
+                        Err(Ending::denied(&failure))
+                    }
+                    Err(NoSession::Failed(failure)) => return Err(failure),
                 },
                 () = stop.received() => Err(Ending::Stopped),
             };
@@ -253,36 +277,39 @@ impl Run {
         }
     }
 
-    /// Waits until the cluster has work for this worker. Returns what still bars it.
+    /// Waits until the cluster answers, is upgraded and allows charges. With `until_empty` it waits
+    /// only for a limited time. Returns what still bars the worker.
     pub(crate) async fn wait_for_cluster(&self) -> Result<Option<Barred>, Failure> {
         self.tally.enter(RunPhase::WaitingForCluster);
         let patience = self.options.until_empty.then_some(self.options.patience);
         admission::wait(&self.charger.client, self.charger.gate.is_live(), patience).await
     }
 
-    /// The inner error says why the worker may not work in this cluster.
-    async fn enter_cluster(&self) -> Result<Result<Session, String>, Failure> {
+    /// Waits until the worker may work in the cluster, opens a session, and checks the ledger's id.
+    async fn enter_cluster(&self) -> Result<Session, NoSession> {
         match self.wait_for_cluster().await? {
             None | Some(Barred::TestOnLiveLedger) => {}
-            Some(barred) => return Ok(Err(barred.to_string())),
+            Some(barred) => return Err(NoSession::Barred(barred.to_string())),
         }
         self.tally.enter(RunPhase::OpeningSession);
         loop {
             let session = self.open_session().await?;
             let Some(expected) = &self.ledger_id else {
-                return Ok(Ok(session));
+                return Ok(session);
             };
             // Only now: a session works in one ledger, and the nodes may have started another one
             // while this worker waited for them.
             match admission::other_ledger(&self.charger.client, expected).await {
-                Ok(other) => return Ok(other.map_or(Ok(session), Err)),
+                Ok(None) => return Ok(session),
+                Ok(Some(why)) => return Err(NoSession::Barred(why)),
                 Err(failure) => tracing::warn!(%failure, "cannot read the ledger's id"),
             }
             self.clock().sleep(FAILED_PAUSE).await;
         }
     }
 
-    /// Retries for as long as it takes, or with `until_empty` for as long as `patience` says.
+    /// Opens a session. Retries until the cluster refuses for good, or with `until_empty` at most
+    /// for `patience`.
     async fn open_session(&self) -> Result<Session, Failure> {
         let clock = self.clock();
         let since = clock.monotonic();
@@ -312,15 +339,15 @@ impl Run {
         }
     }
 
-    /// Claims and charges under one session.
+    /// Claims and charges under one session, until the run ends or the session is lost.
     async fn work_under(
         &self,
         session: &Session,
-        work: &mut Work,
+        work: &mut RunWork,
         stop: &mut StopSignal,
     ) -> SessionEnd {
         let clock = self.clock();
-        let mut claim: Option<BoxFuture<'_, Result<Claimed, Failure>>> = None;
+        let mut claim: Option<BoxFuture<'_, Result<ClaimedBatch, Failure>>> = None;
         let mut pause: Option<BoxFuture<'static, ()>> = None;
         let mut lost = Box::pin(session.lost());
         loop {
@@ -332,15 +359,15 @@ impl Run {
             {
                 return SessionEnd::RunEnded(Ending::LimitReached);
             }
-            let room = self.room_for_claims(work);
+            let wanted = self.claims_wanted(work);
             // Few large claims are cheaper than many small ones.
-            let worth_it =
-                room * 2 > self.concurrency() || (room > 0 && self.options.limit.is_some());
-            if claim.is_none() && pause.is_none() && worth_it {
+            let should_claim =
+                wanted * 2 > self.concurrency() || (wanted > 0 && self.options.limit.is_some());
+            if claim.is_none() && pause.is_none() && should_claim {
                 let now = clock.monotonic();
                 work.set_aside
                     .retain(|(since, _)| now.since(*since) < SET_ASIDE_FOR);
-                let max = u32::try_from(room)
+                let max = u32::try_from(wanted)
                     .unwrap_or(u32::MAX)
                     .min(billing_core::limits::CLAIM_MAX.into());
                 claim = Some(Box::pin(self.claim(session, max)));
@@ -355,7 +382,7 @@ impl Run {
                 _ = &mut lost => return SessionEnd::SessionLost,
                 Some(finished) = work.charges.join_next(), if !work.charges.is_empty() => {
                     let next = self.after_charge(finished, work);
-                    if let NextStep::Pause(_) = next {
+                    if let RunAction::Pause(_) = next {
                         work.claimed.clear();
                     }
                     next
@@ -364,51 +391,57 @@ impl Run {
                     claim = None;
                     tokio::select! {
                         biased;
-                        next = self.after_claim(claimed, room, work) => next,
-                        () = stop.received() => NextStep::End(Ending::Stopped),
+                        next = self.after_claim(claimed, wanted, work) => next,
+                        () = stop.received() => RunAction::End(Ending::Stopped),
                     }
                 }
-                () = wait_if_some(&mut ask_gate) => NextStep::Continue,
+                () = wait_if_some(&mut ask_gate) => RunAction::Continue,
                 () = wait_if_some(&mut pause) => {
                     pause = None;
-                    NextStep::Continue
+                    RunAction::Continue
                 }
             };
             match next {
-                NextStep::Continue => {}
-                NextStep::Pause(length) => pause = Some(clock.sleep(length)),
-                NextStep::End(ending) => return SessionEnd::RunEnded(ending),
+                RunAction::Continue => {}
+                RunAction::Pause(length) => pause = Some(clock.sleep(length)),
+                RunAction::End(ending) => return SessionEnd::RunEnded(ending),
             }
         }
     }
 
-    /// The answer to a claim has no orders, so one read fetches them. No order changes under a lease.
-    async fn claim(&self, session: &Session, max: u32) -> Result<Claimed, Failure> {
+    /// Leases up to `max` due invoices, and reads their orders: the charge requests of
+    /// applications. The answer to a claim lacks those. No order changes under a lease.
+    async fn claim(&self, session: &Session, max: u32) -> Result<ClaimedBatch, Failure> {
         let account = self.charger.gate.provider_account();
         let source = self.charger.source_name();
         let claimed = session.claim_work(max, &account, source).await?;
-        let ids = Vec::from_iter(claimed.invoices.iter().map(|it| it.guard.invoice_id()));
+        let ids: Vec<_> = claimed
+            .invoices
+            .iter()
+            .map(|claimed| claimed.guard.invoice_id())
+            .collect();
         let states = self.charger.client.get_balances(&ids, false).await?;
         let orders = states.into_iter().map(|state| state?.order);
-        Ok(Claimed {
+        Ok(ClaimedBatch {
             invoices: claimed.invoices.into_iter().zip(orders).collect(),
             next_due_in: claimed.next_due_in,
         })
     }
 
-    /// How many charges may run at the moment.
+    /// Returns how many charges may run at the moment. While the provider refuses the account, that
+    /// is one.
     fn concurrency(&self) -> usize {
-        match self.tally.account.is_refused() {
-            true => 1,
-            false => self
-                .options
+        if self.tally.account.is_refused() {
+            1
+        } else {
+            self.options
                 .concurrency
-                .min(self.charger.gate.concurrency_wanted()),
+                .min(self.charger.gate.concurrency_wanted())
         }
     }
 
-    /// How many more charges may begin under the limit.
-    fn charges_left(&self, work: &Work) -> usize {
+    /// Returns how many more charges may begin under the limit.
+    fn charges_left(&self, work: &RunWork) -> usize {
         if self.calls_only {
             return 0;
         }
@@ -417,14 +450,15 @@ impl Run {
         self.options.limit.map_or(usize::MAX, left)
     }
 
-    /// How many more invoices the run may hold for its next charges.
-    fn room_for_claims(&self, work: &Work) -> usize {
+    /// Returns how many more invoices the run may hold for its next charges.
+    fn claims_wanted(&self, work: &RunWork) -> usize {
         self.concurrency()
             .min(self.charges_left(work))
             .saturating_sub(work.claimed.len())
     }
 
-    fn start_charges(&self, work: &mut Work) {
+    /// Spawns a task for each claimed invoice, as far as the concurrency and the limit allow.
+    fn start_charges(&self, work: &mut RunWork) {
         while work.charges.len() < self.concurrency() && self.charges_left(work) > 0 {
             let Some((claimed, order)) = work.claimed.pop_front() else {
                 return;
@@ -444,13 +478,14 @@ impl Run {
         }
     }
 
-    /// `room`: how many invoices the run could take.
+    /// Queues the claimed invoices, and returns what the run does next. `wanted`: how many invoices
+    /// the run could take.
     async fn after_claim(
         &self,
-        claimed: Result<Claimed, Failure>,
-        room: usize,
-        work: &mut Work,
-    ) -> NextStep {
+        claimed: Result<ClaimedBatch, Failure>,
+        wanted: usize,
+        work: &mut RunWork,
+    ) -> RunAction {
         let claimed = match claimed {
             Ok(claimed) => claimed,
             Err(Failure::Rejected(rejection @ Rejection::ChargesNotAllowed)) => {
@@ -458,17 +493,17 @@ impl Run {
             }
             Err(Failure::Rejected(rejection)) => {
                 tracing::info!(%rejection, "claim refused");
-                return NextStep::Pause(FAILED_PAUSE);
+                return RunAction::Pause(FAILED_PAUSE);
             }
-            Err(failure) if is_denied(&failure) => return NextStep::End(Ending::denied(&failure)),
+            Err(failure) if is_denied(&failure) => return RunAction::End(Ending::denied(&failure)),
             Err(failure) => {
                 tracing::warn!(%failure, "no answer to a claim; trying again");
-                return NextStep::Pause(FAILED_PAUSE);
+                return RunAction::Pause(FAILED_PAUSE);
             }
         };
         let count = claimed.invoices.len();
         work.claimed.extend(claimed.invoices);
-        // An application may wait for these.
+        // Invoices with an order come first, because an application may be waiting for them.
         let claimed_now = work.claimed.make_contiguous();
         claimed_now.sort_by_key(|(_, order)| order.is_none());
         let idle = work.charges.is_empty() && work.claimed.is_empty();
@@ -483,29 +518,29 @@ impl Run {
                 // A lease may have ended since the claim. The next claim knows when that is due.
                 Ok(Some(Ending::Unfinished { .. })) if !seemed_unfinished => {
                     work.seemed_unfinished = true;
-                    return NextStep::Continue;
+                    return RunAction::Continue;
                 }
-                Ok(Some(ending)) => return NextStep::End(ending),
+                Ok(Some(ending)) => return RunAction::End(ending),
                 Ok(None) => {}
                 Err(failure) if is_denied(&failure) => {
-                    return NextStep::End(Ending::denied(&failure));
+                    return RunAction::End(Ending::denied(&failure));
                 }
                 Err(failure) => tracing::warn!(%failure, "cannot list the remaining invoices"),
             }
             self.log_wait(work);
         }
-        if count > 0 && count >= room {
-            return NextStep::Continue;
+        if count > 0 && count >= wanted {
+            return RunAction::Continue;
         }
         let pause = match count {
             0 => claimed.next_due_in.unwrap_or(IDLE_MAX),
             _ => IDLE_MIN,
         };
-        NextStep::Pause(pause.clamp(IDLE_MIN, IDLE_MAX))
+        RunAction::Pause(pause.clamp(IDLE_MIN, IDLE_MAX))
     }
 
-    /// Tells an operator who expects the run to end why it does not.
-    fn log_wait(&self, work: &mut Work) {
+    /// Logs why a run with `--until-empty` or `--limit` has not ended, once after each charge.
+    fn log_wait(&self, work: &mut RunWork) {
         let attempted = work.attempted;
         if work.wait_logged_after.replace(attempted) == Some(attempted) {
             return;
@@ -522,17 +557,18 @@ impl Run {
         }
     }
 
+    /// Counts the outcome of a charge, and returns what the run does next.
     fn after_charge(
         &self,
         finished: Result<FinishedCharge, JoinError>,
-        work: &mut Work,
-    ) -> NextStep {
+        work: &mut RunWork,
+    ) -> RunAction {
         let finished = match finished {
             Ok(finished) => finished,
             Err(error) => {
                 // A bug. The dropped guard releases the lease, and the attempt is in doubt.
                 tracing::error!(%error, "a charge panicked");
-                return NextStep::Pause(FAILED_PAUSE);
+                return RunAction::Pause(FAILED_PAUSE);
             }
         };
         if let Some(guard) = finished.set_aside {
@@ -544,7 +580,7 @@ impl Run {
         }
         let Some(outcome) = finished.outcome else {
             self.tally.count_unreadable();
-            return NextStep::Continue;
+            return RunAction::Continue;
         };
         self.tally.count(&outcome);
         let attempted = match &outcome {
@@ -575,30 +611,32 @@ impl Run {
             Outcome::Refused(
                 rejection @ (Rejection::ChargesNotAllowed | Rejection::ProviderPaused { .. }),
             ) => self.after_refusal(&rejection),
-            // This ends without a command: the nodes compare their clocks again.
+            // This refusal ends without an operator, when the nodes compare their clocks again.
             Outcome::Refused(rejection @ Rejection::ClocksDisagree { .. }) => {
                 tracing::warn!(%rejection, "the cluster refuses all charges");
-                NextStep::Pause(REFUSED_PAUSE)
+                RunAction::Pause(REFUSED_PAUSE)
             }
             Outcome::NotBegun(failure) if is_denied(&failure) => {
-                NextStep::End(Ending::denied(&failure))
+                RunAction::End(Ending::denied(&failure))
             }
-            Outcome::NotBegun(_) => NextStep::Pause(FAILED_PAUSE),
-            _ => NextStep::Continue,
+            Outcome::NotBegun(_) => RunAction::Pause(FAILED_PAUSE),
+            _ => RunAction::Continue,
         }
     }
 
-    /// The cluster or the provider refuses all charges until an operator acts.
-    fn after_refusal(&self, why: &impl Display) -> NextStep {
+    /// Returns what the run does when the cluster or the provider refuses all charges until an
+    /// operator acts. With `until_empty` it ends, and otherwise it pauses.
+    fn after_refusal(&self, why: &impl Display) -> RunAction {
         tracing::warn!(%why, "all charges are refused");
-        match self.options.until_empty {
-            true => NextStep::End(Ending::Refused(why.to_string())),
-            false => NextStep::Pause(REFUSED_PAUSE),
+        if self.options.until_empty {
+            RunAction::End(Ending::Refused(why.to_string()))
+        } else {
+            RunAction::Pause(REFUSED_PAUSE)
         }
     }
 
-    /// Returns how an idle run ends, or `None` if an invoice may still become due within `patience`.
-    /// `set_aside`: how many leases this worker has set aside.
+    /// Returns how an idle run ends, or `None` if an invoice may still become due within
+    /// `patience`. `set_aside`: how many leases this worker has set aside.
     async fn ending(
         &self,
         next_due_in: Option<Duration>,
@@ -637,7 +675,7 @@ impl Run {
         Ok(Some(Ending::Unfinished { in_doubt }))
     }
 
-    /// Whether an invoice with this status is work for a run.
+    /// Whether any invoice with this status is work for a run.
     async fn any_invoice(&self, status: v1::InvoiceStatus) -> Result<bool, Failure> {
         let mut request = v1::ListBalancesRequest::default();
         request.list.get_or_insert_default().set_status(status);
@@ -658,9 +696,9 @@ impl Run {
         Ok(false)
     }
 
-    /// Waits for the charges that have begun, at most for `grace`. The rest stays in doubt, and
-    /// another worker continues it.
-    async fn finish_charges(&self, work: &mut Work) {
+    /// Waits for the charges that have begun, at most for `grace`. Unfinished ones stay in doubt,
+    /// and another worker continues them.
+    async fn finish_charges(&self, work: &mut RunWork) {
         self.tally.enter(RunPhase::Ending);
         work.claimed.clear();
         let grace = self.clock().sleep(self.options.grace);

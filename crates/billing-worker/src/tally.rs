@@ -55,6 +55,7 @@ pub struct Totals {
 }
 
 impl Tally {
+    /// Counts the outcome of a charge, and notes what it shows about the provider account.
     pub fn count(&self, outcome: &Outcome) {
         match outcome {
             Outcome::NotHandled { why, key_refused } if *key_refused => {
@@ -66,7 +67,9 @@ impl Tally {
         let mut totals = self.totals.lock();
         let counter = match outcome {
             Outcome::Charged { earlier, .. } => {
-                totals.earlier += u64::from(*earlier);
+                if *earlier {
+                    totals.earlier += 1;
+                }
                 &mut totals.charged
             }
             Outcome::Declined { code, .. } => match refusal_kind(code.as_str(), true) {
@@ -103,6 +106,7 @@ impl Tally {
         *self.phase.lock()
     }
 
+    /// Records the phase that the run is in from now on.
     pub(crate) fn enter(&self, phase: RunPhase) {
         *self.phase.lock() = phase;
     }

@@ -37,18 +37,21 @@ pub struct Restore {
 }
 
 impl Restore {
-    /// None: there was no restore lately.
+    /// Searches the audit log backwards for the last restore. `None`: its newest records have none.
     pub async fn newest(client: &Client) -> anyhow::Result<Option<Restore>> {
         let oldest = record_from(client, 0)
             .await?
             .map_or(1, |record| record.index);
         let mut last = AuditAnchor::newest(client).await?.index;
         let oldest = oldest.max(last.saturating_sub(RESTORE_SEARCH_RECORDS));
-        let (mut found, mut has_client) = (None::<Restore>, false);
+        let mut found = None::<Restore>;
+        let mut has_client = false;
         while last >= oldest {
             let first = oldest.max(last.saturating_sub(RECORDS_PER_READ - 1));
-            let records = client.read_audit_log(first, last - first + 1);
-            let records: Vec<_> = records.try_collect().await?;
+            let records: Vec<_> = client
+                .read_audit_log(first, last - first + 1)
+                .try_collect()
+                .await?;
             ensure!(
                 records.len() as u64 == last - first + 1,
                 "audit records are missing after {first}"
@@ -79,7 +82,8 @@ impl Restore {
         Ok(found)
     }
 
-    /// No payment that the provider dates before this Unix second was in the lost log.
+    /// Returns the Unix second from which the ledger may lack payments. No payment that the
+    /// provider dates earlier was in the log that the restore has lost.
     pub fn lost_since_s(&self) -> u64 {
         self.backup_s
             .unsigned_abs()
@@ -87,12 +91,13 @@ impl Restore {
     }
 }
 
-/// The earliest Unix second at which a period may begin.
+/// Returns the earliest Unix second at which a period may begin. The cluster has dropped the audit
+/// records before it.
 pub async fn earliest_since(client: &Client) -> anyhow::Result<i64> {
-    let oldest = record_from(client, 0)
+    Ok(record_from(client, 0)
         .await?
-        .filter(|record| record.index > 1);
-    Ok(oldest.map_or(0, |record| second_of(&record) + 1))
+        .filter(|record| record.index > 1)
+        .map_or(0, |record| second_of(&record) + 1))
 }
 
 /// A record of the audit log. Its hash covers all records before it.
@@ -103,7 +108,7 @@ pub struct AuditAnchor {
 }
 
 impl AuditAnchor {
-    /// The newest record.
+    /// Reads the newest record.
     pub async fn newest(client: &Client) -> anyhow::Result<AuditAnchor> {
         let record = last_record_where(client, |_| true).await?;
         Ok(AuditAnchor {
@@ -132,7 +137,8 @@ pub struct RecordedPayment {
 pub struct RecordedPayments(Vec<RecordedPayment>);
 
 impl RecordedPayments {
-    /// Fails if the audit log no longer reaches back to the start of the period.
+    /// Reads the payments from the audit log. Fails if the log no longer reaches back to the start
+    /// of the period.
     pub async fn read(client: &Client, period: Period, steps: &Steps) -> anyhow::Result<Self> {
         let since = period.since.as_second();
         let first = last_record_where(client, |second| second < since - CLOCK_STEP_S_MAX).await?;
@@ -187,16 +193,18 @@ impl RecordedPayments {
         Ok(RecordedPayments(payments.collect()))
     }
 
+    /// Returns the payments that the ledger recorded within the period.
     pub fn in_period(&self) -> impl Iterator<Item = &RecordedPayment> {
         self.0.iter().filter(|payment| payment.in_period)
     }
 
+    /// Returns the payment with this reference, if it was recorded for this invoice.
     pub fn get(&self, reference: &str, invoice: &InvoiceId) -> Option<&RecordedPayment> {
         let found = self.first_from(reference, invoice.as_str());
         found.filter(|payment| payment.invoice == *invoice)
     }
 
-    /// The invoice in the charge's metadata, or else the first one that records the charge.
+    /// Returns the invoice in the charge's metadata, or else the first one that records the charge.
     pub fn invoice_of(&self, charge: &ProviderCharge) -> Option<InvoiceId> {
         let recording = |reference| Some(self.first_from(reference, "")?.invoice.clone());
         let named = charge.invoice.clone();
@@ -205,6 +213,7 @@ impl RecordedPayments {
             .or_else(|| recording(charge.id.as_str()))
     }
 
+    /// Returns the first payment with this reference whose invoice id is `invoice` or a later one.
     fn first_from(&self, reference: &str, invoice: &str) -> Option<&RecordedPayment> {
         let position = self.0.partition_point(|payment| {
             (payment.reference.as_str(), payment.invoice.as_str()) < (reference, invoice)
@@ -219,7 +228,7 @@ fn second_of(record: &v1::AuditRecord) -> i64 {
     record.wall_time.map_or(0, |time| time.seconds)
 }
 
-/// The oldest record with this index or a higher one.
+/// Reads the oldest record with this index or a higher one.
 async fn record_from(client: &Client, index: u64) -> anyhow::Result<Option<v1::AuditRecord>> {
     Ok(pin!(client.read_audit_log(index, 1)).try_next().await?)
 }

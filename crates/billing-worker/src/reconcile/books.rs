@@ -21,8 +21,8 @@ const DISPUTE_LASTS_S: u64 = 180 * DAY_S;
 /// Charges that are looked up concurrently.
 const LOOK_UPS_MAX: usize = 16;
 
-/// What the provider showed while the lists were read.
-pub struct Books {
+/// The provider's charges, refunds, disputes and unpaid objects, as it has listed them.
+pub struct ProviderLists {
     /// Each with the invoice to which it belongs. In order of that invoice, then of time.
     charges: Vec<(Option<InvoiceId>, NamedCharge)>,
     /// In order of charge.
@@ -31,7 +31,7 @@ pub struct Books {
     objects: Vec<OpenObject>,
 }
 
-impl Books {
+impl ProviderLists {
     /// Reads what was created in the period and its look-back, and the older charges of which money
     /// went back in that time. `to_the_present`: also reads all that is newer than the period.
     pub async fn read(
@@ -40,13 +40,15 @@ impl Books {
         to_the_present: bool,
         recorded: &RecordedPayments,
         steps: &Steps,
-    ) -> anyhow::Result<Books> {
+    ) -> anyhow::Result<ProviderLists> {
         let period = scope.period.seconds();
         let from = period.start.saturating_sub(scope.look_back_s);
         // The provider's clock may be ahead of ours.
         let present = client.env().clock.wall_ms() / 1_000 + DAY_S;
         let until = if to_the_present { present } else { period.end };
-        let (mut charges, mut returns, mut objects) = (Vec::new(), Vec::new(), Vec::new());
+        let mut charges = Vec::new();
+        let mut returns = Vec::new();
+        let mut objects = Vec::new();
 
         // Before the charges, so that an object that is paid meanwhile is in one of the two lists.
         steps.begin("reading the provider's unpaid objects", None);
@@ -87,7 +89,7 @@ impl Books {
             })
             .await?;
         }
-        let mut books = Books {
+        let mut books = ProviderLists {
             charges,
             returns,
             objects,
@@ -108,11 +110,14 @@ impl Books {
             older.remove(listed);
         }
         steps.begin("reading older charges", Some(older.len() as u64));
-        let found = stream::iter(older).map(|id| async {
-            steps.advance();
-            books.older_charge((client, gate), id, recorded).await
-        });
-        let found: Vec<_> = found.buffered(LOOK_UPS_MAX).try_collect().await?;
+        let found: Vec<_> = stream::iter(older)
+            .map(|id| async {
+                steps.advance();
+                books.older_charge((client, gate), id, recorded).await
+            })
+            .buffered(LOOK_UPS_MAX)
+            .try_collect()
+            .await?;
         for (charge, returns) in found.into_iter().flatten() {
             books.charges.push((charge.invoice.clone(), charge));
             books.returns.extend(returns);
@@ -132,7 +137,7 @@ impl Books {
     }
 
     fn sort(&mut self) {
-        let Books {
+        let ProviderLists {
             charges,
             returns,
             objects,
@@ -145,7 +150,8 @@ impl Books {
         objects.dedup_by(|a, b| a.id == b.id);
     }
 
-    /// A charge with all of its refunds and disputes. None: it belongs to no invoice.
+    /// Looks up a charge from before the lists, with all of its refunds and disputes. `None`: it
+    /// belongs to no invoice.
     async fn older_charge(
         &self,
         (client, gate): (&Client, &Gate),
@@ -176,29 +182,35 @@ impl Books {
         Ok(Some((named, returns)))
     }
 
-    /// With repeats.
+    /// Returns the invoice of each charge and unpaid object. An invoice may come several times.
     pub fn invoices(&self) -> impl Iterator<Item = &InvoiceId> {
-        let charged = self.charges.iter().flat_map(|(invoice, _)| invoice);
-        charged.chain(self.objects.iter().map(|object| &object.invoice))
+        self.charges
+            .iter()
+            .flat_map(|(invoice, _)| invoice)
+            .chain(self.objects.iter().map(|object| &object.invoice))
     }
 
-    /// The oldest first. None: the charges without an invoice.
+    /// Returns the charges of an invoice, the oldest first. For `None`, returns those without an
+    /// invoice.
     pub fn charges_of(&self, id: Option<&InvoiceId>) -> impl Iterator<Item = &NamedCharge> {
         let charges = equal_range(&self.charges, |(invoice, _)| invoice.as_ref().cmp(&id));
         charges.iter().map(|(_, charge)| charge)
     }
 
+    /// Returns the listed refunds and disputes of a charge.
     pub fn returns_of(&self, charge: &ProviderCharge) -> Vec<ProviderReturn> {
         let listed = equal_range(&self.returns, |returned| returned.charge.cmp(&charge.id));
         charge.own_returns(listed.to_vec())
     }
 
+    /// Returns the unpaid objects of an invoice.
     pub fn objects_of(&self, id: &InvoiceId) -> &[OpenObject] {
         equal_range(&self.objects, |object| object.invoice.cmp(id))
     }
 }
 
-/// The invoice to which a charge belongs. If it lists several, the gate chooses one of them.
+/// Returns the invoice to which a charge belongs. If the charge lists several, the gate chooses one
+/// of them.
 pub async fn invoice_of(
     (client, gate): (&Client, &Gate),
     charge: &mut NamedCharge,

@@ -1,15 +1,16 @@
 //! What the ledger and the provider know about one invoice, and the sums that follow from it. Does
 //! no I/O.
 
-use billing_client::v1::{self, EntryKind, InvoiceStatus, NextStepKind};
-use billing_core::{Currency, IdempotencyKey, InvoiceId, Money};
+use billing_core::{IdempotencyKey, InvoiceId, InvoiceStatus, Money};
+use billing_explain::facts::{EntryFacts, InvoiceFacts};
 use billing_gate::{
     ChargeState, OpenObject, PaidBy, ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
 };
 use billing_source::Row;
 use jiff::Timestamp;
 
-use super::next_step::NextStep;
+use super::ledger::ComparedInvoice;
+use super::next_step::OperatorStep;
 use super::report::{Finding, FindingKind, Payment, PaymentState};
 
 /// References in one finding. The finding's text has the full count.
@@ -17,12 +18,16 @@ const REFERENCES_MAX: usize = 20;
 
 /// What both sides know about one invoice.
 #[derive(Default)]
-pub struct Case {
+pub struct InvoiceCase {
     /// None: a charge that names no invoice.
     pub id: Option<InvoiceId>,
-    pub ledger: LedgerSide,
+    /// The default if the ledger does not know the id.
+    pub ledger: InvoiceFacts,
+    /// The ids under which the invoice's present and former customers may have paid. See
+    /// `Gate::payer_ids`.
+    pub payer_ids: Vec<String>,
     /// The oldest first.
-    pub charges: Vec<Charge>,
+    pub charges: Vec<ChargeWithReturns>,
     /// The recorded payments that are not among `charges`.
     pub unmatched: Vec<(String, Unmatched)>,
     /// The unpaid objects that this ledger may have created.
@@ -34,199 +39,25 @@ pub struct Case {
     pub booked: Vec<String>,
 }
 
-/// An invoice as the ledger has it. Empty if the ledger does not know it.
-#[derive(Clone, Default)]
-pub struct LedgerSide {
-    pub invoice: v1::GetInvoiceResponse,
-    /// None: the node is of a release without balances.
-    pub balance: Option<v1::Balance>,
-    /// The recorded object that can still be paid. Empty: none.
-    pub object: String,
-    /// A worker must cancel `object`.
-    pub closing_object: bool,
-    /// The ledger knows what the invoice's table counts.
-    pub has_source: bool,
-    /// Entries or a hold wait for the first statement of the debt.
-    pub awaits_debt: bool,
-    /// See `Gate::payer_ids`.
-    pub payer_ids: Vec<String>,
-    pub stop_reason: v1::StopReason,
-    pub next_step: Option<v1::NextStep>,
-    /// `next_step` in words, with the details that only the whole invoice has.
-    sentence: String,
-}
-
-impl From<v1::InvoiceBalance> for LedgerSide {
-    fn from(read: v1::InvoiceBalance) -> LedgerSide {
-        let stop_reason = read.stop_reason();
-        let sentence = match read.next_step {
-            Some(_) => billing_explain::advice_for(&read.clone().into()),
-            None => String::new(),
-        };
-        let mut invoice = read.invoice.unwrap_or_default();
-        // A node of the first release names only the first payment.
-        if invoice.charge_references.is_empty() && !invoice.charge_reference.is_empty() {
-            invoice
-                .charge_references
-                .push(invoice.charge_reference.clone());
-        }
-        let object = match &invoice.open_attempt {
-            Some(open) => open.provider_object.clone(),
-            None => read.provider_object,
-        };
-        LedgerSide {
-            payer_ids: Vec::new(),
-            invoice,
-            balance: read.balance,
-            object,
-            closing_object: read.closing_object,
-            has_source: !read.source.is_empty(),
-            awaits_debt: read.awaits_debt,
-            stop_reason,
-            next_step: read.next_step,
-            sentence,
-        }
-    }
-}
-
-impl LedgerSide {
-    pub fn status(&self) -> InvoiceStatus {
-        self.invoice.status()
-    }
-
-    /// Such as `PAID`.
-    pub fn status_name(&self) -> &'static str {
-        match self.status() {
-            InvoiceStatus::Unspecified => "nothing",
-            status => status.as_str_name().trim_start_matches("INVOICE_STATUS_"),
-        }
-    }
-
-    /// None: the invoice was never submitted.
-    pub fn bill(&self) -> Option<&v1::Invoice> {
-        let bill = self.invoice.invoice.as_ref();
-        bill.filter(|bill| bill.amount_minor > 0)
-    }
-
-    /// Whether the ledger asks for no more money.
-    pub fn is_closed(&self) -> bool {
-        use InvoiceStatus::{Cancelled, Paid, Review};
-        matches!(self.status(), Paid | Cancelled | Review) && self.invoice.open_attempt.is_none()
-    }
-
-    /// Whether only an operator starts another charge. The ledger would refuse a hold.
-    pub fn waits_for_operator(&self) -> bool {
-        self.status() == InvoiceStatus::Failed
-            || (self.status() == InvoiceStatus::Review && self.invoice.open_attempt.is_none())
-    }
-
-    /// Whether a worker may charge the invoice, now or once its debt is stated.
-    pub fn may_be_charged(&self) -> bool {
-        !self.is_closed() && !self.waits_for_operator()
-    }
-
-    /// A node without balances does not say which object an open invoice has.
-    pub fn shows_object(&self) -> bool {
-        self.balance.is_some() || self.bill().is_none() || self.is_closed()
-    }
-
-    pub fn advises_refund(&self) -> bool {
-        (self.next_step.iter()).any(|it| it.kind() == NextStepKind::Refund)
-    }
-
-    /// None: the invoice needs no decision, or the node is too old to name one.
-    pub fn advice(&self) -> Option<NextStep> {
-        let currency = self.bill().map(|bill| bill.currency.clone());
-        let (step, currency) = (self.next_step.clone()?, currency.unwrap_or_default());
-        Some(NextStep::Ledger { step, currency })
-    }
-
-    /// A sum in the invoice's currency. None: it is zero, or the debt is not stated.
-    pub fn money(&self, minor: u64) -> Option<Money> {
-        let currency = Currency::new(&self.bill()?.currency).ok()?;
-        (minor > 0).then(|| Money::new(minor, currency))
-    }
-
-    pub fn entries(&self) -> &[v1::Entry] {
-        self.balance
-            .as_ref()
-            .map_or(&[], |balance| &balance.entries)
-    }
-
-    pub fn entry(&self, id: &str) -> Option<&v1::Entry> {
-        self.entries().iter().find(|entry| entry.entry_id == id)
-    }
-
-    /// The id under which the ledger counts the charge: its own, or that of its object.
-    pub fn id_of(&self, charge: &ProviderCharge) -> Option<&str> {
-        let mut ids = self.invoice.charge_references.iter().map(String::as_str);
-        ids.find(|id| charge.has_reference(id))
-    }
-
-    pub fn counts(&self, charge: &ProviderCharge) -> bool {
-        self.id_of(charge).is_some()
-    }
-
-    pub fn has_struck(&self, charge: &ProviderCharge) -> bool {
-        !self.counts(charge) && names(&self.invoice.struck_references, charge)
-    }
-
-    /// A recorded payment less its recorded refunds and disputes.
-    fn kept_of(&self, payment: &str) -> u64 {
-        let entries = self.entries().iter();
-        let returns = entries.filter(|entry| entry.payment_id == payment && !entry.struck);
-        let returned = returns.map(|entry| entry.amount_minor.unsigned_abs());
-        self.amount_of(payment).saturating_sub(returned.sum())
-    }
-
-    /// The part of a payment that an operator has given to other invoices.
-    pub fn moved_from(&self, payment: &str) -> u64 {
-        let entry = self.entry(payment);
-        entry.map_or(0, |entry| entry.moved_minor.unsigned_abs())
-    }
-
-    /// Whether the entry is a part of another invoice's payment.
-    pub fn is_share(&self, id: &str) -> bool {
-        self.entry(id).is_some_and(|it| !it.split_from.is_empty())
-    }
-
-    /// The amount of a recorded payment. Without a balance that is the amount of the invoice.
-    pub fn amount_of(&self, payment: &str) -> u64 {
-        let amount = self.entry(payment).map(|entry| entry.amount_minor);
-        let amount = amount.or(self.bill().map(|bill| bill.amount_minor));
-        amount.unwrap_or(0).unsigned_abs()
-    }
-
-    pub fn is_transfer(&self, payment: &str) -> bool {
-        let entry = self.entry(payment);
-        entry.is_some_and(|entry| entry.kind() == EntryKind::Transfer)
-    }
-
-    fn owed(&self) -> u64 {
-        let owed = self.balance.as_ref().map(|balance| balance.owed_minor);
-        let owed = owed.or(self.bill().map(|bill| bill.amount_minor));
-        owed.unwrap_or(0).unsigned_abs()
-    }
-}
-
 /// A charge at the provider, with its refunds and disputes.
 #[derive(Clone)]
-pub struct Charge {
+pub struct ChargeWithReturns {
     pub charge: ProviderCharge,
     pub paid_by: PaidBy,
     pub returns: Vec<ProviderReturn>,
 }
 
-impl Charge {
-    /// The sum of its disputes in this state.
+impl ChargeWithReturns {
+    /// Returns the sum of the charge's disputes in this state.
     fn disputed(&self, state: ReturnState) -> u64 {
-        let returns = self.returns.iter();
-        returns
+        self.returns
+            .iter()
             .filter(|returned| returned.kind == ReturnKind::Dispute && returned.state == state)
             .fold(0, |sum, dispute| dispute.amount_minor.saturating_add(sum))
     }
 
-    /// What the merchant has, or may still get.
+    /// Returns what the merchant has of this charge, or may still get: its amount less refunds and
+    /// lost disputes.
     pub fn kept(&self) -> u64 {
         let ProviderCharge {
             amount_minor,
@@ -242,11 +73,13 @@ impl Charge {
         self.charge.state == ChargeState::Pending
     }
 
+    /// Returns an amount in the charge's currency.
     pub fn money(&self, amount_minor: u64) -> Money {
         Money::new(amount_minor, self.charge.currency)
     }
 
-    /// Whether its metadata has a key of this ledger for this invoice.
+    /// Whether the charge's metadata has an idempotency key of this ledger for the invoice that it
+    /// names.
     pub fn is_of_ledger(&self, ledger_id: &str) -> bool {
         let key = self.charge.idempotency_key.as_deref();
         key.and_then(|key| IdempotencyKey::parse(key).ok())
@@ -269,76 +102,88 @@ pub enum Unmatched {
 }
 
 impl Unmatched {
+    /// Whether the provider should show this payment for the invoice.
     fn is_missing(&self) -> bool {
         matches!(self, Unmatched::NotFound | Unmatched::OfInvoice(_))
     }
 }
 
-impl Case {
+impl InvoiceCase {
     /// Whether a charge succeeded that a worker is going to record without an operator.
     pub fn is_in_flight(&self) -> bool {
         matches!(
-            self.ledger.status(),
-            InvoiceStatus::Charging | InvoiceStatus::Waiting
-        ) && self.charges.iter().any(|Charge { charge, .. }| {
+            self.ledger.status,
+            Some(InvoiceStatus::Charging | InvoiceStatus::Waiting)
+        ) && self.charges.iter().any(|ChargeWithReturns { charge, .. }| {
             charge.state == ChargeState::Succeeded && self.is_of_open_attempt(charge)
         })
     }
 
+    /// Whether the invoice's open attempt has made this charge: by its object, or else by its
+    /// idempotency key.
     pub fn is_of_open_attempt(&self, charge: &ProviderCharge) -> bool {
-        let Some(open) = &self.ledger.invoice.open_attempt else {
+        let Some(open) = &self.ledger.open_attempt else {
             return false;
         };
         match &charge.object {
-            Some(object) => object.as_str() == open.provider_object,
+            Some(object) => open.object.as_ref() == Some(object),
             None => charge.idempotency_key.as_deref() == Some(&open.idempotency_key),
         }
     }
 
     /// Whether the ledger knows the attempt or the object that has made this charge.
     pub fn is_expected(&self, charge: &ProviderCharge) -> bool {
-        self.is_of_open_attempt(charge) || charge.has_reference(&self.ledger.object)
+        let object = self.ledger.recorded_object();
+        self.is_of_open_attempt(charge)
+            || object.is_some_and(|id| charge.has_reference(id.as_str()))
     }
 
     /// Whether a charge with this id has succeeded or is being processed.
     pub fn has_charge(&self, reference: &str) -> bool {
-        let mut charges = self.charges.iter();
-        charges.any(|known| known.charge.has_reference(reference))
+        self.charges
+            .iter()
+            .any(|known| known.charge.has_reference(reference))
     }
 
-    /// The refunds and lost disputes of a charge that the ledger lacks.
+    /// Returns the refunds and lost disputes of a charge that the ledger lacks, and has not struck.
     pub fn unrecorded_returns<'a>(
         &self,
-        known: &'a Charge,
+        known: &'a ChargeWithReturns,
     ) -> impl Iterator<Item = &'a ProviderReturn> {
         known.returns.iter().filter(|returned| {
-            let mut struck = self.ledger.invoice.struck_references.iter();
+            let mut struck = self.ledger.struck_payments.iter();
             returned.state == ReturnState::Final
                 && self.ledger.entry(returned.id.as_str()).is_none()
-                && !struck.any(|id| id == returned.id.as_str())
+                && !struck.any(|id| id.as_str() == returned.id.as_str())
         })
     }
 
-    /// The recorded refunds and disputes of a charge for which no money has gone back after all.
-    pub fn void_returns(&self, known: &Charge) -> impl Iterator<Item = &v1::Entry> {
-        self.ledger.entries().iter().filter(|entry| {
+    /// Returns the entries for refunds and disputes of a charge by which no money has gone back
+    /// after all: the refund has failed, or the merchant has won the dispute.
+    pub fn void_returns(&self, known: &ChargeWithReturns) -> impl Iterator<Item = &EntryFacts> {
+        self.ledger.entries.iter().filter(|entry| {
             let mut returns = known.returns.iter();
-            let is_void = match returns.find(|it| it.id.as_str() == entry.entry_id) {
+            let is_void = match returns.find(|returned| returned.id.as_str() == entry.id.as_str()) {
                 Some(returned) => returned.state == ReturnState::Void,
                 // A charge shows no trace of a failed refund or of a won dispute.
                 None => known.kept() == known.charge.amount_minor,
             };
-            is_void && !entry.struck && known.charge.has_reference(&entry.payment_id)
+            let is_of_charge = entry
+                .payment
+                .iter()
+                .any(|id| known.charge.has_reference(id.as_str()));
+            is_void && !entry.struck && is_of_charge
         })
     }
 
-    /// The payments in the invoice's currency, each with the part that remains for this invoice. Of
-    /// 130, a refund of 10 and a share of 50 for another invoice leave 70.
+    /// Returns the payments in the invoice's currency, each with the part that remains for this
+    /// invoice. For example, a refund of 10 and a share of 50 for another invoice leave 70 of 130.
     pub fn kept_payments(&self) -> Vec<(&str, u64)> {
-        let (ledger, mut payments) = (&self.ledger, Vec::new());
-        let currency = ledger.bill().map(|bill| bill.currency.as_str());
-        for known @ Charge { charge, .. } in &self.charges {
-            if Some(charge.currency.as_str()) == currency {
+        let ledger = &self.ledger;
+        let mut payments = Vec::new();
+        let currency = ledger.bill.as_ref().map(|bill| bill.currency);
+        for known @ ChargeWithReturns { charge, .. } in &self.charges {
+            if Some(charge.currency) == currency {
                 let moved = ledger.id_of(charge).map_or(0, |id| ledger.moved_from(id));
                 payments.push((charge.reference(), known.kept().saturating_sub(moved)));
             }
@@ -352,61 +197,70 @@ impl Case {
 
     /// Whether the ledger and the provider show the same money for each payment.
     pub fn has_equal_sides(&self) -> bool {
-        let is_equal = |known: &Charge| {
+        let is_equal = |known: &ChargeWithReturns| {
             let id = self.ledger.id_of(&known.charge);
             known.kept() == id.map_or(0, |id| self.ledger.kept_of(id))
         };
-        self.charges.iter().all(is_equal) && !self.unmatched.iter().any(|(_, it)| it.is_missing())
+        self.charges.iter().all(is_equal) && !self.unmatched.iter().any(|(_, why)| why.is_missing())
     }
 
-    /// The newest payment from outside, if the table lists it. A file has stated 80, we have charged
-    /// them, and the table lists 10 more: they may be a fee that only the shop knows.
+    /// Returns the newest payment from outside if it may be no overpayment, because the table lists
+    /// it. For example, a file has stated 80, we have charged them, and the table lists 10 more.
+    /// Those 10 may be a fee that only the shop knows.
     pub fn possible_fee(&self) -> Option<&str> {
         let ledger = &self.ledger;
-        let is_outside = |it: &&v1::Entry| {
-            matches!(it.kind(), EntryKind::Payment | EntryKind::Transfer) && !it.own && !it.struck
-        };
-        let id = &ledger.entries().iter().rfind(is_outside)?.entry_id;
-        let mut charges = self.charges.iter().map(|it| &it.charge);
-        let is_booked = self.booked.contains(id)
-            || charges.any(|it| it.has_reference(id) && names(&self.booked, it));
+        let id = ledger.receipts().rfind(|payment| !payment.own)?.id.as_str();
+        let mut charges = self.charges.iter().map(|known| &known.charge);
+        let is_booked = self.booked.iter().any(|booked| booked == id)
+            || charges.any(|charge| charge.has_reference(id) && names(&self.booked, charge));
         // A cancelled debt takes no correction.
-        let credited = ledger.balance.as_ref()?.credited_minor.unsigned_abs();
-        let is_whole = ledger.owed() + credited >= ledger.bill()?.amount_minor.unsigned_abs();
+        let credited = ledger.balance?.credited;
+        let is_whole = ledger.owed() + credited >= ledger.bill.as_ref()?.amount.get();
         (is_booked && is_whole && ledger.owed() > 0).then_some(id)
     }
 
-    /// What the customer has paid too much, once all debits have arrived. The provider's books give
-    /// an upper bound: 30 and 50 for a row of 50 look like 30 too much. The ledger knows whether the
-    /// row may have subtracted the 30, so its sum holds if it has all payments or asks about one.
+    /// Returns what the customer has paid too much, once all running debits have arrived.
+    ///
+    /// The provider's charges give only an upper bound. For example, 30 and 50 for a row of 50 look
+    /// like 30 too much, but the row may have had the 30 subtracted. The ledger knows that, so its
+    /// lower sum holds if it has all payments or asks an operator about one.
     pub fn excess(&self) -> Option<Money> {
-        let payments = self.kept_payments().into_iter();
-        let paid = payments.fold(0, |sum, (_, kept)| kept.saturating_add(sum));
+        let paid = self
+            .kept_payments()
+            .into_iter()
+            .fold(0, |sum, (_, kept)| kept.saturating_add(sum));
         let mut excess = paid.saturating_sub(self.ledger.owed());
         if let Some(balance) = &self.ledger.balance
-            && (self.has_equal_sides() || balance.entries.iter().any(|entry| entry.doubtful))
+            && (self.has_equal_sides() || self.ledger.entries.iter().any(|entry| entry.doubtful))
         {
-            excess = excess.min(balance.to_refund_minor.unsigned_abs());
+            excess = excess.min(balance.to_refund);
         }
         self.ledger.money(excess)
     }
 
-    /// As [`Finding::advise`]. The invoice's own step gets the words of `billingctl invoice get`.
-    pub fn advise(&self, finding: Finding, step: NextStep) -> Finding {
+    /// Adds the next step to a finding, as [`Finding::advise`] does. If it is the ledger's own
+    /// step, uses the more detailed words of `billingctl invoice get`.
+    pub fn advise(&self, finding: Finding, step: OperatorStep) -> Finding {
         let mut finding = finding.advise(step);
         if finding.next_step == self.ledger.advice() {
-            finding.advice = Some(self.ledger.sentence.clone());
+            let invoice = self.ledger.message().clone().into();
+            finding.advice = Some(billing_explain::advice_for(&invoice));
         }
         finding
     }
 
+    /// Returns a finding about this invoice, without a next step.
     pub fn finding(&self, kind: FindingKind, references: &[&str], detail: String) -> Finding {
-        let references = references.iter().take(REFERENCES_MAX);
-        let references = references.map(ToString::to_string).collect();
+        let references = references
+            .iter()
+            .take(REFERENCES_MAX)
+            .map(ToString::to_string)
+            .collect();
         Finding::new(kind, self.id.clone(), references, detail)
     }
 }
 
+/// Whether one of the references is the id of the charge or of its object.
 pub fn names(references: &[String], charge: &ProviderCharge) -> bool {
     references
         .iter()
@@ -414,8 +268,9 @@ pub fn names(references: &[String], charge: &ProviderCharge) -> bool {
 }
 
 impl Payment {
-    /// A payment that only the ledger knows. None: it counts in the totals of another invoice.
-    pub fn of_ledger(case: &Case, reference: &str, why: &Unmatched) -> Option<Payment> {
+    /// Returns the report's line for a payment that only the ledger knows. `None`: it counts in the
+    /// totals of another invoice.
+    pub fn of_ledger(case: &InvoiceCase, reference: &str, why: &Unmatched) -> Option<Payment> {
         let (state, paid) = match why {
             Unmatched::Share => return None,
             Unmatched::Elsewhere(how) => (PaymentState::Elsewhere, Some(how.clone())),
@@ -427,7 +282,8 @@ impl Payment {
         })
     }
 
-    pub fn of_charge(case: &Case, known: &Charge) -> anyhow::Result<Payment> {
+    /// Returns the report's line for a charge at the provider.
+    pub fn of_charge(case: &InvoiceCase, known: &ChargeWithReturns) -> anyhow::Result<Payment> {
         let charge = &known.charge;
         let (state, kept) = match (charge.state, known.disputed(ReturnState::Open)) {
             (ChargeState::Succeeded, _) => (PaymentState::Succeeded, known.kept()),
@@ -449,11 +305,11 @@ impl Payment {
         })
     }
 
-    fn new(case: &Case, reference: &str, state: PaymentState) -> Payment {
-        let bill = case.ledger.bill();
+    fn new(case: &InvoiceCase, reference: &str, state: PaymentState) -> Payment {
+        let bill = case.ledger.bill.as_ref();
         Payment {
             invoice_id: case.id.clone(),
-            customer_id: bill.map(|bill| bill.customer_id.clone()),
+            customer_id: bill.map(|bill| bill.customer.to_string()),
             invoice_status: bill.map(|_| case.ledger.status_name()),
             reference: reference.to_owned(),
             charge_id: None,
@@ -462,7 +318,7 @@ impl Payment {
             paid: None,
             amount_minor: case.ledger.amount_of(reference),
             returned_minor: 0,
-            currency: bill.and_then(|bill| Currency::new(&bill.currency).ok()),
+            currency: case.ledger.known_currency(),
             charged_in_period: false,
             recorded_in_period: false,
         }

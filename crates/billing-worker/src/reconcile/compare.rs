@@ -6,18 +6,20 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use billing_client::v1::{self, InvoiceStatus};
+
 use billing_client::{Client, Failure, Rejection};
-use billing_core::{InvoiceId, rule};
+use billing_core::{InvoiceId, InvoiceStatus, ProviderAccount, Reference, rule};
 use billing_env::MonoTime;
+use billing_explain::facts::InvoiceFacts;
 use billing_gate::{Gate, NamedCharge, OpenObject, ReturnKind};
 use billing_source::{RowState, Source};
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::audit::{RecordedPayments, Restore};
-use super::books::{Books, invoice_of};
-use super::case::{Case, Charge, LedgerSide, Unmatched, names};
-use super::judge::{Action, Judge};
+use super::books::{ProviderLists, invoice_of};
+use super::case::{ChargeWithReturns, InvoiceCase, Unmatched, names};
+use super::judge::{InvoiceJudge, RepairAction};
+use super::ledger::ComparedInvoice;
 use super::repair::Repairer;
 use super::report::{Compared, Finding, FindingKind, Payment, Scope, SumKind, account_name};
 use super::rows::submit_lost_failures;
@@ -29,7 +31,8 @@ const CONCURRENCY: usize = 64;
 const POLL_EVERY: Duration = Duration::from_millis(250);
 /// The comparison fails if an invoice changes during this many checks in a row.
 const CHECKS_MAX: u32 = 10;
-/// Rounds of repairs for one invoice: by the lists, by a fresh read, and for what happened meanwhile.
+/// Rounds of repairs for one invoice: by the lists, by a fresh read, and for what happened
+/// meanwhile.
 const REPAIR_ROUNDS: u32 = 3;
 /// The built-in profiles that share one list of charges.
 const STRIPE_PROFILES: [&str; 2] = ["stripe", "stripe-charges"];
@@ -70,7 +73,9 @@ impl Default for CompareOptions {
     }
 }
 
-/// Calls `compared` for each charge without an invoice, then for each invoice in order of its id.
+/// Compares the provider with the ledger, and repairs the ledger with `--fix`. Passes each result
+/// to `compared`: first those of the charges without an invoice, then those of the invoices in
+/// order of id.
 pub async fn compare(
     client: &Client,
     gate: &Gate,
@@ -80,37 +85,39 @@ pub async fn compare(
     steps: &Steps,
     mut compared: impl FnMut(Compared) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    let recorded = RecordedPayments::read(client, scope.period, steps).await;
-    let recorded = recorded.context("cannot read the audit log")?;
+    let recorded = RecordedPayments::read(client, scope.period, steps)
+        .await
+        .context("cannot read the audit log")?;
     let ledger = client
         .ledger(false)
         .await
         .context("cannot read the ledger")?;
-    let restore = match ledger.charges_allowed {
-        true => None,
-        false => Restore::newest(client).await?,
+    let restore = if ledger.charges_allowed {
+        None
+    } else {
+        Restore::newest(client).await?
     };
-    let judge = Judge {
+    let judge = InvoiceJudge {
         ledger,
         live: scope.live,
         lost_since: restore.as_ref().map(Restore::lost_since_s),
     };
     let to_the_present = judge.lost_since.is_some() && options.fix;
-    let books = Books::read((client, gate), scope, to_the_present, &recorded, steps).await?;
+    let books =
+        ProviderLists::read((client, gate), scope, to_the_present, &recorded, steps).await?;
 
     // The ledger knows these objects at any age.
     let to_close = client.objects_to_close(Some(&gate.provider_account()));
-    let to_close: Vec<InvoiceId> = match judge.has_balances() {
-        true => {
-            to_close
-                .try_filter_map(async |object| Ok(object.invoice_id.parse().ok()))
-                .try_collect()
-                .await?
-        }
-        false => Vec::new(),
+    let to_close: Vec<InvoiceId> = if judge.has_balances() {
+        to_close
+            .try_filter_map(async |object| Ok(object.invoice_id.parse().ok()))
+            .try_collect()
+            .await?
+    } else {
+        Vec::new()
     };
     let paid = recorded.in_period().map(|payment| &payment.invoice);
-    let invoices = BTreeSet::from_iter(books.invoices().chain(paid).chain(&to_close));
+    let invoices: BTreeSet<_> = books.invoices().chain(paid).chain(&to_close).collect();
 
     steps.begin("comparing invoices", Some(invoices.len() as u64));
     let comparison = Comparison {
@@ -127,14 +134,15 @@ pub async fn compare(
         other_account: OnceCell::new(),
     };
     for charge in comparison.listed_for(None) {
-        let case = Case {
+        let case = InvoiceCase {
             charges: vec![charge],
-            ..Case::default()
+            ..InvoiceCase::default()
         };
         compared(comparison.describe(&case)?)?;
     }
-    let results = stream::iter(invoices).map(|id| comparison.compare_invoice(id));
-    let mut results = results.buffered(CONCURRENCY);
+    let mut results = stream::iter(invoices)
+        .map(|id| comparison.compare_invoice(id))
+        .buffered(CONCURRENCY);
     while let Some(result) = results.try_next().await? {
         steps.advance();
         if let Some(result) = result {
@@ -163,6 +171,7 @@ pub async fn compare(
     Ok(())
 }
 
+/// All that the comparisons of the single invoices share.
 struct Comparison<'a> {
     client: &'a Client,
     gate: &'a Gate,
@@ -170,8 +179,8 @@ struct Comparison<'a> {
     scope: &'a Scope,
     options: &'a CompareOptions,
     recorded: &'a RecordedPayments,
-    books: &'a Books,
-    judge: &'a Judge,
+    books: &'a ProviderLists,
+    judge: &'a InvoiceJudge,
     listed_at: MonoTime,
     /// An invoice has an attempt through the compared account.
     account_used: Cell<bool>,
@@ -180,32 +189,39 @@ struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    fn listed_for(&self, id: Option<&InvoiceId>) -> impl Iterator<Item = Charge> {
-        self.books.charges_of(id).map(|named| Charge {
+    /// Returns the listed charges of an invoice. For `None`, returns those without an invoice.
+    fn listed_for(&self, id: Option<&InvoiceId>) -> impl Iterator<Item = ChargeWithReturns> {
+        self.books.charges_of(id).map(|named| ChargeWithReturns {
             charge: named.charge.clone(),
             paid_by: named.paid_by.clone(),
             returns: self.books.returns_of(named),
         })
     }
 
-    /// None: the invoice belongs to an earlier period, and the ledger has its outcome.
+    /// Compares one invoice, repairs it with `--fix`, and returns the result. `None`: the invoice
+    /// belongs to an earlier period, and the ledger has its outcome.
     async fn compare_invoice(&self, id: &InvoiceId) -> anyhow::Result<Option<Compared>> {
         let ledger = self.read_invoice(id).await?;
-        let mut terms = ledger.invoice.last_terms.iter();
-        if terms.any(|terms| self.is_our_account(terms)) {
+        if ledger
+            .last_account
+            .iter()
+            .any(|account| self.is_our_account(account))
+        {
             self.account_used.set(true);
         }
-        let (charges, objects) = (self.listed_for(Some(id)), self.books.objects_of(id));
+        let charges = self.listed_for(Some(id));
+        let objects = self.books.objects_of(id);
         let mut case = self
             .join(id, ledger, charges.collect(), objects.to_vec())
             .await?;
-        let is_relevant = |case: &Case| {
+        let is_relevant = |case: &InvoiceCase| {
             anyhow::Ok(self.describe(case)?.is_in_period() || self.judge.needs_attention(case))
         };
         if !is_relevant(&case)? {
             return Ok(None);
         }
-        let (mut fixed, mut is_fresh) = (Vec::new(), false);
+        let mut fixed = Vec::new();
+        let mut is_fresh = false;
         for _ in 0..REPAIR_ROUNDS {
             if self.options.fix && self.repair(id, &case, &mut is_fresh, &mut fixed).await? {
                 let ledger = self.read_invoice(id).await?;
@@ -214,10 +230,15 @@ impl Comparison<'_> {
             if is_fresh || self.agrees(&case) {
                 break;
             }
-            (case, is_fresh) = (self.check_again(id, &case).await?, true);
+            case = self.check_again(id, &case).await?;
+            is_fresh = true;
         }
-        let left = self.judge.repairs(&case).into_iter();
-        let left: Vec<_> = left.flat_map(|repair| repair.changes).collect();
+        let left: Vec<_> = self
+            .judge
+            .repairs(&case)
+            .into_iter()
+            .flat_map(|repair| repair.changes)
+            .collect();
         fixed.retain(|change| {
             let mut references = change.references.iter();
             let was_paid =
@@ -234,22 +255,25 @@ impl Comparison<'_> {
         }))
     }
 
-    /// Whether a second read can change nothing in the result.
-    fn agrees(&self, case: &Case) -> bool {
+    /// Whether both sides agree, so that a second read could change nothing in the result.
+    fn agrees(&self, case: &InvoiceCase) -> bool {
         let has_repairs = !self.judge.repairs(case).is_empty();
         let differs = case.is_in_flight() || !self.judge.findings(case).is_empty();
-        match case.ledger.bill() {
+        match case.ledger.bill {
             Some(_) => !(differs || (self.options.fix && has_repairs)),
             None => !has_repairs,
         }
     }
 
-    /// Returns whether it has tried anything, and adds that to `tried`. `is_fresh`: the provider's
-    /// side was read just now. Without that, only records what no worker is busy with.
+    /// Makes the case's repairs, adds their changes to `tried`, and returns whether it has tried
+    /// anything.
+    ///
+    /// `is_fresh`: the provider's side was read just now. Without that, it only records payments,
+    /// and only if no worker is busy with the invoice. Each repair sets `is_fresh` to false.
     async fn repair(
         &self,
         id: &InvoiceId,
-        case: &Case,
+        case: &InvoiceCase,
         is_fresh: &mut bool,
         tried: &mut Vec<Finding>,
     ) -> anyhow::Result<bool> {
@@ -267,17 +291,18 @@ impl Comparison<'_> {
             id,
             case,
         };
-        let invoice = &case.ledger.invoice;
-        let is_idle = invoice.lease.is_none() && invoice.open_attempt.is_none();
+        let is_idle = !case.ledger.is_leased && case.ledger.open_attempt.is_none();
         let mut repairs = judge.repairs(case);
-        let is_record = |action: &Action<'_>| matches!(action, Action::Record(_));
+        let is_record = |action: &RepairAction<'_>| matches!(action, RepairAction::Record(_));
         if !*is_fresh {
             repairs.retain(|repair| is_idle && is_record(&repair.action));
         }
-        let row_may_state_debt = case.ledger.awaits_debt && case.row.is_some();
+        let row_may_state_debt = case.ledger.awaits_debt() && case.row.is_some();
         let has_tried = !repairs.is_empty() || row_may_state_debt;
-        let mut changes = repairs.iter().flat_map(|repair| &repair.changes);
-        let has_new_payment = changes.any(|change| change.kind == FindingKind::NotPaid);
+        let has_new_payment = repairs
+            .iter()
+            .flat_map(|repair| &repair.changes)
+            .any(|change| change.kind == FindingKind::NotPaid);
         for repair in repairs {
             repairer.apply(&repair.action).await?;
             *is_fresh = false;
@@ -293,13 +318,18 @@ impl Comparison<'_> {
         Ok(has_tried)
     }
 
-    /// Reads the provider between two equal reads of the invoice, so both sides are of one moment.
-    async fn check_again(&self, id: &InvoiceId, known: &Case) -> anyhow::Result<Case> {
+    /// Returns the case as it is now. Reads the provider between two equal reads of the invoice, so
+    /// that both sides are of one moment. Before that, waits up to `--wait` for a worker to finish.
+    async fn check_again(
+        &self,
+        id: &InvoiceId,
+        known: &InvoiceCase,
+    ) -> anyhow::Result<InvoiceCase> {
         let clock = &self.client.env().clock;
         let mut ledger = self.read_invoice(id).await?;
         while (matches!(
-            ledger.status(),
-            InvoiceStatus::Charging | InvoiceStatus::InDoubt
+            ledger.status,
+            Some(InvoiceStatus::Charging | InvoiceStatus::InDoubt)
         ) || (ledger.closing_object && !self.options.fix))
             && clock.monotonic().since(self.listed_at) < self.options.wait
         {
@@ -307,7 +337,8 @@ impl Comparison<'_> {
             ledger = self.read_invoice(id).await?;
         }
         for _ in 0..CHECKS_MAX {
-            let (mut charges, mut objects) = (Vec::<Charge>::new(), Vec::new());
+            let mut charges = Vec::<ChargeWithReturns>::new();
+            let mut objects = Vec::new();
             let mut payments: Vec<_> = known.charges.iter().map(|known| &known.charge.id).collect();
             for object in &known.objects {
                 objects.extend(self.gate.find_open_object(&object.id).await?);
@@ -326,10 +357,12 @@ impl Comparison<'_> {
             let case = self.join(id, ledger, charges, objects).await?;
             ledger = self.read_invoice(id).await?;
             let before = &case.ledger;
-            if ledger.status() == before.status()
-                && ledger.invoice.charge_references == before.invoice.charge_references
-                && ledger.invoice.attempts == before.invoice.attempts
-                && (&ledger.balance, &ledger.object) == (&before.balance, &before.object)
+            if ledger.status == before.status
+                && ledger.payments == before.payments
+                && ledger.attempts == before.attempts
+                && ledger.balance == before.balance
+                && ledger.entries == before.entries
+                && ledger.recorded_object() == before.recorded_object()
             {
                 return Ok(case);
             }
@@ -337,42 +370,45 @@ impl Comparison<'_> {
         bail!("invoice {id} keeps changing: try again")
     }
 
-    async fn with_returns(&self, mut named: NamedCharge) -> anyhow::Result<Charge> {
+    /// Reads the refunds and disputes of a charge from the provider.
+    async fn with_returns(&self, mut named: NamedCharge) -> anyhow::Result<ChargeWithReturns> {
         named.choose_invoice(self.client).await?;
-        let (charge, paid_by) = (named.charge, named.paid_by);
+        let charge = named.charge;
+        let paid_by = named.paid_by;
         let returns = self.gate.returns_of(&charge).await?;
-        Ok(Charge {
+        Ok(ChargeWithReturns {
             charge,
             paid_by,
             returns,
         })
     }
 
-    async fn read_invoice(&self, id: &InvoiceId) -> anyhow::Result<LedgerSide> {
+    /// Reads the invoice. Returns the default for an id that the ledger does not know or accept.
+    async fn read_invoice(&self, id: &InvoiceId) -> anyhow::Result<InvoiceFacts> {
         if !self.judge.accepts_id(id) {
-            return Ok(LedgerSide::default());
+            return Ok(InvoiceFacts::default());
         }
         match self.client.get_balance(id.as_str(), false).await {
-            Err(Failure::Rejected(Rejection::NotFound { .. })) => Ok(LedgerSide::default()),
-            read => {
-                let read = read.with_context(|| format!("cannot read invoice {id}"))?;
-                let payer_ids = self.gate.payer_ids(&read);
-                let mut ledger = LedgerSide::from(read);
-                ledger.payer_ids = payer_ids;
-                Ok(ledger)
-            }
+            Err(Failure::Rejected(Rejection::NotFound { .. })) => Ok(InvoiceFacts::default()),
+            read => Ok(read
+                .with_context(|| format!("cannot read invoice {id}"))?
+                .into()),
         }
     }
 
-    /// Asks the provider for each recorded payment that is not among `charges`, however old it is.
+    /// Builds the case from an invoice and its charges. Asks the provider for each recorded payment
+    /// that is not among `charges`, however old it is, and reads from the database what the case
+    /// needs.
     async fn join(
         &self,
         id: &InvoiceId,
-        mut ledger: LedgerSide,
-        mut charges: Vec<Charge>,
+        ledger: InvoiceFacts,
+        mut charges: Vec<ChargeWithReturns>,
         objects: Vec<OpenObject>,
-    ) -> anyhow::Result<Case> {
-        let is_unknown = ledger.bill().is_none();
+    ) -> anyhow::Result<InvoiceCase> {
+        let is_unknown = ledger.bill.is_none();
+        let has_source = ledger.source.is_some();
+        let mut payer_ids = self.gate.payer_ids(ledger.message());
         let mut row = None;
         if let Some(source) = self.source.filter(|_| is_unknown && !charges.is_empty()) {
             row = source.rows(&[id.as_str()]).await?.pop();
@@ -380,24 +416,24 @@ impl Comparison<'_> {
         // Only the row may have the provider's id of the customer.
         let has_other_payer = charges
             .iter()
-            .any(|it| !it.paid_by.is_among(&ledger.payer_ids));
-        if let Some(source) = self.source.filter(|_| ledger.has_source && has_other_payer)
+            .any(|known| !known.paid_by.is_among(&payer_ids));
+        if let Some(source) = self.source.filter(|_| has_source && has_other_payer)
             && let Some(row) = source.rows(&[id.as_str()]).await?.pop()
             && row
                 .debt
                 .iter()
-                .all(|debt| ledger.payer_ids.contains(&debt.customer.to_string()))
+                .all(|debt| payer_ids.contains(&debt.customer.to_string()))
         {
-            ledger.payer_ids.extend(row.provider_customer);
+            payer_ids.extend(row.provider_customer);
         }
-        let is_share = |it: &Charge| {
+        let is_share = |known: &ChargeWithReturns| {
             ledger
-                .id_of(&it.charge)
+                .id_of(&known.charge)
                 .is_some_and(|id| ledger.is_share(id))
         };
         charges.retain(|known| !is_share(known));
         let mut unmatched = Vec::new();
-        for reference in &ledger.invoice.charge_references {
+        for reference in ledger.payments.iter().map(Reference::as_str) {
             if charges
                 .iter()
                 .any(|known| known.charge.has_reference(reference))
@@ -421,20 +457,21 @@ impl Comparison<'_> {
             } else {
                 Unmatched::NotFound
             };
-            unmatched.push((reference.clone(), why));
+            unmatched.push((reference.to_owned(), why));
         }
         charges.sort_by_key(|known| known.charge.created);
 
         let mut booked = None;
         if let Some(source) = self
             .source
-            .filter(|_| ledger.advises_refund() && !ledger.has_source)
+            .filter(|_| ledger.advises_refund() && !has_source)
         {
             booked = source.counted_payments(id.as_str()).await?;
         }
-        let mut case = Case {
+        let mut case = InvoiceCase {
             id: Some(id.clone()),
             ledger,
+            payer_ids,
             charges,
             unmatched,
             objects,
@@ -445,41 +482,54 @@ impl Comparison<'_> {
         Ok(case)
     }
 
-    /// A deposit that the database has subtracted is no payment of the ledger's invoice: 30 were
-    /// paid, the row asked for 50, and we charged 50. A payment since our charge is no deposit.
-    async fn remove_deposits(&self, id: &InvoiceId, case: &mut Case) -> anyhow::Result<()> {
-        let (ledger, charges) = (&case.ledger, &mut case.charges);
+    /// Removes the charges that are deposits: the database has subtracted them before it stated the
+    /// debt, so they are no payments of the ledger's invoice.
+    ///
+    /// For example, 30 were paid, the row asked for 50, and we charged 50. A payment since our
+    /// charge is no deposit.
+    async fn remove_deposits(&self, id: &InvoiceId, case: &mut InvoiceCase) -> anyhow::Result<()> {
+        let ledger = &case.ledger;
+        let charges = &mut case.charges;
         // No worker submits an open row that the lost log has called paid.
         let is_lost = self.judge.lost_since.is_some()
-            && (case.row.iter()).any(|row| row.owed && row.state == RowState::Paid);
+            && case
+                .row
+                .iter()
+                .any(|row| row.owed && row.state == RowState::Paid);
         // A ledger that knows the table can record a deposit, and then says whether our charge
         // counted it. An awaited debt gets it too: 80 on the shop's page may have paid the row
         // beside our 80.
-        let ours = charges.iter().filter(|it| self.judge.is_ours(it));
-        let last_charged = ours.map(|it| it.charge.created).max();
-        let is_unknown = ledger.bill().is_none();
-        let is_awaited = ledger.awaits_debt
+        let last_charged = charges
+            .iter()
+            .filter(|known| self.judge.is_ours(known))
+            .map(|known| known.charge.created)
+            .max();
+        let is_unknown = ledger.bill.is_none();
+        let is_awaited = ledger.awaits_debt()
             || (is_unknown && last_charged.is_some() && self.judge.can_await_debts());
-        let is_recordable = self.options.fix && (ledger.has_source || is_awaited || is_lost);
-        let may_be_deposit = |Charge { charge, .. }: &Charge| {
+        let is_recordable = self.options.fix && (ledger.source.is_some() || is_awaited || is_lost);
+        let may_be_deposit = |ChargeWithReturns { charge, .. }: &ChargeWithReturns| {
             charge.idempotency_key.is_none()
                 && !ledger.counts(charge)
                 && !is_recordable
                 && last_charged.is_none_or(|charged| charge.created < charged)
         };
         if let Some(source) = self.source.filter(|_| charges.iter().any(may_be_deposit)) {
-            let counted = source.counted_payments(id.as_str()).await?;
-            let counted = counted.unwrap_or_default();
+            let counted = source
+                .counted_payments(id.as_str())
+                .await?
+                .unwrap_or_default();
             charges.retain(|known| !(may_be_deposit(known) && names(&counted, &known.charge)));
         }
         Ok(())
     }
 
-    /// How the customer paid. None: the provider must know this payment.
+    /// Returns how the customer paid, if it was by hand or through another account. `None`: the
+    /// compared account must show this payment.
     fn paid_elsewhere(
         &self,
         id: &InvoiceId,
-        ledger: &LedgerSide,
+        ledger: &InvoiceFacts,
         reference: &str,
     ) -> Option<String> {
         // None: recorded before the period.
@@ -489,13 +539,13 @@ impl Comparison<'_> {
             .map(|payment| payment.by_hand)
             .or(ledger.is_transfer(reference).then_some(true));
         let other_account = ledger
-            .invoice
-            .last_terms
+            .last_account
             .as_ref()
-            .filter(|terms| !self.is_our_account(terms));
+            .filter(|account| !self.is_our_account(account));
         match (by_hand, other_account) {
-            (Some(false) | None, Some(terms)) => {
-                let account = account_name(&terms.provider, &terms.account, terms.live);
+            (Some(false) | None, Some(other)) => {
+                let account =
+                    account_name(other.provider.as_str(), other.account.as_str(), other.live);
                 self.other_account.get_or_init(|| account.clone());
                 Some(format!("through {account}"))
             }
@@ -506,14 +556,16 @@ impl Comparison<'_> {
         }
     }
 
-    /// Ignores the mode, so a payment in the other mode is reported as missing.
-    fn is_our_account(&self, terms: &v1::ChargeTerms) -> bool {
-        let names = [terms.provider.as_str(), self.scope.provider.as_str()];
+    /// Whether this is the compared account. Ignores test and live mode, so a payment in the other
+    /// mode is reported as missing.
+    fn is_our_account(&self, used: &ProviderAccount) -> bool {
+        let names = [used.provider.as_str(), self.scope.provider.as_str()];
         let both_stripe = names.iter().all(|name| STRIPE_PROFILES.contains(name));
-        terms.account == self.scope.account && (names[0] == names[1] || both_stripe)
+        used.account.as_str() == self.scope.account && (names[0] == names[1] || both_stripe)
     }
 
-    fn describe(&self, case: &Case) -> anyhow::Result<Compared> {
+    /// Returns the payments, sums and findings of a case for the report.
+    fn describe(&self, case: &InvoiceCase) -> anyhow::Result<Compared> {
         let recorded_in_period = |reference: &str| {
             let payment = case
                 .id
@@ -521,7 +573,8 @@ impl Comparison<'_> {
                 .and_then(|id| self.recorded.get(reference, id));
             payment.is_some_and(|payment| payment.in_period)
         };
-        let (mut payments, mut sums) = (Vec::new(), Vec::new());
+        let mut payments = Vec::new();
+        let mut sums = Vec::new();
         let seconds = self.scope.period.seconds();
         for known in &case.charges {
             let charge = &known.charge;

@@ -5,27 +5,29 @@ mod repairs;
 #[cfg(test)]
 mod tests;
 
-use billing_client::v1::{self, InvoiceStatus, NextStepKind};
+use billing_client::v1;
 use billing_core::release::{BALANCES, DEBTS};
-use billing_core::{InvoiceId, ObjectId};
+use billing_core::{InvoiceId, InvoiceStatus, ObjectId, Reference};
 use billing_gate::{ChargeState, ReturnKind};
 
-pub use self::repairs::{Action, HOLD_FOR, HOLD_REASON};
-use super::case::{Case, Charge, Unmatched};
-use super::next_step::NextStep;
+pub use self::repairs::{HOLD_FOR, HOLD_REASON, RepairAction};
+use super::case::{ChargeWithReturns, InvoiceCase, Unmatched};
+use super::ledger::ComparedInvoice;
+use super::next_step::OperatorStep;
 use super::report::{Finding, FindingKind};
 
-/// The facts that all invoices of a comparison share.
+/// Derives the findings and repairs of each [`InvoiceCase`]. Its fields are the facts that all
+/// invoices of a comparison share.
 #[derive(Default)]
-pub struct Judge {
+pub struct InvoiceJudge {
     pub ledger: v1::GetLedgerResponse,
-    /// The provider's books are about real money.
+    /// The provider account has real money.
     pub live: bool,
     /// Set between a restore and the first charges: the Unix second from which the log is lost.
     pub lost_since: Option<u64>,
 }
 
-impl Judge {
+impl InvoiceJudge {
     /// Whether the ledger records part payments and refunds. False until every node is upgraded.
     pub fn has_balances(&self) -> bool {
         self.ledger.release >= BALANCES
@@ -36,21 +38,22 @@ impl Judge {
         self.ledger.release >= DEBTS
     }
 
-    /// Older nodes refuse an id such as `RE 17`, which a shop may have put into its metadata.
+    /// Whether the cluster's release can read this id. Older nodes refuse an id such as `RE 17`,
+    /// which a shop may have put into its metadata.
     pub fn accepts_id(&self, id: &InvoiceId) -> bool {
         id.min_release() <= self.ledger.release.max(1)
     }
 
     /// Whether this ledger has made the charge, before or after a restore.
-    pub fn is_ours(&self, known: &Charge) -> bool {
+    pub fn is_ours(&self, known: &ChargeWithReturns) -> bool {
         known.is_of_ledger(&self.ledger.ledger_id)
     }
 
-    /// All differences, each with its next step.
-    pub fn findings(&self, case: &Case) -> Vec<Finding> {
+    /// Returns all differences between the ledger and the provider, each with its next step.
+    pub fn findings(&self, case: &InvoiceCase) -> Vec<Finding> {
         let twice = paid_twice(case);
         let is_paid_twice = twice.is_some();
-        let mut about_sums = Vec::from_iter(twice);
+        let mut about_sums: Vec<_> = twice.into_iter().collect();
         for known in &case.charges {
             about_sums.extend(returns_differ(case, known));
             about_sums.extend(payment_differs(case, known, is_paid_twice));
@@ -63,15 +66,17 @@ impl Judge {
             .collect()
     }
 
-    /// An awaited debt or a gap. Neither is a difference, and no worker charges either.
-    pub fn notice(&self, case: &Case) -> Option<Finding> {
+    /// Returns a notice if the ledger awaits the invoice's debt, or if the invoice has a gap: a
+    /// part of the debt that no entry covers since a restore. Neither is a difference, and no
+    /// worker charges either.
+    pub fn notice(&self, case: &InvoiceCase) -> Option<Finding> {
         let ledger = &case.ledger;
-        let payments = Vec::from_iter(ledger.invoice.charge_references.iter().map(String::as_str));
-        let notice = if ledger.awaits_debt {
+        let payments: Vec<_> = ledger.payments.iter().map(Reference::as_str).collect();
+        let notice = if ledger.awaits_debt() {
             let detail = "no call, row or file has stated what is owed".to_owned();
             case.finding(FindingKind::AwaitsDebt, &payments, detail)
         } else {
-            let gap = ledger.money(ledger.balance.as_ref()?.gap_minor.unsigned_abs())?;
+            let gap = ledger.money(ledger.balance?.gap)?;
             let detail = format!("billingd took all that was due, but no entry covers {gap}");
             case.finding(FindingKind::Gap, &payments, detail).about(gap)
         };
@@ -79,16 +84,20 @@ impl Judge {
     }
 
     /// Whether a worker could charge the invoice although this ledger has charged it before.
-    pub fn would_charge_again(&self, case: &Case) -> bool {
-        let is_open = case.ledger.bill().is_some() && !case.ledger.is_closed();
-        is_open && (self.lost_payments(case)).any(|it| !it.is_pending() && it.kept() > 0)
+    pub fn would_charge_again(&self, case: &InvoiceCase) -> bool {
+        let is_open = case.ledger.bill.is_some() && !case.ledger.is_closed();
+        is_open
+            && self
+                .lost_payments(case)
+                .any(|known| !known.is_pending() && known.kept() > 0)
     }
 
     /// Whether to report an invoice of an earlier period. A payment can succeed or go back after
     /// its period was compared.
-    pub fn needs_attention(&self, case: &Case) -> bool {
-        let concerns_us = |known: &&Charge| case.ledger.bill().is_some() || self.is_ours(known);
-        let lacks_outcome = |known: &Charge| match known.charge.state {
+    pub fn needs_attention(&self, case: &InvoiceCase) -> bool {
+        let concerns_us =
+            |known: &&ChargeWithReturns| case.ledger.bill.is_some() || self.is_ours(known);
+        let lacks_outcome = |known: &ChargeWithReturns| match known.charge.state {
             ChargeState::Succeeded => !case.ledger.counts(&known.charge),
             ChargeState::DisputeOpen => true,
             ChargeState::Pending | ChargeState::Refunded | ChargeState::Disputed => false,
@@ -98,93 +107,107 @@ impl Judge {
             || self.notice(case).is_some()
     }
 
-    /// The charges with this ledger's key of which it has no record.
-    fn lost_payments<'a>(&self, case: &'a Case) -> impl Iterator<Item = &'a Charge> {
+    /// Returns the charges with this ledger's idempotency key of which the ledger has no record.
+    fn lost_payments<'a>(
+        &self,
+        case: &'a InvoiceCase,
+    ) -> impl Iterator<Item = &'a ChargeWithReturns> {
         case.charges.iter().filter(move |known| {
-            let (charge, ledger) = (&known.charge, &case.ledger);
+            let charge = &known.charge;
+            let ledger = &case.ledger;
             let is_recorded = ledger.counts(charge) || ledger.has_struck(charge);
             self.is_ours(known) && !is_recorded && !case.is_expected(charge)
         })
     }
 
-    /// The ledger advises only when it has all facts. With two payments of 80 for a debt of 80, a
-    /// refund is wrong if one of them can still fail, has gone back, or pays another invoice.
-    fn step_about_sums(&self, case: &Case) -> NextStep {
+    /// Returns the next step for all findings about the invoice's sums.
+    ///
+    /// The ledger's own advice comes last, and holds only if the ledger has all facts. For example,
+    /// with two payments of 80 for a debt of 80, a refund is wrong if one of them can still fail,
+    /// has gone back, or pays another invoice.
+    fn step_about_sums(&self, case: &InvoiceCase) -> OperatorStep {
         let ledger = &case.ledger;
         if !self.payments_to_record(case).is_empty() {
-            return NextStep::Fix;
+            return OperatorStep::Fix;
         }
         if let Some(entry) = case
             .charges
             .iter()
-            .find_map(|it| case.void_returns(it).next())
+            .find_map(|known| case.void_returns(known).next())
         {
-            let entry_id = entry.entry_id.clone();
-            return NextStep::Strike { entry_id };
+            let entry_id = entry.id.to_string();
+            return OperatorStep::Strike { entry_id };
         }
         if self.would_charge_again(case) {
             // `--fix` cannot record our payment: the lost log has changed the customer.
-            return NextStep::RepeatCorrection;
+            return OperatorStep::RepeatCorrection;
         }
-        let is_undecided =
-            |it: &Charge| it.is_pending() || it.charge.state == ChargeState::DisputeOpen;
+        let is_undecided = |known: &ChargeWithReturns| {
+            known.is_pending() || known.charge.state == ChargeState::DisputeOpen
+        };
         if case.charges.iter().any(is_undecided) {
-            return NextStep::Wait;
+            return OperatorStep::Wait;
         }
-        let is_unrecorded = |it: &&Charge| it.kept() > 0 && !ledger.counts(&it.charge);
+        let is_unrecorded =
+            |known: &&ChargeWithReturns| known.kept() > 0 && !ledger.counts(&known.charge);
         if let Some(known) = case.charges.iter().find(is_unrecorded) {
             let payment = known.charge.reference().to_owned();
-            return NextStep::IdentifyPayment { payment };
+            return OperatorStep::IdentifyPayment { payment };
         }
         if ledger.advises_refund() && self.lost_since.is_some() {
-            // The customer has paid 85 and the backup says 80. The lost log may have added a fee.
-            return NextStep::RepeatCorrection;
+            // After a restore, an overpayment may be a lost correction. For example, the customer
+            // has paid 85 and the backup says 80. The lost log may have added a fee.
+            return OperatorStep::RepeatCorrection;
         }
         if !case.has_equal_sides() {
-            return NextStep::Explain;
+            return OperatorStep::Explain;
         }
         match case.possible_fee() {
-            Some(payment) => NextStep::CheckDebt {
+            Some(payment) => OperatorStep::CheckDebt {
                 payment: payment.to_owned(),
             },
-            None => ledger.advice().unwrap_or(NextStep::Explain),
+            None => ledger.advice().unwrap_or(OperatorStep::Explain),
         }
     }
 
-    /// The objects through which a customer could pay what the ledger does not ask for.
-    fn payable_objects(&self, case: &Case) -> Vec<Finding> {
+    /// Returns a finding for each object through which a customer could pay what the ledger does
+    /// not ask for.
+    fn payable_objects(&self, case: &InvoiceCase) -> Vec<Finding> {
         let finding = |object: &str, what: &str| {
             let status = case.ledger.status_name();
             let detail = format!("the ledger says {status}, but {what} can still be paid");
-            (case.finding(FindingKind::Payable, &[object], detail)).advise(NextStep::Fix)
+            case.finding(FindingKind::Payable, &[object], detail)
+                .advise(OperatorStep::Fix)
         };
         let outdated = self
             .outdated_object(case)
             .map(|id| finding(id, "its object"));
-        let strays = (self.stray_objects(case))
+        let strays = self
+            .stray_objects(case)
             .filter(|id| !self.was_never_confirmed(case, id))
             .map(|id| finding(id.as_str(), "an object that it has not recorded"));
         outdated.into_iter().chain(strays).collect()
     }
 
-    /// Whether the object is left over from an attempt that the ledger knows, as after a lost reply.
-    /// A gate confirms only the recorded one, so no customer has seen it.
-    fn was_never_confirmed(&self, case: &Case, object: &ObjectId) -> bool {
-        let invoice = &case.ledger.invoice;
+    /// Whether the object is left over from an attempt that the ledger knows, as after a lost
+    /// reply. A gate confirms only the recorded one, so no customer has seen it.
+    fn was_never_confirmed(&self, case: &InvoiceCase, object: &ObjectId) -> bool {
+        let invoice = &case.ledger;
         let open = case.objects.iter().find(|open| open.id == *object);
         let key = open.and_then(|open| open.key.as_ref());
         self.ledger.charges_allowed
-            && invoice.last_terms.is_some()
+            && invoice.last_account.is_some()
             && key.is_some_and(|key| key.number.get() <= invoice.attempts)
     }
 
-    /// A running debit of the lost log, beside which a worker or an operator could charge again.
-    fn unguarded_debit(&self, case: &Case) -> Option<Finding> {
+    /// Returns a finding if a debit is running whose attempt a restore has lost, and a worker or an
+    /// operator could charge the invoice beside it.
+    fn unguarded_debit(&self, case: &InvoiceCase) -> Option<Finding> {
         let ledger = &case.ledger;
         let (debit, step) = if ledger.waits_for_operator() {
             (
-                self.lost_payments(case).find(|it| it.is_pending())?,
-                NextStep::Wait,
+                self.lost_payments(case).find(|known| known.is_pending())?,
+                OperatorStep::Wait,
             )
         } else {
             (self.debit_to_hold(case)?, self.step_towards_hold(case))
@@ -196,25 +219,27 @@ impl Judge {
         Some(finding.advise(step))
     }
 
-    /// Before the upgrade only a submitted invoice can be held. Submitting it is safe only while
-    /// charges are not allowed.
-    fn step_towards_hold(&self, case: &Case) -> NextStep {
+    /// Returns how the operator gets a hold on an invoice with a lost debit. Before the upgrade
+    /// only a submitted invoice can be held, and submitting it is safe only while charges are not
+    /// allowed.
+    fn step_towards_hold(&self, case: &InvoiceCase) -> OperatorStep {
         let ledger = &case.ledger;
-        let is_known = ledger.bill().is_some() || ledger.invoice.open_attempt.is_some();
+        let is_known = ledger.bill.is_some() || ledger.open_attempt.is_some();
         if self.can_await_debts() || is_known || case.row.is_some() {
-            NextStep::Fix
+            OperatorStep::Fix
         } else if self.ledger.charges_allowed {
-            NextStep::Wait
+            OperatorStep::Wait
         } else {
-            let step = v1::NextStep::new(NextStepKind::StateDebt, "", 0);
+            let step = v1::NextStep::new(v1::NextStepKind::StateDebt, "", 0);
             let currency = String::new();
-            NextStep::Ledger { step, currency }
+            OperatorStep::Ledger { step, currency }
         }
     }
 }
 
-/// The recorded payments that the provider should show for this invoice, and does not.
-fn missing_payments(case: &Case) -> impl Iterator<Item = Finding> {
+/// Returns a finding for each recorded payment that the provider should show for this invoice, and
+/// does not.
+fn missing_payments(case: &InvoiceCase) -> impl Iterator<Item = Finding> {
     case.unmatched.iter().filter_map(|(reference, unmatched)| {
         let why = match unmatched {
             Unmatched::Elsewhere(_) | Unmatched::Share => return None,
@@ -224,13 +249,14 @@ fn missing_payments(case: &Case) -> impl Iterator<Item = Finding> {
         let detail = format!("{}, but {why}", case.ledger.status_name());
         let finding = case.finding(FindingKind::Missing, &[reference], detail);
         let entry_id = reference.clone();
-        Some(finding.advise(NextStep::Strike { entry_id }))
+        Some(finding.advise(OperatorStep::Strike { entry_id }))
     })
 }
 
-/// Payments of 80 and 30 for a debt of 80 are 30 too much. Two payments of 40 are no finding.
-fn paid_twice(case: &Case) -> Option<Finding> {
-    let payments = Vec::from_iter(case.kept_payments().into_iter().map(|(id, _)| id));
+/// Returns a finding if several payments add up to more than is owed. Payments of 80 and 30 for a
+/// debt of 80 are 30 too much. Two payments of 40 are no finding.
+fn paid_twice(case: &InvoiceCase) -> Option<Finding> {
+    let payments: Vec<_> = case.kept_payments().into_iter().map(|(id, _)| id).collect();
     let excess = case.excess().filter(|_| payments.len() > 1)?;
     let detail = format!("{} payments, {excess} too much", payments.len());
     Some(
@@ -239,20 +265,21 @@ fn paid_twice(case: &Case) -> Option<Finding> {
     )
 }
 
-/// The first difference about the refunds and disputes of a recorded payment.
-fn returns_differ(case: &Case, known: &Charge) -> Option<Finding> {
-    let (charge, status) = (&known.charge, case.ledger.status_name());
+/// Returns the first difference about the refunds and disputes of a recorded payment.
+fn returns_differ(case: &InvoiceCase, known: &ChargeWithReturns) -> Option<Finding> {
+    let charge = &known.charge;
+    let status = case.ledger.status_name();
     if !case.ledger.counts(charge) {
         return None;
     }
     let unrecorded = |kind| {
-        let returns = case.unrecorded_returns(known).filter(|it| it.kind == kind);
-        known.money(returns.fold(0, |sum, it| it.amount_minor.saturating_add(sum)))
+        let returns = case
+            .unrecorded_returns(known)
+            .filter(|returned| returned.kind == kind);
+        known.money(returns.fold(0, |sum, returned| returned.amount_minor.saturating_add(sum)))
     };
-    let (refunded, lost) = (
-        unrecorded(ReturnKind::Refund),
-        unrecorded(ReturnKind::Dispute),
-    );
+    let refunded = unrecorded(ReturnKind::Refund);
+    let lost = unrecorded(ReturnKind::Dispute);
     let finding = |why| {
         let detail = format!("{status}, but {why}");
         case.finding(FindingKind::Returned, &[charge.reference()], detail)
@@ -264,20 +291,25 @@ fn returns_differ(case: &Case, known: &Charge) -> Option<Finding> {
         return Some(finding("a dispute is open".to_owned()));
     }
     // A refund of 5 out of 80 changes nothing for a paid invoice, but it can end a REVIEW.
-    if refunded.minor > 0 && (known.kept() == 0 || case.ledger.status() == InvoiceStatus::Review) {
+    if refunded.minor > 0
+        && (known.kept() == 0 || case.ledger.status == Some(InvoiceStatus::Review))
+    {
         return Some(finding(format!("the ledger lacks a refund of {refunded}")).about(refunded));
     }
     let void = case.void_returns(known).next()?;
-    Some(finding(format!(
-        "no money went back with {}",
-        void.entry_id
-    )))
+    Some(finding(format!("no money went back with {}", void.id)))
 }
 
-/// The first difference about the payment itself.
-fn payment_differs(case: &Case, known: &Charge, is_paid_twice: bool) -> Option<Finding> {
-    let (charge, ledger) = (&known.charge, &case.ledger);
-    let (is_recorded, is_kept) = (ledger.counts(charge), known.kept() > 0);
+/// Returns the first difference about the payment itself.
+fn payment_differs(
+    case: &InvoiceCase,
+    known: &ChargeWithReturns,
+    is_paid_twice: bool,
+) -> Option<Finding> {
+    let charge = &known.charge;
+    let ledger = &case.ledger;
+    let is_recorded = ledger.counts(charge);
+    let is_kept = known.kept() > 0;
     let finding = |kind, why: &str| {
         let detail = format!("charged {}, but {why}", known.money(charge.amount_minor));
         case.finding(kind, &[charge.reference()], detail)
@@ -287,12 +319,12 @@ fn payment_differs(case: &Case, known: &Charge, is_paid_twice: bool) -> Option<F
         return is_recorded
             .then(|| case.finding(FindingKind::Missing, &[charge.reference()], detail));
     }
-    let Some(bill) = ledger.bill() else {
-        let is_waiting = is_recorded && ledger.awaits_debt;
+    let Some(bill) = &ledger.bill else {
+        let is_waiting = is_recorded && ledger.awaits_debt();
         return (charge.state == ChargeState::Succeeded && !is_waiting)
             .then(|| finding(FindingKind::Unknown, "the ledger has no invoice for it"));
     };
-    if is_kept && charge.currency.as_str() != bill.currency {
+    if is_kept && charge.currency != bill.currency {
         let why = format!("the invoice is in {}", bill.currency);
         return Some(finding(FindingKind::OtherAmount, &why).about(known.money(known.kept())));
     }
@@ -305,7 +337,7 @@ fn payment_differs(case: &Case, known: &Charge, is_paid_twice: bool) -> Option<F
     if is_paid_twice || case.is_in_flight() {
         return None;
     }
-    let is_above_debt = charge.amount_minor > bill.amount_minor.unsigned_abs();
+    let is_above_debt = charge.amount_minor > bill.amount.get();
     if let Some(excess) = case
         .excess()
         .filter(|_| is_kept && (is_recorded || is_above_debt))
@@ -316,16 +348,19 @@ fn payment_differs(case: &Case, known: &Charge, is_paid_twice: bool) -> Option<F
     why_not_paid(case, known).map(|why| finding(FindingKind::NotPaid, &why))
 }
 
-/// Why the charge does not pay its invoice. None: it does, or its money has gone back.
-fn why_not_paid(case: &Case, known: &Charge) -> Option<String> {
-    let (charge, ledger, status) = (&known.charge, &case.ledger, case.ledger.status_name());
+/// Returns why the charge does not pay its invoice. `None`: it does, or its money has gone back.
+fn why_not_paid(case: &InvoiceCase, known: &ChargeWithReturns) -> Option<String> {
+    let charge = &known.charge;
+    let ledger = &case.ledger;
+    let status = case.ledger.status_name();
     if ledger.has_struck(charge) {
         (charge.state == ChargeState::Succeeded).then(|| "the ledger has struck it".to_owned())
     } else if ledger.counts(charge) {
-        let is_in_review = ledger.status() == InvoiceStatus::Review;
+        let is_in_review = ledger.status == Some(InvoiceStatus::Review);
         (known.kept() > 0 && is_in_review).then(|| format!("the ledger says {status}"))
     } else {
-        // The customer paid 80, and the merchant refunded it. An open invoice would charge 80 again.
+        // A refunded payment must be recorded too while the invoice is open. Otherwise a worker
+        // would charge the 80 that the merchant has just given back.
         let is_forgiven = charge.refunded_minor > 0 && !ledger.is_closed();
         (known.kept() > 0 || is_forgiven).then(|| format!("the ledger lacks it and says {status}"))
     }

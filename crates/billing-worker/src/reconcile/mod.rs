@@ -6,6 +6,7 @@ mod books;
 mod case;
 mod compare;
 mod judge;
+mod ledger;
 mod next_step;
 mod period;
 mod repair;
@@ -27,7 +28,7 @@ use jiff::Timestamp;
 use self::audit::AuditAnchor;
 pub use self::compare::CompareOptions;
 use self::compare::compare;
-pub use self::next_step::NextStep;
+pub use self::next_step::{OperatorStep, OperatorStep as NextStep};
 pub use self::period::Period;
 use self::report::Compared;
 pub use self::report::{Finding, FindingKind, Report, Scope, Summary};
@@ -71,17 +72,19 @@ pub struct StatementOptions {
 impl StatementOptions {
     /// A statement that continues no other.
     pub fn new(file: PathBuf, key: SigningKey) -> StatementOptions {
-        let previous = None;
         StatementOptions {
             file,
             key,
-            previous,
+            previous: None,
         }
     }
 }
 
-/// Compares, and reports its progress to `steps`. Takes the time from the client's [`Env`]. Dropping
-/// the future removes an unfinished statement.
+/// Compares the ledger with the provider, and with the database if `options` names one. Repairs and
+/// signs as `options` says, and returns the report.
+///
+/// Reports its progress to `steps`, and takes the time from the client's [`Env`]. Dropping the
+/// future removes an unfinished statement.
 pub async fn reconcile(
     client: &Client,
     gate: &Gate,
@@ -158,7 +161,7 @@ pub async fn reconcile(
         let mut findings =
             compare_rows((client, gate, source), paid, options.compare.wait, steps).await?;
         if is_source_unsure {
-            let unsure = |it: Finding| it.advise(NextStep::IdentifySource);
+            let unsure = |finding: Finding| finding.advise(OperatorStep::IdentifySource);
             findings = findings.into_iter().map(unsure).collect();
         }
         if options.compare.fix {
@@ -177,6 +180,8 @@ pub async fn reconcile(
     Ok(report)
 }
 
+/// Creates the statement's file. Fails unless the previous statement is valid, ends where this one
+/// begins, and belongs to this cluster's audit log.
 async fn begin_statement(
     options: StatementOptions,
     client: &Client,
@@ -206,6 +211,7 @@ async fn begin_statement(
     StatementWriter::create(&file, key, scope, previous_hash)
 }
 
+/// Returns the time of day on the environment's clock.
 pub(crate) fn now(env: &Env) -> anyhow::Result<Timestamp> {
     Ok(Timestamp::from_millisecond(
         env.clock.wall_ms().try_into()?,

@@ -1,48 +1,89 @@
 //! Carries out the repairs of `--fix`. Moves no money. An interruption leaves no invoice chargeable
 //! that was not before.
 
+use std::num::TryFromIntError;
 use std::time::Duration;
 
 use anyhow::Context;
 use billing_client::{AcquireOptions, Client, Failure, LeaseGuard, Rejection, v1};
 use billing_core::limits::TTL_MS_MIN;
-use billing_core::{AttemptNumber, CustomerId, IdempotencyKey, InvoiceId};
-use billing_gate::{Closed, EventError, Gate};
+use billing_core::{AttemptNumber, CustomerId, IdempotencyKey, InvoiceId, ObjectId, OutOfBounds};
+use billing_gate::{BooksError, Closed, EventError, Gate};
 use billing_source::{Debt, RowState, Source};
 
-use super::case::{Case, Charge};
-use super::judge::{Action, HOLD_FOR, HOLD_REASON, Judge};
+use super::case::{ChargeWithReturns, InvoiceCase};
+use super::judge::{HOLD_FOR, HOLD_REASON, InvoiceJudge, RepairAction};
+use super::ledger::ComparedInvoice;
+use crate::source::error::SourceError;
 use crate::source::ledger::history;
 use crate::source::rows;
 
 const HOLDER: &str = "reconcile";
 const LEASE_TTL: Duration = Duration::from_secs(30);
 
+/// Why a repair was not made.
+#[derive(Debug, thiserror::Error)]
+enum RepairError {
+    #[error(transparent)]
+    Cluster(#[from] Failure),
+    /// The gate has not recorded the payment, or only a part of it.
+    #[error(transparent)]
+    NotRecorded(#[from] EventError),
+    #[error(transparent)]
+    Provider(#[from] BooksError),
+    #[error(transparent)]
+    Source(#[from] SourceError),
+    /// An id or a number that the ledger would not accept.
+    #[error(transparent)]
+    OutOfBounds(#[from] OutOfBounds),
+    /// An amount or a time that does not fit its field in a request.
+    #[error(transparent)]
+    Overflow(#[from] TryFromIntError),
+}
+
+impl RepairError {
+    /// Whether the error may concern only this invoice, so that the others are still repaired.
+    fn is_refusal(&self) -> bool {
+        match self {
+            RepairError::Cluster(failure) | RepairError::Source(SourceError::Cluster(failure)) => {
+                matches!(failure, Failure::Rejected(_))
+            }
+            RepairError::NotRecorded(_) => true,
+            RepairError::Provider(_)
+            | RepairError::Source(_)
+            | RepairError::OutOfBounds(_)
+            | RepairError::Overflow(_) => false,
+        }
+    }
+}
+
 /// Repairs one invoice.
 pub struct Repairer<'a> {
     pub client: &'a Client,
     pub gate: &'a Gate,
     pub source: Option<&'a Source>,
-    pub judge: &'a Judge,
+    pub judge: &'a InvoiceJudge,
     pub id: &'a InvoiceId,
-    pub case: &'a Case,
+    pub case: &'a InvoiceCase,
 }
 
 impl Repairer<'_> {
-    /// Logs a refusal, because the next comparison shows what is left.
-    pub async fn apply(&self, action: &Action<'_>) -> anyhow::Result<()> {
-        let (invoice, client) = (self.id, self.client);
+    /// Makes one repair. Only logs a refusal, because the next comparison shows what is left. Any
+    /// other error ends the reconciliation.
+    pub async fn apply(&self, action: &RepairAction<'_>) -> anyhow::Result<()> {
+        let invoice = self.id;
+        let client = self.client;
         let done = match action {
-            Action::Record(known) => self.record(known).await,
-            Action::CloseObject => self.close_object().await,
-            Action::CancelStray(id) => self
+            RepairAction::Record(known) => self.record(known).await,
+            RepairAction::CloseObject => self.close_object().await,
+            RepairAction::CancelStray(id) => self
                 .gate
                 .cancel_stray_object(id)
                 .await
                 .map(drop)
                 .map_err(Into::into),
-            Action::Hold(known) => self.hold(known).await,
-            Action::EndHold => {
+            RepairAction::Hold(known) => self.hold(known).await,
+            RepairAction::EndHold => {
                 let reason = "the payment from before the restore has failed";
                 client
                     .retry_waiting_invoice(invoice.as_str(), reason)
@@ -52,7 +93,7 @@ impl Repairer<'_> {
             }
         };
         match done {
-            Err(error) if is_refusal(&error) => {
+            Err(error) if error.is_refusal() => {
                 tracing::warn!(%invoice, "not fixed: {error}");
                 Ok(())
             }
@@ -62,9 +103,11 @@ impl Repairer<'_> {
         }
     }
 
-    async fn record(&self, known: &Charge) -> anyhow::Result<()> {
+    /// Records the charge with its refunds and disputes. If the ledger lacks the invoice, first
+    /// submits its row, or else lets the payment wait for its debt.
+    async fn record(&self, known: &ChargeWithReturns) -> Result<(), RepairError> {
         let charge = &known.charge;
-        if !self.judge.has_balances() && self.case.ledger.invoice.open_attempt.is_none() {
+        if !self.judge.has_balances() && self.case.ledger.open_attempt.is_none() {
             let id = self.id.as_str();
             self.client
                 .mark_invoice_paid(id, charge.reference())
@@ -72,15 +115,20 @@ impl Repairer<'_> {
             return Ok(());
         }
         let ledger = &self.case.ledger;
-        if ledger.bill().is_none() && !self.case.is_of_open_attempt(charge) {
-            // Only a debt that is stated after our payment gets a gap in place of a rest to charge.
-            let mut charges = self.case.charges.iter();
-            let was_charged = charges.any(|it| self.judge.is_ours(it) && !it.is_pending());
+        if ledger.bill.is_none() && !self.case.is_of_open_attempt(charge) {
+            // After a payment of ours, the row is submitted only later. The ledger then takes an
+            // uncovered rest for a lost transfer or credit note (a gap), and does not charge it.
+            let was_charged = self
+                .case
+                .charges
+                .iter()
+                .any(|other| self.judge.is_ours(other) && !other.is_pending());
             if was_charged || !self.submit_row(known).await? {
                 self.record_before_debt(known).await?;
             }
         }
-        let (gate, client) = (self.gate, self.client);
+        let gate = self.gate;
+        let client = self.client;
         gate.record_charge(client, self.id, charge, &known.returns)
             .await?;
         Ok(())
@@ -96,14 +144,17 @@ impl Repairer<'_> {
 
     /// Submits the invoice from its row, so that the payment has something to pay. False: no row of
     /// this customer is open.
-    async fn submit_row(&self, known: &Charge) -> anyhow::Result<bool> {
+    async fn submit_row(&self, known: &ChargeWithReturns) -> Result<bool, SourceError> {
         let Some(source) = self.source else {
             return Ok(false);
         };
         let mut rows = source.rows(&[self.id.as_str()]).await?;
         // The application may have opened the row after a refund of our payment.
-        let mut charges = self.case.charges.iter();
-        let has_ours = charges.any(|it| it.charge.idempotency_key.is_some());
+        let has_ours = self
+            .case
+            .charges
+            .iter()
+            .any(|other| other.charge.idempotency_key.is_some());
         rows.retain(|row| {
             let is_payer = |debt: &Debt| {
                 let listed = self.gate.id_at_provider(debt.customer.as_str());
@@ -118,16 +169,23 @@ impl Repairer<'_> {
     }
 
     /// Records a payment that waits for the statement of its debt.
-    async fn record_before_debt(&self, known: &Charge) -> anyhow::Result<()> {
-        let (charge, kind) = (&known.charge, v1::EntryKind::Payment);
+    async fn record_before_debt(&self, known: &ChargeWithReturns) -> Result<(), RepairError> {
+        let charge = &known.charge;
+        let kind = v1::EntryKind::Payment;
         let id = self.case.ledger.id_of(charge).unwrap_or(charge.reference());
         let mut entry = v1::RecordEntryRequest::new(self.id.as_str(), id, kind);
         let mut awaited = awaited(known);
         if self.judge.is_ours(known) {
             entry.idempotency_key = charge.idempotency_key.as_deref().unwrap_or("").to_owned();
-            // We charged 80, and an open row of 80 has no trace of that. A restored database may
-            // have given the id to the next debt, so a statement by that row must be a REVIEW.
-            if self.case.row.iter().any(|it| it.owed && it.fence.is_none()) {
+            // An open row without a fence may be another debt, so its report must lead to a REVIEW.
+            // Awaiting another owner does that. For example, we charged 80, and a restored database
+            // has given the id to the customer's next 80.
+            if self
+                .case
+                .row
+                .iter()
+                .any(|row| row.owed && row.fence.is_none())
+            {
                 awaited.set_owner(v1::Owner::Api);
             }
         }
@@ -141,21 +199,25 @@ impl Repairer<'_> {
     }
 
     /// Cancels the object that the ledger has recorded.
-    async fn close_object(&self) -> anyhow::Result<()> {
-        let (ledger, invoice) = (&self.case.ledger, self.id);
+    async fn close_object(&self) -> Result<(), RepairError> {
+        let ledger = &self.case.ledger;
+        let invoice = self.id;
+        let recorded = ledger.recorded_object().map_or("", ObjectId::as_str);
         let last_key = IdempotencyKey {
             ledger: self.judge.ledger.ledger_id.parse()?,
-            number: AttemptNumber::new(ledger.invoice.attempts.max(1).into())?,
+            number: AttemptNumber::new(ledger.attempts.max(1).into())?,
             invoice: invoice.clone(),
         };
         // The last number may be that of another program's payment.
-        let mut records = history(self.client, invoice.as_str()).await?.into_iter();
-        let attached =
-            records.rfind(|it| it.what == "object attached" && it.detail == ledger.object);
+        let attached = history(self.client, invoice.as_str())
+            .await?
+            .into_iter()
+            .rfind(|record| record.what == "object attached" && record.detail == recorded);
         let mut object = v1::ObjectToClose::default();
         object.invoice_id = invoice.to_string();
-        object.provider_object.clone_from(&ledger.object);
-        object.idempotency_key = attached.map_or(last_key.to_string(), |it| it.idempotency_key);
+        object.provider_object = recorded.to_owned();
+        object.idempotency_key =
+            attached.map_or(last_key.to_string(), |record| record.idempotency_key);
         object.account = Some(self.gate.provider_account());
         if let Closed::NotYet(why) = self.gate.close_object(self.client, &object).await? {
             tracing::warn!(%invoice, "not fixed: {why}");
@@ -163,10 +225,13 @@ impl Repairer<'_> {
         Ok(())
     }
 
-    /// Gives the running payment to the open attempt, whose next holder looks it up. Without one,
-    /// holds the invoice, also if its debt is not stated.
-    async fn hold(&self, known: &Charge) -> anyhow::Result<()> {
-        let (client, id, payment) = (self.client, self.id.as_str(), known.charge.reference());
+    /// Keeps workers from charging beside a running payment. Gives the payment to the open attempt,
+    /// whose next lease holder looks it up. Without an open attempt, holds the invoice, even if its
+    /// debt is not stated.
+    async fn hold(&self, known: &ChargeWithReturns) -> Result<(), RepairError> {
+        let client = self.client;
+        let id = self.id.as_str();
+        let payment = known.charge.reference();
         let lease = self.acquire().await?;
         if lease.open_attempt().is_some() {
             if known.charge.object.is_some() {
@@ -175,12 +240,13 @@ impl Repairer<'_> {
                     .await?;
             }
         } else {
-            if self.case.ledger.bill().is_none() {
+            if self.case.ledger.bill.is_none() {
                 self.submit_row(known).await?;
             }
             let mut hold = v1::HoldInvoiceRequest::default();
             let postpone = hold.postpone.get_or_insert_default();
-            (postpone.invoice_id, postpone.token) = (id.to_owned(), lease.token().0);
+            postpone.invoice_id = id.to_owned();
+            postpone.token = lease.token().0;
             postpone.retry_in_ms = HOLD_FOR.as_millis().try_into()?;
             postpone.reason = format!(
                 "{HOLD_REASON}: {payment}. `billing-worker reconcile --fix` records its outcome"
@@ -193,7 +259,7 @@ impl Repairer<'_> {
         Ok(())
     }
 
-    /// Waits while a restored ledger grants no leases.
+    /// Acquires the invoice's lease. Waits while a restored ledger grants none.
     async fn acquire(&self) -> Result<LeaseGuard, Failure> {
         let shortest = Duration::from_millis(TTL_MS_MIN);
         let mut ttl = LEASE_TTL;
@@ -218,8 +284,9 @@ impl Repairer<'_> {
     }
 }
 
-/// A debt of the customer whom the charge names, from any owner.
-fn awaited(known: &Charge) -> v1::Awaited {
+/// Returns the debt that a payment waits for: one of the customer whom the charge names, from any
+/// owner.
+fn awaited(known: &ChargeWithReturns) -> v1::Awaited {
     let customer = known
         .charge
         .customer
@@ -228,9 +295,4 @@ fn awaited(known: &Charge) -> v1::Awaited {
     let mut awaited = v1::Awaited::new(v1::Owner::Unspecified, customer);
     awaited.provider_customer_id = known.paid_by.at_provider().unwrap_or_default().to_owned();
     awaited
-}
-
-/// Whether the error may concern only this invoice, so that the others are still repaired.
-fn is_refusal(error: &anyhow::Error) -> bool {
-    matches!(error.downcast_ref(), Some(Failure::Rejected(_))) || error.is::<EventError>()
 }

@@ -11,7 +11,7 @@ use billing_sheets::Totals;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::next_step::NextStep;
+use super::next_step::OperatorStep;
 use super::period::Period;
 
 /// The scope of a comparison.
@@ -31,9 +31,11 @@ pub struct Scope {
 impl Scope {
     /// Fails unless `previous` compares the same two sides and ends where this period begins.
     pub fn check_follows(&self, previous: &Scope) -> anyhow::Result<()> {
-        let (theirs, ours) = (previous.sides(), self.sides());
+        let theirs = previous.sides();
+        let ours = self.sides();
         ensure!(theirs == ours, "it compares {theirs}, not {ours}");
-        let (end, start) = (previous.period.until, self.period.since);
+        let end = previous.period.until;
+        let start = self.period.since;
         ensure!(
             end == start,
             "it ends at {end}, but this period begins at {start}: pass --since {end}"
@@ -58,7 +60,7 @@ impl Display for Scope {
     }
 }
 
-/// Such as `stripe/default (live)`.
+/// Returns the name of a provider account for people, such as `stripe/default (live)`.
 pub fn account_name(provider: &str, account: &str, live: bool) -> String {
     let mode = if live { "live" } else { "test" };
     format!("{provider}/{account} ({mode})")
@@ -80,7 +82,7 @@ pub struct Finding {
     pub currency: Option<Currency>,
     /// None: this describes a change by `--fix`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub next_step: Option<NextStep>,
+    pub next_step: Option<OperatorStep>,
     /// The next step in words.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advice: Option<String>,
@@ -105,12 +107,14 @@ impl Finding {
         }
     }
 
-    pub(super) fn advise(mut self, step: NextStep) -> Finding {
+    /// Adds the next step, and its words.
+    pub(super) fn advise(mut self, step: OperatorStep) -> Finding {
         self.advice = Some(step.advice(self.invoice_id.as_ref().map_or("ID", InvoiceId::as_str)));
         self.next_step = Some(step);
         self
     }
 
+    /// Adds the sum that the finding is about.
     pub(super) fn about(self, sum: Money) -> Finding {
         Finding {
             amount_minor: sum.minor.try_into().ok(),
@@ -119,6 +123,7 @@ impl Finding {
         }
     }
 
+    /// Whether both findings have the same kind and the same references.
     pub(super) fn is_about_the_same(&self, other: &Finding) -> bool {
         self.kind == other.kind && self.references == other.references
     }
@@ -128,9 +133,10 @@ impl Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let invoice = self.invoice_id.as_ref().map_or("-", InvoiceId::as_str);
         write!(f, "{invoice}  {}", self.detail)?;
-        match self.references.is_empty() {
-            true => Ok(()),
-            false => write!(f, " ({})", self.references.join(", ")),
+        if self.references.is_empty() {
+            Ok(())
+        } else {
+            write!(f, " ({})", self.references.join(", "))
         }
     }
 }
@@ -154,6 +160,8 @@ pub enum FindingKind {
     BookedOnly,
     /// This and the next kind occur only in [`Report::notices`].
     AwaitsDebt,
+    /// A part of the debt that no entry covers, because a restore has lost a transfer or a credit
+    /// note.
     Gap,
 }
 
@@ -217,7 +225,7 @@ impl Payment {
         self.charged_in_period || self.recorded_in_period
     }
 
-    /// None: the payment is part of no total.
+    /// Returns the total to which the payment belongs. `None`: it is part of none.
     fn total_kind(&self) -> Option<TotalKind> {
         match self.state {
             _ if !self.is_in_period() => None,
@@ -225,9 +233,10 @@ impl Payment {
             PaymentState::Elsewhere => Some(TotalKind::NotCompared),
             PaymentState::Pending => Some(TotalKind::Pending),
             PaymentState::Succeeded | PaymentState::Refunded | PaymentState::Disputed => {
-                Some(match self.charged_in_period {
-                    true => TotalKind::Charged,
-                    false => TotalKind::ChargedOutside,
+                Some(if self.charged_in_period {
+                    TotalKind::Charged
+                } else {
+                    TotalKind::ChargedOutside
                 })
             }
         }
@@ -249,6 +258,7 @@ pub struct Compared {
 }
 
 impl Compared {
+    /// Whether a payment was charged or recorded in the period, or money went back in it.
     pub fn is_in_period(&self) -> bool {
         let went_back = self.sums.iter().any(|(kind, _)| *kind != SumKind::ToRefund);
         went_back || self.payments.iter().any(Payment::is_in_period)
@@ -265,7 +275,8 @@ enum TotalKind {
     NotCompared,
 }
 
-/// Apart from [`TotalKind`], because the released verifier refuses a total of another kind.
+/// The kinds of further sums in a summary. They are apart from [`TotalKind`], because the released
+/// verifier refuses a total of another kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SumKind {
@@ -427,6 +438,7 @@ impl Report {
         }
     }
 
+    /// Adds one result to the counts, the totals and the lists of findings.
     pub(super) fn add(&mut self, compared: Compared) {
         let summary = &mut self.summary;
         for payment in compared.payments {
@@ -457,7 +469,9 @@ impl Report {
                 .or_default()
                 .add("", minor, sum.currency);
         }
-        self.unrepaired += u64::from(compared.is_unrepaired);
+        if compared.is_unrepaired {
+            self.unrepaired += 1;
+        }
         for finding in &compared.findings {
             *match finding.kind {
                 FindingKind::Twice => &mut summary.twice,
@@ -476,7 +490,9 @@ impl Report {
             } += 1;
         }
         summary.fixed += compared.fixed.len() as u64;
-        summary.in_flight += u64::from(compared.in_flight);
+        if compared.in_flight {
+            summary.in_flight += 1;
+        }
         self.findings.extend(compared.findings);
         self.notices.extend(compared.notice);
         self.fixes.extend(compared.fixed);
@@ -494,7 +510,10 @@ impl Report {
 impl Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let listed = || self.findings.iter().chain(&self.notices);
-        for kind in BTreeSet::from_iter(listed().map(|finding| finding.kind)) {
+        for kind in listed()
+            .map(|finding| finding.kind)
+            .collect::<BTreeSet<_>>()
+        {
             writeln!(f, "{}:", kind.heading())?;
             for finding in listed().filter(|finding| finding.kind == kind) {
                 let advice = finding.advice.as_deref().unwrap_or_default();

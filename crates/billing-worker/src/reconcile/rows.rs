@@ -1,4 +1,5 @@
-//! Compares the user's database with the ledger, as the third side beside the provider. Writes no row.
+//! Compares the user's database with the ledger, as the third side beside the provider. Writes no
+//! row.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -6,20 +7,20 @@ use std::time::Duration;
 
 use anyhow::Result;
 use billing_client::Client;
-use billing_client::v1::InvoiceStatus;
-use billing_core::InvoiceId;
+
+use billing_core::{InvoiceId, InvoiceStatus};
 use billing_gate::Gate;
 use billing_source::{BATCH_ROWS, RowState, Source};
 use futures::TryStreamExt;
 
 use super::audit::Restore;
-use super::next_step::NextStep;
+use super::next_step::OperatorStep;
 use super::report::Finding;
 use super::report::FindingKind::{BookedOnly, NotBooked, ReusedId, RowLost, Unknown};
 use super::steps::Steps;
-use crate::source::ledger::InLedger;
-use crate::source::plan::{Question, Step, has_booked_payment};
-use crate::source::rows::{Planned, Rows, submit};
+use crate::source::ledger::{InLedger, StatedInvoice};
+use crate::source::plan::{RowQuestion, RowStep, has_booked_payment};
+use crate::source::rows::{RowPlan, RowPlanner, submit};
 
 /// How often a row that lacks its result is read during `--wait`.
 const POLL_EVERY: Duration = Duration::from_millis(500);
@@ -33,10 +34,11 @@ pub async fn compare_rows(
     steps: &Steps,
 ) -> Result<Vec<Finding>> {
     steps.begin("comparing rows", None);
-    let mut rows = Rows::new(client, source, gate.is_live());
+    let mut rows = RowPlanner::new(client, source, gate.is_live());
     rows.setup.may_change_ledger = false;
-    let (folder, mut differing) = (std::env::temp_dir(), paid);
-    let mut note = |plans: Vec<Planned>| {
+    let folder = std::env::temp_dir();
+    let mut differing = paid;
+    let mut note = |plans: Vec<RowPlan>| {
         for planned in plans {
             match finding(&planned, gate) {
                 Some(_) => differing.insert(planned.row.id),
@@ -60,18 +62,18 @@ pub async fn compare_rows(
         }
     }
     // A charge between two reads looks like a difference, so each one is read again.
-    let ids = Vec::from_iter(differing);
+    let ids: Vec<_> = differing.into_iter().collect();
     let clock = &client.env().clock;
     let began = clock.monotonic();
     loop {
         let mut found = Vec::new();
         for ids in ids.chunks(BATCH_ROWS) {
             let plans = rows.plan_ids(ids).await?;
-            found.extend(plans.iter().filter_map(|it| finding(it, gate)));
+            found.extend(plans.iter().filter_map(|planned| finding(planned, gate)));
         }
         let may_follow = found
             .iter()
-            .any(|it| matches!(it.kind, NotBooked | BookedOnly));
+            .any(|finding| matches!(finding.kind, NotBooked | BookedOnly));
         if !may_follow || clock.monotonic().since(began) >= wait {
             return Ok(found);
         }
@@ -85,12 +87,13 @@ pub async fn fix_rows(
     (client, gate, source): (&Client, &Gate, &Source),
     findings: &[Finding],
 ) -> Result<()> {
-    let mut rows = Rows::new(client, source, gate.is_live());
+    let mut rows = RowPlanner::new(client, source, gate.is_live());
     rows.setup.was_written = true;
-    let fixable = findings
+    let ids: Vec<_> = findings
         .iter()
-        .filter(|it| matches!(it.kind, NotBooked | RowLost));
-    let ids = Vec::from_iter(fixable.filter_map(|it| Some(it.invoice_id.as_ref()?.as_str())));
+        .filter(|finding| matches!(finding.kind, NotBooked | RowLost))
+        .filter_map(|finding| Some(finding.invoice_id.as_ref()?.as_str()))
+        .collect();
     for ids in ids.chunks(BATCH_ROWS) {
         rows.follow(ids).await?;
     }
@@ -104,14 +107,20 @@ pub async fn submit_lost_failures(
     source: &Source,
     restore: &Restore,
 ) -> Result<Vec<Finding>> {
-    let (mut batches, mut fixed) = (source.due_rows(&std::env::temp_dir()).await?, Vec::new());
+    let mut batches = source.due_rows(&std::env::temp_dir()).await?;
+    let mut fixed = Vec::new();
     while let Some(mut lost) = batches.next().await? {
         lost.retain(|row| {
-            row.state == RowState::Failed && row.fence.is_some_and(|it| it.0 > restore.backup_token)
+            row.state == RowState::Failed
+                && row
+                    .fence
+                    .is_some_and(|fence| fence.0 > restore.backup_token)
         });
-        let mut plans = Rows::new(client, source, false).plan_rows(lost).await?;
-        plans.retain(|it| it.step == Step::Ask(Question::FailedElsewhere));
-        let lost = Vec::from_iter(plans.into_iter().map(|it| it.row));
+        let mut plans = RowPlanner::new(client, source, false)
+            .plan_rows(lost)
+            .await?;
+        plans.retain(|planned| planned.step == RowStep::Ask(RowQuestion::FailedElsewhere));
+        let lost: Vec<_> = plans.into_iter().map(|planned| planned.row).collect();
         for id in submit(client, source, lost).await? {
             let detail = "submitted it again: it had failed after the backup".to_owned();
             let id = InvoiceId::new(&id).ok();
@@ -121,48 +130,56 @@ pub async fn submit_lost_failures(
     Ok(fixed)
 }
 
-/// `None`: the database has the invoice's money right, even if its row is not charged.
-fn finding(Planned { ledger, row, step }: &Planned, gate: &Gate) -> Option<Finding> {
+/// Returns the finding that follows from a row's plan. `None`: the database has the invoice's money
+/// right, even if its row is not charged.
+fn finding(RowPlan { ledger, row, step }: &RowPlan, gate: &Gate) -> Option<Finding> {
     let invoice = ledger.stated();
-    let references = match invoice.map(|it| it.payments()) {
-        None | Some([]) => Vec::from_iter(row.reference.clone()),
-        Some(payments) => payments.to_vec(),
-    };
-    let is_paid = invoice.is_some_and(|it| it.status() == InvoiceStatus::Paid);
+    let mut references = invoice.map(StatedInvoice::payment_ids).unwrap_or_default();
+    if references.is_empty() {
+        references.extend(row.reference.clone());
+    }
+    let is_paid = invoice.is_some_and(|invoice| invoice.has_status(InvoiceStatus::Paid));
     let found = |kind, detail: String, step| {
         let id = InvoiceId::new(&row.id).ok()?;
         Some(Finding::new(kind, Some(id), references.clone(), detail).advise(step))
     };
     let question = match step {
-        Step::Ask(question) => question,
-        Step::Book if is_paid => {
+        RowStep::Ask(question) => question,
+        RowStep::Book if is_paid => {
             let debt = &invoice?.debt;
             let detail = format!("paid as an invoice of {debt}, but the row is open");
-            return found(NotBooked, detail, NextStep::RunWorker);
+            return found(NotBooked, detail, OperatorStep::RunWorker);
         }
-        Step::Book if row.state == RowState::Paid => &Question::LossNotInRow,
+        RowStep::Book if row.state == RowState::Paid => &RowQuestion::LossNotInRow,
         // A file without `on_paid` still returns the rows that an earlier ledger has paid.
         _ if matches!(ledger, InLedger::Nothing) && has_booked_payment(row) => {
-            &Question::LedgerLacksPayment
+            &RowQuestion::LedgerLacksPayment
         }
         _ => return None,
     };
     // The application may have written a reference of its own.
-    let is_ours = invoice.is_none() || references.iter().any(|it| gate.is_payment_id(it));
+    let is_ours = invoice.is_none()
+        || references
+            .iter()
+            .any(|reference| gate.is_payment_id(reference));
     let (kind, next_step) = match question {
-        Question::OtherOwner | Question::OtherSource(_) => return None,
-        _ if question.is_other_debt() && invoice?.is_fixed() => (ReusedId, NextStep::CorrectRow),
-        _ if *step == Step::Book => (BookedOnly, NextStep::RunWorker),
-        Question::MayBeSubmitted(_) => (ReusedId, NextStep::IdentifyRow),
-        Question::PaidRowGone(_) => (RowLost, NextStep::RestoreRow),
-        Question::RowGone => (RowLost, NextStep::CancelInvoice),
-        Question::ClosedWithoutPayment(_) => (NotBooked, NextStep::BookPayment),
-        Question::VoidWithoutPayment(_) => (NotBooked, NextStep::CheckVoidRow),
-        Question::LossNotInRow => (BookedOnly, NextStep::ReopenRow),
-        Question::Rehearsal if has_booked_payment(row) => (BookedOnly, NextStep::ReopenRow),
-        Question::LedgerLacksPayment if is_ours => (BookedOnly, NextStep::Fix),
-        Question::Overpaid { .. } | Question::PaymentLost(_) => (NotBooked, NextStep::RunWorker),
-        _ if is_paid => (NotBooked, NextStep::RunWorker),
+        RowQuestion::OtherOwner | RowQuestion::OtherSource(_) => return None,
+        _ if question.is_other_debt() && invoice?.has_attempt_or_entry() => {
+            (ReusedId, OperatorStep::CorrectRow)
+        }
+        _ if *step == RowStep::Book => (BookedOnly, OperatorStep::RunWorker),
+        RowQuestion::MayBeSubmitted(_) => (ReusedId, OperatorStep::IdentifyRow),
+        RowQuestion::PaidRowGone(_) => (RowLost, OperatorStep::RestoreRow),
+        RowQuestion::RowGone => (RowLost, OperatorStep::CancelInvoice),
+        RowQuestion::ClosedWithoutPayment(_) => (NotBooked, OperatorStep::BookPayment),
+        RowQuestion::VoidWithoutPayment(_) => (NotBooked, OperatorStep::CheckVoidRow),
+        RowQuestion::LossNotInRow => (BookedOnly, OperatorStep::ReopenRow),
+        RowQuestion::Rehearsal if has_booked_payment(row) => (BookedOnly, OperatorStep::ReopenRow),
+        RowQuestion::LedgerLacksPayment if is_ours => (BookedOnly, OperatorStep::Fix),
+        RowQuestion::Overpaid { .. } | RowQuestion::PaymentLost(_) => {
+            (NotBooked, OperatorStep::RunWorker)
+        }
+        _ if is_paid => (NotBooked, OperatorStep::RunWorker),
         _ => return None,
     };
     found(kind, question.to_string(), next_step)

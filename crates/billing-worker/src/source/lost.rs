@@ -4,18 +4,20 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use anyhow::{Result, ensure};
-use billing_client::v1::{self, StopReason};
+use anyhow::anyhow;
+use billing_client::v1;
 use billing_client::{AcquireOptions, Failure, FencingToken};
+use billing_core::StopReason;
 use billing_source::{BATCH_ROWS, Config, Debt};
 use futures::TryStreamExt;
 
 use super::Source;
+use super::error::SourceError;
 use super::ledger::is_payment;
-use super::plan::{Question, Step};
+use super::plan::{RowQuestion, RowStep};
 use super::released::{REPEAT_REASON, was_stopped_as_repeat};
-use super::rows::Planned;
-use super::state::State;
+use super::rows::RowPlan;
+use super::state::SourceState;
 
 const AUDIT_RECORDS_PER_READ: u64 = 4_000;
 /// With more lost rows, the worker charges nothing.
@@ -24,15 +26,20 @@ const LOST_MAX: usize = 10_000;
 /// The lost payments for which no new row has appeared yet.
 pub struct LostPayments<'a> {
     source: &'a Source,
-    state: &'a RefCell<State>,
+    state: &'a RefCell<SourceState>,
     /// The ids of their invoices.
     by_debt: BTreeMap<Debt, Vec<String>>,
 }
 
 impl<'a> LostPayments<'a> {
-    pub async fn read(source: &'a Source, state: &'a RefCell<State>) -> Result<Self> {
+    /// Checks for a restore of the database, and then reads the debts of all lost payments. Forgets
+    /// those whose rows are back.
+    pub async fn read(
+        source: &'a Source,
+        state: &'a RefCell<SourceState>,
+    ) -> Result<Self, SourceError> {
         notice_restore(source, state).await?;
-        let ids = Vec::from_iter(state.borrow().lost.clone());
+        let ids: Vec<_> = state.borrow().lost.iter().cloned().collect();
         let mut by_debt = BTreeMap::<_, Vec<_>>::new();
         for ids in ids.chunks(BATCH_ROWS) {
             for planned in source.rows().plan_ids(ids).await? {
@@ -49,19 +56,33 @@ impl<'a> LostPayments<'a> {
         })
     }
 
-    /// Cancels the invoice of the first new row with the customer and amount of a lost payment.
-    /// Row 4 was paid with 80 and is lost, so a new row 34 for 80 may be the same debt. Returns
-    /// whether the row must not be charged now.
-    pub async fn stop_repeat(&mut self, planned: &Planned, debt: &Debt) -> Result<bool> {
-        let (source, id, known) = (self.source, &*planned.row.id, planned.ledger.stated());
-        let is_new = known.is_none_or(|it| it.invoice.attempts == 0);
-        let alike = self.by_debt.get_mut(debt).filter(|_| is_new);
-        let Some(lost) = alike.and_then(Vec::pop) else {
+    /// Cancels the invoice of a new row if it has the customer and the amount of a lost payment.
+    /// Returns whether the row must not be charged now.
+    ///
+    /// For example, row 4 was paid with 80 and is lost, so a new row 34 for 80 may be the same
+    /// debt. Each lost payment stops one row, and an operator's requeue of that row stands.
+    pub async fn stop_repeat(
+        &mut self,
+        planned: &RowPlan,
+        debt: &Debt,
+    ) -> Result<bool, SourceError> {
+        let source = self.source;
+        let id = &*planned.row.id;
+        let known = planned.ledger.stated();
+        let is_new = known.is_none_or(|invoice| invoice.facts.attempts == 0);
+        let Some(lost) = self
+            .by_debt
+            .get_mut(debt)
+            .filter(|_| is_new)
+            .and_then(Vec::pop)
+        else {
             return Ok(false);
         };
         let is_decided = match known {
-            Some(known) if known.stop_reason == StopReason::RowRepeated => true,
-            Some(known) => known.is_old && was_stopped_as_repeat(&source.client, id).await?,
+            Some(known) if known.facts.stop_reason == Some(StopReason::RowRepeated) => true,
+            Some(known) => {
+                known.predates_0_4() && was_stopped_as_repeat(&source.client, id).await?
+            }
             None => false,
         };
         if !is_decided {
@@ -71,7 +92,7 @@ impl<'a> LostPayments<'a> {
                 Err(Failure::Rejected(_)) => return Ok(true),
                 cancelled => cancelled?,
             }
-            source.health.ask(id, &Question::MayRepeat(reason));
+            source.health.ask(id, &RowQuestion::MayRepeat(reason));
         }
         let mut state = self.state.borrow_mut();
         state.lost.remove(&lost);
@@ -79,27 +100,39 @@ impl<'a> LostPayments<'a> {
         Ok(!is_decided)
     }
 
-    async fn submit_cancelled(&self, id: &str, step: &Step, reason: &str) -> Result<(), Failure> {
+    /// Submits the row if `step` is its report, and cancels the invoice before a worker can claim
+    /// it.
+    async fn submit_cancelled(
+        &self,
+        id: &str,
+        step: &RowStep,
+        reason: &str,
+    ) -> Result<(), Failure> {
         let Source {
             client, options, ..
         } = self.source;
         // The lease keeps every worker from claiming the invoice in between.
         let terms = AcquireOptions::default().ttl(options.session_ttl);
         let lease = client.acquire(id, &options.holder, terms).await?;
-        if let Step::Report(report) = step {
+        if let RowStep::Report(report) = step {
             let name = self.source.database.source_name();
             client.report_rows(name, vec![report.clone()]).await?;
         }
-        let request = v1::CancelDebtRequest::new(id, reason, StopReason::RowRepeated);
+        let request = v1::CancelDebtRequest::new(id, reason, v1::StopReason::RowRepeated);
         client.cancel_debt(request).await?;
         lease.release().await.map(drop)
     }
 }
 
-/// Records the lost payments if the last one that this worker wrote is gone. Call it before each
-/// write, which replaces that witness.
-pub async fn notice_restore(source: &Source, state: &RefCell<State>) -> Result<()> {
-    let Some((id, token)) = state.borrow().witness.clone() else {
+/// Checks that the database still has the last payment that this worker wrote. If not, searches for
+/// all lost payments, logs them, and records them in the state file.
+///
+/// Call it before each write of results, because that write replaces the payment to check.
+pub async fn notice_restore(
+    source: &Source,
+    state: &RefCell<SourceState>,
+) -> Result<(), SourceError> {
+    let Some((id, token)) = state.borrow().last_payment.clone() else {
         return Ok(());
     };
     let row = source.database.rows(&[&id]).await?.pop();
@@ -120,11 +153,12 @@ pub async fn notice_restore(source: &Source, state: &RefCell<State>) -> Result<(
         tracing::warn!(
             "the database has lost the result of row {id:?}, as after a restore; `billing-worker reconcile --source` lists all differences"
         );
-        ensure!(
-            state.lost.len() + lost.len() <= LOST_MAX,
-            "the database has lost more than {LOST_MAX} paid rows: repair it, then delete {}",
-            source.state_file.display()
-        );
+        if state.lost.len() + lost.len() > LOST_MAX {
+            return Err(SourceError::Other(anyhow!(
+                "the database has lost more than {LOST_MAX} paid rows: repair it, then delete {}",
+                source.state_file.display()
+            )));
+        }
         for (id, debt) in lost {
             let problem =
                 format!("the ledger has received {debt} for it, but the database has lost the row");
@@ -132,8 +166,10 @@ pub async fn notice_restore(source: &Source, state: &RefCell<State>) -> Result<(
             state.lost.insert(id);
         }
     }
-    state.witness.take_if(|witness| *witness == (id, token));
-    state.write(&source.state_file)
+    state
+        .last_payment
+        .take_if(|last_payment| *last_payment == (id, token));
+    Ok(state.write(&source.state_file)?)
 }
 
 /// Returns the lost payments up to the audit record `last`, and whether any paid invoice that it
@@ -142,16 +178,21 @@ pub async fn notice_restore(source: &Source, state: &RefCell<State>) -> Result<(
 async fn search_backwards(
     source: &Source,
     mut last: u64,
-) -> Result<(BTreeMap<String, Debt>, bool)> {
-    let (mut lost, mut has_paid_rows) = (BTreeMap::new(), false);
+) -> Result<(BTreeMap<String, Debt>, bool), SourceError> {
+    let mut lost = BTreeMap::new();
+    let mut has_paid_rows = false;
     while last > 0 && lost.len() <= LOST_MAX {
         let first = last.saturating_sub(AUDIT_RECORDS_PER_READ) + 1;
-        let records = source.client.read_audit_log(first, last - first + 1);
-        let records: Vec<_> = records.try_collect().await?;
-        let payments = records
+        let records: Vec<_> = source
+            .client
+            .read_audit_log(first, last - first + 1)
+            .try_collect()
+            .await?;
+        let ids: Vec<_> = records
             .iter()
-            .filter(|record| record.index <= last && is_payment(record));
-        let ids: Vec<_> = payments.map(|record| &*record.invoice_id).collect();
+            .filter(|record| record.index <= last && is_payment(record))
+            .map(|record| &*record.invoice_id)
+            .collect();
         let mut has_survived = false;
         for batch in ids.chunks(BATCH_ROWS) {
             for planned in source.rows().plan_ids(batch).await? {
@@ -171,14 +212,16 @@ async fn search_backwards(
     Ok((lost, has_paid_rows))
 }
 
-/// The debt of a paid invoice whose row is gone, or is another invoice now.
-fn lost_debt(Planned { ledger, row, step }: &Planned) -> Option<Debt> {
-    let paid = ledger.stated().filter(|it| !it.payments().is_empty())?;
-    let is_other = |debt: &Debt| *debt != paid.with_amount(paid.row_open);
+/// Returns the debt of a paid invoice if its row is gone, or is another debt now.
+fn lost_debt(RowPlan { ledger, row, step }: &RowPlan) -> Option<Debt> {
+    let paid = ledger
+        .stated()
+        .filter(|invoice| !invoice.facts.payments.is_empty())?;
+    let is_other = |debt: &Debt| *debt != paid.debt_with_amount(paid.row_open);
     let is_lost = match step {
-        Step::NotOurs => false,
-        Step::Ask(question) if question.is_other_debt() => true,
+        RowStep::NotOurs => false,
+        RowStep::Ask(question) if question.is_other_debt() => true,
         _ => row.has_no_trace() || (!row.owed && row.debt.iter().any(is_other)),
     };
-    (is_lost && !row.names_any(paid.payments())).then(|| paid.debt.clone())
+    (is_lost && !paid.is_payment_named_in(row)).then(|| paid.debt.clone())
 }

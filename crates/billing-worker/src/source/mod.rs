@@ -4,6 +4,7 @@
 //! ledger. It is called by `scan.rs` for all rows, by `row_check.rs` before a charge, and by
 //! `write_back.rs` before a result is written. `lost.rs` notices a restore of the database.
 
+pub(crate) mod error;
 mod health;
 pub(crate) mod ledger;
 mod lost;
@@ -21,8 +22,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Result, bail};
-use billing_client::Client;
+use anyhow::bail;
+use billing_client::{Client, is_denied};
 use billing_core::LedgerId;
 use billing_gate::Gate;
 use billing_source::{Config, Debt, Row, Survey};
@@ -30,14 +31,15 @@ use billing_source::{Config, Debt, Row, Survey};
 use crate::admission::{Barred, barred, other_ledger};
 use crate::run::{Ending, Run, RunOptions};
 use crate::stop::StopSignal;
+use error::SourceError;
 pub use health::Health;
-use health::Job;
-use registration::NameTaken;
+use health::SourceJob;
+
 use row_check::RowCheck;
 pub use rows::report;
-use rows::{Planned, Rows};
+use rows::{RowPlan, RowPlanner};
 use scan::ScanKind;
-use state::State;
+use state::SourceState;
 use write_back::WriteBack;
 
 /// The pause after a failed request to the database or the cluster.
@@ -47,9 +49,9 @@ const LAST_WRITE_TRIES: u32 = 4;
 /// With `--until-empty`, how often the run starts again because the worker has changed invoices.
 const ROUNDS_MAX: usize = 4;
 
-/// Decides whether the worker may charge under a new mapping. It gets the totals of the due rows, as
-/// lines for the operator. After an error the worker submits nothing, and fails with that error.
-pub type Confirm = Box<dyn FnOnce(&str) -> Result<()> + Send>;
+/// Decides whether the worker may charge under a new mapping. It gets the totals of the due rows,
+/// as lines for the operator. After an error the worker submits nothing, and fails with that error.
+pub type Confirm = Box<dyn FnOnce(&str) -> anyhow::Result<()> + Send>;
 
 /// The database from which a worker charges.
 #[non_exhaustive]
@@ -97,8 +99,10 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// Opens the database, and has a new mapping confirmed. `has_payers`: the gate knows each
-    /// customer's own payment method.
+    /// Opens the database, and asks the operator to confirm a new mapping from rows to invoices.
+    /// Submits nothing.
+    ///
+    /// `has_payers`: the gate knows each customer's own payment method.
     pub async fn open(
         options: SourceOptions,
         client: &Client,
@@ -107,7 +111,7 @@ impl Source {
         ledger_id: Option<LedgerId>,
         has_payers: bool,
         health: Arc<Health>,
-    ) -> Result<Arc<Source>> {
+    ) -> anyhow::Result<Arc<Source>> {
         if let Some(question) = options.config.questions().first() {
             bail!(
                 "nothing was submitted: the --source file has open questions. Answer each in the file, and delete it from `questions`. The first: {question}"
@@ -134,17 +138,20 @@ impl Source {
         Ok(Arc::new(source))
     }
 
-    fn read_state(&self) -> Result<State> {
+    /// Reads the state file. It starts anew if the mode or the mapping has changed.
+    fn read_state(&self) -> anyhow::Result<SourceState> {
         let mapping = format!("live={} {}", self.gate.is_live(), self.database.mapping());
-        State::read(&self.state_file, mapping, self.client.env().clock.wall_ms())
+        SourceState::read(&self.state_file, mapping, self.client.env().clock.wall_ms())
     }
 
-    /// For temporary files. A container may have no other writable folder.
+    /// Returns the folder for temporary files. A container may have no other writable one.
     fn state_folder(&self) -> &Path {
         self.state_file.parent().unwrap_or(&self.state_file)
     }
 
-    async fn confirm(&self, confirm: Confirm) -> Result<()> {
+    /// Shows the totals of the due rows to the operator, unless this mapping was confirmed before.
+    /// Fails if the operator declines.
+    async fn confirm(&self, confirm: Confirm) -> anyhow::Result<()> {
         let mut state = self.read_state()?;
         if state.confirmed {
             for warning in self.database.warnings().await? {
@@ -175,7 +182,7 @@ impl Source {
     }
 
     /// Runs the charges beside the scans and the write-back, and then writes the last results.
-    pub async fn run(self: &Arc<Self>, run: Run, mut stop: StopSignal) -> Result<Ending> {
+    pub async fn run(self: &Arc<Self>, run: Run, mut stop: StopSignal) -> anyhow::Result<Ending> {
         let barred = tokio::select! {
             barred = run.wait_for_cluster() => barred?,
             () = stop.received() => return Ok(Ending::Stopped),
@@ -188,12 +195,14 @@ impl Source {
         self.database.create_tables().await?;
         self.database.check_writable().await?;
         match self.charge_rows(run, stop).await {
-            Err(error) => Ok(Ending::Refused(error.downcast::<NameTaken>()?.to_string())),
-            ending => ending,
+            Err(SourceError::NameTaken(taken)) => Ok(Ending::Refused(taken.to_string())),
+            ending => Ok(ending?),
         }
     }
 
-    async fn charge_rows(&self, run: Run, mut stop: StopSignal) -> Result<Ending> {
+    /// Scans all rows once, and then charges until the run ends. Turns a good ending into a refusal
+    /// if results are unwritten, or rows need an operator.
+    async fn charge_rows(&self, run: Run, mut stop: StopSignal) -> Result<Ending, SourceError> {
         let write_back = WriteBack::new(self, self.read_state()?);
         // With --until-empty, a run that began before the first scan would end at once.
         tokio::select! {
@@ -201,7 +210,8 @@ impl Source {
             () = stop.received() => return Ok(Ending::Stopped),
         };
         // No charge begins while the database still refuses the payments of an earlier run.
-        self.health.record(Job::WriteBack, !write_back.is_refused());
+        self.health
+            .record(SourceJob::WriteBack, !write_back.is_refused());
         let mut ending = Ending::Empty;
         for _ in 0..ROUNDS_MAX {
             self.has_changed.store(false, Ordering::Relaxed);
@@ -221,18 +231,21 @@ impl Source {
         })
     }
 
-    /// Reads each invoice's row before its charge. The run must have it.
+    /// Returns the check that reads each invoice's row before its charge. The run's charger must
+    /// use it.
     pub fn row_check(self: &Arc<Self>, stop: StopSignal) -> Arc<dyn crate::check::ChargeCheck> {
         Arc::new(RowCheck::new(self.clone(), stop))
     }
 
+    /// Runs the charges once, beside repeated scans and the write-back. Then tries a few times to
+    /// write the last results.
     async fn round(
         &self,
         run: &Run,
         write_back: &WriteBack<'_>,
         stop: StopSignal,
-    ) -> Result<Ending> {
-        let write = |patience| self.retry(Job::WriteBack, patience, || write_back.catch_up());
+    ) -> Result<Ending, SourceError> {
+        let write = |patience| self.retry(SourceJob::WriteBack, patience, || write_back.catch_up());
         let clock = &self.client.env().clock;
         let scans = async {
             // The first scan has submitted all rows, so its length says nothing about the next one.
@@ -248,7 +261,7 @@ impl Source {
                 clock.sleep(write_back::PAUSE).await;
             }
         };
-        let ending: Result<Ending> = tokio::select! {
+        let ending: Result<Ending, SourceError> = tokio::select! {
             ending = run.run(stop) => Ok(ending?),
             failed = scans => failed,
             failed = writes => failed,
@@ -268,33 +281,42 @@ impl Source {
         Ok(ending)
     }
 
+    /// Returns how long a job may keep failing before the worker exits. `None`: for ever.
     fn patience(&self) -> Option<Duration> {
         self.options.until_empty.then_some(self.options.patience)
     }
 
-    /// Returns the pause before the next scan.
+    /// Repeats a scan until it succeeds, and returns the pause before the next one.
     async fn scan_until_done(
         &self,
         write_back: &WriteBack<'_>,
         kind: ScanKind,
-    ) -> Result<Duration> {
-        let pause = self.retry(Job::Scan, self.patience(), || self.scan(write_back, kind));
+    ) -> Result<Duration, SourceError> {
+        let pause = self.retry(SourceJob::Scan, self.patience(), || {
+            self.scan(write_back, kind)
+        });
         Ok(pause.await?.max(self.poll))
     }
 
-    /// Repeats `step` until it succeeds, is denied, or has failed for `patience`. Leaves it undone
-    /// while the worker is barred, which the run reports.
-    async fn retry<T: Default, F: Future<Output = Result<T>>>(
+    /// Repeats `step` until it succeeds, and records each try in [`Health`].
+    ///
+    /// Fails at once if the cluster denies access or the source's name is taken, and otherwise
+    /// after `patience`. While the worker is [`Barred`], leaves the step undone and returns the
+    /// default value. The charge run reports that cause.
+    async fn retry<T: Default, F: Future<Output = Result<T, SourceError>>>(
         &self,
-        job: Job,
+        job: SourceJob,
         patience: Option<Duration>,
         step: impl Fn() -> F,
-    ) -> Result<T> {
+    ) -> Result<T, SourceError> {
         let clock = &self.client.env().clock;
         let mut failing_since = None;
         loop {
             let result = step().await;
-            let barred = result.as_ref().err().and_then(|error| error.downcast_ref());
+            let barred = match &result {
+                Err(SourceError::Barred(barred)) => Some(barred),
+                _ => None,
+            };
             self.health.record_barred(job, barred);
             if barred.is_some() {
                 return Ok(T::default());
@@ -306,22 +328,28 @@ impl Source {
             };
             let now = clock.monotonic();
             let failing_for = now.since(*failing_since.get_or_insert(now));
-            let denied = error.downcast_ref().is_some_and(billing_client::is_denied);
-            let is_final = denied || error.is::<NameTaken>();
+            let is_final = match &error {
+                SourceError::NameTaken(_) => return Err(error),
+                SourceError::Cluster(failure) => is_denied(failure),
+                SourceError::Barred(_) | SourceError::Database(_) | SourceError::Other(_) => false,
+            };
+            let error = anyhow::Error::from(error);
             if is_final || patience.is_some_and(|patience| failing_for >= patience) {
-                return Err(error.context(job.failure()));
+                return Err(SourceError::Other(error.context(job.failure())));
             }
             tracing::warn!("{}; trying again: {error:#}", job.failure());
             clock.sleep(FAILED_PAUSE).await;
         }
     }
 
+    /// Whether the row or the gate has a payment method for the row's customer.
     fn can_pay(&self, row: &Row, debt: &Debt) -> bool {
         row.names_payer() || (!self.payers_only_in_rows && self.gate.knows_payer(&debt.customer))
     }
 
-    fn rows(&self) -> Rows<'_> {
-        let mut rows = Rows::new(&self.client, &self.database, self.gate.is_live());
+    /// Returns a planner with this worker's settings.
+    fn rows(&self) -> RowPlanner<'_> {
+        let mut rows = RowPlanner::new(&self.client, &self.database, self.gate.is_live());
         rows.setup.trust_row_ids = self.trust_row_ids;
         rows.is_worker = true;
         rows
@@ -329,7 +357,7 @@ impl Source {
 
     /// Fails with [`Barred`] unless the worker may change the ledger and the database. Call it
     /// between reading the ledger and acting on it: the cluster may have been restored meanwhile.
-    async fn check_admitted(&self) -> Result<()> {
+    async fn check_admitted(&self) -> Result<(), SourceError> {
         if let Some(expected) = &self.ledger_id
             && other_ledger(&self.client, expected).await?.is_some()
         {
@@ -341,8 +369,8 @@ impl Source {
         }
     }
 
-    /// As [`Rows::follow`].
-    async fn follow(&self, ids: &[&str]) -> Result<(Vec<Planned>, bool)> {
+    /// As [`RowPlanner::follow`], and notes whether the ledger has changed.
+    async fn follow(&self, ids: &[&str]) -> Result<(Vec<RowPlan>, bool), SourceError> {
         let (plans, has_changed) = self.rows().follow(ids).await?;
         self.has_changed.fetch_or(has_changed, Ordering::Relaxed);
         Ok((plans, has_changed))

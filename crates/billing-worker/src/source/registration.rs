@@ -1,65 +1,70 @@
-//! Keeps two sources from sharing a name. Each would take the other's invoices for closed rows, or
-//! book the other's payment of 80 on its own row with that id.
+//! Keeps two sources from sharing a name. Otherwise each would take the other's invoices for closed
+//! rows, or book the other's payment of 80 on its own row with that id.
 
 use std::path::Path;
 use std::pin::pin;
 
-use anyhow::Result;
 use billing_client::{Client, v1};
 use billing_core::release::DEBTS;
 use billing_source::{RowState, Source};
 use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
 
-use super::ledger::Recorded;
-use super::rows::{Planned, Rows, UNFINISHED, fingerprint};
-
-/// The ledger knows the name of this source as that of other rows.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "the ledger knows the source {name:?} with another database or query. Are these other invoices, as of a second seller? Set `name` in billing.toml to a new one, and if this file has charged before, add former_name = {name:?}. Are they the same invoices, after a move or an edit? Add fingerprints = [{fingerprint:?}]"
-)]
-pub struct NameTaken {
-    name: String,
-    fingerprint: String,
-}
+use super::error::{NameTaken, SourceError};
+use super::ledger::StatedInvoice;
+use super::rows::{RowPlan, RowPlanner, UNFINISHED, fingerprint};
 
 /// What a worker remembers of its registration, so that an edited query keeps the name.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-pub struct Registered {
+pub struct Registration {
     identity: String,
     /// Database, table and state file. A copy of the folder for a second seller has another place.
     place: String,
 }
 
-/// A file confirms only its own fingerprint, so a copy that selects other rows is refused again.
+/// Fails if the ledger has registered the source's name for another fingerprint, unless
+/// `fingerprints` in billing.toml has the source's own. So a copy of that file which selects other
+/// rows is refused again.
 pub fn check_name(source: &Source, known: &[v1::RegisteredSource]) -> Result<(), NameTaken> {
-    let (name, fingerprint) = (source.source_name().to_owned(), fingerprint(source));
-    let is_other = |it: &v1::RegisteredSource| it.name == name && it.identity != fingerprint;
+    let name = source.source_name().to_owned();
+    let fingerprint = fingerprint(source);
+    let is_other = |registered: &v1::RegisteredSource| {
+        registered.name == name && registered.identity != fingerprint
+    };
     if known.iter().any(is_other) && !source.config().fingerprints().contains(&fingerprint) {
         return Err(NameTaken { name, fingerprint });
     }
     Ok(())
 }
 
-/// Binds the source's name to its rows, or fails with [`NameTaken`]. Returns the next `before`.
+/// Binds the source's name to its fingerprint in the ledger, or fails with [`NameTaken`]. Returns
+/// what the worker must remember, and pass as `before` the next time.
+///
+/// The worker that has made the present registration may replace it after an edit of its query,
+/// unless the new query hides an unfinished invoice.
 pub async fn register(
     client: &Client,
     source: &Source,
     state_file: &Path,
-    before: &Option<Registered>,
-) -> Result<Option<Registered>> {
-    let (ledger, name) = (client.ledger(false).await?, source.source_name());
+    before: &Option<Registration>,
+) -> Result<Option<Registration>, SourceError> {
+    let ledger = client.ledger(false).await?;
+    let name = source.source_name();
     if ledger.release < DEBTS {
         return Ok(before.clone());
     }
-    let known = ledger.sources.iter().find(|it| it.name == name);
+    let known = ledger
+        .sources
+        .iter()
+        .find(|registered| registered.name == name);
     let mut wanted = known.cloned().unwrap_or_default();
-    let now = Registered {
+    let now = Registration {
         identity: fingerprint(source),
         place: format!("{} {} {state_file:?}", source.place(), source.name()),
     };
-    let is_edited = |it: &Registered| it.identity == wanted.identity && it.place == now.place;
+    let is_edited = |remembered: &Registration| {
+        remembered.identity == wanted.identity && remembered.place == now.place
+    };
     if !before.iter().any(is_edited)
         || (now.identity != wanted.identity && hides_invoices(client, source).await?)
     {
@@ -69,7 +74,8 @@ pub async fn register(
     request.replaces_identity.clone_from(&wanted.identity);
     // Only once, or two workers with two addresses of one database would take turns at each scan.
     if known.is_none() || before.as_ref() != Some(&now) {
-        (wanted.name, wanted.identity) = (name.to_owned(), now.identity.clone());
+        wanted.name = name.to_owned();
+        wanted.identity = now.identity.clone();
     }
     if let Some(former_name) = source.config().former_name() {
         wanted.former_name = former_name.to_owned();
@@ -81,16 +87,19 @@ pub async fn register(
     Ok(Some(now))
 }
 
-/// Whether the query omits the row of an unfinished invoice. After an edit from `seller = 1` to
-/// `seller = 2`, the first seller's open 40 look voided, and the worker would cancel them.
-async fn hides_invoices(client: &Client, source: &Source) -> Result<bool> {
-    let is_hidden = |Planned { ledger, row, .. }: &Planned| {
-        let is_open = |it: &Recorded| it.source == source.source_name() && !it.row_closed;
+/// Whether the query omits the row of an unfinished invoice. For example, after an edit from
+/// `seller = 1` to `seller = 2`, the first seller's open 40 look void, and the worker would cancel
+/// them.
+async fn hides_invoices(client: &Client, source: &Source) -> Result<bool, SourceError> {
+    let is_hidden = |RowPlan { ledger, row, .. }: &RowPlan| {
+        let is_open = |invoice: &StatedInvoice| {
+            invoice.source_name() == source.source_name() && !invoice.facts.row_closed
+        };
         let has_ended = matches!(row.state, RowState::Paid | RowState::Failed);
         ledger.stated().is_some_and(is_open) && !row.owed && !has_ended
     };
     for status in UNFINISHED {
-        let mut pages = pin!(Rows::new(client, source, false).plan_listed(status));
+        let mut pages = pin!(RowPlanner::new(client, source, false).plan_listed(status));
         while let Some(plans) = pages.try_next().await? {
             if plans.iter().any(is_hidden) {
                 return Ok(true);

@@ -13,7 +13,7 @@ use billing_gate::{Payer, PayerChoice, RowPayers};
 use billing_source::{Error, Row};
 use futures::future::BoxFuture;
 
-use super::plan::{Question, Step};
+use super::plan::{RowQuestion, RowStep};
 use super::{FAILED_PAUSE, Source};
 use crate::admission::barred;
 use crate::check::ChargeCheck;
@@ -25,9 +25,10 @@ const HOLD_FOR: Duration = Duration::from_secs(15 * 60);
 /// The ledger refuses to correct a leased invoice. For this time no worker claims it.
 const CORRECT_WITHIN: Duration = Duration::from_secs(1);
 
-/// `None`: the run sends nothing to the provider.
+/// Whom the gate charges. `None`: the run sends nothing to the provider.
 type Choice = Option<PayerChoice>;
 
+/// The [`ChargeCheck`] of a worker with a source.
 pub struct RowCheck {
     source: Arc<Source>,
     stop: StopSignal,
@@ -40,8 +41,10 @@ impl ChargeCheck for RowCheck {
 
     fn check<'a>(&'a self, bill: &'a Bill, lease: &'a LeaseGuard) -> BoxFuture<'a, Choice> {
         Box::pin(async move {
-            let (clock, mut stop) = (&self.source.client.env().clock, self.stop.clone());
-            let (mut has_turn, mut logged) = (false, false);
+            let clock = &self.source.client.env().clock;
+            let mut stop = self.stop.clone();
+            let mut has_turn = false;
+            let mut logged = false;
             let row = loop {
                 has_turn = has_turn || self.source.health.try_add_charge();
                 if has_turn {
@@ -71,15 +74,18 @@ impl RowCheck {
         RowCheck { source, stop }
     }
 
+    /// Reads the row. Fails while the last scan or write-back has failed.
     async fn read_row(&self, id: &str) -> Result<Row> {
         self.source.health.check().map_err(anyhow::Error::msg)?;
         let row = self.source.database.row_to_charge(id).await?;
         Ok(row.unwrap_or_else(|| Row::missing(id)))
     }
 
+    /// Plans the row's step, and takes it. Returns a payer only if that step is a charge.
     async fn decide(&self, row: Row, bill: &Bill, lease: &LeaseGuard) -> Result<Choice> {
         let source = &self.source;
-        let (attempt, live) = (lease.open_attempt(), source.gate.is_live());
+        let attempt = lease.open_attempt();
+        let live = source.gate.is_live();
         // The gate then only finds out what became of the attempt, or cancels it.
         let withheld = Ok(Some(PayerChoice::Withheld(ROW_CLOSED.to_owned())));
         if attempt.is_some_and(|attempt| attempt.withdrawn) {
@@ -91,17 +97,18 @@ impl RowCheck {
         let mut plans = rows.plan_rows(vec![row]).await?;
         let planned = &mut plans[0];
         match &planned.step {
-            Step::Charge(_) if is_barred => return Ok(Some(self.payer(&planned.row, bill))),
-            Step::Charge(_) => return self.clear(&planned.row, bill, lease).await,
-            Step::Ask(question) => return self.hold(lease, question).await,
-            Step::NotOurs => return self.hold(lease, &Question::RowGone).await,
-            Step::Nothing | Step::Book | Step::Requeue => {
-                return self.hold(lease, &Question::AsksLess(bill.into())).await;
+            RowStep::Charge(_) if is_barred => return Ok(Some(self.payer(&planned.row, bill))),
+            RowStep::Charge(_) => return self.announce_charge(&planned.row, bill, lease).await,
+            RowStep::Ask(question) => return self.hold(lease, question).await,
+            RowStep::NotOurs => return self.hold(lease, &RowQuestion::RowGone).await,
+            RowStep::Nothing | RowStep::Book | RowStep::Requeue => {
+                return self.hold(lease, &RowQuestion::AsksLess(bill.into())).await;
             }
-            // If the attempt for 80 won against a cancellation, the 80 would be refunded.
-            Step::Wait if attempt.is_some() => return withheld,
-            Step::Wait => planned.step = Step::Cancel,
-            Step::Report(_) | Step::Cancel => {}
+            // The debt stands, so an open attempt is not cancelled. If its charge of 80 won against
+            // the cancellation, the ledger would ask for a refund of 80.
+            RowStep::Wait if attempt.is_some() => return withheld,
+            RowStep::Wait => planned.step = RowStep::Cancel,
+            RowStep::Report(_) | RowStep::Cancel => {}
         }
         if attempt.is_none() {
             self.postpone(lease, "its row has changed", CORRECT_WITHIN)
@@ -113,12 +120,13 @@ impl RowCheck {
         Ok(None)
     }
 
-    /// The last step before a charge.
-    async fn clear(&self, row: &Row, bill: &Bill, lease: &LeaseGuard) -> Result<Choice> {
+    /// Writes the row's fence, which is the last step before a charge, and returns the payer. If
+    /// the database does not take the fence, nothing is charged.
+    async fn announce_charge(&self, row: &Row, bill: &Bill, lease: &LeaseGuard) -> Result<Choice> {
         match self.source.database.announce_charge(row).await {
             Ok(()) => Ok(Some(self.payer(row, bill))),
             Err(error @ (Error::Refused(_) | Error::Denied(_))) => {
-                let question = Question::Unusable(format!("cannot write its fence: {error}"));
+                let question = RowQuestion::Unusable(format!("cannot write its fence: {error}"));
                 self.hold(lease, &question).await
             }
             // The next lease holder reads the row again.
@@ -130,6 +138,7 @@ impl RowCheck {
         }
     }
 
+    /// Returns the payer that the row names, or else leaves the choice to the gate's configuration.
     fn payer(&self, row: &Row, bill: &Bill) -> PayerChoice {
         if row.names_payer() {
             PayerChoice::Given(Payer {
@@ -146,7 +155,8 @@ impl RowCheck {
         }
     }
 
-    async fn hold(&self, lease: &LeaseGuard, question: &Question) -> Result<Choice> {
+    /// Logs the question for the operator, and keeps the invoice from being charged.
+    async fn hold(&self, lease: &LeaseGuard, question: &RowQuestion) -> Result<Choice> {
         let why = question.with_advice();
         self.source.health.report(lease.invoice_id(), &why);
         match lease.open_attempt() {
@@ -156,8 +166,11 @@ impl RowCheck {
         }
     }
 
+    /// Keeps workers from claiming the invoice for `wait`. Returns that nothing is sent.
     async fn postpone(&self, lease: &LeaseGuard, why: &str, wait: Duration) -> Result<Choice> {
-        let (client, id, token) = (&self.source.client, lease.invoice_id(), lease.token());
+        let client = &self.source.client;
+        let id = lease.invoice_id();
+        let token = lease.token();
         client.postpone_invoice(id, token, why, wait).await?;
         Ok(None)
     }
@@ -177,8 +190,9 @@ impl RowPayers for Source {
             let row = rows.map_err(|error| error.to_string())?.pop();
             // The row may have got another customer since its last report.
             let is_same = |row: &Row| {
-                let mut of_row = row.debt.iter();
-                of_row.all(|it| it.customer.as_str() == debt.customer_id)
+                row.debt
+                    .iter()
+                    .all(|of_row| of_row.customer.as_str() == debt.customer_id)
             };
             Ok(row.filter(is_same).and_then(|row| row.provider_customer))
         })

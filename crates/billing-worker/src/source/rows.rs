@@ -1,26 +1,29 @@
-//! Reads the facts for `plan`, and takes the steps that change the ledger. Writes no row.
+//! Reads invoices and their rows for [`plan`], and takes the steps that change the ledger. Writes
+//! no row.
 
 use std::collections::BTreeMap;
 
-use anyhow::Result;
-use billing_client::v1::{self, InvoiceStatus, StopReason};
+use billing_client::v1;
 use billing_client::{Client, Failure, Rejection};
-use billing_core::InvoiceId;
 use billing_core::ledger::ROW_CLOSED;
 use billing_core::release::{BALANCES, DEBTS};
+use billing_core::{InvoiceId, InvoiceStatus};
+use billing_explain::facts::InvoiceFacts;
 use billing_source::{BATCH_ROWS, Row, Source};
 use futures::{Stream, StreamExt, TryStreamExt};
 use ring::digest::{SHA256, digest};
 
-use super::ledger::{InLedger, Recorded};
-use super::plan::{Question, Setup, Step, plan, statement};
+use super::error::SourceError;
+use super::ledger::InLedger;
+use super::plan::{PlanSetup, RowQuestion, RowStep, open_row_report, plan};
 use super::released;
 use crate::admission::barred;
 
 /// One step may lead to another, as a report leads to a requeue. The next scan takes further ones.
 const STEPS_MAX: usize = 2;
 
-/// The holder of a lease reads the row itself, so these lack the statuses with a lease.
+/// The statuses of the invoices whose rows each scan reads. PROCESSING and CHARGING are left out,
+/// because the holder of the lease reads the row itself.
 pub(super) const UNFINISHED: [InvoiceStatus; 5] = [
     InvoiceStatus::Review,
     InvoiceStatus::Pending,
@@ -29,34 +32,38 @@ pub(super) const UNFINISHED: [InvoiceStatus; 5] = [
     InvoiceStatus::InDoubt,
 ];
 
-/// Compares invoices with their rows.
+/// Compares invoices with their rows, and tells the ledger what has changed.
 #[derive(Clone, Copy)]
-pub struct Rows<'a> {
+pub struct RowPlanner<'a> {
     client: &'a Client,
     database: &'a Source,
-    pub setup: Setup<'a>,
-    /// Only a worker requeues, and it changes nothing while it is barred.
+    pub setup: PlanSetup<'a>,
+    /// The caller is a worker, and not `reconcile`. Only a worker requeues invoices, and only a
+    /// worker changes nothing while it is barred, as after a restore.
     pub is_worker: bool,
 }
 
-/// A step with its facts.
-pub struct Planned {
+/// A step, with the invoice and the row from which it follows.
+pub struct RowPlan {
     pub ledger: InLedger,
     pub row: Row,
-    pub step: Step,
+    pub step: RowStep,
 }
 
-impl Planned {
-    pub fn ids(plans: &[Planned]) -> Vec<&str> {
-        plans.iter().map(|it| &*it.row.id).collect()
+impl RowPlan {
+    /// Returns the ids of the rows.
+    pub fn ids(plans: &[RowPlan]) -> Vec<&str> {
+        plans.iter().map(|planned| &*planned.row.id).collect()
     }
 
+    /// Returns the invoice's status. `None`: its debt is not stated, or the status is unknown.
     pub fn status(&self) -> Option<InvoiceStatus> {
-        self.ledger.stated().map(Recorded::status)
+        self.ledger.stated()?.facts.status
     }
 }
 
-/// Tells the rows of this database and query from all others.
+/// Returns a hash of the database's address and of the query that selects the rows. The ledger
+/// binds the source's name to it.
 pub(super) fn fingerprint(source: &Source) -> String {
     let text = format!("{}\n{}", source.place(), source.selection());
     hex::encode(&digest(&SHA256, text.as_bytes()).as_ref()[..16])
@@ -68,51 +75,71 @@ pub async fn submit(
     client: &Client,
     database: &Source,
     rows: impl IntoIterator<Item = Row>,
-) -> Result<Vec<String>> {
-    let (mut ids, mut reports) = (Vec::new(), Vec::new());
-    for mut row in rows.into_iter().filter(|it| it.owed && it.hold.is_none()) {
+) -> Result<Vec<String>, SourceError> {
+    let mut ids = Vec::new();
+    let mut reports = Vec::new();
+    for mut row in rows
+        .into_iter()
+        .filter(|row| row.owed && row.hold.is_none())
+    {
         database.add_counted(&mut row).await?;
         if let Ok(debt) = &row.debt {
-            reports.push(statement(&row, debt, &[]));
+            reports.push(open_row_report(&row, debt, &[]));
             ids.push(row.id);
         }
     }
     let answer = client.report_rows(database.source_name(), reports).await?;
-    ids.retain(|id| answer.refused.iter().all(|it| it.invoice_id != *id));
+    ids.retain(|id| {
+        answer
+            .refused
+            .iter()
+            .all(|refused| refused.invoice_id != *id)
+    });
     Ok(ids)
 }
 
 /// Brings these invoices in step with their rows, also while charges are not allowed. `live`: the
 /// provider account has real money.
-pub async fn report(client: &Client, database: &Source, live: bool, ids: &[&str]) -> Result<()> {
+pub async fn report(
+    client: &Client,
+    database: &Source,
+    live: bool,
+    ids: &[&str],
+) -> anyhow::Result<()> {
     for ids in ids.chunks(BATCH_ROWS) {
-        Rows::new(client, database, live).follow(ids).await?;
+        RowPlanner::new(client, database, live).follow(ids).await?;
     }
     Ok(())
 }
 
-fn in_ledger(found: v1::InvoiceBalance) -> (String, InLedger) {
-    let bill = found.invoice.as_ref().and_then(|it| it.invoice.as_ref());
-    let id = bill.map(|it| it.invoice_id.clone()).unwrap_or_default();
-    let mut ledger = InLedger::new(found);
+/// Parses a node's answer, and returns it with the invoice's id.
+fn in_ledger(message: v1::InvoiceBalance) -> (String, InLedger) {
+    let facts = InvoiceFacts::from(message);
+    let id = facts
+        .id
+        .as_ref()
+        .map(InvoiceId::to_string)
+        .unwrap_or_default();
+    let mut ledger = InLedger::new(facts);
     if let InLedger::Stated(invoice) = &mut ledger {
         released::complete(invoice);
     }
     (id, ledger)
 }
 
-impl<'a> Rows<'a> {
+impl<'a> RowPlanner<'a> {
+    /// Returns a planner that may change the ledger. `live`: the provider account has real money.
     pub fn new(client: &'a Client, database: &'a Source, live: bool) -> Self {
-        let setup = Setup {
+        let setup = PlanSetup {
             name: database.source_name(),
             former_name: database.config().former_name(),
             lists_payments: database.config().lists_payments(),
             marks_failures: database.marks_failures(),
             live,
             may_change_ledger: true,
-            ..Setup::default()
+            ..PlanSetup::default()
         };
-        Rows {
+        RowPlanner {
             client,
             database,
             setup,
@@ -120,25 +147,30 @@ impl<'a> Rows<'a> {
         }
     }
 
-    /// In the order of `ids`.
-    pub async fn read_ledger(&self, ids: &[&str]) -> Result<Vec<InLedger>> {
-        let found = self.client.get_balances(ids, false).await?.into_iter();
-        Ok(Vec::from_iter(found.map(|it| {
-            it.map_or(InLedger::Nothing, |it| in_ledger(it).1)
-        })))
+    /// Reads what the ledger has under these ids, in their order.
+    pub async fn read_ledger(&self, ids: &[&str]) -> Result<Vec<InLedger>, SourceError> {
+        Ok(self
+            .client
+            .get_balances(ids, false)
+            .await?
+            .into_iter()
+            .map(|answer| answer.map_or(InLedger::Nothing, |message| in_ledger(message).1))
+            .collect())
     }
 
-    /// One plan for each of these rows. Those with an unusable id come last.
-    pub async fn plan_rows(&self, rows: Vec<Row>) -> Result<Vec<Planned>> {
+    /// Reads the invoices of these rows, and returns one plan for each row. Rows with an id that
+    /// the cluster does not accept come last.
+    pub async fn plan_rows(&self, rows: Vec<Row>) -> Result<Vec<RowPlan>, SourceError> {
         let needs = |row: &Row| InvoiceId::new(&row.id).map_or(u32::MAX, |id| id.min_release());
         let mut release = BALANCES;
         if rows.iter().any(|row| needs(row) == DEBTS) {
             release = self.client.ledger(false).await?.release;
         }
         let (mut rows, unusable): (Vec<_>, Vec<_>) =
-            rows.into_iter().partition(|it| needs(it) <= release);
+            rows.into_iter().partition(|row| needs(row) <= release);
         let ids: Vec<_> = rows.iter().map(|row| &*row.id).collect();
-        let (ledgers, mut plans) = (self.read_ledger(&ids).await?, Vec::new());
+        let ledgers = self.read_ledger(&ids).await?;
+        let mut plans = Vec::new();
         let mut new = Vec::new();
         for (ledger, row) in ledgers.iter().zip(&mut rows) {
             new.extend((row.owed && ledger.stated().is_none()).then_some(row));
@@ -156,35 +188,47 @@ impl<'a> Rows<'a> {
         Ok(plans)
     }
 
-    pub async fn plan_ids(&self, ids: &[impl AsRef<str>]) -> Result<Vec<Planned>> {
+    /// Reads the invoices with these ids and then their rows, and returns the plans in order of id.
+    pub async fn plan_ids(&self, ids: &[impl AsRef<str>]) -> Result<Vec<RowPlan>, SourceError> {
         let ids: Vec<_> = ids.iter().map(AsRef::as_ref).collect();
         let invoices = self.read_ledger(&ids).await?;
-        let invoices = BTreeMap::from_iter(ids.into_iter().map(String::from).zip(invoices));
+        let invoices: BTreeMap<_, _> = ids.into_iter().map(String::from).zip(invoices).collect();
         self.plan_invoices(invoices).await
     }
 
-    /// The plans of all invoices with this status, in batches.
+    /// Lists all invoices with this status, and yields their plans in batches.
     pub fn plan_listed(
         self,
         status: InvoiceStatus,
-    ) -> impl Stream<Item = Result<Vec<Planned>>> + Send + 'a {
+    ) -> impl Stream<Item = Result<Vec<RowPlan>, SourceError>> + Send + 'a {
         let mut request = v1::ListBalancesRequest::default();
         let list = request.list.get_or_insert_default();
-        (list.status, list.page_size) = (status.into(), BATCH_ROWS as u32);
+        list.set_status(status.into());
+        list.page_size = BATCH_ROWS as u32;
         let invoices = self.client.balances(request).map_ok(in_ledger);
         invoices
             .try_chunks(BATCH_ROWS)
             .then(move |page| async move {
                 let page = page.map_err(|error| error.1)?;
-                self.plan_invoices(BTreeMap::from_iter(page)).await
+                self.plan_invoices(page.into_iter().collect::<BTreeMap<_, _>>())
+                    .await
             })
     }
 
-    /// Reads the rows after their invoices, so that no report rests on an older row.
-    async fn plan_invoices(&self, invoices: BTreeMap<String, InLedger>) -> Result<Vec<Planned>> {
+    /// Reads the rows of these invoices, and returns the plans. Each row is read after its invoice,
+    /// so that no report rests on a row that is older than the invoice.
+    async fn plan_invoices(
+        &self,
+        invoices: BTreeMap<String, InLedger>,
+    ) -> Result<Vec<RowPlan>, SourceError> {
         let ids: Vec<_> = invoices.keys().map(String::as_str).collect();
-        let rows = self.database.rows(&ids).await?.into_iter();
-        let mut rows: BTreeMap<_, _> = rows.map(|row| (row.id.clone(), row)).collect();
+        let mut rows: BTreeMap<_, _> = self
+            .database
+            .rows(&ids)
+            .await?
+            .into_iter()
+            .map(|row| (row.id.clone(), row))
+            .collect();
         let mut plans = Vec::new();
         for (id, ledger) in invoices {
             let row = rows.remove(&id).unwrap_or_else(|| Row::missing(&id));
@@ -193,84 +237,100 @@ impl<'a> Rows<'a> {
         Ok(plans)
     }
 
-    async fn plan_one(mut self, mut ledger: InLedger, mut row: Row) -> Result<Planned> {
-        if let (InLedger::Stated(invoice), true) = (&mut ledger, row.owed) {
+    /// Returns the plan for one row. Reads those further facts from the ledger and the database
+    /// that this case needs.
+    async fn plan_one(
+        mut self,
+        mut ledger: InLedger,
+        mut row: Row,
+    ) -> Result<RowPlan, SourceError> {
+        if row.owed
+            && let InLedger::Stated(invoice) = &mut ledger
+        {
             released::read_cancellation(self.client, &row.id, invoice).await?;
         }
         if matches!(ledger, InLedger::Awaiting(..)) && !row.owed && !row.has_no_trace() {
             let sources = self.client.ledger(false).await?.sources;
-            self.setup.is_only_source = sources.iter().all(|it| it.name == self.setup.name);
+            self.setup.is_only_source = sources.iter().all(|known| known.name == self.setup.name);
         }
         if let Some(former) = self.setup.former_name
-            && ledger.stated().is_some_and(|it| it.source == former)
+            && ledger
+                .stated()
+                .is_some_and(|invoice| invoice.source_name() == former)
         {
-            let (sources, own) = (
-                self.client.ledger(false).await?.sources,
-                fingerprint(self.database),
-            );
-            self.setup.has_former_rows =
-                (sources.iter()).any(|it| it.name == former && it.identity == own);
+            let sources = self.client.ledger(false).await?.sources;
+            let own = fingerprint(self.database);
+            self.setup.has_former_rows = sources
+                .iter()
+                .any(|known| known.name == former && known.identity == own);
         }
-        // A row's payments cost further queries, and most rows do not need them. A new row does:
-        // its 50 may count a deposit of 30, which would later look like 30 too much.
+        // The row's list of payments costs further queries, so it is read only where it can change
+        // the step. That includes each new row: its 50 may count a deposit of 30, which would later
+        // look like 30 too much.
         let mut step = plan(&self.setup, &ledger, &row);
-        let is_plain = ledger.stated().is_some_and(|it| match it.status() {
-            InvoiceStatus::Paid => step == Step::Nothing && !it.has_loss(),
-            _ => it.balance.entries.is_empty() && !step.changes_ledger(),
-        });
-        if !is_plain && step != Step::NotOurs && !row.has_no_trace() {
+        let is_plain = ledger
+            .stated()
+            .is_some_and(|invoice| match invoice.facts.status {
+                Some(InvoiceStatus::Paid) => step == RowStep::Nothing && !invoice.has_loss(),
+                _ => invoice.facts.entries.is_empty() && !step.changes_ledger(),
+            });
+        if !is_plain && step != RowStep::NotOurs && !row.has_no_trace() {
             self.database.add_counted(&mut row).await?;
             step = plan(&self.setup, &ledger, &row);
         }
         // A worker may have booked a return, and so opened the row, since it was read.
         if !row.owed && row.returns.values().any(|is_undone| *is_undone) {
             let again = self.database.rows(&[&row.id]).await?;
-            if again.iter().any(|it| it.owed) {
-                step = Step::Nothing;
+            if again.iter().any(|row| row.owed) {
+                step = RowStep::Nothing;
             }
         }
-        Ok(Planned { ledger, row, step })
+        Ok(RowPlan { ledger, row, step })
     }
 
     /// Changes the ledger until it is in step with these rows. Returns what remains to be done, and
     /// whether the ledger has changed.
-    pub async fn follow(mut self, ids: &[&str]) -> Result<(Vec<Planned>, bool)> {
-        let mut ids = Vec::from_iter(ids.iter().map(|id| (*id).to_owned()));
-        let (mut done, mut has_changed, mut steps) = (Vec::new(), false, 0);
+    pub async fn follow(mut self, ids: &[&str]) -> Result<(Vec<RowPlan>, bool), SourceError> {
+        let mut ids: Vec<_> = ids.iter().map(|id| (*id).to_owned()).collect();
+        let mut done = Vec::new();
+        let mut has_changed = false;
+        let mut steps = 0;
         while !ids.is_empty() {
             self.setup.may_change_ledger = steps < STEPS_MAX;
             steps += 1;
             let mut plans = self.plan_ids(&ids).await?;
             has_changed |= self.carry_out(&mut plans).await?;
-            done.extend(plans.extract_if(.., |it| !it.step.changes_ledger()));
-            ids = plans.into_iter().map(|it| it.row.id).collect();
+            done.extend(plans.extract_if(.., |planned| !planned.step.changes_ledger()));
+            ids = plans.into_iter().map(|planned| planned.row.id).collect();
         }
         Ok((done, has_changed))
     }
 
-    /// Takes one step of each plan. A refused report becomes a question. Returns whether the ledger
-    /// has changed.
-    pub async fn carry_out(&self, plans: &mut [Planned]) -> Result<bool> {
+    /// Takes each plan's step if it changes the ledger, and returns whether the ledger has changed.
+    /// If the ledger refuses a report, that plan's step becomes a question.
+    pub async fn carry_out(&self, plans: &mut [RowPlan]) -> Result<bool, SourceError> {
         let client = self.client;
-        let needs_leave = self.is_worker && plans.iter().any(|it| it.step.changes_ledger());
+        let must_ask_cluster =
+            self.is_worker && plans.iter().any(|planned| planned.step.changes_ledger());
         // The cluster may have been restored since the invoices were read.
-        if needs_leave && let Some(barred) = barred(client, self.setup.live).await? {
+        if must_ask_cluster && let Some(barred) = barred(client, self.setup.live).await? {
             return Err(barred.into());
         }
-        let (mut reports, mut has_changed) = (Vec::new(), false);
-        for Planned { row, step, .. } in &*plans {
+        let mut reports = Vec::new();
+        let mut has_changed = false;
+        for RowPlan { row, step, .. } in &*plans {
             let answer = match step {
-                Step::Report(report) => {
+                RowStep::Report(report) => {
                     reports.push(report.clone());
                     continue;
                 }
-                Step::Cancel => {
+                RowStep::Cancel => {
                     tracing::info!(invoice = row.id, "cancelling: {ROW_CLOSED}");
                     let request =
-                        v1::CancelDebtRequest::new(&row.id, ROW_CLOSED, StopReason::RowClosed);
+                        v1::CancelDebtRequest::new(&row.id, ROW_CLOSED, v1::StopReason::RowClosed);
                     client.cancel_debt(request).await
                 }
-                Step::Requeue if self.is_worker => {
+                RowStep::Requeue if self.is_worker => {
                     let reason = "its row in the database is open and due again";
                     client.requeue_invoice(&row.id, reason).await
                 }
@@ -284,11 +344,14 @@ impl<'a> Rows<'a> {
         }
         let answer = client.report_rows(self.setup.name, reports).await?;
         for refused in answer.refused {
-            if let Some(planned) = plans.iter_mut().find(|it| it.row.id == refused.invoice_id) {
+            if let Some(planned) = plans
+                .iter_mut()
+                .find(|planned| planned.row.id == refused.invoice_id)
+            {
                 planned.step = match refused.rejection.map(Rejection::try_from) {
                     // The lease holder compares the row itself.
-                    Some(Ok(Rejection::HeldByOther { .. })) => Step::Nothing,
-                    _ => Step::Ask(Question::Unusable(refused.reason)),
+                    Some(Ok(Rejection::HeldByOther { .. })) => RowStep::Nothing,
+                    _ => RowStep::Ask(RowQuestion::Unusable(refused.reason)),
                 };
             }
         }

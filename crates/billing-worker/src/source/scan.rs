@@ -1,12 +1,11 @@
 //! Submits the due rows that the ledger lacks. Each scan reads all due rows: a position in the
-//! table would miss rows that commit out of order, and rows that are opened again. It also reads the
-//! row of each unfinished invoice, because a row that has closed is not among the due ones.
+//! table would miss rows that commit out of order, and rows that are opened again. It also reads
+//! the row of each unfinished invoice, because a row that has closed is not among the due ones.
 
 use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::Result;
-use billing_client::v1::InvoiceStatus;
+use billing_core::InvoiceStatus;
 use billing_core::money::grouped;
 use billing_core::rule;
 use billing_env::MonoTime;
@@ -14,10 +13,11 @@ use billing_source::{BATCH_ROWS, RowState};
 use futures::TryStreamExt;
 
 use super::Source;
+use super::error::SourceError;
 use super::lost::LostPayments;
-use super::plan::Step;
+use super::plan::RowStep;
 use super::registration::register;
-use super::rows::{Planned, UNFINISHED};
+use super::rows::{RowPlan, UNFINISHED};
 use super::write_back::WriteBack;
 
 /// The pause after a scan is this many times as long as its work took, up to [`PAUSE_MAX`].
@@ -47,6 +47,7 @@ struct ScanBreaks<'a, 'b> {
 }
 
 impl ScanBreaks<'_, '_> {
+    /// Counts the rows that the scan has read, and takes a break after each full batch.
     async fn after(&mut self, rows: usize) {
         self.rows_since_last += rows;
         if self.rows_since_last < BATCH_ROWS {
@@ -65,18 +66,22 @@ impl ScanBreaks<'_, '_> {
                 self.rested += rest;
             }
         }
-        (self.rows_since_last, self.last_ended) = (0, clock.monotonic());
+        self.rows_since_last = 0;
+        self.last_ended = clock.monotonic();
     }
 }
 
 impl Source {
-    /// Returns the shortest pause before the next scan. With `--limit` it ends after that many
-    /// chargeable rows, so that a trial with a wrong mapping does not fill the ledger.
+    /// Tells the ledger about changed rows of unfinished invoices, and then submits the new due
+    /// rows. Returns the shortest pause before the next scan.
+    ///
+    /// With `--limit` it ends after that many chargeable rows, so that a trial with a wrong mapping
+    /// does not fill the ledger.
     pub(super) async fn scan(
         &self,
         write_back: &WriteBack<'_>,
         kind: ScanKind,
-    ) -> Result<Duration> {
+    ) -> Result<Duration, SourceError> {
         let clock = &self.client.env().clock;
         let began = clock.monotonic();
         self.check_admitted().await?;
@@ -115,7 +120,9 @@ impl Source {
         // After the rows, so that it knows of every restore that they show.
         let mut lost = LostPayments::read(self, write_back.state()).await?;
         let mut wanted = self.options.limit.unwrap_or(u64::MAX);
-        let (mut read, mut submitted, mut failed) = (0, 0, 0);
+        let mut read = 0;
+        let mut submitted: u64 = 0;
+        let mut failed = 0;
         while wanted > 0
             && let Some(rows) = batches.next().await?
         {
@@ -125,17 +132,20 @@ impl Source {
             self.check_admitted().await?;
             let finished = [Some(InvoiceStatus::Paid), Some(InvoiceStatus::Cancelled)];
             let finished = plans
-                .extract_if(.., |it| finished.contains(&it.status()))
+                .extract_if(.., |planned| finished.contains(&planned.status()))
                 .collect();
             plans.extend(self.act(finished, write_back).await?);
             let mut new = Vec::new();
             for planned in plans {
-                failed += u64::from(planned.status() == Some(InvoiceStatus::Failed));
-                let (row, known) = (&planned.row, planned.ledger.stated());
+                if planned.status() == Some(InvoiceStatus::Failed) {
+                    failed += 1;
+                }
+                let row = &planned.row;
+                let known = planned.ledger.stated();
                 let is_chargeable = match (&planned.step, known) {
-                    (Step::Charge(_), Some(known)) => {
-                        known.status() == InvoiceStatus::Pending
-                            && known.invoice.next_attempt_in_ms == 0
+                    (RowStep::Charge(_), Some(known)) => {
+                        known.has_status(InvoiceStatus::Pending)
+                            && known.facts.next_attempt_in_ms == 0
                     }
                     (step, known) => known.is_none() && step.changes_ledger(),
                 };
@@ -143,7 +153,9 @@ impl Source {
                     if wanted == 0 || lost.stop_repeat(&planned, debt).await? {
                         continue;
                     }
-                    wanted -= u64::from(self.can_pay(row, debt));
+                    if self.can_pay(row, debt) {
+                        wanted -= 1;
+                    }
                 }
                 if known.is_none() {
                     new.push(planned);
@@ -151,8 +163,10 @@ impl Source {
             }
             reader.carry_out(&mut new).await?;
             for planned in new {
-                submitted += u64::from(planned.step.changes_ledger());
-                if let Step::Ask(question) = &planned.step {
+                if planned.step.changes_ledger() {
+                    submitted += 1;
+                }
+                if let RowStep::Ask(question) = &planned.step {
                     self.health.ask(&planned.row.id, question);
                 }
             }
@@ -172,18 +186,25 @@ impl Source {
         Ok(PAUSE_MAX.min(took.saturating_sub(breaks.rested) * PAUSE_FACTOR))
     }
 
-    /// Takes the steps of invoices that the ledger has. Returns their plans afterwards.
-    async fn act(&self, plans: Vec<Planned>, write_back: &WriteBack<'_>) -> Result<Vec<Planned>> {
+    /// Takes the steps for invoices that the ledger has: changes the ledger, logs the questions,
+    /// and passes unbooked rows to the write-back. Returns the plans that remain.
+    async fn act(
+        &self,
+        plans: Vec<RowPlan>,
+        write_back: &WriteBack<'_>,
+    ) -> Result<Vec<RowPlan>, SourceError> {
         // A charge between the two reads looks like a difference, so `follow` reads them again.
-        let differs = |it: &Planned| it.step.changes_ledger() || matches!(it.step, Step::Ask(_));
+        let differs = |planned: &RowPlan| {
+            planned.step.changes_ledger() || matches!(planned.step, RowStep::Ask(_))
+        };
         let (differing, mut plans): (Vec<_>, Vec<_>) = plans.into_iter().partition(differs);
-        plans.extend(self.follow(&Planned::ids(&differing)).await?.0);
-        for Planned { row, step, .. } in &plans {
+        plans.extend(self.follow(&RowPlan::ids(&differing)).await?.0);
+        for RowPlan { row, step, .. } in &plans {
             // `reconcile` asks about the rows that no worker would charge now.
             let is_due = row.owed && !row.due_later && row.state != RowState::Failed;
             match step {
-                Step::Ask(question) if is_due => self.health.ask(&row.id, question),
-                Step::Book => write_back.suspect(&row.id),
+                RowStep::Ask(question) if is_due => self.health.ask(&row.id, question),
+                RowStep::Book => write_back.suspect(&row.id),
                 _ => {}
             }
         }

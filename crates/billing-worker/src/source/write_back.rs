@@ -10,17 +10,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::anyhow;
 use billing_client::{AcquireOptions, FencingToken, v1};
 use billing_core::rule;
 use billing_source::{BATCH_ROWS, Row, Stage, Written};
 use futures::TryStreamExt;
 
 use super::Source;
+use super::error::SourceError;
 use super::ledger::{InLedger, history, is_payment};
 use super::lost::notice_restore;
-use super::plan::{Question, Step, plan};
-use super::state::State;
+use super::plan::{RowQuestion, RowStep, plan};
+use super::state::SourceState;
 
 /// The pause between two reads of the audit log.
 pub const PAUSE: Duration = Duration::from_millis(500);
@@ -44,11 +45,11 @@ const WITHOUT_RESULT: [&str; 7] = [
 ];
 
 /// When the ledger recorded each payment, in unix milliseconds. By invoice and reference.
-type Payments = BTreeMap<(String, String), i64>;
+type PaymentTimes = BTreeMap<(String, String), i64>;
 
 /// Why the worker writes a result.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Cause {
+enum WriteCause {
     /// The audit log has a new record about the invoice.
     Changed,
     /// An earlier write did not succeed.
@@ -57,18 +58,20 @@ enum Cause {
     Vanished,
 }
 
+/// Follows the audit log, and writes the result of each changed invoice to its row.
 pub struct WriteBack<'a> {
     source: &'a Source,
-    state: RefCell<State>,
+    state: RefCell<SourceState>,
     /// Rows that lacked their payment or failure in a scan.
     suspects: RefCell<BTreeSet<String>>,
+    /// The next `catch_up` tries the unwritten rows again.
     retry_due: Cell<bool>,
     /// The write-back itself has added records to the audit log.
     has_more: Cell<bool>,
 }
 
 impl<'a> WriteBack<'a> {
-    pub fn new(source: &'a Source, state: State) -> Self {
+    pub fn new(source: &'a Source, state: SourceState) -> Self {
         WriteBack {
             source,
             state: RefCell::new(state),
@@ -78,11 +81,13 @@ impl<'a> WriteBack<'a> {
         }
     }
 
-    pub fn state(&self) -> &RefCell<State> {
+    /// Returns the contents of the state file, which the scan shares.
+    pub fn state(&self) -> &RefCell<SourceState> {
         &self.state
     }
 
-    /// Notes a row that lacks its result. Without room, a later scan finds the row again.
+    /// Notes a row that lacks its result, so that the next `catch_up` writes it. Ignores the row if
+    /// too many are waiting. A later scan finds it again.
     pub fn suspect(&self, id: &str) {
         let mut suspects = self.suspects.borrow_mut();
         if suspects.len() + self.unwritten() < UNWRITTEN_MAX / 2 {
@@ -90,6 +95,7 @@ impl<'a> WriteBack<'a> {
         }
     }
 
+    /// Returns how many rows were locked or have refused their results.
     pub fn unwritten(&self) -> usize {
         self.state.borrow().unwritten.len()
     }
@@ -105,7 +111,7 @@ impl<'a> WriteBack<'a> {
     }
 
     /// Writes all results up to the end of the audit log. Safe to cancel and to repeat.
-    pub async fn catch_up(&self) -> Result<()> {
+    pub async fn catch_up(&self) -> Result<(), SourceError> {
         // The log already has the results that these rows lacked.
         let suspects = self.suspects.borrow().clone();
         while self.unwritten() < UNWRITTEN_MAX && self.follow_audit_log().await? {}
@@ -115,28 +121,33 @@ impl<'a> WriteBack<'a> {
             self.state.borrow_mut().audit_index_before = 0;
         }
         if self.retry_due.get() {
-            self.write(&unwritten, Cause::Unwritten, Payments::new())
+            self.write(&unwritten, WriteCause::Unwritten, PaymentTimes::new())
                 .await?;
             self.retry_due.set(false);
         }
-        ensure!(
-            unwritten.len().max(self.unwritten()) < UNWRITTEN_MAX,
-            "{UNWRITTEN_MAX} rows are locked or refuse their results"
-        );
-        self.write(&(&suspects - &unwritten), Cause::Vanished, Payments::new())
-            .await?;
+        if unwritten.len().max(self.unwritten()) >= UNWRITTEN_MAX {
+            return Err(anyhow!("{UNWRITTEN_MAX} rows are locked or refuse their results").into());
+        }
+        self.write(
+            &(&suspects - &unwritten),
+            WriteCause::Vanished,
+            PaymentTimes::new(),
+        )
+        .await?;
         self.suspects
             .borrow_mut()
             .retain(|id| !suspects.contains(id));
-        ensure!(
-            !self.is_refused(),
-            "the database has refused {REFUSED_IN_A_ROW_MAX} payments in a row"
-        );
+        if self.is_refused() {
+            return Err(anyhow!(
+                "the database has refused {REFUSED_IN_A_ROW_MAX} payments in a row"
+            )
+            .into());
+        }
         Ok(())
     }
 
     /// Handles the next audit records. Returns whether there may be more.
-    async fn follow_audit_log(&self) -> Result<bool> {
+    async fn follow_audit_log(&self) -> Result<bool, SourceError> {
         let from = self.state.borrow().audit_index;
         let mut records = pin!(
             self.source
@@ -154,7 +165,9 @@ impl<'a> WriteBack<'a> {
                 return Ok(true);
             }
         }
-        let (mut ids, mut payments, mut last) = (BTreeSet::new(), Payments::new(), None);
+        let mut ids = BTreeSet::new();
+        let mut payments = PaymentTimes::new();
+        let mut last = None;
         while let Some(record) = records.try_next().await? {
             payments.extend(payment_of(&record));
             if !WITHOUT_RESULT.contains(&&*record.what)
@@ -167,44 +180,50 @@ impl<'a> WriteBack<'a> {
         let Some((index, hash)) = last else {
             return Ok(false);
         };
-        self.write(&ids, Cause::Changed, payments).await?;
+        self.write(&ids, WriteCause::Changed, payments).await?;
         let mut state = self.state.borrow_mut();
-        (state.audit_index, state.audit_hash) = (index, hash);
+        state.audit_index = index;
+        state.audit_hash = hash;
         state.write(&self.source.state_file)?;
         Ok(self.has_more.take() || index + 1 >= from + AUDIT_RECORDS_PER_READ)
     }
 
+    /// Writes the results of these invoices in batches, and updates the set of unwritten rows.
     async fn write(
         &self,
         ids: &BTreeSet<String>,
-        cause: Cause,
-        mut payments: Payments,
-    ) -> Result<()> {
-        let (source, ids) = (self.source, Vec::from_iter(ids.iter().map(String::as_str)));
+        cause: WriteCause,
+        mut payments: PaymentTimes,
+    ) -> Result<(), SourceError> {
+        let source = self.source;
+        let ids: Vec<_> = ids.iter().map(String::as_str).collect();
         for ids in ids.chunks(BATCH_ROWS) {
             source.check_admitted().await?;
             let rows = source.database.rows(ids).await?;
             notice_restore(source, &self.state).await?;
             let has_no_row = |id: &&str| rows.iter().all(|row| row.id != *id);
-            let gone = Vec::from_iter(ids.iter().copied().filter(has_no_row));
+            let gone: Vec<_> = ids.iter().copied().filter(has_no_row).collect();
             self.report_gone(&gone, &payments).await?;
-            let missed = match rows.is_empty() {
-                true => Vec::new(),
-                false => self.write_rows(rows, cause, &mut payments).await?,
+            let missed = if rows.is_empty() {
+                Vec::new()
+            } else {
+                self.write_rows(rows, cause, &mut payments).await?
             };
             source.health.count_results(ids.len() - missed.len());
             let unwritten = &mut self.state.borrow_mut().unwritten;
             unwritten.retain(|id| ids.binary_search(&id.as_str()).is_err());
             unwritten.extend(missed);
         }
-        match cause == Cause::Changed || ids.is_empty() {
-            true => Ok(()),
-            false => self.state.borrow().write(&source.state_file),
+        // After new audit records, the caller saves the state together with its position.
+        if cause != WriteCause::Changed && !ids.is_empty() {
+            self.state.borrow().write(&source.state_file)?;
         }
+        Ok(())
     }
 
-    /// Reports new payments without a row. The application may have archived that of an older one.
-    async fn report_gone(&self, ids: &[&str], payments: &Payments) -> Result<()> {
+    /// Logs each new payment whose invoice has no row. Ignores older payments, because the
+    /// application may have archived their rows.
+    async fn report_gone(&self, ids: &[&str], payments: &PaymentTimes) -> Result<(), SourceError> {
         let mut gone = Vec::new();
         for ((id, _), at_ms) in payments {
             let state = self.state.borrow();
@@ -213,25 +232,27 @@ impl<'a> WriteBack<'a> {
             }
         }
         for planned in self.source.rows().plan_rows(gone).await? {
-            if let Step::Ask(question) = &planned.step {
+            if let RowStep::Ask(question) = &planned.step {
                 self.source.health.ask(&planned.row.id, question);
             }
         }
         Ok(())
     }
 
-    /// Returns the ids of the rows that still lack their result.
+    /// Writes the present result of each row's invoice, unless the plan forbids it. Returns the ids
+    /// of the rows that must be tried again.
     async fn write_rows(
         &self,
         rows: Vec<Row>,
-        cause: Cause,
-        payments: &mut Payments,
-    ) -> Result<Vec<String>> {
+        cause: WriteCause,
+        payments: &mut PaymentTimes,
+    ) -> Result<Vec<String>, SourceError> {
         let source = self.source;
         let ids: Vec<_> = rows.iter().map(|row| &*row.id).collect();
         let (token, invoices) = self.read_under_lease(&ids).await?;
         let now_ms = source.client.env().clock.wall_ms();
-        let (mut results, mut are_new) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut are_new = Vec::new();
         let mut setup = source.rows().setup;
         setup.may_change_ledger = false;
         for (row, ledger) in rows.into_iter().zip(invoices) {
@@ -241,9 +262,9 @@ impl<'a> WriteBack<'a> {
             let Some(mut result) = recorded.result(now_ms) else {
                 continue;
             };
-            setup.was_written = cause == Cause::Vanished;
+            setup.was_written = cause == WriteCause::Vanished;
             let named = result.payment().map(|payment| payment.reference.clone());
-            if let Some(reference) = named.filter(|_| !row.names_any(recorded.payments())) {
+            if let Some(reference) = named.filter(|_| !recorded.is_payment_named_in(&row)) {
                 let key = (row.id.clone(), reference);
                 if !payments.contains_key(&key) {
                     let records = history(&source.client, &row.id).await?;
@@ -257,10 +278,10 @@ impl<'a> WriteBack<'a> {
                 }
             }
             match plan(&setup, &ledger, &row) {
-                Step::NotOurs => {}
-                Step::Ask(why) if why.bars_result() => source.health.ask(&row.id, &why),
+                RowStep::NotOurs => {}
+                RowStep::Ask(why) if why.bars_result() => source.health.ask(&row.id, &why),
                 // The scan has read the row before its payment was written.
-                Step::Nothing if cause == Cause::Vanished && !recorded.has_loss() => {}
+                RowStep::Nothing if cause == WriteCause::Vanished && !recorded.has_loss() => {}
                 // The row was read before the lease, so this cluster has not granted its token.
                 _ if row.fence >= Some(token) => source.health.report(&row.id, FOREIGN_FENCE),
                 _ => {
@@ -271,16 +292,19 @@ impl<'a> WriteBack<'a> {
             }
         }
         let answers = source.database.write(token, &results).await?;
-        let (mut missed, mut later, mut differing) = (Vec::new(), Vec::new(), Vec::new());
+        let mut missed = Vec::new();
+        let mut later = Vec::new();
+        let mut differing = Vec::new();
         for (((row, result), answer), is_new) in results.iter().zip(&answers).zip(are_new) {
             let is_unbooked = is_new && matches!(answer, Written::Mismatch(_));
             if result.stage == Stage::Review || (result.stage == Stage::Paid && is_unbooked) {
                 differing.push(&*row.id);
             }
-            let (mut state, is_paid) = (self.state.borrow_mut(), result.stage == Stage::Paid);
+            let mut state = self.state.borrow_mut();
+            let is_paid = result.stage == Stage::Paid;
             if is_paid && matches!(answer, Written::Done | Written::Mismatch(_)) {
                 state.refused_in_a_row = 0;
-                state.witness = Some((row.id.clone(), token.0));
+                state.last_payment = Some((row.id.clone(), token.0));
             }
             match answer {
                 Written::Done | Written::Skipped => {}
@@ -289,7 +313,9 @@ impl<'a> WriteBack<'a> {
                 Written::Refused(why) => {
                     let problem = format!("cannot write its result: {why}");
                     source.health.report(&row.id, problem);
-                    state.refused_in_a_row += usize::from(is_paid && cause != Cause::Unwritten);
+                    if is_paid && cause != WriteCause::Unwritten {
+                        state.refused_in_a_row += 1;
+                    }
                     missed.push(row.id.clone());
                 }
             }
@@ -303,7 +329,7 @@ impl<'a> WriteBack<'a> {
                     missed.push(row.id);
                 } else if row.reference.is_some() {
                     // Another worker has written a newer result.
-                    self.state.borrow_mut().witness = Some((row.id, token.0));
+                    self.state.borrow_mut().last_payment = Some((row.id, token.0));
                 }
             }
         }
@@ -312,13 +338,13 @@ impl<'a> WriteBack<'a> {
 
     /// Tells the ledger about rows that have not taken a new payment, and about rows that may end
     /// a review.
-    async fn report_rows(&self, ids: &[&str]) -> Result<()> {
+    async fn report_rows(&self, ids: &[&str]) -> Result<(), SourceError> {
         let (plans, has_changed) = self.source.follow(ids).await?;
         // The new result of a changed invoice follows at once.
         self.has_more.set(has_changed || self.has_more.get());
         for planned in plans {
-            if let Step::Ask(question) = &planned.step
-                && (planned.row.owed || matches!(question, Question::Overpaid { .. }))
+            if let RowStep::Ask(question) = &planned.step
+                && (planned.row.owed || matches!(question, RowQuestion::Overpaid { .. }))
             {
                 self.source.health.ask(&planned.row.id, question);
             }
@@ -326,23 +352,28 @@ impl<'a> WriteBack<'a> {
         Ok(())
     }
 
-    async fn read_under_lease(&self, ids: &[&str]) -> Result<(FencingToken, Vec<InLedger>)> {
+    /// Reads the invoices under the lease on [`LEASE_ID`], and returns them with its fencing token.
+    async fn read_under_lease(
+        &self,
+        ids: &[&str],
+    ) -> Result<(FencingToken, Vec<InLedger>), SourceError> {
         let Source {
             client, options, ..
         } = self.source;
         let terms = AcquireOptions::wait(options.session_ttl).ttl(options.session_ttl);
         let lease = client.acquire(LEASE_ID, &options.holder, terms).await?;
-        let (token, recorded) = (lease.token(), self.source.rows().read_ledger(ids).await?);
+        let token = lease.token();
+        let recorded = self.source.rows().read_ledger(ids).await?;
         self.source.check_admitted().await?;
         // The cluster's answer proves that the lease outlasted the reads. No clock is trusted.
-        ensure!(
-            lease.release().await?,
-            "the lease on {LEASE_ID} ended early"
-        );
+        if !lease.release().await? {
+            return Err(anyhow!("the lease on {LEASE_ID} ended early").into());
+        }
         Ok((token, recorded))
     }
 }
 
+/// Returns the item for [`PaymentTimes`] if the record is that of a payment.
 fn payment_of(record: &v1::AuditRecord) -> Option<((String, String), i64)> {
     let time = record.wall_time.filter(|_| is_payment(record))?;
     let at_ms = time.seconds * 1_000 + i64::from(time.nanos / 1_000_000);

@@ -61,7 +61,8 @@ pub struct StatementWriter {
 }
 
 impl StatementWriter {
-    /// `previous`: the hash of the statement before this one.
+    /// Begins a statement, and writes its header. `previous`: the hash of the statement before this
+    /// one.
     pub fn create(
         path: &Path,
         key: SigningKey,
@@ -82,6 +83,7 @@ impl StatementWriter {
         Ok(writer)
     }
 
+    /// Writes one line for each payment, repair and finding of a result.
     pub fn add(&mut self, compared: &Compared) -> anyhow::Result<()> {
         for payment in &compared.payments {
             self.write("payment", payment)?;
@@ -193,7 +195,8 @@ fn verify(mut file: impl BufRead, key: &PublicKey) -> Result<Verified, VerifyErr
     let mut number = 1;
     let (last, hash) = loop {
         number += 1;
-        let (bytes, hash) = (read_line(&mut file, number)?, hash_of(&before));
+        let bytes = read_line(&mut file, number)?;
+        let hash = hash_of(&before);
         let line: Line<()> = decode(&bytes, number)?;
         if line.previous.as_ref() != Some(&hash) {
             return Err(VerifyError::Chain(number));
@@ -298,7 +301,9 @@ mod tests {
     fn every_removed_repeated_or_moved_line_is_noticed() {
         let count = lines().len();
         for position in 0..count {
-            let (mut removed, mut repeated, mut moved) = (lines(), lines(), lines());
+            let mut removed = lines();
+            let mut repeated = lines();
+            let mut moved = lines();
             repeated.insert(position, removed.remove(position));
             moved.swap(position, (position + 1) % count);
             for changed in [removed, repeated, moved] {

@@ -28,6 +28,7 @@ impl SigningKey {
         file.publish()
     }
 
+    /// Reads a key from its file. Fails if other users have access to that file.
     pub fn read(path: &Path) -> anyhow::Result<SigningKey> {
         let name = path.display();
         let unreadable = || format!("cannot read the signing key {name}");
@@ -75,10 +76,9 @@ impl std::str::FromStr for PublicKey {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<PublicKey, Self::Err> {
-        let bytes = hex::decode(text.trim())
+        hex::decode(text.trim())
             .ok()
-            .filter(|bytes| bytes.len() == 32);
-        bytes
+            .filter(|bytes| bytes.len() == 32)
             .map(PublicKey)
             .ok_or("expected the 64 hexadecimal digits that `billing-worker statement key` prints")
     }

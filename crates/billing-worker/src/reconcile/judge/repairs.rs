@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use billing_client::v1::{EntryKind, InvoiceStatus, StopReason};
-use billing_core::{CustomerId, ObjectId, rule};
+use billing_client::v1::EntryKind;
+use billing_core::{CustomerId, InvoiceStatus, ObjectId, StopReason, rule};
 use billing_gate::{ChargeState, ReturnKind, listed_ids};
 use billing_source::RowState;
 
-use super::Judge;
-use crate::reconcile::case::{Case, Charge};
+use super::InvoiceJudge;
+use crate::reconcile::case::{ChargeWithReturns, InvoiceCase};
+use crate::reconcile::ledger::ComparedInvoice;
 use crate::reconcile::report::{Finding, FindingKind};
 
 /// Begins the reason of a hold. Release 3 has stored these words and no [`StopReason`].
@@ -17,26 +18,28 @@ pub const HOLD_REASON: &str = "a payment from before the restore is still runnin
 pub const HOLD_FOR: Duration = Duration::from_millis(billing_core::limits::RETRY_IN_MS_MAX);
 
 /// One step of `--fix`.
-pub enum Action<'a> {
+pub enum RepairAction<'a> {
     /// Records the payment with its refunds and lost disputes.
-    Record(&'a Charge),
+    Record(&'a ChargeWithReturns),
     /// Cancels the object that the ledger has recorded.
     CloseObject,
+    /// Cancels an unpaid object with this ledger's key that the ledger has not recorded.
     CancelStray(&'a ObjectId),
     /// Keeps workers from charging the invoice while this payment runs.
-    Hold(&'a Charge),
+    Hold(&'a ChargeWithReturns),
+    /// Lets workers charge the invoice again, because that payment has failed.
     EndHold,
 }
 
 /// A step, and each thing that it changes.
 pub struct Repair<'a> {
-    pub action: Action<'a>,
+    pub action: RepairAction<'a>,
     pub changes: Vec<Finding>,
 }
 
-impl Judge {
-    /// All that `--fix` has to do, in order.
-    pub fn repairs<'a>(&self, case: &'a Case) -> Vec<Repair<'a>> {
+impl InvoiceJudge {
+    /// Returns all that `--fix` has to do, in order.
+    pub fn repairs<'a>(&self, case: &'a InvoiceCase) -> Vec<Repair<'a>> {
         use FindingKind::{Payable, Running};
         let mut repairs = self.payments_to_record(case);
         let mut add = |action, kind, references: &[&str], what: &str| {
@@ -44,44 +47,61 @@ impl Judge {
             repairs.push(Repair { action, changes });
         };
         if let Some(id) = self.outdated_object(case) {
-            add(Action::CloseObject, Payable, &[id], "cancelled its object");
+            add(
+                RepairAction::CloseObject,
+                Payable,
+                &[id],
+                "cancelled its object",
+            );
         }
         for id in self.stray_objects(case) {
             let what = "cancelled an object that the ledger had not recorded";
-            add(Action::CancelStray(id), Payable, &[id.as_str()], what);
+            add(RepairAction::CancelStray(id), Payable, &[id.as_str()], what);
         }
         if let Some(debit) = self.debit_to_hold(case) {
-            let (id, what) = (debit.charge.reference(), "it waits for a running payment");
-            add(Action::Hold(debit), Running, &[id], what);
+            let id = debit.charge.reference();
+            let what = "it waits for a running payment";
+            add(RepairAction::Hold(debit), Running, &[id], what);
         }
         if self.is_held_for_nothing(case) {
             let what = "ended its wait, because the running payment has failed";
-            add(Action::EndHold, Running, &[], what);
+            add(RepairAction::EndHold, Running, &[], what);
         }
         repairs
     }
 
-    pub(super) fn payments_to_record<'a>(&self, case: &'a Case) -> Vec<Repair<'a>> {
-        let mut payments = Vec::from_iter(case.charges.iter().filter(|it| self.pays(case, it)));
-        if case.ledger.bill().is_none() {
-            // A deposit of 30, then our 50. If 80 is stated between the two, 50 must not be due.
+    /// Returns a repair for each payment of the invoice that the ledger lacks, or whose refunds and
+    /// disputes differ.
+    pub(super) fn payments_to_record<'a>(&self, case: &'a InvoiceCase) -> Vec<Repair<'a>> {
+        let mut payments: Vec<_> = case
+            .charges
+            .iter()
+            .filter(|known| self.pays(case, known))
+            .collect();
+        if case.ledger.bill.is_none() {
+            // Our payments are recorded first. With a deposit of 30 and our 50, a debt of 80 may be
+            // stated between the two records, and 50 must not be due then.
             payments.sort_by_key(|known| !self.is_ours(known));
         }
-        let repairs = payments.into_iter().map(|known| Repair {
-            action: Action::Record(known),
-            changes: self.entries_to_change(case, known),
-        });
-        repairs.filter(|it| !it.changes.is_empty()).collect()
+        payments
+            .into_iter()
+            .map(|known| Repair {
+                action: RepairAction::Record(known),
+                changes: self.entries_to_change(case, known),
+            })
+            .filter(|repair| !repair.changes.is_empty())
+            .collect()
     }
 
     /// Whether the charge is a payment of this invoice. Never overrules an operator's strike.
-    fn pays(&self, case: &Case, known: &Charge) -> bool {
-        let (charge, ledger) = (&known.charge, &case.ledger);
+    fn pays(&self, case: &InvoiceCase, known: &ChargeWithReturns) -> bool {
+        let charge = &known.charge;
+        let ledger = &case.ledger;
         if known.is_pending() || ledger.has_struck(charge) {
             return false;
         }
-        let fits_invoice = match ledger.bill() {
-            Some(_) => known.paid_by.is_among(&ledger.payer_ids),
+        let fits_invoice = match ledger.bill {
+            Some(_) => known.paid_by.is_among(&case.payer_ids),
             None => self.pays_unstated_debt(case, known) && rule!(RestoreAdoptsUnknownInvoices),
         };
         let fits = fits_invoice && self.fits_mode(case, known);
@@ -92,11 +112,15 @@ impl Judge {
         }
     }
 
-    /// A rehearsal leaves a test charge of 80 with the invoice's id. It must not pay the real 80.
-    fn fits_mode(&self, case: &Case, known: &Charge) -> bool {
-        let has_ours = case.charges.iter().any(|it| self.is_ours(it));
-        let is_test_invoice = match &case.ledger.invoice.last_terms {
-            Some(terms) => !terms.live,
+    /// Whether a charge of the compared mode may pay the invoice. A live charge always may. A test
+    /// charge pays only a test invoice, and only if no other ledger has made it.
+    ///
+    /// For example, a rehearsal leaves a test charge of 80 with the invoice's id. It must not pay
+    /// the real 80.
+    fn fits_mode(&self, case: &InvoiceCase, known: &ChargeWithReturns) -> bool {
+        let has_ours = case.charges.iter().any(|other| self.is_ours(other));
+        let is_test_invoice = match &case.ledger.last_account {
+            Some(account) => !account.live,
             None => !self.ledger.live && (has_ours || self.ledger.has_test_attempts),
         };
         let is_of_other_ledger = !self.is_ours(known) && known.charge.idempotency_key.is_some();
@@ -105,27 +129,33 @@ impl Judge {
 
     /// Whether to keep a payment for an invoice that the ledger lacks. The account may also have
     /// sales that never become invoices of this ledger.
-    fn pays_unstated_debt(&self, case: &Case, known: &Charge) -> bool {
+    fn pays_unstated_debt(&self, case: &InvoiceCase, known: &ChargeWithReturns) -> bool {
         let Some(id) = case.id.as_ref().filter(|id| self.accepts_id(id)) else {
             return false;
         };
         // Our charge of 50 proves the invoice, so the customer's deposit of 30 belongs to it too.
-        if let Some(ours) = case.charges.iter().find(|it| self.is_ours(it)) {
+        if let Some(ours) = case.charges.iter().find(|other| self.is_ours(other)) {
             let payer = ours.charge.customer.as_ref().map(CustomerId::as_str);
-            let ids = Vec::from_iter(payer.into_iter().chain(ours.paid_by.at_provider()));
+            let ids: Vec<_> = payer
+                .into_iter()
+                .chain(ours.paid_by.at_provider())
+                .collect();
             return self.is_ours(known) || payer.is_none() || known.paid_by.is_among(&ids);
         }
         let may_be_stated = match &case.row {
             Some(row) => row.owed || row.state == RowState::Missing,
-            // If 130 waited for an invoice `a,b`, both `a` and `b` would be charged again.
+            // An id that lists several invoices is never stated. If 130 waited for an invoice
+            // `a,b`, both `a` and `b` would be charged again.
             None => listed_ids(id.as_str()).is_empty(),
         };
-        let may_be_lost = self.lost_since.is_some_and(|it| it <= known.charge.created);
-        case.ledger.awaits_debt || (may_be_lost && may_be_stated)
+        let may_be_lost = self
+            .lost_since
+            .is_some_and(|since| since <= known.charge.created);
+        case.ledger.awaits_debt() || (may_be_lost && may_be_stated)
     }
 
-    /// What recording the charge would add to the ledger, or strike.
-    fn entries_to_change(&self, case: &Case, known: &Charge) -> Vec<Finding> {
+    /// Returns the entries that recording the charge would add to the ledger, or strike.
+    fn entries_to_change(&self, case: &InvoiceCase, known: &ChargeWithReturns) -> Vec<Finding> {
         use FindingKind::{NotPaid, Returned};
         let mut changes = Vec::new();
         let mut add = |kind, id: &str, what: &str, amount| {
@@ -133,12 +163,13 @@ impl Judge {
             let change = case.finding(kind, &[id], format!("{what} of {money}"));
             changes.push(change.about(money));
         };
-        let (charge, ledger) = (&known.charge, &case.ledger);
+        let charge = &known.charge;
+        let ledger = &case.ledger;
         // An older worker has recorded our payment as an unexpected one, which is a REVIEW.
         let must_await_debt = self.can_await_debts()
             && self.is_ours(known)
             && ledger.is_closed()
-            && !(ledger.bill().is_some() || ledger.awaits_debt);
+            && !(ledger.bill.is_some() || ledger.awaits_debt());
         if !ledger.counts(charge) || must_await_debt {
             let what = "recorded a payment";
             add(NotPaid, charge.reference(), what, charge.amount_minor);
@@ -151,62 +182,81 @@ impl Judge {
             add(Returned, returned.id.as_str(), what, returned.amount_minor);
         }
         for entry in case.void_returns(known) {
-            let (id, amount) = (&entry.entry_id, entry.amount_minor.unsigned_abs());
-            if entry.kind() == EntryKind::Refund {
+            let id = entry.id.as_str();
+            let amount = entry.amount;
+            if entry.kind == EntryKind::Refund {
                 add(Returned, id, "struck a failed refund", amount);
-            } else if known.returns.iter().any(|it| it.id.as_str() == id) {
+            } else if known
+                .returns
+                .iter()
+                .any(|returned| returned.id.as_str() == id)
+            {
                 add(Returned, id, "struck a won dispute", amount);
             }
         }
         changes
     }
 
-    /// The recorded object, if it is unpaid and must not be paid any more.
-    pub(super) fn outdated_object<'a>(&self, case: &'a Case) -> Option<&'a str> {
-        let (ledger, id) = (&case.ledger, case.ledger.object.as_str());
+    /// Returns the recorded object if it is unpaid and must not be paid any more.
+    pub(super) fn outdated_object<'a>(&self, case: &'a InvoiceCase) -> Option<&'a str> {
+        let ledger = &case.ledger;
+        let id = ledger.recorded_object()?.as_str();
         let is_payable = case.objects.iter().any(|open| open.id.as_str() == id);
         // The lost log has gone on with another object, whose debit is running.
-        let is_replaced =
-            ledger.invoice.open_attempt.is_some() && self.debit_to_hold(case).is_some();
+        let is_replaced = ledger.open_attempt.is_some() && self.debit_to_hold(case).is_some();
         let is_outdated =
             ledger.closing_object || (ledger.is_closed() && is_payable) || is_replaced;
-        let mut terms = ledger.invoice.last_terms.iter();
-        let is_in_mode = terms.all(|terms| terms.live == self.live);
-        (is_outdated && is_in_mode && !id.is_empty() && !case.has_charge(id)).then_some(id)
+        let is_in_mode = ledger
+            .last_account
+            .iter()
+            .all(|account| account.live == self.live);
+        (is_outdated && is_in_mode && !case.has_charge(id)).then_some(id)
     }
 
-    /// The unpaid objects with this ledger's key that it has not recorded.
-    pub(super) fn stray_objects<'a>(&self, case: &'a Case) -> impl Iterator<Item = &'a ObjectId> {
-        let (ledger, invoice) = (&case.ledger, &case.ledger.invoice);
+    /// Returns the unpaid objects with this ledger's idempotency key that the ledger has not
+    /// recorded.
+    pub(super) fn stray_objects<'a>(
+        &self,
+        case: &'a InvoiceCase,
+    ) -> impl Iterator<Item = &'a ObjectId> {
+        let ledger = &case.ledger;
         // A worker may be about to record the object of its attempt.
-        let is_busy = invoice.lease.is_some()
-            || (invoice.open_attempt.is_some() && self.ledger.charges_allowed);
-        (case.objects.iter())
+        let is_busy =
+            ledger.is_leased || (ledger.open_attempt.is_some() && self.ledger.charges_allowed);
+        case.objects
+            .iter()
             .filter(move |open| open.key.is_some() && !is_busy && ledger.shows_object())
             .map(|open| &open.id)
-            .filter(move |id| id.as_str() != ledger.object && !case.has_charge(id.as_str()))
+            .filter(move |id| {
+                Some(*id) != ledger.recorded_object() && !case.has_charge(id.as_str())
+            })
     }
 
-    /// A running debit that this ledger has begun, and that a restore has lost.
-    fn lost_debit<'a>(&self, case: &'a Case) -> Option<&'a Charge> {
-        let mut running = case.charges.iter().filter(|it| it.is_pending());
-        running.find(|it| self.is_ours(it) && !case.is_expected(&it.charge))
+    /// Returns a running debit that this ledger has begun, and whose attempt a restore has lost.
+    fn lost_debit<'a>(&self, case: &'a InvoiceCase) -> Option<&'a ChargeWithReturns> {
+        case.charges
+            .iter()
+            .filter(|known| known.is_pending())
+            .find(|known| self.is_ours(known) && !case.is_expected(&known.charge))
     }
 
-    /// A lost debit of 80 is running. Without a hold, a worker would take another 80.
-    pub(super) fn debit_to_hold<'a>(&self, case: &'a Case) -> Option<&'a Charge> {
+    /// Returns a lost debit for which the invoice needs a hold, or a renewal of its hold. While a
+    /// lost debit of 80 is running, a worker would otherwise take another 80.
+    pub(super) fn debit_to_hold<'a>(&self, case: &'a InvoiceCase) -> Option<&'a ChargeWithReturns> {
         let ledger = &case.ledger;
         // Before the upgrade only a submitted invoice can be held, and no closed row is submitted.
         let can_be_held =
-            self.can_await_debts() || ledger.bill().is_some() || case.row.iter().all(|it| it.owed);
+            self.can_await_debts() || ledger.bill.is_some() || case.row.iter().all(|row| row.owed);
         let needs_hold = ledger.may_be_charged() && hold_left(case) <= HOLD_FOR / 2;
         self.lost_debit(case)
             .filter(|_| needs_hold && can_be_held && ledger.shows_object())
     }
 
-    /// Whether the debit has failed, and no other payment has taken its place.
-    fn is_held_for_nothing(&self, case: &Case) -> bool {
-        let is_unrecorded = |it: &Charge| it.kept() > 0 && !case.ledger.counts(&it.charge);
+    /// Whether the invoice is held for a debit that has failed, and no other payment has taken its
+    /// place.
+    fn is_held_for_nothing(&self, case: &InvoiceCase) -> bool {
+        let is_unrecorded =
+            |known: &ChargeWithReturns| known.kept() > 0 && !case.ledger.counts(&known.charge);
         !hold_left(case).is_zero()
             && case.ledger.may_be_charged()
             && self.lost_debit(case).is_none()
@@ -214,28 +264,29 @@ impl Judge {
     }
 }
 
-/// Zero: the invoice is not held for a running payment.
-fn hold_left(case: &Case) -> Duration {
-    let invoice = &case.ledger.invoice;
-    let is_held = match case.ledger.stop_reason {
-        StopReason::Unspecified => invoice.reason.starts_with(HOLD_REASON),
-        reason => reason == StopReason::PaymentRunning,
+/// Returns how long the invoice is still held for a running payment. Zero: it is not.
+fn hold_left(case: &InvoiceCase) -> Duration {
+    let invoice = &case.ledger;
+    let is_held = match invoice.stop_reason {
+        None => invoice.reason.starts_with(HOLD_REASON),
+        Some(reason) => reason == StopReason::PaymentRunning,
     };
     let left_ms = is_held.then_some(invoice.next_attempt_in_ms);
     Duration::from_millis(left_ms.unwrap_or(0))
 }
 
-/// A ledger without balances can record only one payment of 80 for an open invoice of 80.
-fn is_whole_payment(case: &Case, known: &Charge) -> bool {
-    let (charge, ledger) = (&known.charge, &case.ledger);
-    let pays = ledger.bill().is_some_and(|bill| {
-        (bill.amount_minor.unsigned_abs(), bill.currency.as_str())
-            == (charge.amount_minor, charge.currency.as_str())
+/// Whether a ledger without balances can record the charge. It takes only a single payment of
+/// exactly 80 for an unpaid invoice of 80.
+fn is_whole_payment(case: &InvoiceCase, known: &ChargeWithReturns) -> bool {
+    let charge = &known.charge;
+    let ledger = &case.ledger;
+    let pays = ledger.bill.as_ref().is_some_and(|bill| {
+        bill.amount.get() == charge.amount_minor && bill.currency == charge.currency
     });
     pays && known.returns.is_empty()
         && charge.state == ChargeState::Succeeded
         && case.kept_payments().len() == 1
-        && ledger.invoice.charge_references.is_empty()
-        && ledger.status() != InvoiceStatus::Cancelled
-        && (ledger.invoice.open_attempt.is_none() || case.is_of_open_attempt(charge))
+        && ledger.payments.is_empty()
+        && ledger.status != Some(InvoiceStatus::Cancelled)
+        && (ledger.open_attempt.is_none() || case.is_of_open_attempt(charge))
 }

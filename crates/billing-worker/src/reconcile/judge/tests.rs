@@ -83,15 +83,24 @@ fn check(table: &str) -> Result<()> {
         let (ledger, provider) = sides.split_once('|').context("no provider")?;
         let (judge, mut case) = read_ledger(ledger)?;
         read_provider(provider, &mut case)?;
-        let findings = judge.findings(&case).into_iter().chain(judge.notice(&case));
-        let mut found = Vec::from_iter(findings.map(describe));
-        found.extend(judge.repairs(&case).iter().map(|it| match it.action {
-            Action::Record(known) => format!("record {}", known.charge.id),
-            Action::CloseObject => "close".to_owned(),
-            Action::CancelStray(_) => "cancel".to_owned(),
-            Action::Hold(_) => "hold".to_owned(),
-            Action::EndHold => "end the hold".to_owned(),
-        }));
+        let mut found: Vec<_> = judge
+            .findings(&case)
+            .into_iter()
+            .chain(judge.notice(&case))
+            .map(describe)
+            .collect();
+        found.extend(
+            judge
+                .repairs(&case)
+                .iter()
+                .map(|repair| match repair.action {
+                    RepairAction::Record(known) => format!("record {}", known.charge.id),
+                    RepairAction::CloseObject => "close".to_owned(),
+                    RepairAction::CancelStray(_) => "cancel".to_owned(),
+                    RepairAction::Hold(_) => "hold".to_owned(),
+                    RepairAction::EndHold => "end the hold".to_owned(),
+                }),
+        );
         assert_eq!(found.join(", "), expected.trim(), "{line}");
     }
     Ok(())
@@ -99,12 +108,12 @@ fn check(table: &str) -> Result<()> {
 
 fn describe(finding: Finding) -> String {
     let step = match finding.next_step.expect("each finding has a step") {
-        NextStep::Ledger { step, .. } => format!("{:?}", step.kind()),
+        OperatorStep::Ledger { step, .. } => format!("{:?}", step.kind()),
         step => format!("{step:?}"),
     };
-    let step = step.split(' ').next().unwrap_or_default();
+    let name = step.split(' ').next().unwrap_or_default();
     let sum = finding.amount_minor.map(|sum| format!(" {sum}"));
-    format!("{:?}{}: {step}", finding.kind, sum.unwrap_or_default())
+    format!("{:?}{}: {name}", finding.kind, sum.unwrap_or_default())
 }
 
 fn words(text: &str) -> impl Iterator<Item = (&str, u32)> {
@@ -114,14 +123,18 @@ fn words(text: &str) -> impl Iterator<Item = (&str, u32)> {
     })
 }
 
-fn read_ledger(text: &str) -> Result<(Judge, Case)> {
-    let (mut judge, mut case) = (Judge::default(), Case::default());
-    (judge.live, judge.ledger.charges_allowed) = (true, true);
-    (judge.ledger.ledger_id, judge.ledger.release) = ("shop".to_owned(), DEBTS);
+fn read_ledger(text: &str) -> Result<(InvoiceJudge, InvoiceCase)> {
+    let mut judge = InvoiceJudge::default();
+    let mut case = InvoiceCase::default();
+    judge.live = true;
+    judge.ledger.charges_allowed = true;
+    judge.ledger.ledger_id = "shop".to_owned();
+    judge.ledger.release = DEBTS;
     case.id = Some("inv".parse()?);
-    let side = &mut case.ledger;
-    side.payer_ids.push("ana".to_owned());
-    let (invoice, sums) = (&mut side.invoice, side.balance.get_or_insert_default());
+    case.payer_ids.push("ana".to_owned());
+    let mut message = v1::InvoiceBalance::default();
+    let invoice = message.invoice.get_or_insert_default();
+    let sums = message.balance.get_or_insert_default();
     for (word, number) in words(text) {
         let last = invoice
             .charge_references
@@ -131,7 +144,8 @@ fn read_ledger(text: &str) -> Result<(Judge, Case)> {
         match word {
             "a" | "b" => {
                 let mut entry = v1::Entry::default();
-                (entry.entry_id, entry.amount_minor) = (word.to_owned(), number.into());
+                entry.entry_id = word.to_owned();
+                entry.amount_minor = number.into();
                 entry.set_kind(v1::EntryKind::Payment);
                 sums.entries.push(entry);
                 invoice.charge_references.push(word.to_owned());
@@ -151,37 +165,42 @@ fn read_ledger(text: &str) -> Result<(Judge, Case)> {
             "absent" => case.unmatched.push((last, Unmatched::NotFound)),
             "share" => case.unmatched.push((last, Unmatched::Share)),
             "struck" => invoice.struck_references = std::mem::take(&mut invoice.charge_references),
-            "object" => side.object = "pi_1".to_owned(),
+            "object" => message.provider_object = "pi_1".to_owned(),
             "held_days" => {
                 invoice.next_attempt_in_ms = u64::from(number) * 86_400_000;
                 match judge.ledger.release {
-                    DEBTS => side.stop_reason = v1::StopReason::PaymentRunning,
+                    DEBTS => message.stop_reason = v1::StopReason::PaymentRunning.into(),
                     _ => invoice.reason = HOLD_REASON.to_owned(),
                 }
             }
             "two_ids" => case.id = Some("inv,other".parse()?),
             "release" => judge.ledger.release = number,
             "test_key" => judge.live = false,
-            "restored" => (judge.lost_since, judge.ledger.charges_allowed) = (Some(0), false),
+            "restored" => {
+                judge.lost_since = Some(0);
+                judge.ledger.charges_allowed = false;
+            }
             _ if invoice.status == 0 => {
-                let status = InvoiceStatus::from_str_name(&format!("INVOICE_STATUS_{word}"));
+                let status = v1::InvoiceStatus::from_str_name(&format!("INVOICE_STATUS_{word}"));
                 invoice.set_status(status.context("no status")?);
             }
             _ => {
-                let kind = NextStepKind::from_str_name(&format!("NEXT_STEP_KIND_{word}"));
-                side.next_step = Some(v1::NextStep::new(kind.context("no step")?, "", 0));
-                side.awaits_debt = invoice.invoice.is_none();
+                let kind = v1::NextStepKind::from_str_name(&format!("NEXT_STEP_KIND_{word}"));
+                message.next_step = Some(v1::NextStep::new(kind.context("no step")?, "", 0));
+                message.awaits_debt = invoice.invoice.is_none();
             }
         }
     }
+    case.ledger = message.into();
     Ok((judge, case))
 }
 
-fn read_provider(text: &str, case: &mut Case) -> Result<()> {
+fn read_provider(text: &str, case: &mut InvoiceCase) -> Result<()> {
     for (word, number) in words(text) {
         match (word, case.charges.last_mut()) {
             ("object", _) => {
-                let (id, key) = ("pi_1".parse()?, Some("shop.1.inv".parse()?));
+                let id = "pi_1".parse()?;
+                let key = Some("shop.1.inv".parse()?);
                 case.objects.push(OpenObject::new(id, "inv".parse()?, key));
             }
             ("ours", Some(last)) => last.charge.idempotency_key = Some("shop.1.inv".into()),
@@ -192,16 +211,19 @@ fn read_provider(text: &str, case: &mut Case) -> Result<()> {
             ("contested", Some(last)) => last.charge.state = ChargeState::DisputeOpen,
             (
                 "refund",
-                Some(Charge {
+                Some(ChargeWithReturns {
                     charge, returns, ..
                 }),
             ) => {
-                let (id, of, sum) = ("re_1".parse()?, charge.id.clone(), number.into());
-                let (kind, state) = (ReturnKind::Refund, ReturnState::Final);
+                let id = "re_1".parse()?;
+                let of = charge.id.clone();
+                let sum = number.into();
+                let kind = ReturnKind::Refund;
+                let state = ReturnState::Final;
                 returns.push(ProviderReturn::new(id, of, kind, 0, sum, state));
                 charge.refunded_minor = sum;
             }
-            _ => case.charges.push(Charge {
+            _ => case.charges.push(ChargeWithReturns {
                 paid_by: PaidBy::default(),
                 charge: ProviderCharge {
                     id: word.parse()?,

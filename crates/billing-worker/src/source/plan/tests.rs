@@ -3,8 +3,8 @@
 //! dispute of the entry before it. Unless a row says otherwise, it has a fence, and its source is
 //! the only one and has a file of version 2 without `payments`.
 
-use billing_client::v1::{EntryKind, StopReason};
 use billing_core::FencingToken;
+use billing_explain::facts::InvoiceFacts;
 
 use super::*;
 
@@ -145,7 +145,7 @@ fn each_line_has_its_step() {
     let mut wrong = Vec::new();
     for line in TABLE.lines().filter(|line| line.contains('|')) {
         let cells: Vec<_> = line.split('|').map(str::trim).collect();
-        let setup = Setup {
+        let setup = PlanSetup {
             name: "invoices",
             former_name: Some("former"),
             lists_payments: Words(cells[1]).value("lists").is_some(),
@@ -154,7 +154,7 @@ fn each_line_has_its_step() {
             marks_failures: true,
             may_change_ledger: true,
             was_written: Words(cells[1]).has("written"),
-            ..Setup::default()
+            ..PlanSetup::default()
         };
         let step = shown(plan(&setup, &ledger(cells[0]), &row(Words(cells[1]))));
         if step != cells[2] {
@@ -165,9 +165,9 @@ fn each_line_has_its_step() {
 }
 
 /// A report is the row's state, its open amount, and the entries that it counts.
-fn shown(step: Step) -> String {
+fn shown(step: RowStep) -> String {
     match step {
-        Step::Report(report) => {
+        RowStep::Report(report) => {
             let state = match (report.closed, report.void) {
                 (false, _) => format!("open {}", report.invoice.unwrap().amount_minor),
                 (true, false) => "paid".to_owned(),
@@ -175,7 +175,7 @@ fn shown(step: Step) -> String {
             };
             [vec![state], report.counted_payment_ids].concat().join(" ")
         }
-        Step::Ask(it) => format!("{it:?}").split([' ', '(']).take(1).collect(),
+        RowStep::Ask(question) => format!("{question:?}").split([' ', '(']).take(1).collect(),
         step => format!("{step:?}"),
     }
 }
@@ -193,7 +193,7 @@ impl Words {
     }
 
     fn has(self, word: &str) -> bool {
-        self.0.split(' ').any(|it| it == word)
+        self.0.split(' ').any(|other| other == word)
     }
 
     fn value(self, key: &str) -> Option<String> {
@@ -202,7 +202,7 @@ impl Words {
     }
 
     fn number(self, key: &str) -> Option<i64> {
-        self.value(key).map(|it| it.parse().unwrap())
+        self.value(key).map(|number| number.parse().unwrap())
     }
 
     fn debt(self) -> Option<Debt> {
@@ -226,8 +226,10 @@ fn row(words: Words) -> Row {
     row.status = Some(words.first().replace("hidden", "open"));
     row.debt = words.debt().ok_or_else(String::new);
     row.owed = row.debt.is_ok() && !words.has("void") && !words.has("unowed");
-    (row.written_by, row.reopened) = (words.value("by"), words.has("reopened"));
-    (row.due_s, row.due_later) = (words.number("date"), words.has("later"));
+    row.written_by = words.value("by");
+    row.reopened = words.has("reopened");
+    row.due_s = words.number("date");
+    row.due_later = words.has("later");
     row.is_recognised = !words.has("unfenced");
     row.fence = row.is_recognised.then_some(FencingToken(1));
     row.is_remainder = !words.has("total");
@@ -241,15 +243,19 @@ fn row(words: Words) -> Row {
 
 fn ledger(text: &'static str) -> InLedger {
     let mut parts = text.split(", ").map(Words);
-    let (words, mut balance) = (parts.next().unwrap(), v1::Balance::default());
+    let words = parts.next().unwrap();
+    let mut balance = v1::Balance::default();
     let mut invoice = v1::GetInvoiceResponse::default();
     for (second, words) in (1..).zip(parts) {
         let mut entry = v1::Entry::default();
-        (entry.entry_id, entry.currency) = (words.first().to_owned(), "EUR".to_owned());
+        entry.entry_id = words.first().to_owned();
+        entry.currency = "EUR".to_owned();
         entry.amount_minor = words.amount().unwrap();
         entry.at.get_or_insert_default().seconds = second;
-        (entry.own, entry.struck) = (words.has("ours"), words.has("struck"));
-        (entry.doubtful, entry.counted_by_source) = (words.has("asked"), words.has("counted"));
+        entry.own = words.has("ours");
+        entry.struck = words.has("struck");
+        entry.doubtful = words.has("asked");
+        entry.counted_by_source = words.has("counted");
         entry.set_kind(EntryKind::Payment);
         if words.has("wire") {
             entry.set_kind(EntryKind::Transfer);
@@ -267,45 +273,52 @@ fn ledger(text: &'static str) -> InLedger {
         }
         balance.entries.push(entry);
     }
-    let debt = match words.first() {
-        "unknown" => return InLedger::Nothing,
+    let mut message = v1::InvoiceBalance::default();
+    match words.first() {
+        "unknown" => return InLedger::new(InvoiceFacts::default()),
         "awaiting" => {
-            return InLedger::Awaiting(
-                v1::Awaited::new(Owner::Unspecified, "ana"),
-                balance.entries,
-            );
+            message.awaits_debt = true;
+            message.awaited = Some(v1::Awaited::new(v1::Owner::Unspecified, "ana"));
+            message.balance = Some(balance);
+            return InLedger::new(message.into());
         }
-        _ => words.debt().unwrap(),
-    };
+        _ => {}
+    }
+    let debt = words.debt().unwrap();
+    let bill = invoice.invoice.get_or_insert_default();
+    bill.invoice_id = "1".to_owned();
+    bill.customer_id = debt.customer.to_string();
+    bill.amount_minor = debt.minor();
+    bill.currency = debt.currency.to_string();
+    bill.due_at.get_or_insert_default().seconds = words.number("date").unwrap_or(0);
     let status = format!("INVOICE_STATUS_{}", words.first().to_uppercase());
-    invoice.set_status(InvoiceStatus::from_str_name(&status).unwrap());
+    invoice.set_status(v1::InvoiceStatus::from_str_name(&status).unwrap());
     invoice.attempts = u32::from(!words.has("new"));
     balance.owed_minor = words.number("owed").unwrap_or(debt.minor());
     balance.refunded_minor = words.number("refunded").unwrap_or(0);
     balance.due_minor = (balance.owed_minor - balance.paid_minor).max(0);
     balance.to_refund_minor = (balance.paid_minor - balance.owed_minor).max(0);
-    let (owner, source) = match words.value("of").as_deref() {
-        Some("api") => (Owner::Api, String::new()),
-        Some("file") => (Owner::Operator, String::new()),
-        name => (Owner::Source, name.unwrap_or("invoices").to_owned()),
-    };
-    InLedger::Stated(Box::new(Recorded {
-        row_open: words.number("row").unwrap_or(debt.minor()),
-        debt,
-        owner,
-        source,
-        invoice,
-        balance,
-        due_s: words.number("date"),
-        row_closed: words.has("closed"),
-        stop_reason: if words.has("by_row") {
-            StopReason::RowClosed
-        } else {
-            StopReason::Unspecified
-        },
-        has_object: words.has("payable"),
-        is_old: words.has("old"),
-        had_failed: false,
-        next_step: v1::NextStepKind::ListPayment,
-    }))
+    message.invoice = Some(invoice);
+    message.balance = Some(balance);
+    match words.value("of").as_deref() {
+        Some("api") => message.set_owner(v1::Owner::Api),
+        Some("file") => message.set_owner(v1::Owner::Operator),
+        name => {
+            message.set_owner(v1::Owner::Source);
+            message.source = name.unwrap_or("invoices").to_owned();
+        }
+    }
+    message.row_open_minor = words.number("row").unwrap_or(debt.minor());
+    message.row_closed = words.has("closed");
+    if words.has("by_row") {
+        message.set_stop_reason(v1::StopReason::RowClosed);
+    }
+    if words.has("payable") {
+        message.provider_object = "pi_1".to_owned();
+    }
+    if !words.has("old") {
+        message.has_due_date = Some(words.number("date").is_some());
+    }
+    message.next_step = Some(v1::NextStep::new(v1::NextStepKind::ListPayment, "", 0));
+    InLedger::new(message.into())
 }
