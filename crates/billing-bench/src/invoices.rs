@@ -35,9 +35,10 @@ pub fn id(number: u64) -> String {
 
 /// The customer of the invoice with this number. Those of the [`EARLY`] invoices have no others.
 pub fn customer(number: u64) -> String {
-    match number < EARLY {
-        true => format!("customer-{}-early", number / OF_EARLY_CUSTOMER * 50),
-        false => format!("customer-{}", number % 50_000),
+    if number < EARLY {
+        format!("customer-{}-early", number / OF_EARLY_CUSTOMER * 50)
+    } else {
+        format!("customer-{}", number % 50_000)
     }
 }
 

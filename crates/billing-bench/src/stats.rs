@@ -44,9 +44,12 @@ impl Latencies {
 
     /// All are zero without samples.
     pub fn figures(&self) -> Percentiles {
-        let ms = |percent| match self.0.is_empty() {
-            true => 0.0,
-            false => self.0.value_at_percentile(percent) as f64 / 1e6,
+        let ms = |percent| {
+            if self.0.is_empty() {
+                0.0
+            } else {
+                self.0.value_at_percentile(percent) as f64 / 1e6
+            }
         };
         Percentiles {
             count: self.0.len(),

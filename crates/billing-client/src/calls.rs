@@ -72,9 +72,10 @@ impl TimeLimits {
 
     /// The longest pause before the next attempt, when the call has this much time `left`.
     fn pause_max(self, left: Duration) -> Duration {
-        match self.hurries {
-            true => (left / PAUSES_PER_TIME_LEFT).max(ATTEMPT_MIN),
-            false => Duration::MAX,
+        if self.hurries {
+            (left / PAUSES_PER_TIME_LEFT).max(ATTEMPT_MIN)
+        } else {
+            Duration::MAX
         }
     }
 
@@ -344,9 +345,10 @@ impl Client {
         };
         let message = format!("{address}: {why}");
         let has_failed = |endpoint: &String| failed_handshakes.contains_key(endpoint);
-        match self.endpoints().iter().all(has_failed) {
-            true => Status::unauthenticated(message),
-            false => not_applied(message),
+        if self.endpoints().iter().all(has_failed) {
+            Status::unauthenticated(message)
+        } else {
+            not_applied(message)
         }
     }
 
@@ -386,9 +388,10 @@ impl Client {
             } = attempt(node.clone(), timeout).await;
             let failure = match result {
                 Ok(value) => {
-                    let (sent_at, first_sent_at) = match rule!(TtlCountedFromRequest) {
-                        true => (sent_at, first_sent_at),
-                        false => (clock.boottime(), clock.boottime()),
+                    let (sent_at, first_sent_at) = if rule!(TtlCountedFromRequest) {
+                        (sent_at, first_sent_at)
+                    } else {
+                        (clock.boottime(), clock.boottime())
                     };
                     return Ok(Reply {
                         value,

@@ -257,9 +257,10 @@ impl Nodes {
             .entry(address)
             .or_insert_with_key(|address| {
                 *generations += 1;
-                let target = match state.configured.contains(address) {
-                    true => Target::Endpoint,
-                    false => Target::Leader,
+                let target = if state.configured.contains(address) {
+                    Target::Endpoint
+                } else {
+                    Target::Leader
                 };
                 let connection = || Connection {
                     plain: Arc::new(Node {

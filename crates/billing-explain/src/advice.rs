@@ -143,13 +143,15 @@ fn refund(state: &InvoiceState, step: &v1::NextStep) -> String {
             decimal(minor, state.currency())
         )
     };
-    let check = match state.may_be_rest() {
-        true => "if the application has stated only a rest, let it PUT the whole debt; otherwise ",
-        false => "",
+    let check = if state.may_be_rest() {
+        "if the application has stated only a rest, let it PUT the whole debt; otherwise "
+    } else {
+        ""
     };
-    let wait = match !state.is_at_stripe(payment) && state.may_lose_payment() {
-        true => "unless Stripe shows an open dispute, ",
-        false => "",
+    let wait = if !state.is_at_stripe(payment) && state.may_lose_payment() {
+        "unless Stripe shows an open dispute, "
+    } else {
+        ""
     };
     format!(
         "{check}{wait}refund {} of {payment} {how}",

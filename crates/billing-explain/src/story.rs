@@ -111,10 +111,11 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
             counted,
             ..
         } => {
-            let what = match counted && is_by_bank(code.as_str()) {
+            let what = if counted && is_by_bank(code.as_str()) {
                 // The provider's message addresses the cardholder.
-                true => format!("The provider declined the charge ({code})."),
-                false => citing(&format!("The charge was not made ({code})"), reason),
+                format!("The provider declined the charge ({code}).")
+            } else {
+                citing(&format!("The charge was not made ({code})"), reason)
             };
             let next = match (proven, retry_in) {
                 (false, _) => UNPROVEN.into(),
@@ -327,14 +328,18 @@ fn balance_sentences(state: &InvoiceState) -> Vec<String> {
     let Some(balance) = &state.balance else {
         return Vec::new();
     };
-    let unless_all = |minor| match minor == state.amount_minor() {
-        true => 0,
-        false => minor,
+    let unless_all = |minor| {
+        if minor == state.amount_minor() {
+            0
+        } else {
+            minor
+        }
     };
     let is_plain = state.status() == InvoiceStatus::Paid && balance.refunded_minor == 0;
-    let paid = match is_plain {
-        true => unless_all(balance.paid_minor),
-        false => balance.paid_minor,
+    let paid = if is_plain {
+        unless_all(balance.paid_minor)
+    } else {
+        balance.paid_minor
     };
     let open = match state.entries() {
         [] => unless_all(balance.due_minor),

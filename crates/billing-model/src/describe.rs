@@ -82,9 +82,10 @@ impl InvoiceModel {
     ) -> String {
         let (was, is) = (before.workers[worker], after.workers[worker]);
         let who = format!("w{}", worker + 1);
-        let stale = match was.current {
-            true => "",
-            false => ", with a stale token",
+        let stale = if was.current {
+            ""
+        } else {
+            ", with a stale token"
         };
         let verdict = |otherwise| match after.ledger.attempts[number_of(was.opening)] {
             Attempt::Dead => "the attempt is over",
@@ -98,13 +99,15 @@ impl InvoiceModel {
                 old + 1
             ),
             WorkerStep::Begin => {
-                let verb = match live == Some(is.opening) {
-                    true => "continues",
-                    false => "begins",
+                let verb = if live == Some(is.opening) {
+                    "continues"
+                } else {
+                    "begins"
                 };
-                let window = match is.window_wrong {
-                    true => ", with a send window that is too long",
-                    false => "",
+                let window = if is.window_wrong {
+                    ", with a send window that is too long"
+                } else {
+                    ""
                 };
                 format!("{who} {verb} {}{stale}{window}", self.key_name(is.opening))
             }

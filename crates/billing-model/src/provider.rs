@@ -40,9 +40,10 @@ impl InvoiceModel {
                 state.objects[usize::from(send.object)] = Object::Succeeded;
             }
         }
-        let (memory, answered) = match approves {
-            true => (KeyMemory::Yes(send.opening), Answered::Yes),
-            false => (KeyMemory::No(send.opening), Answered::No),
+        let (memory, answered) = if approves {
+            (KeyMemory::Yes(send.opening), Answered::Yes)
+        } else {
+            (KeyMemory::No(send.opening), Answered::No)
         };
         if config.keys != KeyRetention::Ignored && (approves || config.sticky) {
             state.memory[key] = memory;

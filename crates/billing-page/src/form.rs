@@ -150,9 +150,10 @@ impl Form {
             return Err(invalid("Give an amount"));
         }
         let invoice_id = id(state);
-        let reason = match action.has_reason() {
-            true => self.checked_reason()?,
-            false => String::new(),
+        let reason = if action.has_reason() {
+            self.checked_reason()?
+        } else {
+            String::new()
         };
         let resolve = |word| {
             Change::ResolveCharge(v1::ResolveChargeRequest {

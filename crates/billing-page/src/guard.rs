@@ -57,9 +57,10 @@ pub fn check(
         // Browsers send `Sec-Fetch-Site` only over TLS and to loopback.
         None => reads || header(headers, "origin") == Some(&format!("{scheme}://{host}")),
     };
-    match allowed {
-        true => Ok(host),
-        false => Err("The request did not come from this page. Nothing was changed."),
+    if allowed {
+        Ok(host)
+    } else {
+        Err("The request did not come from this page. Nothing was changed.")
     }
 }
 

@@ -102,9 +102,10 @@ pub async fn preview(
     // A retry may change only the time of the next attempt.
     let is_retry = matches!(action, Action::Retry | Action::RetryWithDefault);
     let is_same = |(old, new): &(_, _)| invoice_version(old) == invoice_version(new);
-    match !is_retry && preview.iter().all(is_same) {
-        true => Err(ActionError::NoEffect),
-        false => Ok(preview),
+    if !is_retry && preview.iter().all(is_same) {
+        Err(ActionError::NoEffect)
+    } else {
+        Ok(preview)
     }
 }
 
@@ -116,9 +117,10 @@ pub async fn perform(
 ) -> Result<(), ActionError> {
     let form = Form::read(action, fields);
     let work = async {
-        match action.has_invoice() {
-            true => change_invoice(visit, action, &form, fields).await,
-            false => change_cluster(visit, action, form.checked_reason()?).await,
+        if action.has_invoice() {
+            change_invoice(visit, action, &form, fields).await
+        } else {
+            change_cluster(visit, action, form.checked_reason()?).await
         }
     };
     let result = within(&*visit.site.env.clock, ACTION_TIME_MAX, work).await;

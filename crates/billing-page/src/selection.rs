@@ -65,9 +65,10 @@ impl Period {
     fn parse(visit: &Visit<'_>) -> Result<Option<Period>, Status> {
         let by_payment = visit.query.get("date") == "paid";
         // Lists show due dates in UTC.
-        let now = match by_payment {
-            true => visit.now(),
-            false => visit.now().with_time_zone(TimeZone::UTC),
+        let now = if by_payment {
+            visit.now()
+        } else {
+            visit.now().with_time_zone(TimeZone::UTC)
         };
         let bound = |name: &str| {
             let text = visit.query.get(name);
@@ -86,9 +87,10 @@ impl Period {
 
     fn has(&self, state: &InvoiceState) -> bool {
         let mut times = Vec::new();
-        match self.by_payment {
-            true => times.extend(state.receipts().filter_map(|entry| entry.at)),
-            false => times.extend(state.invoice.as_ref().and_then(|it| it.due_at)),
+        if self.by_payment {
+            times.extend(state.receipts().filter_map(|entry| entry.at))
+        } else {
+            times.extend(state.invoice.as_ref().and_then(|it| it.due_at))
         }
         times.iter().any(|at| self.unix_s.contains(&at.seconds))
     }

@@ -93,9 +93,10 @@ impl<R: Read> Records<R> {
             }
         }
         let first = &self.ahead[offset];
-        let reason = match first.is_too_long {
-            true => format!("is longer than {LINE_BYTES_MAX} bytes"),
-            false => QUOTE_NOT_CLOSED.to_owned(),
+        let reason = if first.is_too_long {
+            format!("is longer than {LINE_BYTES_MAX} bytes")
+        } else {
+            QUOTE_NOT_CLOSED.to_owned()
         };
         Ok(Some(Record {
             line,
@@ -147,9 +148,10 @@ fn split(
     loop {
         let continued = open_cell.is_some();
         let mut cell = open_cell.take().unwrap_or_default();
-        let mut quoted = match continued {
-            true => Some(rest),
-            false => rest.trim_start_matches(' ').strip_prefix('"'),
+        let mut quoted = if continued {
+            Some(rest)
+        } else {
+            rest.trim_start_matches(' ').strip_prefix('"')
         };
         if !continued && quoted.is_some() && rest.starts_with(' ') {
             padded.push(cells.len());
@@ -168,9 +170,10 @@ fn split(
         if continued && !unquoted.trim().is_empty() {
             return Split::StrayQuote;
         }
-        cells.push(match cell.is_empty() {
-            true => unquoted.trim().to_owned(),
-            false => (cell + unquoted).trim().to_owned(),
+        cells.push(if cell.is_empty() {
+            unquoted.trim().to_owned()
+        } else {
+            (cell + unquoted).trim().to_owned()
         });
         match next {
             Some((_, after)) => rest = after,

@@ -160,9 +160,10 @@ impl<R: Read, const N: usize> Table<R, N> {
     }
 
     fn value(&self, cell: &str) -> String {
-        match self.verbatim {
-            true => cell.to_owned(),
-            false => without_text_marks(cell),
+        if self.verbatim {
+            cell.to_owned()
+        } else {
+            without_text_marks(cell)
         }
     }
 

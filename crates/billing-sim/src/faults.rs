@@ -348,9 +348,10 @@ impl Faults {
             }
             Kind::Drift => {
                 let name = world.random.one_of(&everybody);
-                let ppm = match world.guarantees.clocks_keep_drift {
-                    true => [9_000, -9_000, 500, -500],
-                    false => [100_000, -100_000, 1_000_000, -500_000],
+                let ppm = if world.guarantees.clocks_keep_drift {
+                    [9_000, -9_000, 500, -500]
+                } else {
+                    [100_000, -100_000, 1_000_000, -500_000]
                 };
                 let ppm = world.random.one_of(&ppm);
                 let lasts = world.random.between_ms(5_000, 60_000);

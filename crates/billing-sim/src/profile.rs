@@ -150,9 +150,10 @@ pub fn gate_config(provider: Provider) -> anyhow::Result<GateConfig> {
         Provider::StickyKeys | Provider::LooseKeys | Provider::Nothing => ("charges", false, ""),
         Provider::JsonKeys => ("keyed_http", false, JSON_API),
     };
-    let retention = match provider.keeps_keys() {
-        true => KEY_RETENTION,
-        false => Duration::ZERO,
+    let retention = if provider.keeps_keys() {
+        KEY_RETENTION
+    } else {
+        Duration::ZERO
     };
     let table = format!(
         "[simulated]\nas_of = \"2026-11-26\"\nsources = []\napi = \"{api}\"\napi_version = \"2024-06-20\"\n\

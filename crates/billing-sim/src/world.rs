@@ -169,9 +169,10 @@ impl World {
             .enable_random_order()
             .build();
         let machine = |name: String| Machine::new(name, seed, drift(&random), record.clone());
-        let sandbox = match settings.live {
-            true => profile::live_sandbox(seed),
-            false => profile::sandbox(settings.provider, seed),
+        let sandbox = if settings.live {
+            profile::live_sandbox(seed)
+        } else {
+            profile::sandbox(settings.provider, seed)
         };
         let provider = Arc::new(ProviderMachine::new(machine(PROVIDER.to_owned()), sandbox)?);
         let operator = Arc::new(OperatorMachine::new(

@@ -85,13 +85,14 @@ impl Cluster {
     /// itself would retry until its deadline.
     pub async fn client(&self) -> Result<Client, Problem> {
         let client = self.configured_client()?;
-        match self
+        if self
             .reachable
             .get_or_init(|| self.accepts_connections())
             .await
         {
-            true => Ok(client.clone()),
-            false => Err(self.no_node_answers().await),
+            Ok(client.clone())
+        } else {
+            Err(self.no_node_answers().await)
         }
     }
 
@@ -115,9 +116,10 @@ impl Cluster {
             .map(|endpoint| self.connect_error(endpoint));
         let errors = join_all(connects).await;
         let width = self.endpoints.iter().map(String::len).max().unwrap_or(0);
-        let (mut what, next) = match self.was_denied() {
-            true => ("no node can be used".to_owned(), ""),
-            false => ("no node answers".to_owned(), IS_IT_RUNNING),
+        let (mut what, next) = if self.was_denied() {
+            ("no node can be used".to_owned(), "")
+        } else {
+            ("no node answers".to_owned(), IS_IT_RUNNING)
         };
         for (endpoint, error) in self.endpoints.iter().zip(errors) {
             let error = error.or_else(|| self.denials.lock().get(endpoint).cloned());

@@ -78,9 +78,10 @@ pub fn run(
         Err(error) => return usage(&error, &mut streams),
     };
     let credentials = &cli.global.credentials;
-    let env = match credentials.cacert.is_some() || credentials.token_file.is_some() {
-        true => env,
-        false => without_credentials(&env),
+    let env = if credentials.cacert.is_some() || credentials.token_file.is_some() {
+        env
+    } else {
+        without_credentials(&env)
     };
     let outcome = match tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -90,9 +90,12 @@ impl Callers {
     pub fn of_python(python: &Path, endpoints: &[String], size: Size) -> Result<Callers> {
         let log = SharedLog::default();
         let shared = log.clone();
-        let note = move |granted| match granted {
-            true => shared.lock().note_grant(Instant::now()),
-            false => shared.lock().failed += 1,
+        let note = move |granted| {
+            if granted {
+                shared.lock().note_grant(Instant::now())
+            } else {
+                shared.lock().failed += 1
+            }
         };
         let source = Source::Python(PythonCallers::start(python, endpoints, size.callers, note)?);
         Ok(Callers { source, log })
@@ -200,9 +203,10 @@ async fn billingd_callers(
                 "caller {number} was granted token {token} after {last:?}"
             );
             log.lock().note_grant(Instant::now());
-            let to_release = match acquires.is_multiple_of(KEEP_EVERY) {
-                true => log.lock().keep(number, lease),
-                false => Some(lease),
+            let to_release = if acquires.is_multiple_of(KEEP_EVERY) {
+                log.lock().keep(number, lease)
+            } else {
+                Some(lease)
             };
             if let Some(lease) = to_release
                 && lease.release().await.is_err()

@@ -382,9 +382,10 @@ fn a_holder_learns_of_a_forced_release_within_a_third_of_the_ttl() -> anyhow::Re
         let kept = session.acquire("inv-6", AcquireOptions::default()).await?;
         for has_session in [true, false] {
             let options = AcquireOptions::default();
-            let guard = match has_session {
-                true => session.acquire("inv-7", options).await?,
-                false => client.acquire("inv-7", "ana", options.ttl(TTL)).await?,
+            let guard = if has_session {
+                session.acquire("inv-7", options).await?
+            } else {
+                client.acquire("inv-7", "ana", options.ttl(TTL)).await?
             };
             let early = tokio::time::timeout(TTL / 2, guard.lost()).await;
             assert!(early.is_err(), "{early:?}");

@@ -84,9 +84,10 @@ impl Ledger {
     }
 
     fn due(&self) -> u8 {
-        let again = match self.has(Rule::RefundRaisesNothing) {
-            true => 0,
-            false => self.sum(|entry| entry.refunded - entry.excess),
+        let again = if self.has(Rule::RefundRaisesNothing) {
+            0
+        } else {
+            self.sum(|entry| entry.refunded - entry.excess)
         };
         match self.kept {
             Some(_) => 0,
@@ -95,9 +96,10 @@ impl Ledger {
     }
 
     pub fn overpaid(&self) -> u8 {
-        let refunded = match self.has(Rule::StrikeTakesRefunds) {
-            true => self.sum(|entry| entry.refunded),
-            false => self.entries.iter().map(|entry| entry.refunded).sum(),
+        let refunded = if self.has(Rule::StrikeTakesRefunds) {
+            self.sum(|entry| entry.refunded)
+        } else {
+            self.entries.iter().map(|entry| entry.refunded).sum()
         };
         self.paid().saturating_sub(self.owed() + refunded)
     }
@@ -157,9 +159,10 @@ impl Ledger {
         if self.closing_object && self.has(Rule::NoBeginWhileClosing) {
             return None;
         }
-        let amount = match self.has(Rule::AttemptIsForDue) {
-            true => self.due(),
-            false => AMOUNT,
+        let amount = if self.has(Rule::AttemptIsForDue) {
+            self.due()
+        } else {
+            AMOUNT
         };
         self.attempt = Some(Attempt {
             amount,

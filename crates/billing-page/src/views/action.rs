@@ -54,9 +54,10 @@ pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Re
             Err(why) => error = Some(why),
         }
     }
-    let form = match posted {
-        true => Form::read(action, fields),
-        false => Form::suggested(action, &state, &visit.now()),
+    let form = if posted {
+        Form::read(action, fields)
+    } else {
+        Form::suggested(action, &state, &visit.now())
     };
     let previewed = match form.completed_for_preview().change(visit, action, &found) {
         Ok(change) => preview(visit, action, &state, change).await,
@@ -142,9 +143,10 @@ fn dialog(
         Some(ActionError::Stale | ActionError::Overlapped | ActionError::Call(Failure::Unknown(_)))
     );
     let (code, alert) = error.map_or((StatusCode::OK, html! {}), explain);
-    let (title, effect) = match must_look_again {
-        true => ("Look again", ""),
-        false => wording(action),
+    let (title, effect) = if must_look_again {
+        ("Look again", "")
+    } else {
+        wording(action)
     };
     let main = html! {
         form.card.dialog method="post" action=(visit.url) {

@@ -108,11 +108,11 @@ fn step_in_words(state: &InvoiceState, step: &v1::NextStep) -> String {
         }
         NextStepKind::StateDebt => format!(
             "{entry} took more than the debt, so a restore may have lost a correction. {}",
-            match offers(Action::StateDebt) {
-                true => "State the debt as your books have it, even if it is the same.",
-                false =>
-                    "If your books ask for more, the application must correct the debt. If they \
-                     ask for less, refund the excess. If they agree with the payments, confirm it.",
+            if offers(Action::StateDebt) {
+                "State the debt as your books have it, even if it is the same."
+            } else {
+                "If your books ask for more, the application must correct the debt. If they \
+                     ask for less, refund the excess. If they agree with the payments, confirm it."
             }
         ),
         NextStepKind::SplitPayment | NextStepKind::TakeShare => format!(
@@ -135,15 +135,14 @@ fn refund(state: &InvoiceState, step: &v1::NextStep) -> String {
     if !state.is_at_stripe(payment) && state.may_lose_payment() {
         sentences.push("If Stripe shows an open dispute, wait for its end.".to_owned());
     }
-    sentences.push(match state.is_at_stripe(payment) {
-        true => format!(
+    sentences.push(if state.is_at_stripe(payment) {
+        format!(
             "Refund {sum} of \"{payment}\" at Stripe, unless Stripe shows that refund already. It \
              appears here after Stripe's webhook or a reconciliation with --fix. Without these, \
              record it here, with Stripe's id of the refund."
-        ),
-        false => {
-            format!("Pay {sum} of \"{payment}\" back to the customer, then record the refund.")
-        }
+        )
+    } else {
+        format!("Pay {sum} of \"{payment}\" back to the customer, then record the refund.")
     });
     if Action::Keep.fits(state) {
         sentences.push("Or keep the excess.".to_owned());

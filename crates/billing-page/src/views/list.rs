@@ -42,9 +42,10 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     };
     let download = url("/invoices.csv", &FIELDS.map(|it| (it, visit.query.get(it))));
     let customers = customer::beginning_with(visit, text).await;
-    let totals = match customer.is_empty() {
-        true => html! {},
-        false => customer::totals(visit, &selection).await?,
+    let totals = if customer.is_empty() {
+        html! {}
+    } else {
+        customer::totals(visit, &selection).await?
     };
     let rows = rows(visit, &selection).await?;
     let content = html! {
@@ -64,9 +65,10 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     };
     // The node has an index in memory only for the other statuses.
     let scans = !is_all || matches!(selection.status, Unspecified | Pending | Paid | Cancelled);
-    Ok(match scans {
-        true => layout::still(visit, &title, content),
-        false => layout::live(visit, &title, content),
+    Ok(if scans {
+        layout::still(visit, &title, content)
+    } else {
+        layout::live(visit, &title, content)
     })
 }
 

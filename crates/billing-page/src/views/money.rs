@@ -55,39 +55,40 @@ pub fn sums(visit: &Visit<'_>, report: &Result<GetReportResponse, Status>) -> Ma
     groups.extend([ToRefund, Awaiting, Gap].into_iter().filter(|it| has(*it)));
     groups.extend(is_mixed.then_some(CollectedInTest));
     html! {
-        section #money .card {
-            h2 { "Money" }
-            p.note {
-                "All invoices of this ledger. Collected is after refunds and disputes. "
-                "On hold is what is still unpaid on invoices in doubt or in review."
-                @if is_mixed { " Test payments are in the list of collected, but not in its sum." }
-            }
-            @if let Err(status) = report {
-                (empty("The sums are not known.", &sentence(status.message())))
-            } @else if currencies.is_empty() {
-                (empty("No invoices yet.", "Submit some with billingctl invoice submit."))
-            }
-            @for report in currencies {
-                @let currency = &report.currency;
-                dl.sums data-key=(currency) {
-                    @for &group in &groups {
-                        @let (count, sum) = total(report, group);
-                        @let sum = match is_mixed && group == Collected {
-                            true => sum.saturating_sub(total(report, CollectedInTest).1),
-                            false => sum,
-                        };
-                        div.none[count == 0] data-key=(group_key(group)) {
-                            dt { (group_name(group)) }
-                            dd {
-                                strong { (money(sum.into(), currency)) }
-                                a href=(group_url(group, currency)) { (invoices(count)) }
+            section #money .card {
+                h2 { "Money" }
+                p.note {
+                    "All invoices of this ledger. Collected is after refunds and disputes. "
+                    "On hold is what is still unpaid on invoices in doubt or in review."
+                    @if is_mixed { " Test payments are in the list of collected, but not in its sum." }
+                }
+                @if let Err(status) = report {
+                    (empty("The sums are not known.", &sentence(status.message())))
+                } @else if currencies.is_empty() {
+                    (empty("No invoices yet.", "Submit some with billingctl invoice submit."))
+                }
+                @for report in currencies {
+                    @let currency = &report.currency;
+                    dl.sums data-key=(currency) {
+                        @for &group in &groups {
+                            @let (count, sum) = total(report, group);
+                            @let sum = if is_mixed && group == Collected {
+    sum.saturating_sub(total(report, CollectedInTest).1)
+    } else {
+    sum
+    };
+                            div.none[count == 0] data-key=(group_key(group)) {
+                                dt { (group_name(group)) }
+                                dd {
+                                    strong { (money(sum.into(), currency)) }
+                                    a href=(group_url(group, currency)) { (invoices(count)) }
+                                }
                             }
                         }
                     }
                 }
             }
         }
-    }
 }
 
 /// The groups of invoices that have a next step outside of REVIEW.

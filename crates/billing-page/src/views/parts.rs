@@ -75,13 +75,14 @@ pub async fn costly(
     read: impl Future<Output = Result<Markup, Status>>,
 ) -> Result<Markup, Status> {
     let version = version_of((version, visit.zone.iana_name(), visit.local_time(0)));
-    let content = match visit
+    let content = if visit
         .shown_versions
         .split(' ')
         .any(|shown| shown == version)
     {
-        true => html! {},
-        false => read.await?,
+        html! {}
+    } else {
+        read.await?
     };
     Ok(html! { div.costly data-version=(version) { (content) } })
 }

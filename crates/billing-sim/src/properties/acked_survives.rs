@@ -63,9 +63,10 @@ pub(super) fn is_evidence_of(record: &AuditRecord, acknowledgement: &Acknowledge
         }
         // Releasing a lease that has ended is answered with OK.
         Acknowledgement::Released { token, was_current } => {
-            let ended = match was_current {
-                true => matches!(record.what, What::Released { .. }),
-                false => matches!(record.what.lease(), Some((LeaseEventKind::Ended, _))),
+            let ended = if was_current {
+                matches!(record.what, What::Released { .. })
+            } else {
+                matches!(record.what.lease(), Some((LeaseEventKind::Ended, _)))
             };
             ended && record.token.0 == *token
         }

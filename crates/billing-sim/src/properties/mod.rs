@@ -53,9 +53,10 @@ impl std::error::Error for BrokenProperty {}
 
 /// Gives a missed wait the name `property`, so that a canary can tell it from other time-outs.
 pub fn missed(property: &str, error: anyhow::Error) -> anyhow::Error {
-    match error.is::<BrokenProperty>() {
-        true => error,
-        false => broken(property, None, format!("{error:#}")),
+    if error.is::<BrokenProperty>() {
+        error
+    } else {
+        broken(property, None, format!("{error:#}"))
     }
 }
 

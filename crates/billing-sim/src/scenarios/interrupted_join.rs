@@ -40,9 +40,10 @@ pub fn run(world: &mut World) -> Result<()> {
     if is_idle {
         rest_callers(world);
     }
-    match is_restored {
-        true => restore_all(world)?,
-        false => purge_all(world)?,
+    if is_restored {
+        restore_all(world)?
+    } else {
+        purge_all(world)?
     }
     world.retire(DEAD_VOTER);
 

@@ -212,9 +212,10 @@ impl Submissions {
 /// Checks that a lease without keep-alives ends in time, and that its waiters are granted in order.
 fn waiters_are_served(world: &mut World) -> Result<()> {
     // The time limit applies only while clocks keep the declared drift.
-    let patience = match world.guarantees.clocks_keep_drift {
-        true => GRANT_PATIENCE,
-        false => Duration::MAX,
+    let patience = if world.guarantees.clocks_keep_drift {
+        GRANT_PATIENCE
+    } else {
+        Duration::MAX
     };
     Queue::form(world, "order-1", Duration::from_secs(2), 3)?.served(world, patience)
 }

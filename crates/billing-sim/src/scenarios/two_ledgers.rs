@@ -156,9 +156,10 @@ fn trouble(world: &World, charging: &[&str]) -> Result<Vec<String>> {
         };
         // The other ledger's leases last 8 s. With keys only, a stall between the check and the
         // request must be short.
-        let lasts = match place == "checked" && world.settings.provider != Provider::Objects {
-            true => Duration::from_millis(500),
-            false => world.random.between_ms(500, 15_000),
+        let lasts = if place == "checked" && world.settings.provider != Provider::Objects {
+            Duration::from_millis(500)
+        } else {
+            world.random.between_ms(500, 15_000)
         };
         world.machines()[who].pauses.stall_at(place, lasts);
     }

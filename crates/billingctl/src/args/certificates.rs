@@ -80,9 +80,10 @@ impl NodeHosts {
 
 /// A host as an address has it before the port.
 pub fn address_host(host: &str) -> String {
-    match host.contains(':') {
-        true => format!("[{host}]"),
-        false => host.to_owned(),
+    if host.contains(':') {
+        format!("[{host}]")
+    } else {
+        host.to_owned()
     }
 }
 

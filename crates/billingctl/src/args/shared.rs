@@ -63,9 +63,10 @@ pub fn span(text: &str) -> Result<Duration, String> {
 /// As [`host_port`], but keeps `https://`, with which the client insists on TLS.
 pub fn endpoint(text: &str) -> Result<String, String> {
     let address = host_port(text)?;
-    match text.trim().starts_with("https://") {
-        true => Ok(format!("https://{address}")),
-        false => Ok(address),
+    if text.trim().starts_with("https://") {
+        Ok(format!("https://{address}"))
+    } else {
+        Ok(address)
     }
 }
 

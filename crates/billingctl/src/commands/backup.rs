@@ -44,9 +44,10 @@ pub async fn snapshot(
     nodes: Vec<String>,
     patience: Duration,
 ) -> Result<Exit, Problem> {
-    let nodes = match nodes.is_empty() {
-        true => context.cluster.endpoints().to_vec(),
-        false => nodes,
+    let nodes = if nodes.is_empty() {
+        context.cluster.endpoints().to_vec()
+    } else {
+        nodes
     };
     let cluster = context.cluster;
     let taken = futures::future::join_all(
@@ -149,9 +150,10 @@ async fn into_file<T>(
     check: impl FnOnce(&mut Context<'_, '_>, &Path) -> Result<T, Problem>,
 ) -> Result<(Whole, T), Problem> {
     if let Ok(existing) = out.metadata() {
-        let next = match existing.is_file() {
-            true => "choose another name, or replace it with --force",
-            false => "choose another name; --out - writes to stdout, and --dir into a folder",
+        let next = if existing.is_file() {
+            "choose another name, or replace it with --force"
+        } else {
+            "choose another name; --out - writes to stdout, and --dir into a folder"
         };
         if !force || !existing.is_file() {
             return Err(Problem::failed(format!("{} exists", out.display()), next));
@@ -348,9 +350,10 @@ pub async fn restore(mut context: Context<'_, '_>, restore: Restore) -> Result<E
         if !output.status.success() {
             let message = String::from_utf8_lossy(&output.stderr).trim().to_owned();
             let message = message.strip_prefix("billingd: ").unwrap_or(&message);
-            let next = match rows.is_empty() {
-                true => "no folder was made",
-                false => "remove the folders that this restore made before repeating it",
+            let next = if rows.is_empty() {
+                "no folder was made"
+            } else {
+                "remove the folders that this restore made before repeating it"
             };
             return Err(Problem::failed(format!("node {node}: {message}"), next));
         }

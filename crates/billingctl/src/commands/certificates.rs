@@ -163,9 +163,10 @@ pub(super) fn write(
     file.set_permissions(Permissions::from_mode(mode))?;
     file.write_all(pem.as_bytes())?;
     file.sync_all()?;
-    match replace {
-        true => temporary.persist(path)?,
-        false => temporary.persist_noclobber(path)?,
+    if replace {
+        temporary.persist(path)?
+    } else {
+        temporary.persist_noclobber(path)?
     };
     File::open(dir)?.sync_all()
 }

@@ -56,19 +56,20 @@ pub async fn add(mut context: Context<'_, '_>, add: Add) -> Result<Exit, Problem
     if wait {
         wait_until_copied(&mut context, node_id, last_log_index).await?;
     }
-    let (state, next) = match wait {
-        true => (
+    let (state, next) = if wait {
+        (
             format!("learner, has caught up with entry {last_log_index}"),
             format!(
                 "next: billingctl cluster promote {node_id}, with --replaces ID to swap it for a voter"
             ),
-        ),
-        false => (
+        )
+    } else {
+        (
             format!("learner, has to reach entry {last_log_index}"),
             format!(
                 "next: start it, and see its lag shrink: billingctl cluster members; then promote {node_id}"
             ),
-        ),
+        )
     };
     context.print(Card {
         lines: vec![("node", node_id.to_string()), ("is", state)],

@@ -117,9 +117,10 @@ async fn retry_one(
     reason: &str,
     default_method: bool,
 ) -> Result<InvoiceStatus, Failure> {
-    match default_method {
-        true => client.retry_with_default_method(invoice_id, reason).await,
-        false => client.retry_invoice(invoice_id, reason).await,
+    if default_method {
+        client.retry_with_default_method(invoice_id, reason).await
+    } else {
+        client.retry_invoice(invoice_id, reason).await
     }
 }
 

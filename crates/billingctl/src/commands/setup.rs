@@ -311,9 +311,10 @@ fn client_settings(program: &str, endpoints: &str, dir: &Path, name: &str) -> [S
 }
 
 fn next_steps(setup: &Setup) -> Vec<String> {
-    let start = match setup.join {
-        true => "join --cluster HOST:PORT --replaces ID",
-        false => "--bootstrap",
+    let start = if setup.join {
+        "join --cluster HOST:PORT --replaces ID"
+    } else {
+        "--bootstrap"
     };
     let mut lines = vec![
         "next: copy each bundle to its machine as `bundle`, install the package there, and run:"

@@ -104,23 +104,25 @@ impl Report {
             0 => submitted.to_string(),
             corrected => format!("{submitted}, {corrected} of them corrected"),
         };
-        let mut lines = match dry_run {
-            true => vec![("good", taken)],
-            false => vec![
+        let mut lines = if dry_run {
+            vec![("good", taken)]
+        } else {
+            vec![
                 ("submitted", taken),
                 ("unchanged", unchanged.to_string()),
                 ("refused", refused.to_string()),
-            ],
+            ]
         };
         lines.push(("broken", broken.to_string()));
         if skipped > 0 {
             lines.push(("skipped", skipped.to_string()));
         }
         lines.extend(totals.iter().map(|total| ("total", total.to_string())));
-        let taken = match dry_run {
+        let taken = if dry_run {
             // Released programs may require the field `submitted`.
-            true => object! { dry_run, good: submitted, submitted: 0_u64 },
-            false => object! { submitted },
+            object! { dry_run, good: submitted, submitted: 0_u64 }
+        } else {
+            object! { submitted }
         };
         let skipped_line = |skipped| object! { Skipped { line, reason } = skipped };
         Card {
@@ -368,9 +370,10 @@ impl<'a> Submission<'a> {
     async fn add(&mut self, line: Line) -> Result<(), Problem> {
         let position = line.number;
         self.batch.push(line);
-        match self.batch.len() < BATCH_INVOICES {
-            true => Ok(()),
-            false => self.flush(position).await,
+        if self.batch.len() < BATCH_INVOICES {
+            Ok(())
+        } else {
+            self.flush(position).await
         }
     }
 

@@ -20,13 +20,14 @@ const PAID_OR_DUE: [ReportGroup; 4] = [
 ];
 
 pub fn security(has_tls: bool) -> Check {
-    match has_tls {
-        true => Check::ok("security", "TLS and roles are on"),
-        false => Check::fail(
+    if has_tls {
+        Check::ok("security", "TLS and roles are on")
+    } else {
+        Check::fail(
             "security",
             "the nodes speak plain text",
             "install bundles: billingctl cluster setup --help",
-        ),
+        )
     }
 }
 
@@ -110,8 +111,9 @@ fn sums(report: &v1::GetReportResponse, groups: &[ReportGroup]) -> Vec<(String, 
 
 fn listed(sums: &[(String, u128)]) -> String {
     let amounts = Vec::from_iter(sums.iter().map(|(code, minor)| money(*minor, code)));
-    match amounts.is_empty() {
-        true => "0".to_owned(),
-        false => amounts.join(" + "),
+    if amounts.is_empty() {
+        "0".to_owned()
+    } else {
+        amounts.join(" + ")
     }
 }

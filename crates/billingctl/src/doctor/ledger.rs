@@ -182,9 +182,10 @@ fn lag(survey: &Survey) -> Check {
             found.warn(said, look);
         }
     }
-    let ok = match copying.is_empty() {
-        true => format!("no node is more than {LAG_ENTRIES_WARN} entries behind"),
-        false => copying.join("; "),
+    let ok = if copying.is_empty() {
+        format!("no node is more than {LAG_ENTRIES_WARN} entries behind")
+    } else {
+        copying.join("; ")
     };
     found.check("lag", ok)
 }

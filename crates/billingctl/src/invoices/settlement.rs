@@ -68,9 +68,10 @@ impl Cell<'_> {
     }
 
     fn settles(self) -> NotOwed {
-        match self.column.meaning.is_certain {
-            true => NotOwed::Settled(self.shown()),
-            false => self.question("so the invoice may be settled"),
+        if self.column.meaning.is_certain {
+            NotOwed::Settled(self.shown())
+        } else {
+            self.question("so the invoice may be settled")
         }
     }
 
@@ -306,17 +307,18 @@ impl Settlement {
                 return Err(cell.question("but the row deducts no payment"));
             }
         }
-        Ok(match self.per_item {
-            true => Owed {
+        Ok(if self.per_item {
+            Owed {
                 is_currency_assumed,
                 amount,
                 invoice_amount: open.or(evidence.total).filter(|_| !self.amount_is_open()),
-            },
-            false => Owed {
+            }
+        } else {
+            Owed {
                 is_currency_assumed,
                 amount: open.unwrap_or(amount),
                 invoice_amount: None,
-            },
+            }
         })
     }
 
@@ -339,9 +341,12 @@ impl Settlement {
         let Some((cell, _)) = foreign.first() else {
             return Ok(self.in_company_currency);
         };
-        let agrees = |value: i64| match self.in_company_currency {
-            true => value == total.unwrap_or(amount),
-            false => value == amount || totals.iter().any(|(_, other)| *other == value),
+        let agrees = |value: i64| {
+            if self.in_company_currency {
+                value == total.unwrap_or(amount)
+            } else {
+                value == amount || totals.iter().any(|(_, other)| *other == value)
+            }
         };
         if self.amount_kind == Some(Kind::Foreign) || foreign.iter().any(|(_, it)| agrees(*it)) {
             return Ok(false);
@@ -457,9 +462,10 @@ impl<'a> Evidence<'a> {
             Kind::Void => return Err(cell.question("so the invoice may be void")),
             Kind::Paid | Kind::PaidDate if cell.is_yes() => {
                 return Err(
-                    match is_one_of(UNPAID, status) || is_one_of(PARTLY_PAID, status) {
-                        true => cell.question(&format!("but the status is {}", quoted(status))),
-                        false => cell.settles(),
+                    if is_one_of(UNPAID, status) || is_one_of(PARTLY_PAID, status) {
+                        cell.question(&format!("but the status is {}", quoted(status)))
+                    } else {
+                        cell.settles()
                     },
                 );
             }
@@ -483,13 +489,15 @@ impl<'a> Evidence<'a> {
             .iter()
             .fold(0_i64, |sum, (_, amount)| sum.saturating_add(*amount));
         let deducted = self.total.map(|total| total.saturating_sub(open));
-        let adds_up = match kind == Kind::Due {
-            true => deducted == Some(sum),
-            false => deducted.is_none_or(|deducted| deducted >= *largest),
+        let adds_up = if kind == Kind::Due {
+            deducted == Some(sum)
+        } else {
+            deducted.is_none_or(|deducted| deducted >= *largest)
         };
-        match adds_up {
-            true => Ok(open),
-            false => Err(cell.question("and the open amount may still include it")),
+        if adds_up {
+            Ok(open)
+        } else {
+            Err(cell.question("and the open amount may still include it"))
         }
     }
 }

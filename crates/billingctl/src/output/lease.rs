@@ -39,9 +39,10 @@ pub fn granted(lease: v1::Lease, open_attempt: Option<v1::ChargeAttempt>) -> Car
 }
 
 pub fn released(invoice_id: String, was_current: bool) -> Card {
-    let outcome = match was_current {
-        true => "released",
-        false => "not held under this token: nothing changed",
+    let outcome = if was_current {
+        "released"
+    } else {
+        "not held under this token: nothing changed"
     };
     Card {
         lines: vec![
@@ -73,9 +74,10 @@ pub fn force_released(invoice_id: String, answer: v1::ForceReleaseResponse) -> C
         was_leased,
         status: number,
     } = answer;
-    let outcome = match was_leased {
-        true => "ended; its token is no longer valid",
-        false => "there was none",
+    let outcome = if was_leased {
+        "ended; its token is no longer valid"
+    } else {
+        "there was none"
     };
     let status = status(number);
     Card {

@@ -260,9 +260,10 @@ impl People {
             Act::MarkPaid => {
                 let reference = self.transfer(shop, debt, unpaid?);
                 // Without an amount, the operator vouches for whatever the ledger has as due.
-                ask = Some(match self.amounts_change || way == Way::Row {
-                    true => Request::transfer(reference, unpaid?),
-                    false => Request::MarkPaid { reference },
+                ask = Some(if self.amounts_change || way == Way::Row {
+                    Request::transfer(reference, unpaid?)
+                } else {
+                    Request::MarkPaid { reference }
                 });
                 Ok(())
             }
@@ -485,9 +486,10 @@ impl People {
                 .filter(|it| is_open && *it == shop.standing(nth).chargeable())
         };
         let (amount, paid_invoice) = (whole(second)?, shop.debts[first].id.clone());
-        let named = match is_listed {
-            true => format!("{paid_invoice},{}", shop.debts[second].id),
-            false => paid_invoice.clone(),
+        let named = if is_listed {
+            format!("{paid_invoice},{}", shop.debts[second].id)
+        } else {
+            paid_invoice.clone()
         };
         let paid = pay(shop, first, &named, whole(first)? + amount, "pm_card_amex");
         Some(paid.map(|payment| {
@@ -727,9 +729,10 @@ fn close_row(shop: &mut Shop, debt: usize, deletes: bool) -> Result<()> {
     };
     let id = shop.debts[debt].id.clone();
     shop.debts[debt].closed_with = Some(table.booked(&id)?);
-    match deletes {
-        true => table.change(format!("DELETE FROM invoices WHERE id = '{id}'")),
-        false => shop.publish(debt),
+    if deletes {
+        table.change(format!("DELETE FROM invoices WHERE id = '{id}'"))
+    } else {
+        shop.publish(debt)
     }
 }
 

@@ -212,15 +212,16 @@ impl Operator {
                 debt.payer.clone(),
             ))
         };
-        let (url, key) = match live {
-            true => (
+        let (url, key) = if live {
+            (
                 format!("https://{PROVIDER}:{PROVIDER_PORT}"),
                 "sk_live_shop",
-            ),
-            false => (
+            )
+        } else {
+            (
                 format!("http://{PROVIDER}:{TEST_MODE_PORT}"),
                 "sk_test_shop",
-            ),
+            )
         };
         Ok(GateConfig {
             provider: "stripe".to_owned(),

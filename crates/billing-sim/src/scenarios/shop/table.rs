@@ -91,13 +91,15 @@ impl Table {
     }
 
     fn source_in(&self, file: &Path, program: &str, seller: u64) -> SourceFiles {
-        let payments = match self.lists_payments() {
-            true => "payments = 'SELECT reference FROM payments WHERE invoice_id = :id'",
-            false => "",
+        let payments = if self.lists_payments() {
+            "payments = 'SELECT reference FROM payments WHERE invoice_id = :id'"
+        } else {
+            ""
         };
-        let name = match self.named_seller == Some(seller) {
-            true => "name = 'other-seller'",
-            false => "",
+        let name = if self.named_seller == Some(seller) {
+            "name = 'other-seller'"
+        } else {
+            ""
         };
         let queries = format!(
             r#"version = 2
@@ -206,9 +208,10 @@ impl Table {
     fn results(&self) -> Result<BTreeSet<String>> {
         let own_table =
             self.texts("SELECT name FROM sqlite_schema WHERE name = 'billingd_results'")?;
-        self.texts(match own_table.is_empty() {
-            true => "SELECT id FROM invoices WHERE fence IS NOT NULL",
-            false => "SELECT invoice_id FROM billingd_results",
+        self.texts(if own_table.is_empty() {
+            "SELECT id FROM invoices WHERE fence IS NOT NULL"
+        } else {
+            "SELECT invoice_id FROM billingd_results"
         })
     }
 

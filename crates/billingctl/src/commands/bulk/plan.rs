@@ -132,9 +132,10 @@ fn predict(action: Action<'_>, state: &InvoiceState) -> Outcome {
             Outcome::Unchanged
         }
         (Action::MarkPaid(reference), status, recorded, _) if has(recorded, reference) => {
-            match status == Paid || is_settled {
-                true => Outcome::Unchanged,
-                false => refused(PAYS_A_PART),
+            if status == Paid || is_settled {
+                Outcome::Unchanged
+            } else {
+                refused(PAYS_A_PART)
             }
         }
         (Action::MarkPaid(reference), ..) if has(&state.struck_references, reference) => {

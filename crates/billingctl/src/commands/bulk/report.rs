@@ -115,9 +115,10 @@ pub fn print(
     let [would_change, changed, unchanged, refused, unknown] =
         ["would_change", "changed", "unchanged", "refused", "unknown"].map(count);
     let broken = broken_lines.len() as u64;
-    let mut lines = vec![match dry_run {
-        true => ("would change", total(changes, &Outcome::Planned).1),
-        false => ("changed", total(changes, &Outcome::Changed).1),
+    let mut lines = vec![if dry_run {
+        ("would change", total(changes, &Outcome::Planned).1)
+    } else {
+        ("changed", total(changes, &Outcome::Changed).1)
     }];
     let others = [
         ("unchanged", unchanged),

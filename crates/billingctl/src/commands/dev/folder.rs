@@ -60,9 +60,10 @@ impl Folder {
         };
         let lock = lock(&path)?;
         let is_new = is_empty(&path)?;
-        let found = match is_new {
-            true => None,
-            false => find_ledger(args, &path)?,
+        let found = if is_new {
+            None
+        } else {
+            find_ledger(args, &path)?
         };
         let (setup, ports) = match found {
             Some(setup) => {
@@ -119,12 +120,11 @@ impl Folder {
 impl Setup {
     fn new(args: &Dev, env: &Env) -> Result<(Setup, Vec<Reservation>), Problem> {
         let (nodes, sandbox) = (args.nodes.unwrap_or(1), args.provider_url.is_none());
-        let (mut ports, ledger_id) = match args.nodes_only {
-            true => (Ports::nodes_only(nodes), NODES_ONLY_LEDGER_ID.to_owned()),
-            false => {
-                let ledger_id = format!("dev-{:016x}", env.random.next_u64());
-                (Ports::standard(nodes, sandbox), ledger_id)
-            }
+        let (mut ports, ledger_id) = if args.nodes_only {
+            (Ports::nodes_only(nodes), NODES_ONLY_LEDGER_ID.to_owned())
+        } else {
+            let ledger_id = format!("dev-{:016x}", env.random.next_u64());
+            (Ports::standard(nodes, sandbox), ledger_id)
         };
         let _chosen = args.free_ports.then(|| ports.choose_free(env));
         let next = "end the program that uses it, or pass --free-ports";
@@ -146,9 +146,10 @@ impl Setup {
     fn check(&self, args: &Dev, path: &Path) -> Result<(), Problem> {
         let nodes = self.ports.nodes.len();
         let first_start = if args.nodes_only != self.is_nodes_only() {
-            match self.is_nodes_only() {
-                true => "by `make cluster` or with --nodes-only".to_owned(),
-                false => "by `billingctl dev` without --nodes-only".to_owned(),
+            if self.is_nodes_only() {
+                "by `make cluster` or with --nodes-only".to_owned()
+            } else {
+                "by `billingctl dev` without --nodes-only".to_owned()
             }
         } else if args.nodes.is_some_and(|asked| usize::from(asked) != nodes) {
             format!("with --nodes {nodes}")
@@ -226,20 +227,21 @@ fn find_ledger(args: &Dev, path: &Path) -> Result<Option<Setup>, Problem> {
 fn read_setup(args: &Dev, path: &Path) -> Result<Setup, Problem> {
     let file = path.join(SETUP_FILE);
     if !file.exists() {
-        return match args.nodes_only {
-            true => Ok(Setup {
+        return if args.nodes_only {
+            Ok(Setup {
                 ledger_id: NODES_ONLY_LEDGER_ID.to_owned(),
                 ports: Ports::nodes_only(NODES_WITHOUT_SETUP_FILE),
                 provider_url: None,
                 bootstrapped: true,
-            }),
-            false => Err(Problem::failed(
+            })
+        } else {
+            Err(Problem::failed(
                 format!(
                     "{} has files, and is not from `billingctl dev`",
                     path.display()
                 ),
                 "name a new or empty folder with --data; one of `make cluster` needs --nodes-only",
-            )),
+            ))
         };
     }
     let setup =

@@ -45,15 +45,17 @@ pub async fn run(mut context: Context<'_, '_>, args: Dev) -> Result<Exit, Proble
     let programs = Programs::find(&args)?;
     let rehearsal = OptionFuture::from(args.source.as_deref().map(Rehearsal::open));
     let rehearsal = rehearsal.await.transpose()?;
-    let mut signals = match args.nodes_only {
-        true => Signals::listen_without_hang_up()?,
-        false => Signals::listen()?,
+    let mut signals = if args.nodes_only {
+        Signals::listen_without_hang_up()?
+    } else {
+        Signals::listen()?
     };
     let folder = Folder::open(&args, &context.env)?;
     let client = Client::builder().endpoints(folder.setup.ports.endpoints());
-    let logs = match args.nodes_only {
-        true => Logs::Stderr,
-        false => Logs::Files,
+    let logs = if args.nodes_only {
+        Logs::Stderr
+    } else {
+        Logs::Files
     };
     let mut stack = Stack {
         client: client.unary_only(true).build()?,

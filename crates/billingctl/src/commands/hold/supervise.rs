@@ -220,9 +220,10 @@ impl Supervised {
             // The watchdog has exited, so this only reads what it has sent.
             self.next_report().await;
         }
-        match self.started {
-            true => Processes::Settled,
-            false => Processes::NeverStarted,
+        if self.started {
+            Processes::Settled
+        } else {
+            Processes::NeverStarted
         }
     }
 }

@@ -155,9 +155,10 @@ async fn run(
         }
     }
     let kill_at = schedule.kill_at(clock.boottime());
-    Ok(match descendants.end(clock, kill_at).await {
-        true => ExitCode::SUCCESS,
-        false => ExitCode::from(OUT_OF_REACH),
+    Ok(if descendants.end(clock, kill_at).await {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::from(OUT_OF_REACH)
     })
 }
 

@@ -59,9 +59,10 @@ pub async fn run(
     let agrees = compare(context, expected, summary, &unread);
     let needs_user =
         !agrees || summary.bad.count + summary.held.count > 0 || !config.questions().is_empty();
-    Ok(match is_writable && !needs_user {
-        true => Exit::Done,
-        false => Exit::Refused,
+    Ok(if is_writable && !needs_user {
+        Exit::Done
+    } else {
+        Exit::Refused
     })
 }
 
