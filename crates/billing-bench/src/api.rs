@@ -89,9 +89,11 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     let due =
         (0..args.queued).map(|n| invoice(format!("queued-{n}"), &customer("queued", n), 1_999));
     cluster.nodes.submit(due).await?;
-    let (before, began) = (caller.charged_of_queue().await?, Instant::now());
+    let before = caller.charged_of_queue().await?;
+    let began = Instant::now();
     let busy = caller.measure("busy", args.busy_calls).await?;
-    let (after, took) = (caller.charged_of_queue().await?, began.elapsed());
+    let after = caller.charged_of_queue().await?;
+    let took = began.elapsed();
     ensure!(
         before < after && after < args.queued as usize,
         "the worker was not busy all the time: it has charged {after} of --queued {}",
@@ -124,7 +126,8 @@ pub async fn run_burst(common: &Common, args: &BurstArgs) -> Result<Report> {
         anyhow::Ok((began.elapsed(), repeats))
     });
     let (ends, repeats): (Vec<_>, Vec<u32>) = try_join_all(calls).await?.into_iter().unzip();
-    let (took, repeats) = (began.elapsed(), repeats.iter().sum::<u32>());
+    let took = began.elapsed();
+    let repeats = repeats.iter().sum::<u32>();
     let figure = pace::Figure::new(&shop, BURST_WORKERS, args.calls, &ends).await?;
     drop(workers);
     cluster.stop().await?;

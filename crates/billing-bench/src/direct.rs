@@ -86,7 +86,8 @@ impl Direct {
         let customers = Arc::new(Mutex::new(customers));
         let mut callers = Vec::new();
         for _ in 0..count {
-            let (mut connection, customers) = (self.connect().await?, customers.clone());
+            let mut connection = self.connect().await?;
+            let customers = customers.clone();
             callers.push(async move || {
                 let Some(customer) = customers.lock().pop() else {
                     return anyhow::Ok(Operation::NothingLeft);

@@ -87,7 +87,8 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     eprintln!("{} invoices are submitted", number(args.invoices as f64));
     let leader = cluster.leader().await?;
     let endpoint = cluster.nodes.endpoint(leader);
-    let (endpoints, callers) = (vec![endpoint.clone()], usize::from(args.callers));
+    let endpoints = vec![endpoint.clone()];
+    let callers = usize::from(args.callers);
     let size = Size::of(callers, callers);
     let open = move || plain::callers(endpoints, None, Invoices::Own, size);
     let mut load = Load::start(open).await?;
@@ -156,7 +157,8 @@ async fn join(
     let new_node = cluster.nodes.join(None, &["--voter", "--allow-even"])?;
     let endpoint = cluster.nodes.endpoint(new_node);
     let new_node = u64::try_from(new_node)?;
-    let (mut installed, mut caught_up) = (None, None);
+    let mut installed = None;
+    let mut caught_up = None;
     let mut said = begun;
     loop {
         tokio::time::sleep(LOOK_AGAIN).await;
@@ -192,7 +194,8 @@ async fn join(
         }
         if votes(&leads, new_node) {
             // The leader promotes only a node that has caught up, even if no poll saw it.
-            let (installed, caught_up) = (installed.unwrap_or(took), caught_up.unwrap_or(took));
+            let installed = installed.unwrap_or(took);
+            let caught_up = caught_up.unwrap_or(took);
             eprintln!("{:.1} s: the new node votes", took.as_secs_f64());
             return Ok(Joined {
                 snapshot_bytes: 0,

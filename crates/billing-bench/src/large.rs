@@ -52,7 +52,8 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     let mut runs = Vec::new();
     for run in 0..RUNS {
         let start = |run| invoices::EARLY + (args.paid - invoices::EARLY) * run / RUNS;
-        let (from, to) = (start(run), start(run + 1));
+        let from = start(run);
+        let to = start(run + 1);
         let run = charge_run(&mut cluster, from, to).await?;
         eprintln!("{} paid, {:.0} us each", number(to as f64), run.node_us);
         runs.push(run);
@@ -120,7 +121,8 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
 async fn charge_run(cluster: &mut BenchCluster, from: u64, to: u64) -> Result<ChargeRun> {
     let pids = cluster.pids()?;
     let used = || -> Result<Duration> { pids.iter().copied().map(cpu::used).sum() };
-    let (begun, used_before) = (Instant::now(), used()?);
+    let begun = Instant::now();
+    let used_before = used()?;
     let mut charged = 0;
     for first in (from..to).step_by(DUE_MAX) {
         invoices::submit(cluster, first..to.min(first + DUE_MAX as u64)).await?;
@@ -137,7 +139,8 @@ async fn charge_run(cluster: &mut BenchCluster, from: u64, to: u64) -> Result<Ch
 
 /// A small memory is worth nothing if the nodes have forgotten a payment.
 async fn check_first_invoice_is_refused(cluster: &BenchCluster) -> Result<()> {
-    let (client, id) = (&cluster.nodes.client, invoices::id(0));
+    let client = &cluster.nodes.client;
+    let id = invoices::id(0);
     let acquired = client.acquire(&id, "bench", AcquireOptions::default());
     let refused = matches!(acquired.await, Err(Failure::Rejected(_)));
     ensure!(refused, "{id} is paid, and its lease was not refused");

@@ -154,7 +154,8 @@ impl Window {
     fn end_pause(&mut self, at: Instant) {
         let pause = at.saturating_duration_since(self.last_ended);
         if pause > self.longest_pause {
-            (self.longest_pause, self.pause_ended) = (pause, at);
+            self.longest_pause = pause;
+            self.pause_ended = at;
         }
         self.last_ended = self.last_ended.max(at);
     }

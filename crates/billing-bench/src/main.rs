@@ -117,9 +117,11 @@ async fn run(args: &Args) -> Result<()> {
     let common = &args.common;
     std::fs::create_dir_all(&common.folder)
         .with_context(|| format!("cannot make {}", common.folder.display()))?;
-    let (machine, before) = (machine::Machine::now()?, machine::load_averages()?);
+    let machine = machine::Machine::now()?;
+    let before = machine::load_averages()?;
     println!("{machine}; load average {}", machine::show_load(&before));
-    let (mut figures, mut failed) = (serde_json::Map::new(), Vec::new());
+    let mut figures = serde_json::Map::new();
+    let mut failed = Vec::new();
     if let Bench::All = args.command {
         // A missing tool or a busy moment must not cost the other figures.
         for line in ALL {

@@ -119,7 +119,9 @@ pub async fn run(common: &Common, args: &Args, peers: &[Peer]) -> Result<Report>
     } else {
         (Invoices::Own, "separate invoices")
     };
-    let (mut cells, mut syncs, length) = (cells(args, peers), Vec::new(), common.length());
+    let mut cells = cells(args, peers);
+    let mut syncs = Vec::new();
+    let length = common.length();
     for round in common.each_round() {
         syncs.push(disk::measure(billingd.folder(), length)?);
         for cell in &mut cells {

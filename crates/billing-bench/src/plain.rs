@@ -33,13 +33,15 @@ pub async fn callers(
     }
     let mut callers = Vec::new();
     for number in 0..size.callers {
-        let (channels, mut turn) = (connections[number % connections.len()].clone(), number);
+        let channels = connections[number % connections.len()].clone();
+        let mut turn = number;
         let mut next_node = move || {
             turn += 1;
             Leases::new(channels[turn % channels.len()].clone())
         };
         let holder = format!("bench-{number}");
-        let (invoice, wait) = (invoices.invoice(number), invoices.wait());
+        let invoice = invoices.invoice(number);
+        let wait = invoices.wait();
         let mut session = Session::open(&mut next_node(), &holder, wire::TTL).await?;
         let mut opened = Instant::now();
         callers.push(async move || {

@@ -110,10 +110,12 @@ impl Shop {
         let key = rcgen::KeyPair::generate()?;
         let certificate = rcgen::CertificateParams::new(["localhost".to_owned()])?;
         let certificate = certificate.self_signed(&key)?;
-        let (cert_file, key_file) = (folder.join("cert.pem"), folder.join("key.pem"));
+        let cert_file = folder.join("cert.pem");
+        let key_file = folder.join("key.pem");
         fs::write(&cert_file, certificate.pem())?;
         fs::write(&key_file, key.serialize_pem())?;
-        let (cert_file, key_file) = (cert_file.to_string_lossy(), key_file.to_string_lossy());
+        let cert_file = cert_file.to_string_lossy();
+        let key_file = key_file.to_string_lossy();
         let tls = ["--tls-cert", &cert_file, "--tls-key", &key_file];
         let flags = [&tls[..], &["--log", "warn"], flags].concat();
         let provider = Provider::start(folder, &flags).await?;
@@ -253,7 +255,8 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
         syncs.push(disk::measure(cluster.folder(), common.length())?);
         for level in &mut levels {
             let customers = shop.direct.customers(wanted(&level.direct)).await?;
-            let (direct, in_flight) = (shop.direct.clone(), usize::from(level.in_flight));
+            let direct = shop.direct.clone();
+            let in_flight = usize::from(level.in_flight);
             let open = move || direct.callers(customers, in_flight);
             let measured = load::measure(open, common.length(), &[]).await?;
             level.direct.push(Charges {
@@ -281,7 +284,8 @@ fn report(common: &Common, levels: &[Level], syncs: &[disk::Syncs]) -> Result<Re
     let mut rows = Vec::new();
     let mut figures = Vec::new();
     for level in levels {
-        let (direct, through) = (Side::of(&level.direct), Side::of(&level.through));
+        let direct = Side::of(&level.direct);
+        let through = Side::of(&level.through);
         let figure = Figure {
             in_flight: level.in_flight,
             ratio: through.per_second.middle / direct.per_second.middle,

@@ -42,7 +42,8 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     let mut cluster = BenchCluster::with_nodes(common, 1).await?;
     let mut samples = Vec::new();
     for run in 0..RUNS {
-        let (from, to) = (args.leases * run / RUNS, args.leases * (run + 1) / RUNS);
+        let from = args.leases * run / RUNS;
+        let to = args.leases * (run + 1) / RUNS;
         acquire_and_release(&cluster.nodes.client, from..to).await?;
         samples.push(sample(&mut cluster, to)?);
         eprintln!("{} leases have ended", number(to as f64));

@@ -193,7 +193,8 @@ async fn count_charges(
     {
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
-    let (length, peak_bytes) = (counting.elapsed(), cpu::resident_peak(worker.pid())?);
+    let length = counting.elapsed();
+    let peak_bytes = cpu::resident_peak(worker.pid())?;
     let log = stop_worker(worker).await?;
 
     let mut ends = Vec::from_iter(lines(&log, CHARGED).filter_map(charged).map(|(end, _)| end));
@@ -223,7 +224,8 @@ fn slowest_booking_s(log: &str, postgres: &Postgres) -> Result<f64> {
     let mut booked = BTreeMap::from_iter(booked.lines().filter_map(|row| row.split_once('|')));
     let mut slowest_s = 0.0_f64;
     for line in lines(log, CHARGED) {
-        let (id, (end, _)) = (field(line, " invoice=")?, charged(line).context("no time")?);
+        let id = field(line, " invoice=")?;
+        let (end, _) = charged(line).context("no time")?;
         let at = booked
             .remove(id)
             .with_context(|| format!("{id} is not booked"))?;

@@ -92,7 +92,8 @@ async fn client_callers(
     for (number, client) in (0..size.callers).zip(clients.iter().cycle()) {
         let options = SessionOptions::new(format!("bench-{number}"), CLIENT_TTL);
         let session = client.open_session(options).await?;
-        let (invoice, wait) = (invoices.invoice(number), invoices.wait());
+        let invoice = invoices.invoice(number);
+        let wait = invoices.wait();
         let batch = (0..BATCH).map(|nth| format!("{invoice}-{nth}"));
         let batch: Option<Vec<String>> = (way == Way::Batch).then(|| batch.collect());
         callers.push(async move || {

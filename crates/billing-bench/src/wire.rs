@@ -26,7 +26,8 @@ pub async fn channel(endpoint: &str, tls: Option<&Tls>) -> Result<Channel> {
     let connected = match tls.cloned() {
         None => target.connect().await,
         Some(tls) => {
-            let (env, address) = (Env::real(), endpoint.to_owned());
+            let env = Env::real();
+            let address = endpoint.to_owned();
             let connect = move |_| {
                 tls.connect(&env, &address, TLS_CONNECT_TIMEOUT)
                     .map_ok(TokioIo::new)

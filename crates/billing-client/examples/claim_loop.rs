@@ -25,7 +25,8 @@ async fn main() -> anyhow::Result<()> {
             break;
         }
         for due in claimed.invoices {
-            let (lease, id) = (&due.guard, &due.invoice.invoice_id);
+            let lease = &due.guard;
+            let id = &due.invoice.invoice_id;
             let Err(error) = charge(lease, &due.invoice).await else {
                 println!("{id}: charged");
                 continue;
@@ -33,7 +34,8 @@ async fn main() -> anyhow::Result<()> {
             println!("{id}: {error}");
             // Otherwise the next claim returns the invoice at once. Refused while an attempt is
             // open: the cluster then sets the time of the next try itself.
-            let (reason, retry_in) = (error.to_string(), Duration::from_secs(60));
+            let reason = error.to_string();
+            let retry_in = Duration::from_secs(60);
             let postponed = client.postpone_invoice(id, lease.token(), &reason, retry_in);
             if let Err(failure) = postponed.await {
                 println!("{id}: not postponed: {failure}");

@@ -42,7 +42,8 @@ impl Service<http::Request<Body>> for Channel {
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        let (target, folder) = (self.target, self.folder.clone());
+        let target = self.target;
+        let folder = self.folder.clone();
         if let Err(status) = folder.address_call(target, request.uri_mut()) {
             return Box::pin(async { Err(status) });
         }

@@ -36,7 +36,8 @@ impl LeaseGuard {
     ///
     /// The attempt is for the invoice's whole amount, and is refused if only a part of it is due.
     pub async fn begin_charge(&self, terms: Terms) -> Result<ChargeAttempt<'_>, Failure> {
-        let (id, terms) = (self.invoice_id(), Some((&terms).into()));
+        let id = self.invoice_id();
+        let terms = Some((&terms).into());
         self.begin(self.client().begin_charge(id, self.token(), terms))
             .await
     }
@@ -50,7 +51,8 @@ impl LeaseGuard {
         terms: Terms,
         amount_minor: u64,
     ) -> Result<ChargeAttempt<'_>, Failure> {
-        let (id, terms) = (self.invoice_id(), Some((&terms).into()));
+        let id = self.invoice_id();
+        let terms = Some((&terms).into());
         self.begin(
             self.client()
                 .begin_payment(id, self.token(), terms, amount_minor),
@@ -108,7 +110,8 @@ impl ChargeAttempt<'_> {
     /// Returns the recorded object, which may be one that an earlier holder created: confirm only
     /// that one. Safe to repeat.
     pub async fn attach_object(&self, object: &str) -> Result<String, Failure> {
-        let (invoice_id, token) = (self.lease.invoice_id(), self.lease.token());
+        let invoice_id = self.lease.invoice_id();
+        let token = self.lease.token();
         self.lease
             .client()
             .attach_provider_object(invoice_id, token, object)
@@ -120,7 +123,8 @@ impl ChargeAttempt<'_> {
     ///
     /// After `NotApplied` or `Unknown` call this again with the same outcome: it is recorded once.
     pub async fn settle(&self, outcome: Outcome) -> Result<v1::InvoiceStatus, Failure> {
-        let (invoice_id, token) = (self.lease.invoice_id(), self.lease.token());
+        let invoice_id = self.lease.invoice_id();
+        let token = self.lease.token();
         let status = self
             .lease
             .client()

@@ -42,7 +42,8 @@ impl Backup {
     /// The next part; `None` at the end of the stream. The backup is complete only if the last part
     /// was its trailer.
     pub async fn next(&mut self) -> Result<Option<v1::BackupResponse>, Failure> {
-        let (clock, timeout) = (&*self.client.inner.env.clock, self.client.inner.attempt);
+        let clock = &*self.client.inner.env.clock;
+        let timeout = self.client.inner.attempt;
         let part = self.parts.message();
         let part = received_within(clock, timeout, "no part of the backup", part).await;
         part.map_err(|status| Failure::from(status).of_read())

@@ -104,11 +104,13 @@ impl Client {
         let entry = Box::new(RecordEntry::try_from(&entry).map_err(out_of_bounds)?);
         match Command::RecordEntry(entry).in_release(BALANCES - 1) {
             Some(Command::SettleCharge(it)) => {
-                let (id, key) = (it.invoice.as_str(), it.key.to_string());
+                let id = it.invoice.as_str();
+                let key = it.key.to_string();
                 self.settle_charge(id, it.token, &key, &it.outcome).await
             }
             Some(Command::MarkInvoicePaid(it)) => {
-                let (id, reference) = (it.invoice.as_str(), it.reference.as_str());
+                let id = it.invoice.as_str();
+                let reference = it.reference.as_str();
                 self.mark_invoice_paid(id, reference).await
             }
             _ => Err(needs_upgrade("RecordEntry")),
@@ -125,7 +127,8 @@ impl Client {
     ) -> Result<v1::SubmitInvoicesResponse, Failure> {
         let request_of = |rows| {
             let mut request = v1::ReportRowsRequest::default();
-            (request.source, request.rows) = (source.to_owned(), rows);
+            request.source = source.to_owned();
+            request.rows = rows;
             request
         };
         self.send_in_parts(rows, request_of).await
@@ -141,9 +144,11 @@ impl Client {
         request_of: impl Fn(Vec<T>) -> R,
     ) -> Result<v1::SubmitInvoicesResponse, Failure> {
         let mut sum = v1::SubmitInvoicesResponse::default();
-        let (mut items, mut position) = (items.into_iter(), 0);
+        let mut items = items.into_iter();
+        let mut position = 0;
         loop {
-            let (mut part, mut bytes) = (Vec::new(), 0);
+            let mut part = Vec::new();
+            let mut bytes = 0;
             while bytes < PART_BYTES_MAX
                 && part.len() < ITEMS_MAX
                 && let Some(item) = items.next()
@@ -215,7 +220,8 @@ impl Client {
         terms: v1::ChargeTerms,
     ) -> Result<(), Failure> {
         let mut request = v1::OpenCustomerAttemptRequest::default();
-        (request.invoice_id, request.terms) = (invoice_id.to_owned(), Some(terms));
+        request.invoice_id = invoice_id.to_owned();
+        request.terms = Some(terms);
         self.call_upgraded(Repeat::Freely, request).await.map(drop)
     }
 

@@ -299,7 +299,8 @@ impl Client {
         let clock = &*self.inner.env.clock;
         let begun_at = clock.monotonic();
         if let Some(pipe) = &node.pipe {
-            let (delivery, message) = (request.delivery(), request.clone().wrap());
+            let delivery = request.delivery();
+            let message = request.clone().wrap();
             match pipe.call(clock, message, delivery, timeout).await {
                 PipeResult::Response {
                     response,

@@ -89,7 +89,8 @@ impl Client {
     ) -> Result<v1::InvoiceStatus, Failure> {
         let mut request = v1::RetryWithDefaultMethodRequest::default();
         let retry = request.retry.get_or_insert_default();
-        (retry.invoice_id, retry.reason) = (invoice_id.to_owned(), reason.to_owned());
+        retry.invoice_id = invoice_id.to_owned();
+        retry.reason = reason.to_owned();
         let reply = self.call_upgraded(Repeat::DoubtingRefusals, request);
         Ok(reply.await?.value.status())
     }

@@ -105,7 +105,8 @@ impl Client {
     ) -> Result<LeaseGuard, Failure> {
         let clock = &self.inner.env.clock;
         let begun_at = clock.monotonic();
-        let (mut wait, mut reissues) = (options.wait, 0);
+        let mut wait = options.wait;
+        let mut reissues = 0;
         loop {
             let rest = AcquireOptions { wait, ..options };
             match self.acquire_once(invoice_id, holder, rest).await {
@@ -178,7 +179,8 @@ struct Withdrawal {
 impl Drop for Withdrawal {
     fn drop(&mut self) {
         if self.armed {
-            let (client, session) = (self.client.clone(), self.session);
+            let client = self.client.clone();
+            let session = self.session;
             let withdrawing =
                 async move { was_given_back(client.withdraw(session, ONLY_SEQ).await) };
             self.client
@@ -212,7 +214,8 @@ impl LeaseGuard {
         let session_id = SessionId::from_slice(&lease.session_id)
             .map_err(|_| missing("session id of 16 bytes"))?;
         let inner = &owner.client().inner;
-        let (clock, margin) = (inner.env.clock.clone(), inner.margin);
+        let clock = inner.env.clock.clone();
+        let margin = inner.margin;
         let deadline = match ttl {
             Some(ttl) => Deadline::new(clock, margin, sent_at, ttl),
             None => Deadline::unbounded(clock, margin),
@@ -247,7 +250,8 @@ impl LeaseGuard {
         // In a box, since it takes room in every acquire and is seldom needed.
         let renewed = Box::pin(client.renew(&self.lease.invoice_id, self.token(), ttl)).await?;
         let inner = &client.inner;
-        let (clock, margin) = (inner.env.clock.clone(), inner.margin);
+        let clock = inner.env.clock.clone();
+        let margin = inner.margin;
         self.deadline = Arc::new(Deadline::new(clock, margin, renewed.sent_at, ttl));
         Ok(self)
     }
@@ -445,7 +449,8 @@ impl Drop for LeaseGuard {
         if !self.held {
             return;
         }
-        let (invoice_id, token) = (std::mem::take(&mut self.lease.invoice_id), self.token());
+        let invoice_id = std::mem::take(&mut self.lease.invoice_id);
+        let token = self.token();
         match &self.owner {
             Owner::Session(session) => session.give_back(GiveBack::Lease { invoice_id, token }),
             Owner::Client(client, runtime) => {

@@ -75,7 +75,8 @@ impl LeaseCheck {
 
     fn report_end(&self) {
         let session_loss = self.session.as_ref().and_then(|it| it.deadline.loss());
-        let (invoice, token) = (self.invoice.clone(), self.token);
+        let invoice = self.invoice.clone();
+        let token = self.token;
         let ended = Loss::Ended(Rejection::LeaseEnded { invoice, token });
         self.deadline.end(session_loss.unwrap_or(ended));
     }

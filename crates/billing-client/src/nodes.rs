@@ -305,7 +305,8 @@ impl Nodes {
     /// Connects with the first call. Must be called inside a tokio runtime, on which the connection
     /// then runs.
     fn channel(&self, address: &str, target: Target) -> Channel {
-        let (env, credentials) = (self.env.clone(), self.credentials.clone());
+        let env = self.env.clone();
+        let credentials = self.credentials.clone();
         let timeout = self.connect_timeout;
         let host_port: Arc<str> = Arc::from(address);
         let connector = tower::service_fn(move |_: Uri| {

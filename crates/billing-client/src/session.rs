@@ -110,7 +110,8 @@ impl Client {
         let ttl = options
             .ttl
             .min(Duration::from_millis(session.expires_in_ms));
-        let (clock, margin) = (self.inner.env.clock.clone(), self.inner.margin);
+        let clock = self.inner.env.clock.clone();
+        let margin = self.inner.margin;
         let state = SessionState {
             client: self.clone(),
             id,
@@ -292,7 +293,8 @@ impl Session {
         max: u32,
         work: Option<v1::ClaimWorkRequest>,
     ) -> Result<Claimed, Failure> {
-        let (client, limits) = (self.client(), self.client().time_limits());
+        let client = self.client();
+        let limits = self.client().time_limits();
         let mut reissues = 0;
         loop {
             let pending = self.next_request().await?;

@@ -304,11 +304,13 @@ async fn break_things(stage: &mut Stage, pace: &Pace) -> Result<Faults> {
         bar.set_style(style);
     }
     let mut faults = Faults::default();
-    let (mut paid_before, mut progressed) = (0, Instant::now());
+    let mut paid_before = 0;
+    let mut progressed = Instant::now();
     loop {
         let paid = paid(stage).await.unwrap_or(paid_before);
         if paid > paid_before {
-            (paid_before, progressed) = (paid, Instant::now());
+            paid_before = paid;
+            progressed = Instant::now();
         }
         bar.set_position(paid as u64);
         let share = paid as f64 / pace.total as f64;

@@ -11,7 +11,8 @@ use crate::text::{decimal, quoted};
 pub fn advice(invoice_id: &str, currency: &str, step: &v1::NextStep) -> String {
     let mut state = InvoiceState::default();
     let bill = state.response.invoice.get_or_insert_default();
-    (bill.invoice_id, bill.currency) = (invoice_id.to_owned(), currency.to_owned());
+    bill.invoice_id = invoice_id.to_owned();
+    bill.currency = currency.to_owned();
     sentence(&state, step)
 }
 
@@ -23,8 +24,10 @@ pub fn advice_for(state: &InvoiceState) -> String {
 }
 
 fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
-    let (invoice_id, entry) = (id(state), &step.entry_id);
-    let (id, reference) = (quoted(&invoice_id), quoted(entry));
+    let invoice_id = id(state);
+    let entry = &step.entry_id;
+    let id = quoted(&invoice_id);
+    let reference = quoted(entry);
     let sum = state.money(step.amount_minor);
     let strike_of = |entry: &str| {
         let reference = quoted(entry);
@@ -175,8 +178,10 @@ mod tests {
 
     fn receipt(id: &str, kind: v1::EntryKind, dollars: i64) -> v1::Entry {
         let mut entry = v1::Entry::default();
-        (entry.entry_id, entry.currency) = (id.to_owned(), "USD".to_owned());
-        (entry.amount_minor, entry.own) = (dollars * 100, kind == v1::EntryKind::Payment);
+        entry.entry_id = id.to_owned();
+        entry.currency = "USD".to_owned();
+        entry.amount_minor = dollars * 100;
+        entry.own = kind == v1::EntryKind::Payment;
         entry.set_kind(kind);
         entry
     }

@@ -155,7 +155,8 @@ fn check_against_balance(state: &InvoiceState, new: &RecordEntryRequest) -> Resu
     }
     let uncovered = state.uncovered_minor();
     if new.kind() == EntryKind::CreditNote && state.is_submitted() && new.amount_minor > uncovered {
-        let (credit, open) = (state.money(new.amount_minor), state.money(uncovered));
+        let credit = state.money(new.amount_minor);
+        let open = state.money(uncovered);
         return Err(Mistake::CreditAboveOpen { credit, open });
     }
     let refunded = state.receipts().find(|it| it.entry_id == new.payment_id);

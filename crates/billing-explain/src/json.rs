@@ -148,7 +148,8 @@ mod tests {
 
     #[test]
     fn fields_keep_their_order() {
-        let (b, a) = ("text", 1_u64);
+        let b = "text";
+        let a = 1_u64;
         let json = object! { b, a, nothing: None::<bool> }.and("left_out", None::<bool>);
         let text = serde_json::to_string(&json).expect("plain values");
         assert_eq!(text, r#"{"b":"text","a":1,"nothing":null}"#);

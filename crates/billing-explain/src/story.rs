@@ -307,7 +307,8 @@ fn status_sentence(state: &InvoiceState) -> String {
 /// Why an invoice is in REVIEW, beginning in lower case.
 pub fn question(state: &InvoiceState) -> String {
     let step = state.step().unwrap_or_default();
-    let (entry, other) = (&step.entry_id, &step.other_invoice_id);
+    let entry = &step.entry_id;
+    let other = &step.other_invoice_id;
     let is_counted = "it is not known whether the table's open amount counts";
     match step.kind() {
         NextStepKind::Refund if step.amount_minor > 0 => format!(

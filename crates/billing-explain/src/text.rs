@@ -122,7 +122,8 @@ pub fn tenths_of_ms(us: u64) -> String {
 pub fn bytes(count: u64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     let power = (count.max(1).ilog(1_024) as usize).min(UNITS.len() - 1);
-    let (unit, name) = (1_u64 << (10 * power), UNITS[power]);
+    let unit = 1_u64 << (10 * power);
+    let name = UNITS[power];
     match power {
         0 => format!("{count} B"),
         _ => format!("{}.{} {name}", count / unit, count % unit * 10 / unit),

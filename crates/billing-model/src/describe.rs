@@ -80,7 +80,8 @@ impl InvoiceModel {
         step: WorkerStep,
         after: &State,
     ) -> String {
-        let (was, is) = (before.workers[worker], after.workers[worker]);
+        let was = before.workers[worker];
+        let is = after.workers[worker];
         let who = format!("w{}", worker + 1);
         let stale = if was.current {
             ""

@@ -69,7 +69,8 @@ impl InvoiceModel {
 
     pub fn begin(&self, state: &mut State, worker: usize) -> Option<()> {
         let config = &self.config;
-        let (ledger, who) = (state.ledger, state.workers[worker]);
+        let ledger = state.ledger;
+        let who = state.workers[worker];
         only_if(who.activity == Activity::Leased && !ledger.charges_closed)?;
         only_if(self.accepts_token(state, &who, Rule::BeginNeedsToken))?;
         match ledger.live() {
@@ -136,7 +137,8 @@ impl InvoiceModel {
 
     /// The first attached object wins; later callers get it as the answer.
     pub fn attach(&self, state: &mut State, worker: usize) -> Option<()> {
-        let (ledger, who) = (state.ledger, state.workers[worker]);
+        let ledger = state.ledger;
+        let who = state.workers[worker];
         only_if(who.activity == Activity::Created)?;
         only_if(self.accepts_token(state, &who, Rule::AttachNeedsToken))?;
         let number = ledger.live()?;
@@ -178,7 +180,8 @@ impl InvoiceModel {
 
     /// The gate states its strongest reason. Returns whether that reason holds.
     fn is_final_decline(&self, state: &State, number: usize, who: &Worker) -> bool {
-        let (config, ledger) = (&self.config, &state.ledger);
+        let config = &self.config;
+        let ledger = &state.ledger;
         if config.objects {
             return ledger.standing_object().is_some();
         }

@@ -116,7 +116,9 @@ fn run_all(names: &[String], jobs: usize) -> Result<bool> {
     let mut states = 0;
     thread::scope(|scope| {
         for _ in 0..jobs {
-            let (done, next, chosen) = (done.clone(), &next, &chosen);
+            let done = done.clone();
+            let next = &next;
+            let chosen = &chosen;
             scope.spawn(move || {
                 loop {
                     let at = next.fetch_add(1, Ordering::Relaxed);

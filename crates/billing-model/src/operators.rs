@@ -17,7 +17,8 @@ impl InvoiceModel {
     /// ResolveCharge "not charged". Only ClusterTime decides whether it is early, so that a wrong
     /// wall clock cannot block it.
     pub fn not_charged(&self, state: &mut State) -> Option<()> {
-        let (config, ledger) = (&self.config, state.ledger);
+        let config = &self.config;
+        let ledger = state.ledger;
         let number = ledger.live()?;
         let opening = state.live_opening()?;
         let leased = ledger.leased && config.has(Rule::ResolveNotWhileLeased);

@@ -59,7 +59,8 @@ where
         .finish_when(HasDiscoveries::AllOf([property].into()))
         .spawn_bfs()
         .join();
-    let (states, depth) = (checker.unique_state_count(), checker.max_depth() - 1);
+    let states = checker.unique_state_count();
+    let depth = checker.max_depth() - 1;
     let finding = match checker.discovery(property) {
         Some(mut path) => {
             // The checker finishes its current block of states after a discovery and reports the

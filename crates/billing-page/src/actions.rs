@@ -133,7 +133,8 @@ impl Action {
     /// Whether the web UI offers this action for the invoice.
     pub fn fits(self, state: &InvoiceState) -> bool {
         use InvoiceStatus::{Cancelled, Failed, Review, Waiting};
-        let (status, attempt) = (state.status(), state.open_attempt.as_ref());
+        let status = state.status();
+        let attempt = state.open_attempt.as_ref();
         let is_open = state.is_submitted() && state.uncancelled_minor() > 0;
         let step = state.step().unwrap_or_default();
         let asks_about_money = !payments(state).is_empty() || !step.entry_id.is_empty();

@@ -93,7 +93,8 @@ impl Api {
     /// The sums and the largest declined invoices, from the node's own copy.
     pub async fn report(&self, declined_max: u32) -> Result<v1::GetReportResponse, Status> {
         let mut request = v1::GetReportRequest::default();
-        (request.stale_ok, request.declined_max) = (true, declined_max);
+        request.stale_ok = true;
+        request.declined_max = declined_max;
         Ok(self.reports().get_report(request).await?.into_inner())
     }
 
@@ -123,7 +124,8 @@ impl Api {
 
     pub async fn balance(&self, id: &str, stale_ok: bool) -> Result<v1::InvoiceBalance, Status> {
         let mut request = v1::GetBalancesRequest::default();
-        (request.invoice_ids, request.stale_ok) = (vec![id.to_owned()], stale_ok);
+        request.invoice_ids = vec![id.to_owned()];
+        request.stale_ok = stale_ok;
         let mut found = self.balances().get_balances(request).await?.into_inner();
         let unknown = || Status::not_found(format!("invoice {id} is not known"));
         found.invoices.pop().ok_or_else(unknown)
@@ -136,15 +138,19 @@ impl Api {
         change: Change,
     ) -> Result<v1::PreviewChangeResponse, Status> {
         let mut read = v1::GetBalancesRequest::default();
-        (read.invoice_ids, read.stale_ok) = (invoice_ids, true);
+        read.invoice_ids = invoice_ids;
+        read.stale_ok = true;
         let mut request = v1::PreviewChangeRequest::default();
-        (request.read, request.change) = (Some(read), Some(change));
+        request.read = Some(read);
+        request.change = Some(change);
         Ok(self.debts().preview_change(request).await?.into_inner())
     }
 
     pub async fn send(&self, change: Change) -> Result<(), Status> {
-        let (mut invoices, mut charges) = (self.invoices(), self.charges());
-        let (mut balances, mut debts) = (self.balances(), self.debts());
+        let mut invoices = self.invoices();
+        let mut charges = self.charges();
+        let mut balances = self.balances();
+        let mut debts = self.debts();
         match change {
             Change::RecordEntry(it) => balances.record_entry(it).await.map(drop),
             Change::ResolveCharge(it) => charges.resolve_charge(it).await.map(drop),

@@ -16,7 +16,8 @@ const BYTE_ORDER_MARK: &str = "\u{feff}";
 /// A file has no banner that could call it old, so the leader confirms each page. After an error
 /// the connection ends early, and the browser reports a failed download.
 pub async fn invoices(visit: &Visit<'_>) -> Result<Response, Status> {
-    let (selection, api) = (Selection::parse(visit)?, visit.api.clone());
+    let selection = Selection::parse(visit)?;
+    let api = visit.api.clone();
     let now_ms = visit.now_ms;
     let (first, token) = selection.read(&api, PAGE_MAX as u32, "", false).await?;
     let mut head = Vec::from(BYTE_ORDER_MARK);
@@ -24,7 +25,8 @@ pub async fn invoices(visit: &Visit<'_>) -> Result<Response, Status> {
     csv::write(&mut head, &[columns.collect()])?;
     head.extend(lines(first, now_ms)?);
     let rest = stream::try_unfold(token, move |token| {
-        let (selection, api) = (selection.clone(), api.clone());
+        let selection = selection.clone();
+        let api = api.clone();
         async move {
             if token.is_empty() {
                 return Ok::<_, Status>(None);

@@ -106,7 +106,8 @@ impl Form {
         match (action, step.kind()) {
             (Action::Refund, NextStepKind::Refund) => {
                 let (payment, minor) = state.refund_for(&step);
-                (form.entry, form.amount) = (payment.into(), decimal(minor, state.currency()));
+                form.entry = payment.into();
+                form.amount = decimal(minor, state.currency());
             }
             (Action::Strike, NextStepKind::ConfirmOrStrike) => form.entry = step.entry_id,
             (Action::Charged, _) => form.reference.clone_from(&state.provider_object),
@@ -192,7 +193,8 @@ impl Form {
                 let row = row_counting(found, &self.entry);
                 let row = row.map_err(|_| invalid("Only the table can answer for this payment"))?;
                 let mut request = v1::ReportRowsRequest::default();
-                (request.source, request.rows) = (state.source.clone(), vec![row]);
+                request.source = state.source.clone();
+                request.rows = vec![row];
                 Change::ReportRows(request)
             }
             Action::Split => Change::SplitPayment(self.split(state)?),
@@ -270,7 +272,8 @@ impl Form {
         let mut invoice = state.invoice.clone().unwrap_or_default();
         if !state.is_submitted() {
             let customer = customer_id(&self.customer).map_err(ActionError::Invalid)?;
-            (invoice.invoice_id, invoice.customer_id) = (id(state), customer.to_string());
+            invoice.invoice_id = id(state);
+            invoice.customer_id = customer.to_string();
             invoice.currency = currency_of(&self.amount, state.currency()).to_owned();
         }
         invoice.amount_minor = minor_units(&self.amount, &invoice.currency)?;
@@ -284,7 +287,8 @@ impl Form {
 
     /// Why the `new` entry may count money a second time, as sentences.
     pub fn suspicions(&self, action: Action, state: &InvoiceState, new: &v1::Entry) -> Vec<String> {
-        let (typed, object) = (&self.reference, &state.provider_object);
+        let typed = &self.reference;
+        let object = &state.provider_object;
         let step = state.step().unwrap_or_default();
         let mut found = Vec::new();
         if step.kind() == NextStepKind::TakeShare && is_receipt(new) {
@@ -311,7 +315,8 @@ impl Form {
             let is_alike =
                 known.amount_minor == new.amount_minor || resembles(&known.entry_id, typed);
             if is_same_kind && is_alike {
-                let (id, amount) = (&known.entry_id, entry_amount(known));
+                let id = &known.entry_id;
+                let amount = entry_amount(known);
                 found.push(format!("\"{id}\" is recorded already, with {amount}."));
             }
         }
@@ -331,7 +336,8 @@ pub fn split_invoices(state: &InvoiceState) -> (String, String) {
 
 /// `4715` resembles `Transfer 4715`.
 fn resembles(one: &str, other: &str) -> bool {
-    let (one, other) = (folded(one), folded(other));
+    let one = folded(one);
+    let other = folded(other);
     one.contains(&other) || other.contains(&one)
 }
 

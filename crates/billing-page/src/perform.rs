@@ -165,7 +165,8 @@ async fn change_invoice(
         return Err(ActionError::NotPreviewed);
     }
     // A browser closes the first request of a double click. The task keeps the lock all the same.
-    let (api, clock) = (visit.api.clone(), visit.site.env.clock.clone());
+    let api = visit.api.clone();
+    let clock = visit.site.env.clock.clone();
     let task = tokio::spawn(async move {
         let _lock = lock;
         within(&*clock, ACTION_TIME_MAX, api.send(change)).await
@@ -244,10 +245,12 @@ mod tests {
     /// The ids of our own payments begin with `pi`.
     fn invoice(owed_minor: i64, due_minor: i64, ids: &[&str]) -> InvoiceState {
         let mut balance = v1::Balance::default();
-        (balance.owed_minor, balance.due_minor) = (owed_minor, due_minor);
+        balance.owed_minor = owed_minor;
+        balance.due_minor = due_minor;
         for id in ids {
             let mut entry = v1::Entry::default();
-            (entry.entry_id, entry.own) = ((*id).to_owned(), id.starts_with("pi"));
+            entry.entry_id = (*id).to_owned();
+            entry.own = id.starts_with("pi");
             balance.entries.push(entry);
         }
         let mut state = InvoiceState::default();

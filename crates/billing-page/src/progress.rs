@@ -185,7 +185,9 @@ mod tests {
             open: 100 - paid - retries,
             invoices: 100,
         };
-        let (start, tried, retried) = (sample(0, 0, 0), sample(1, 70, 30), sample(2, 90, 10));
+        let start = sample(0, 0, 0);
+        let tried = sample(1, 70, 30);
+        let retried = sample(2, 90, 10);
         assert_eq!(tried.per_minute_since(&start), Some(100));
         assert_eq!(retried.per_minute_since(&tried), Some(20));
     }

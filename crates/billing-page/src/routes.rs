@@ -189,7 +189,8 @@ impl<'a> SignInCookie<'a> {
                 .begin(id, authorization, env.clock.boottime());
             (id, SIGN_IN_TIME.as_secs())
         });
-        let (name, secure) = (&self.name, if options.tls { "; Secure" } else { "" });
+        let name = &self.name;
+        let secure = if options.tls { "; Secure" } else { "" };
         let cookie =
             format!("{name}={id:x}; Path=/; Max-Age={age_s}; HttpOnly; SameSite=Strict{secure}");
         ([(SET_COOKIE, cookie)], Redirect::to(next)).into_response()

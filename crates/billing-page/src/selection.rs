@@ -79,7 +79,8 @@ impl Period {
             let wrong = |why| Status::invalid_argument(format!("{text} is no date: {why}"));
             time.transpose().map_err(wrong)
         };
-        let (from, to) = (bound("from")?, bound("to")?);
+        let from = bound("from")?;
+        let to = bound("to")?;
         let start = from.map_or(i64::MIN, |it| it.as_second());
         let unix_s = start..to.map_or(i64::MAX, |it| it.as_second());
         Ok(from.or(to).map(|_| Period { by_payment, unix_s }))
@@ -153,7 +154,9 @@ impl Selection {
         if !self.filters() {
             return self.list(api, page_size, page_token, stale_ok).await;
         }
-        let (mut found, mut token, mut size) = (Vec::new(), page_token.to_owned(), PAGE_MAX);
+        let mut found = Vec::new();
+        let mut token = page_token.to_owned();
+        let mut size = PAGE_MAX;
         for _ in 0..SCAN_CALLS_MAX {
             let (invoices, next) = self.list(api, size as u32, &token, stale_ok).await?;
             let matching = invoices.into_iter().enumerate();
@@ -164,7 +167,8 @@ impl Selection {
                 continue;
             }
             found.extend(matching.into_iter().map(|(_, state)| state));
-            (token, size) = (next, PAGE_MAX);
+            token = next;
+            size = PAGE_MAX;
             if token.is_empty() || found.len() == page_size as usize {
                 break;
             }
@@ -195,7 +199,8 @@ impl Selection {
             let mut request = v1::ListGroupRequest::default();
             request.set_group(self.group);
             request.currency.clone_from(&self.currency);
-            (request.page_size, request.page_token) = (page_size, page_token);
+            request.page_size = page_size;
+            request.page_token = page_token;
             request.stale_ok = stale_ok;
             api.reports().list_group(request).await?
         };

@@ -56,7 +56,8 @@ mod tests {
 
     #[test]
     fn sign_ins_are_bounded_and_expire() {
-        let (mut all, now) = (SignIns::default(), BootTime(0));
+        let mut all = SignIns::default();
+        let now = BootTime(0);
         all.begin(0, HeaderValue::from_static("ana"), now);
         for id in 1..2_000 {
             all.begin(id, HeaderValue::from_static("ben"), now);

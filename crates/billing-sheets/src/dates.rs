@@ -35,7 +35,8 @@ impl DateOrder {
     /// The order that some of these dates prove, and none contradicts. Without any proof, dates
     /// like `01.02.2026` have the day first.
     pub fn proved_by<'a>(dates: impl Iterator<Item = &'a str>) -> Option<DateOrder> {
-        let (mut forms, mut proofs) = (Vec::new(), Vec::new());
+        let mut forms = Vec::new();
+        let mut proofs = Vec::new();
         for (text, _) in dates.map(split_time) {
             let Some(readings) = Readings::of(text) else {
                 continue;

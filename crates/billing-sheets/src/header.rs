@@ -179,9 +179,12 @@ impl Candidate {
         let flag = options.flag("columns");
         let all = listed(self.headings.iter());
         let mut mapping = options.columns.clone();
-        let (mut places, mut missing, mut ambiguous) = (Vec::new(), Vec::new(), None);
+        let mut places = Vec::new();
+        let mut missing = Vec::new();
+        let mut ambiguous = None;
         for (nth, column) in columns.iter().enumerate() {
-            let (exact, similar) = (&self.exact[nth][..], &self.similar[nth][..]);
+            let exact = &self.exact[nth][..];
+            let similar = &self.similar[nth][..];
             match (exact, similar, options.columns.heading(column)) {
                 ([place], ..) if places.contains(&Some(*place)) => {
                     let heading = quoted(&self.headings[*place]);
@@ -196,7 +199,8 @@ impl Candidate {
                 }
                 ([], _, Some("")) if !column.needs_value => {}
                 ([], _, Some(heading)) => {
-                    let (key, heading) = (column.key, quoted(heading));
+                    let key = column.key;
+                    let heading = quoted(heading);
                     return Err(format!(
                         "{flag} names {heading} for {key}, but the header has {all}"
                     ));
@@ -235,7 +239,9 @@ impl Candidate {
                 .take(CHOICES_SHOWN_MAX)
                 .map(choice)
                 .collect();
-            let (key, headings, choices) = (column.key, listed(headings), choices.join(" or "));
+            let key = column.key;
+            let headings = listed(headings);
+            let choices = choices.join(" or ");
             return Err(format!("{key} can be any of {headings}: pass {choices}"));
         }
         let is_declined = |column: &Column| options.columns.heading(column) == Some("");

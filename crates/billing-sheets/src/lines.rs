@@ -126,7 +126,8 @@ impl<R: Read> Lines<R> {
 
     /// Consumes a whole line, and stops copying it once it is too long.
     fn read_bytes(&mut self) -> io::Result<Option<Vec<u8>>> {
-        let (mut line, start) = (Vec::new(), self.decoded_bytes);
+        let mut line = Vec::new();
+        let start = self.decoded_bytes;
         while !self.ended {
             let ahead = match self.input.fill_buf() {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,

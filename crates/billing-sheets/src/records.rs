@@ -64,7 +64,9 @@ impl<R: Read> Records<R> {
             return Ok(None);
         };
         let line = first.number;
-        let (mut cells, mut open_cell, mut assumed_code_page) = (Vec::new(), None, false);
+        let mut cells = Vec::new();
+        let mut open_cell = None;
+        let mut assumed_code_page = false;
         let mut padded = Vec::new();
         for nth in 0..RECORD_LINES_MAX {
             let Some(

@@ -239,7 +239,8 @@ impl<R: Read, const N: usize> Table<R, N> {
 
     /// The cell after the nth column, if it can be the rest of an amount without quotes.
     fn rest_of_amount<'a>(&self, nth: usize, all: &'a [String]) -> Option<&'a String> {
-        let (column, header) = (&self.columns[nth], &self.header);
+        let column = &self.columns[nth];
+        let header = &self.header;
         if !column.is_amount || header.separator != ',' || self.numbers_after_amount {
             return None;
         }
@@ -314,7 +315,8 @@ impl<R: Read, const N: usize> Table<R, N> {
                 self.header.line
             ));
         }
-        let (width, headings) = (all.len(), self.header.headings.len());
+        let width = all.len();
+        let headings = self.header.headings.len();
         if width > headings {
             return Err(format!("has {width} fields, the header has {headings}"));
         }

@@ -17,7 +17,9 @@ pub struct Total {
 
 impl fmt::Display for Total {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (sum, largest, id) = (self.sum, self.largest, &self.largest_invoice_id);
+        let sum = self.sum;
+        let largest = self.largest;
+        let id = &self.largest_invoice_id;
         if self.count == 1 {
             return write!(f, "{sum} in 1 invoice ({id})");
         }

@@ -70,7 +70,8 @@ pub fn read(input: impl Read, options: &Options) -> Result<String, Unreadable> {
 fn check_archive(packed: &[u8]) -> Result<(), Refusal> {
     check_size(packed.len() as u64, PACKED_BYTES_MAX, "packed data")?;
     let mut archive = ZipArchive::new(Cursor::new(packed))?;
-    let (mut packed_bytes, mut unpacked_bytes) = (0_u64, 0_u64);
+    let mut packed_bytes = 0_u64;
+    let mut unpacked_bytes = 0_u64;
     for index in 0..archive.len() {
         let part = archive.by_index(index)?;
         let declared = part.size();
@@ -97,10 +98,8 @@ fn check_archive(packed: &[u8]) -> Result<(), Refusal> {
 }
 
 fn check_styles(part: impl Read) -> Result<(), Refusal> {
-    let (mut xml, mut tag) = (
-        quick_xml::Reader::from_reader(BufReader::new(part)),
-        Vec::new(),
-    );
+    let mut xml = quick_xml::Reader::from_reader(BufReader::new(part));
+    let mut tag = Vec::new();
     while xml.read_event_into(&mut tag)? != Event::Eof {
         if tag.len() > STYLE_TAG_BYTES_MAX {
             return Err(too_large(&format!(
@@ -149,7 +148,8 @@ fn has_value(workbook: &mut Workbook, sheet: &str) -> Result<bool, Refusal> {
 }
 
 fn sheet_text(workbook: &mut Workbook, sheet: &str) -> Result<String, Refusal> {
-    let (mut grid, mut has_empty_cells) = (Grid::default(), false);
+    let mut grid = Grid::default();
+    let mut has_empty_cells = false;
     let mut cells = workbook.worksheet_cells_reader(sheet)?;
     while let Some((cell, style)) = cells.next_cell_with_style_id()? {
         let format = cells
@@ -198,7 +198,8 @@ impl Grid {
             return Err(io::Error::other("the cells are out of order").into());
         }
         self.column_max = self.column_max.max(column);
-        let (rows, columns) = (u64::from(row) + 1, u64::from(self.column_max) + 1);
+        let rows = u64::from(row) + 1;
+        let columns = u64::from(self.column_max) + 1;
         if rows * columns > CELLS_MAX {
             return Err(too_large(&format!(
                 "has more than {CELLS_MAX} cells ({rows} rows of {columns} columns)"

@@ -231,9 +231,11 @@ impl Faults {
                 world.note(format_args!("{name} is cut off for {lasts:?}"));
             }
             Kind::OneWay => {
-                let (to, from) = (world.random.pick(&nodes)?, node?);
+                let to = world.random.pick(&nodes)?;
+                let from = node?;
                 if from != to {
-                    let (from, to) = (node_name(from), node_name(to));
+                    let from = node_name(from);
+                    let to = node_name(to);
                     let lasts = world.random.between_ms(500, 15_000);
                     world.network().partition_oneway(from.as_str(), to.as_str());
                     world.note(format_args!("{from} does not reach {to} for {lasts:?}"));
@@ -241,14 +243,16 @@ impl Faults {
                 }
             }
             Kind::Bridge => {
-                let (b, a) = (world.random.pick(&nodes)?, node?);
+                let b = world.random.pick(&nodes)?;
+                let a = node?;
                 if a != b {
                     let lasts = world.random.between_ms(1_000, 20_000);
                     self.cut(world, &node_name(a), &node_name(b), lasts);
                 }
             }
             Kind::ClientCutOff => {
-                let (client, node) = (world.random.pick(&clients)?, node?);
+                let client = world.random.pick(&clients)?;
+                let node = node?;
                 let lasts = world.random.between_ms(500, 15_000);
                 self.cut(world, &client, &node_name(node), lasts);
             }
@@ -380,7 +384,8 @@ impl Faults {
                 self.later(world, lasts, Cure::NoDelay);
             }
             Kind::LateMessages => {
-                let (client, node) = (world.random.pick(&clients)?, node_name(node?));
+                let client = world.random.pick(&clients)?;
+                let node = node_name(node?);
                 let lasts = world.random.between_ms(5_000, 90_000);
                 world.network().hold(client.as_str(), node.as_str());
                 world.note(format_args!(

@@ -17,7 +17,8 @@ pub struct SimNet(pub SimClock);
 
 impl Net for SimNet {
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<BoxIo>> {
-        let (address, clock) = (address.to_owned(), self.0.clone());
+        let address = address.to_owned();
+        let clock = self.0.clone();
         Box::pin(async move {
             clock.wait_while_stopped().await;
             let io = turmoil::net::TcpStream::connect(address).await?;

@@ -56,7 +56,8 @@ impl Pauses {
 impl PausePoints for Pauses {
     fn reach(&self, at: &'static str) -> BoxFuture<'static, ()> {
         let stall = self.stalls.lock().remove(at);
-        let (machine, record) = (self.machine.clone(), self.record.clone());
+        let machine = self.machine.clone();
+        let record = self.record.clone();
         Box::pin(async move {
             if let Some(lasts) = stall {
                 record.note(format_args!("{machine} stalls at {at} for {lasts:?}"));

@@ -183,7 +183,8 @@ impl RunRecord {
 
     /// Adds an event to the trace.
     pub fn note(&self, event: fmt::Arguments<'_>) {
-        let (now, event) = (self.now(), event.to_string());
+        let now = self.now();
+        let event = event.to_string();
         let mut inner = self.inner();
         if inner.loud {
             eprintln!("{}", trace_line(now, &event));

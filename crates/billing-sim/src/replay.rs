@@ -244,7 +244,10 @@ impl Replay {
             What::Requeued { .. } | What::ChargeRequested | What::DebtTakenBack => {
                 invoice.closed = false;
             }
-            What::CustomerAttemptOpened => (invoice.attempt, invoice.closed) = (begun, false),
+            What::CustomerAttemptOpened => {
+                invoice.attempt = begun;
+                invoice.closed = false;
+            }
             What::Declined { proven: false, .. }
             | What::NotCharged { proven: false, .. }
             | What::LookedUpNone { counts: false }

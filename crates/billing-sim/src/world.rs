@@ -428,7 +428,8 @@ impl World {
             if record.index != self.records.len() as u64 + 1 {
                 continue;
             }
-            let (properties, guarantees) = (&mut self.properties, &self.guarantees);
+            let properties = &mut self.properties;
+            let guarantees = &self.guarantees;
             self.replay.step(&record, now + self.skipped, |step| {
                 for (name, property) in properties.iter_mut() {
                     name_property(name, property.step(step, guarantees))?;

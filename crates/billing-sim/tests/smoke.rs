@@ -80,7 +80,8 @@ fn every_kind_of_event_occurs_in_the_shop() -> Result<()> {
     const SEEDS: [u64; 8] = [18, 10, 3023, 1, 3019, 12, 3008, 5];
     /// Few seeds leave an invoice undisturbed.
     const UNDISTURBED: (&str, u64) = ("shop_stories", 45);
-    let (folder, mut counts) = (tempfile::tempdir()?, BTreeMap::<String, u64>::new());
+    let folder = tempfile::tempdir()?;
+    let mut counts = BTreeMap::<String, u64>::new();
     let trace = folder.path().join("trace");
     let seeds = SEEDS.into_iter().chain(101..=125);
     let mut runs = Vec::from_iter(seeds.map(|seed| ("shop", seed)));

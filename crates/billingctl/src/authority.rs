@@ -140,6 +140,7 @@ fn params(
     let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
-    (params.not_before, params.not_after) = (now - BACKDATED_BY, expires);
+    params.not_before = now - BACKDATED_BY;
+    params.not_after = expires;
     Ok(params)
 }

@@ -16,7 +16,8 @@ pub fn invoices(bytes: &[u8]) {
     let Ok(lines) = Invoices::read(lines, |_| {}) else {
         return;
     };
-    let (mut last, mut count) = (0, 0);
+    let mut last = 0;
+    let mut count = 0;
     for entry in lines {
         let number = match entry.expect("a slice has no I/O errors") {
             Outcome::Invoice(line) => {
@@ -33,7 +34,8 @@ pub fn invoices(bytes: &[u8]) {
             }
         };
         assert!(number > last, "lines are counted up");
-        (last, count) = (number, count + 1);
+        last = number;
+        count = count + 1;
     }
     assert!(count <= bytes.split(|byte| b"\r\n".contains(byte)).count());
 }

@@ -141,7 +141,8 @@ async fn keep(
     let every = shared.ttl / 3;
     loop {
         while asked < count && opening.len() < OPENING_MAX {
-            let (mut leases, holder) = (leases.clone(), format!("crowd-{stream}-{asked}"));
+            let mut leases = leases.clone();
+            let holder = format!("crowd-{stream}-{asked}");
             opening.push(async move { Session::open(&mut leases, &holder, shared.ttl).await });
             asked += 1;
         }

@@ -159,7 +159,8 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
 }
 
 fn show_beats(report: &mut Report, beats: &[(&str, Latencies)]) {
-    let (mut rows, mut facts) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut facts = Vec::new();
     for (phase, latencies) in beats {
         let it = latencies.figures();
         let mut row = vec![(*phase).to_owned(), number(it.count as f64)];

@@ -182,8 +182,10 @@ async fn billingd_callers(
     }
     let mut callers = Vec::new();
     for number in 0..size.callers {
-        let (session, log) = (sessions[number % sessions.len()].clone(), log.clone());
-        let (mut acquires, mut last_token) = (0_u64, None::<FencingToken>);
+        let session = sessions[number % sessions.len()].clone();
+        let log = log.clone();
+        let mut acquires = 0_u64;
+        let mut last_token = None::<FencingToken>;
         callers.push(async move || {
             let invoice = format!("failover-{number}-{acquires}");
             acquires += 1;
@@ -236,7 +238,8 @@ async fn etcd_callers(
         // The first one gets the next call.
         let mut members: Vec<_> = channels.iter().cloned().map(etcd::Keys::new).collect();
         members.rotate_left(number % channels.len());
-        let (mut acquires, log) = (0_u64, log.clone());
+        let mut acquires = 0_u64;
+        let log = log.clone();
         callers.push(async move || {
             let key = format!("failover-{number}-{acquires}");
             acquires += 1;
@@ -264,7 +267,8 @@ mod tests {
 
     #[test]
     fn the_log_drops_dense_grants_and_keeps_both_ends_of_a_pause() {
-        let (mut log, began) = (Log::default(), Instant::now());
+        let mut log = Log::default();
+        let began = Instant::now();
         let at = |ms| began + Duration::from_millis(ms);
         for ms in [0, 1, 2, 3, 40, 41, 42] {
             log.note_grant(at(ms));

@@ -79,7 +79,8 @@ impl Etcd {
     fn spawn(&self, id: usize) -> Result<Process> {
         let client_url = format!("http://{}", self.endpoint(id));
         let peer_url = |id: usize| {
-            let (host, port) = (&self.hosts[id - 1].host, self.ports[NODES + id - 1]);
+            let host = &self.hosts[id - 1].host;
+            let port = self.ports[NODES + id - 1];
             format!("http://{host}:{port}")
         };
         let initial_cluster: Vec<String> = (1..=NODES)
@@ -181,7 +182,8 @@ pub async fn callers(leader: String, invoices: Invoices, size: Size) -> Result<V
     for (number, channel) in (0..size.callers).zip(channels.iter().cycle()) {
         let lease = grant_lease(channel).await?;
         let name = invoices.invoice(number).into_bytes();
-        let (mut keys, mut locks) = (Keys::new(channel.clone()), LockClient::new(channel.clone()));
+        let mut keys = Keys::new(channel.clone());
+        let mut locks = LockClient::new(channel.clone());
         callers.push(async move || {
             if shared {
                 // Only the lock service can wait.

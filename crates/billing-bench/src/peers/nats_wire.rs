@@ -99,7 +99,8 @@ async fn read(
             ["INFO", ..] | ["PONG"] | ["+OK"] => continue,
             _ => bail!("NATS says {line:?}"),
         };
-        let (head, all): (usize, usize) = (head.parse()?, all.parse()?);
+        let head: usize = head.parse()?;
+        let all: usize = all.parse()?;
         ensure!(
             head <= all && all <= ANSWER_BYTES_MAX,
             "an answer of {all} bytes"

@@ -48,10 +48,8 @@ async fn a_call_without_an_older_form_waits_for_the_upgrade() -> anyhow::Result<
     let mut part = RecordEntryRequest::new("inv-7", "cash", EntryKind::Transfer);
     part.amount_minor = 250;
     let outside = RecordEntryRequest::new("inv-7", "pi_1", EntryKind::Payment);
-    let (session, account) = (
-        client.session("ana").await?,
-        ProviderAccount::new("a", "b", true),
-    );
+    let session = client.session("ana").await?;
+    let account = ProviderAccount::new("a", "b", true);
     for failure in [
         client.record_entry(part).await.err(),
         client.record_entry(outside).await.err(),

@@ -237,7 +237,8 @@ fn a_refusal_after_a_lost_response_is_unknown() -> anyhow::Result<()> {
             [Fault::LoseReply, Fault::Delay(Duration::from_millis(300))],
         );
         let settling = {
-            let (client, token) = (client.clone(), guard.token());
+            let client = client.clone();
+            let token = guard.token();
             tokio::spawn(async move { client.settle_charge("inv-7", token, &key, &declined).await })
         };
         eventually("the repeat is on its way", || {

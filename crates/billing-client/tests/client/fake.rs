@@ -72,7 +72,8 @@ impl Fake {
     }
 
     pub fn in_memory_with(clock: Arc<dyn Clock>, nodes: usize) -> anyhow::Result<Fake> {
-        let (ledger, mut server) = (FakeLedger::start(clock.clone())?, FakeServer::default());
+        let ledger = FakeLedger::start(clock.clone())?;
+        let mut server = FakeServer::default();
         let addresses: Vec<_> = (0..nodes).map(|node| format!("node-{node}:1")).collect();
         for (node, address) in addresses.iter().enumerate() {
             server.add_node(address, answers(&ledger, node));
@@ -115,7 +116,8 @@ impl Fake {
 
     /// A client on a machine that the test can suspend.
     pub fn laptop_client(&self) -> anyhow::Result<(Client, Arc<PausedClock>)> {
-        let (clock, mut env) = (PausedClock::new(), self.env.clone());
+        let clock = PausedClock::new();
+        let mut env = self.env.clone();
         env.clock = clock.clone();
         Ok((self.builder().env(env).build()?, clock))
     }

@@ -42,8 +42,9 @@ fn contend_in_threads(unary_only: bool) -> anyhow::Result<()> {
     let inside: Arc<[AtomicUsize; INVOICES]> = Arc::default();
     let threads: Vec<_> = (0..THREADS)
         .map(|thread| {
-            let (session, inside, handle) =
-                (session.clone(), inside.clone(), runtime.handle().clone());
+            let session = session.clone();
+            let inside = inside.clone();
+            let handle = runtime.handle().clone();
             std::thread::spawn(move || -> anyhow::Result<Vec<u64>> {
                 let mut tokens = Vec::new();
                 for round in 0..ROUNDS {

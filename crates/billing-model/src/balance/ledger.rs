@@ -126,7 +126,8 @@ impl Ledger {
                 _ => self.has(Rule::LoweringClosesObject),
             };
             if let Some(attempt) = self.attempt.as_mut().filter(|_| withdraws) {
-                (attempt.withdrawn, attempt.waiting) = (true, false);
+                attempt.withdrawn = true;
+                attempt.waiting = false;
             }
             self.closing_object |= closes && self.object.is_some();
         }
@@ -182,7 +183,8 @@ impl Ledger {
     }
 
     fn drop_object(&mut self) {
-        (self.object, self.closing_object) = (None, false);
+        self.object = None;
+        self.closing_object = false;
     }
 
     fn end_attempt(&mut self) {
@@ -225,7 +227,8 @@ impl Ledger {
             return;
         }
         self.change(|ledger| {
-            (ledger.entries[at].amount, ledger.entries[at].struck) = (amount, false);
+            ledger.entries[at].amount = amount;
+            ledger.entries[at].struck = false;
             if ledger.object == Some(at as u8) {
                 ledger.drop_object();
                 ledger.attempt = None;
@@ -262,7 +265,10 @@ impl Ledger {
 
     pub fn requeue(&mut self) -> Option<()> {
         matches!(self.status, Status::Failed | Status::Cancelled).then(|| {
-            self.change(|ledger| (ledger.kept, ledger.status) = (None, Status::Pending));
+            self.change(|ledger| {
+                ledger.kept = None;
+                ledger.status = Status::Pending;
+            });
         })
     }
 }

@@ -92,7 +92,8 @@ impl State {
     /// Changes the state by one step. `None`: the step is not possible.
     fn apply(&mut self, step: Step) -> Option<()> {
         let object = self.object();
-        let (world, ledger) = (&mut self.world, &mut self.ledger);
+        let world = &mut self.world;
+        let ledger = &mut self.ledger;
         match step {
             Step::Begin => {
                 only_if(self.holder.is_none())?;
@@ -109,9 +110,10 @@ impl State {
                 world.payments[at].money = Money::Payable;
             }
             Step::Confirm(money) => {
-                let (Holder::Begun { too_much }, (at, now)) = (self.holder?, object?) else {
+                let Holder::Begun { too_much } = self.holder? else {
                     return None;
                 };
+                let (at, now) = object?;
                 match (now, money) {
                     (Money::Payable, Money::Payable) | (Money::Moving, Money::Moving) => {}
                     _ => self.pay(at, money, too_much)?,
@@ -183,7 +185,8 @@ impl State {
 
     /// What is wrong with the money in this state.
     fn wrong(&self) -> Option<&'static str> {
-        let (world, ledger) = (&self.world, &self.ledger);
+        let world = &self.world;
+        let ledger = &self.ledger;
         let decided = ledger.attempt.is_none();
         if self.overcharged {
             Some("the customer pays too much, and billingd could have prevented it")

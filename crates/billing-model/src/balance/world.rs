@@ -125,7 +125,8 @@ impl World {
     pub fn pay_outside(&mut self, amount: u8) -> Option<()> {
         let payment = &mut self.payments[OUTSIDE];
         (payment.money == Money::Absent).then_some(())?;
-        (payment.money, payment.amount) = (Money::Paid, amount);
+        payment.money = Money::Paid;
+        payment.amount = amount;
         Some(())
     }
 

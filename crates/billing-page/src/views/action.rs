@@ -278,7 +278,8 @@ fn inputs(visit: &Visit<'_>, action: Action, state: &InvoiceState, form: &Form) 
 }
 
 fn amount_label(action: Action, state: &InvoiceState) -> Markup {
-    let (currency, to) = (state.currency(), split_invoices(state).1);
+    let currency = state.currency();
+    let to = split_invoices(state).1;
     let lacking = state.money(state.step().unwrap_or_default().amount_minor);
     let share_label = format!("Amount for {to}");
     let share_hint = format!("That invoice lacks {lacking}. Type 0 if nothing is for it.");
@@ -367,10 +368,8 @@ fn explain(error: ActionError) -> (StatusCode, Markup) {
                 .into(),
         ),
         ActionError::NotPreviewed => {
-            let (title, text) = (
-                "Nothing was changed yet.",
-                "Check the new balance, and confirm.",
-            );
+            let title = "Nothing was changed yet.";
+            let text = "Check the new balance, and confirm.";
             return (StatusCode::CONFLICT, banner("warn", title, text, html! {}));
         }
         ActionError::Invalid(why) => (StatusCode::BAD_REQUEST, REFUSED, sentence(&why)),

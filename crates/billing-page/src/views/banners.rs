@@ -67,7 +67,8 @@ fn missing_voters(visit: &Visit<'_>) -> Markup {
     if missing.is_empty() {
         return html! {};
     }
-    let (reached, needed) = (all - missing.len(), all / 2 + 1);
+    let reached = all - missing.len();
+    let needed = all / 2 + 1;
     let title = format!("This node does not reach {}.", missing.join(" or "));
     let text = format!(
         "It reaches {reached} of {all} voters, and the cluster needs {needed}. \

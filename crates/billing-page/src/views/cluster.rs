@@ -94,7 +94,8 @@ fn members(visit: &Visit<'_>) -> Markup {
 }
 
 fn this_node(node: &v1::GetStatusResponse) -> Markup {
-    let (free, size) = (bytes(node.disk_free_bytes), bytes(node.disk_size_bytes));
+    let free = bytes(node.disk_free_bytes);
+    let size = bytes(node.disk_size_bytes);
     html! {
         section.card {
             h2 { "This is node " (node.node_id) }

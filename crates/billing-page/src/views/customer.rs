@@ -21,7 +21,9 @@ const MAIN_SUMS: [&str; 3] = ["owed", "paid", "open"];
 /// Adds up the balances of the selected invoices on all pages, for each currency.
 pub async fn totals(visit: &Visit<'_>, selection: &Selection) -> Result<Markup, Status> {
     let mut totals = BTreeMap::<String, Vec<(&str, u128)>>::new();
-    let (mut token, mut count, mut tests) = (String::new(), 0_u64, 0_u64);
+    let mut token = String::new();
+    let mut count = 0_u64;
+    let mut tests = 0_u64;
     for _ in 0..TOTALLED_PAGES_MAX {
         let (invoices, next) = selection
             .read(&visit.api, PAGE_MAX as u32, &token, true)
@@ -76,7 +78,8 @@ pub async fn beginning_with(visit: &Visit<'_>, text: &str) -> Markup {
             continue;
         };
         let mut request = v1::ListCustomersRequest::default();
-        (request.prefix, request.max) = (prefix.to_string(), CUSTOMERS_SHOWN);
+        request.prefix = prefix.to_string();
+        request.max = CUSTOMERS_SHOWN;
         request.stale_ok = true;
         if let Ok(response) = visit.api.reports().list_customers(request).await {
             found.extend(response.into_inner().customer_ids);

@@ -28,7 +28,8 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         state.closing_object,
     ));
     let events = costly(visit, &version, events(visit, id, state.currency())).await?;
-    let (customer, searched) = (state.customer_id(), visit.query.get("q"));
+    let customer = state.customer_id();
+    let searched = visit.query.get("q");
     let content = html! {
         @if state.is_withdrawn() && !state.attempt_outdated {
             (banner("warn", "This invoice is not cancelled yet.",

@@ -17,7 +17,8 @@ const DATE_FIELDS: [&str; 3] = ["date", "from", "to"];
 pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     use InvoiceStatus::{Cancelled, Paid, Pending, Unspecified};
     let selection = Selection::parse(visit)?;
-    let (customer, reference) = (&selection.customer_id, &selection.reference);
+    let customer = &selection.customer_id;
+    let reference = &selection.reference;
     let text = visit.query.get("q");
     let is_group = selection.group != ReportGroup::Unspecified;
     let is_all = customer.is_empty() && reference.is_empty() && !selection.filters();

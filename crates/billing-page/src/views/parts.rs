@@ -93,7 +93,8 @@ pub fn pager(visit: &Visit<'_>, path: &str, kept: &[&str], next_token: &str) -> 
         let fields = kept.iter().map(|name| (*name, visit.query.get(name)));
         url(path, &fields.chain([("page", token)]).collect::<Vec<_>>())
     };
-    let (has_first, has_next) = (!visit.query.get("page").is_empty(), !next_token.is_empty());
+    let has_first = !visit.query.get("page").is_empty();
+    let has_next = !next_token.is_empty();
     html! {
         @if has_first || has_next {
             nav.buttons aria-label="Pages" {

@@ -23,7 +23,8 @@ pub fn invoice_table(visit: &Visit<'_>, invoices: &[InvoiceState], causes: &[Mar
             } }
             tbody {
                 @for (row, state) in invoices.iter().enumerate() {
-                    @let (id, customer) = (id(state), state.customer_id());
+                    @let id = id(state);
+                    @let customer = state.customer_id();
                     tr data-key=(id) {
                         th scope="row" { a href=(invoice_url(&id)) { (id) } }
                         td {
@@ -50,7 +51,8 @@ pub fn invoice_table(visit: &Visit<'_>, invoices: &[InvoiceState], causes: &[Mar
 
 /// The open amount if it is a part of the invoice's amount, and otherwise that amount.
 fn amount(state: &InvoiceState) -> Markup {
-    let (open, whole) = (state.open_minor(), state.money(state.amount_minor()));
+    let open = state.open_minor();
+    let whole = state.money(state.amount_minor());
     html! {
         @if open > 0 && open != state.amount_minor() {
             (state.money(open)) small { "open of " (whole) }

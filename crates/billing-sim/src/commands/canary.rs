@@ -78,7 +78,8 @@ impl Canary {
             })
         });
         let Some(end) = first_of(jobs, |end| end.broken().is_some())? else {
-            let (file, seeds) = (self.file.display(), self.search);
+            let file = self.file.display();
+            let seeds = self.search;
             println!("MISSED {rule}: no line in {file}, and none found in {seeds} seeds");
             return Ok(false);
         };
@@ -208,7 +209,9 @@ fn count_missed(lines: &[Line]) -> Result<usize> {
             jobs.push(job);
         }
     }
-    let (mut ends, mut unchecked, mut missed) = (Vec::<Ended>::new(), lines, 0);
+    let mut ends = Vec::<Ended>::new();
+    let mut unchecked = lines;
+    let mut missed = 0;
     run_all(jobs, cores(), |end| {
         ends.push(end);
         let end_of = |job: Job| ends.iter().find(|end| end.job == job);

@@ -163,7 +163,8 @@ fn run_seed(run: &Run) -> anyhow::Result<bool> {
     if let Err(error) = &ended {
         let broken = error.downcast_ref::<BrokenProperty>();
         let property = broken.map_or("liveness", |broken| broken.property.as_str());
-        let (name, at) = (scenario.name, world.elapsed());
+        let name = scenario.name;
+        let at = world.elapsed();
         eprintln!("scenario {name} failed at {at:?}: {error:#}");
         if let Some(invoice) = broken.and_then(|broken| broken.invoice.as_deref()) {
             eprint!("{}", timeline::describe(&world, invoice));

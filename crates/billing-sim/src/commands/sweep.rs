@@ -200,8 +200,11 @@ impl Sweep {
             .copied()
             .filter(|seed| !done.contains_key(seed));
         let jobs = left.map(|seed| Job::new(&self.scenario, seed));
-        let (began, mut shown) = (Instant::now(), Instant::now());
-        let (mut ran, mut totals, mut failed) = (0_u64, Totals::default(), Vec::new());
+        let began = Instant::now();
+        let mut shown = Instant::now();
+        let mut ran = 0_u64;
+        let mut totals = Totals::default();
+        let mut failed = Vec::new();
         run_all(jobs, self.at_once, |end| {
             ran += 1;
             totals.add(&end.line);
@@ -307,7 +310,8 @@ impl Twice {
             });
             run_all(jobs, cores(), |_| Ok(true))?;
             let [first, other] = [1, 2].map(|time| std::fs::read(path(time)));
-            let (first, other) = (first.context("a trace")?, other.context("a trace")?);
+            let first = first.context("a trace")?;
+            let other = other.context("a trace")?;
             ensure!(!first.is_empty(), "seed {seed} left an empty trace");
             if first == other {
                 println!(
@@ -318,10 +322,8 @@ impl Twice {
                 continue;
             }
             same = false;
-            let (first, other) = (
-                String::from_utf8_lossy(&first),
-                String::from_utf8_lossy(&other),
-            );
+            let first = String::from_utf8_lossy(&first);
+            let other = String::from_utf8_lossy(&other);
             let differing = first.lines().zip(other.lines()).find(|(a, b)| a != b);
             println!(
                 "scenario={} seed={seed} same=false\n  {}\n  {}",

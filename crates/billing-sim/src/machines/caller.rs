@@ -261,7 +261,8 @@ impl CallerProcess<'_> {
 
     /// Begins a charge and settles it without a gate. Returns true when that ended the lease.
     async fn charge_by_hand(&self, guard: &LeaseGuard) -> anyhow::Result<bool> {
-        let (invoice, token) = (guard.invoice_id(), guard.token());
+        let invoice = guard.invoice_id();
+        let token = guard.token();
         let call = self.begin_call(invoice, CallRequest::Begin { token: token.0 });
         let begun = self.client.begin_charge(invoice, token, Some(terms()));
         let attempt = match begun.await {

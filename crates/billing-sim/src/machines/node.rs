@@ -200,7 +200,8 @@ impl NodeMachine {
         let env = self.machine.env();
         let net = SimNet(self.machine.clock.clone());
         let listen = |port: u16| net.listen(&format!("0.0.0.0:{port}"));
-        let (peers, clients) = (listen(RAFT_PORT).await?, listen(CLIENT_PORT).await?);
+        let peers = listen(RAFT_PORT).await?;
+        let clients = listen(CLIENT_PORT).await?;
         let node = Node::start(config, env.clone(), disk, peers, fail_stop).await?;
         let mut serving =
             Serving::start(env, node.clone(), clients, ClientLimits::default()).await?;

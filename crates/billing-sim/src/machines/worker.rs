@@ -111,7 +111,8 @@ impl Worker {
         };
         let mut config = Config::new(cluster, self.gate.lock().clone(), options);
         if self.settings.webhooks {
-            let (listen, secrets) = (format!("0.0.0.0:{WEBHOOK_PORT}"), WEBHOOK_SECRET);
+            let listen = format!("0.0.0.0:{WEBHOOK_PORT}");
+            let secrets = WEBHOOK_SECRET;
             config.webhooks = Some(WebhookOptions::new(listen, WebhookSecrets::new(secrets)?));
         }
         if let Some(files) = self.source.lock().clone() {

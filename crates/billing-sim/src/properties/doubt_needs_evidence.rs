@@ -38,7 +38,8 @@ impl Property for DoubtNeedsEvidence {
     }
 
     fn step(&mut self, step: &RecordStep<'_>, guarantees: &Guarantees) -> Verdict {
-        let (record, before) = (step.record, step.before);
+        let record = step.record;
+        let before = step.before;
         let Some(attempt) = &before.attempt else {
             return match &record.what {
                 What::Declined { .. } | What::NotCharged { .. } | What::LookedUpNone { .. } => {

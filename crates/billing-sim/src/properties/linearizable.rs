@@ -131,7 +131,9 @@ pub(super) fn history(
     forgotten: &Forgotten,
 ) -> Vec<Operation<Event>> {
     let mut operations = Vec::new();
-    let (mut granted, mut ended, mut begun) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut granted = BTreeSet::new();
+    let mut ended = BTreeSet::new();
+    let mut begun = BTreeSet::new();
     for call in calls {
         let Some(returned) = call.returned else {
             continue; // The audit log has its result.
@@ -189,7 +191,8 @@ impl Property for Linearizable {
     }
 
     fn end(&mut self, end: &FinalState<'_>) -> Verdict {
-        let (calls, forgotten) = (end.record.calls(), end.record.forgotten());
+        let calls = end.record.calls();
+        let forgotten = end.record.forgotten();
         let mut by_invoice: BTreeMap<&str, Vec<&Call>> = BTreeMap::new();
         for call in &calls {
             by_invoice.entry(&call.invoice).or_default().push(call);

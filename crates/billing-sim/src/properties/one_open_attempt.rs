@@ -12,7 +12,8 @@ pub struct OneOpenAttempt;
 
 impl Property for OneOpenAttempt {
     fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> Verdict {
-        let (record, before) = (step.record, step.before);
+        let record = step.record;
+        let before = step.before;
         match (&record.what, &before.attempt) {
             (What::Begun | What::CustomerAttemptOpened, Some(open)) => {
                 on(record, format!("begun while {} is open", open.key))

@@ -238,7 +238,8 @@ fn free(called_ms: u64, returned_ms: u64) -> Call {
 }
 
 fn in_some_order(calls: &[Call], log: Log, forgotten: &Forgotten) -> bool {
-    let (calls, seen) = (calls.iter().collect::<Vec<_>>(), log.seen());
+    let calls = calls.iter().collect::<Vec<_>>();
+    let seen = log.seen();
     let history = linearizable::history(&calls, &seen.iter().collect::<Vec<_>>(), forgotten);
     let order = linearizable::order_of(history);
     assert_ne!(order, Order::Undecided);
@@ -337,7 +338,8 @@ fn a_restore_excuses_only_calls_of_the_lost_time() {
     };
     let record = RunRecord::default();
     restore(&record);
-    let (nothing, forgotten) = (Forgotten::default(), record.forgotten());
+    let nothing = Forgotten::default();
+    let forgotten = record.forgotten();
     let fits = |calls: &[Call], forgotten| in_some_order(calls, log(), forgotten);
     // Granted and answered in the lost time.
     assert!(!fits(&[granted(4, 6, 5)], &nothing));

@@ -33,7 +33,8 @@ pub fn run(world: &mut World) -> Result<()> {
 }
 
 fn one_invoice(world: &mut World, invoice: &str) -> Result<()> {
-    let (bill, id) = (bill(invoice, "hand", 7), invoice.to_owned());
+    let bill = bill(invoice, "hand", 7);
+    let id = invoice.to_owned();
     let what = "submit an invoice and take its lease";
     let token = insist(world, what, async move |client| {
         client.submit_invoices([bill.clone()], |_| {}).await?;
@@ -146,7 +147,8 @@ where
             raw::insist(client.env(), nodes, node, send).await
         })
     };
-    let (one, other) = (copy(first, Duration::ZERO)?, copy(second, gap)?);
+    let one = copy(first, Duration::ZERO)?;
+    let other = copy(second, gap)?;
     match (world.done(what, one)?, world.done(what, other)?) {
         (Ok(one), Ok(other)) if one == other => Ok(one),
         heard => {

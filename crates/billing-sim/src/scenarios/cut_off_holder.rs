@@ -62,7 +62,9 @@ fn one_round(world: &mut World, round: u64) -> Result<()> {
     let lock = format!("cut-off-{round}");
     let cluster = pick(world, &[Cluster::Quiet, Cluster::SlowDisks])?;
     let belief = Arc::new(Belief::default());
-    let (record, told, wanted) = (world.record.clone(), belief.clone(), lock.clone());
+    let record = world.record.clone();
+    let told = belief.clone();
+    let wanted = lock.clone();
     drop(world.start_as_operator(async move |client| {
         hold(&client, &wanted, &record, &told).await;
     })?);
@@ -84,7 +86,8 @@ fn one_round(world: &mut World, round: u64) -> Result<()> {
     ));
     set_sync_takes(world, SYNC_TAKES);
     world.run_for(TTL - ASKED_BEFORE)?;
-    let (record, mut number) = (world.record.clone(), [0xc0; 16]);
+    let record = world.record.clone();
+    let mut number = [0xc0; 16];
     number[0] = u8::try_from(round)?;
     let rival = world.start_on_node(leader, move |node| async move {
         want(&node, SessionId::new(number), &lock, &record).await

@@ -39,7 +39,8 @@ pub fn run(world: &mut World) -> Result<()> {
 }
 
 fn one_round(world: &mut World) -> Result<()> {
-    let (one, other) = (worker_name(1), worker_name(2));
+    let one = worker_name(1);
+    let other = worker_name(2);
     world.run_for(Duration::from_secs(1))?;
     world.stop_machine(&other, false);
     world.run_for(Duration::from_secs(1))?;

@@ -140,7 +140,8 @@ async fn answered(
     nodes: u64,
     request: v1::AcquireLeaseRequest,
 ) -> Answer {
-    let (env, copy) = (client.env(), request.clone());
+    let env = client.env();
+    let copy = request.clone();
     let send = async |channel| raw::acquire(channel, copy).await;
     match raw::once(env, node, COPY_PATIENCE, send).await {
         Some(answer) => answer.into(),
@@ -155,7 +156,8 @@ fn twice(
     request: v1::AcquireLeaseRequest,
     session: SessionId,
 ) -> Result<Option<String>> {
-    let (gap, count) = (gap(world), world.settings.nodes);
+    let gap = gap(world);
+    let count = world.settings.nodes;
     let invoice = request.invoice_id.clone();
     world.note(format_args!(
         "{invoice} is asked for twice by {session}, at nodes {first} and {second}, {gap:?}"
@@ -214,7 +216,8 @@ fn withdraw_then_copy(
 ) -> Result<Option<String>> {
     let held = world.random.below(2) == 0;
     let gap = world.random.between_ms(0, 4_000);
-    let (count, invoice) = (world.settings.nodes, request.invoice_id.clone());
+    let count = world.settings.nodes;
+    let invoice = request.invoice_id.clone();
     world.note(format_args!(
         "{invoice} is asked for by {session} at node {first}, withdrawn at node {second}; copy held: {held}"
     ));

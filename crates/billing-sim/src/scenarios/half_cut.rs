@@ -60,7 +60,8 @@ pub fn run(world: &mut World) -> Result<()> {
     ));
     let name = node_name(node);
     for other in others.iter().map(|&other| node_name(other)) {
-        let (name, other) = (name.as_str(), other.as_str());
+        let name = name.as_str();
+        let other = other.as_str();
         match cut {
             Cut::Deaf => world.network().partition_oneway(other, name),
             Cut::Mute => world.network().partition_oneway(name, other),
@@ -96,7 +97,8 @@ pub fn run(world: &mut World) -> Result<()> {
         before.term,
         after.term
     );
-    let (passed, truly) = (after.cluster_ms - before.cluster_ms, after.at - before.at);
+    let passed = after.cluster_ms - before.cluster_ms;
+    let truly = after.at - before.at;
     let pace = passed as f64 / truly.as_millis() as f64;
     ensure!(
         pace > PACE_MIN,

@@ -35,7 +35,8 @@ pub fn settings(_: &SeededRandom) -> WorldSettings {
 }
 
 pub fn run(world: &mut World) -> Result<()> {
-    let (is_idle, is_restored) = (world.seed & 1 == 0, world.seed & 2 == 0);
+    let is_idle = world.seed & 1 == 0;
+    let is_restored = world.seed & 2 == 0;
     world.note(format_args!("idle: {is_idle}, restored: {is_restored}"));
     if is_idle {
         rest_callers(world);

@@ -54,11 +54,13 @@ fn start_rival(world: &World, invoice: &'static str) -> Result<oneshot::Receiver
 fn believe_reads(world: &mut World) -> Result<()> {
     const INVOICE: &str = "read";
     let token = hold_silently(world, INVOICE.to_owned(), LONG_TTL)?.0;
-    let (node, record) = (pick(world, &world.node_ids())?, world.record.clone());
+    let node = pick(world, &world.node_ids())?;
+    let record = world.record.clone();
     let stale_ok = world.random.below(2) == 0;
     let holder = world.start_as_operator(async move |client| {
         let clock = &client.env().clock;
-        let (mut believed, reads_until) = (BootTime::default(), clock.boottime() + LONG_TTL / 3);
+        let mut believed = BootTime::default();
+        let reads_until = clock.boottime() + LONG_TTL / 3;
         while clock.boottime() < reads_until {
             let sent_at = clock.boottime();
             let read = async |channel| longest_time_left(channel, INVOICE, stale_ok).await;
@@ -136,7 +138,8 @@ async fn act_on_grants(
 fn believe_a_batch(world: &mut World) -> Result<()> {
     hold_silently(world, "late".to_owned(), 4 * SECOND)?;
     let items = Vec::from(["early", "late"].map(|id| raw::plain_request(world, id, SECOND, WAIT)));
-    let (node, record) = (pick(world, &world.node_ids())?, world.record.clone());
+    let node = pick(world, &world.node_ids())?;
+    let record = world.record.clone();
     let batch =
         world.start_as_operator(move |client| act_on_grants(client, node, items, record))?;
     world.wait_until("an item waits", |world| leader_waiters(world) == Some(1))?;

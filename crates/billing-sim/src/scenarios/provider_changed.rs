@@ -44,7 +44,8 @@ pub fn run(world: &mut World) -> Result<()> {
     world.workers[&1].reconfigure(profile::gate_config(new)?);
     world.bounce_client(&worker);
     world.provider.behave();
-    let (changed_at, left) = (world.elapsed(), open_keys(world));
+    let changed_at = world.elapsed();
+    let left = open_keys(world);
     world.note(format_args!(
         "{worker} charges at {} now; open: {left:?}",
         new.name()
@@ -105,7 +106,8 @@ fn resolve_as_operator(world: &mut World, foreign: &[IdempotencyKey]) -> Result<
     let mut left = open_keys(world);
     left.retain(|key| foreign.contains(key));
     for key in left {
-        let (invoice, key) = (key.invoice.to_string(), key.to_string());
+        let invoice = key.invoice.to_string();
+        let key = key.to_string();
         let charge = world.provider.books().charge_of(&invoice);
         let charged = charge.map(|row| v1::resolve_charge_request::Charged {
             reference: row.id,

@@ -75,7 +75,8 @@ fn one_claim(world: &mut World, round: u64) -> Result<()> {
         "{session} claims {max} twice, at nodes {first} and {second}, {gap:?}"
     ));
     let send = |world: &World, node: u64| {
-        let (request, nodes) = (request.clone(), world.settings.nodes);
+        let request = request.clone();
+        let nodes = world.settings.nodes;
         world.start_as_operator(async move |client| {
             let send = async |channel| claim(channel, request.clone()).await;
             raw::insist(client.env(), nodes, node, send).await
@@ -83,7 +84,8 @@ fn one_claim(world: &mut World, round: u64) -> Result<()> {
     };
     let (early, late, ended) = match gap {
         Gap::AtOnce => {
-            let (early, late) = (send(world, first)?, send(world, second)?);
+            let early = send(world, first)?;
+            let late = send(world, second)?;
             let early = world.done("answer the first copy", early)?;
             (early, world.done("answer the second copy", late)?, None)
         }
@@ -108,7 +110,8 @@ fn one_claim(world: &mut World, round: u64) -> Result<()> {
         Gap::Overtakes(held) => {
             let name = node_name(first);
             world.network().hold(OPERATOR, name.as_str());
-            let (early, late) = (send(world, first)?, send(world, second)?);
+            let early = send(world, first)?;
+            let late = send(world, second)?;
             world.run_for(held)?;
             world.network().release(OPERATOR, name.as_str());
             let early = world.done("answer the first copy", early)?;

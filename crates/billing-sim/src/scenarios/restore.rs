@@ -109,7 +109,8 @@ pub(super) fn restore(world: &mut World, file: &[u8], kept: u64, attempt: u8) ->
     for id in ids {
         let host = world.hosts[&id].clone();
         host.disk.put_back(&Image::default());
-        let (file, peers) = (file.to_vec(), peers.clone());
+        let file = file.to_vec();
+        let peers = peers.clone();
         let env = host.machine.env();
         let restore_id = RestoreId([attempt; RestoreId::BYTES]);
         host.prepare(Box::new(move |disk| {
@@ -250,7 +251,8 @@ fn report_charge(world: &mut World, invoice: &str, row: &Row) -> Result<()> {
     let (_, key) = last.with_context(|| format!("{invoice} was charged under no key"))?;
     let charged = Outcome::charged(&row.id)?;
     insist(world, "tell the ledger of a charge", async move |client| {
-        let (id, key) = (key.invoice.as_str(), key.to_string());
+        let id = key.invoice.as_str();
+        let key = key.to_string();
         client
             .settle_charge(id, FencingToken(0), &key, &charged)
             .await

@@ -62,7 +62,8 @@ fn one_round(world: &mut World) -> Result<()> {
     let pauses = &world.operator.machine.pauses;
     pauses.stall_at("before_send", BEFORE_SEND);
     let restart = Arc::new(Notify::new());
-    let (wanted, at_restart) = (invoice.clone(), restart.clone());
+    let wanted = invoice.clone();
+    let at_restart = restart.clone();
     let charge =
         world.start_as_operator(async move |client| charge(&client, &wanted, &at_restart).await)?;
     world.wait_until("the attempt is begun", |world| {

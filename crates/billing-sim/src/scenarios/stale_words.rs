@@ -95,7 +95,8 @@ fn ask<T: Send + 'static>(
 
 /// Waits for the lease, and never renews or releases it.
 fn hold(world: &mut World, invoice: &str, holder: &str, ttl: Duration) -> Result<FencingToken> {
-    let (id, holder) = (invoice.to_owned(), holder.to_owned());
+    let id = invoice.to_owned();
+    let holder = holder.to_owned();
     let token = insist(world, "hold a lease", async move |client| {
         let options = AcquireOptions::wait(PATIENCE / 2).ttl(ttl);
         let guard = client.acquire(&id, &holder, options).await?;

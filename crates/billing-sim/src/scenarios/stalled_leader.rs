@@ -50,14 +50,17 @@ fn one_round(world: &mut World, round: u64) -> Result<()> {
     for number in 1..=HOLDERS {
         let last = LastAct::default();
         let lock = format!("stalled-{round}-{number}");
-        let (record, until, told) = (world.record.clone(), stop.clone(), last.clone());
+        let record = world.record.clone();
+        let until = stop.clone();
+        let told = last.clone();
         let wanted = lock.clone();
         drop(world.start_as_operator(async move |client| {
             hold(&client, &wanted, ttl, &record, &until, &told).await
         })?);
         world.wait_until("the lease is held", |_| last.lock().is_some())?;
         holders.push(last);
-        let (record, until) = (world.record.clone(), stop.clone());
+        let record = world.record.clone();
+        let until = stop.clone();
         drop(
             world.start_as_operator(async move |client| {
                 want(&client, &lock, &record, &until).await

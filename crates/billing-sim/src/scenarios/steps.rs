@@ -80,7 +80,8 @@ pub async fn submit_until_done(client: Client, record: RunRecord, bills: Vec<v1:
 
 /// Submits these invoices, and waits until that is done.
 pub fn submit_bills(world: &mut World, bills: Vec<v1::Invoice>) -> Result<()> {
-    let (record, count) = (world.record.clone(), bills.len() as u64);
+    let record = world.record.clone();
+    let count = bills.len() as u64;
     let known = world.run_as_operator("submit invoices", move |client| {
         submit_until_done(client, record, bills)
     })?;

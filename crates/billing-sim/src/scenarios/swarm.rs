@@ -138,7 +138,8 @@ impl FaultyPhase {
 
     /// Submits every invoice again. Known invoices do not change.
     pub fn submit_again(&self, world: &mut World) -> Result<()> {
-        let (record, all) = (world.record.clone(), self.submissions.all.clone());
+        let record = world.record.clone();
+        let all = self.submissions.all.clone();
         let wanted = all.len() as u64;
         let job = world.start_as_operator(move |client| submit_until_done(client, record, all))?;
         let known = world.done("submit all invoices again", job)?;
@@ -189,7 +190,8 @@ impl Submissions {
             for _ in 0..1 + world.random.below(3) {
                 self.number += 1;
                 let customer = draw_customer(&world.random);
-                let (invoice, amount) = (format!("inv-{}", self.number), 100 + self.number);
+                let invoice = format!("inv-{}", self.number);
+                let amount = 100 + self.number;
                 bills.push(bill(&invoice, customer, amount));
                 world.invoices.insert(invoice, amount);
             }

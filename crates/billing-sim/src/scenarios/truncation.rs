@@ -58,7 +58,8 @@ fn one_round(world: &mut World, round: u64) -> Result<bool> {
         world.step()?;
     }
     let begun = world.hosts[&old].disk.syncs();
-    let (steps, after) = (round + world.random.below(2), world.random.below(4));
+    let steps = round + world.random.below(2);
+    let after = world.random.below(4);
     while world.elapsed() < deadline && world.hosts[&old].disk.syncs() < begun + steps {
         world.step()?;
         // New entries replace only those that differ.

@@ -56,7 +56,8 @@ pub fn run(world: &mut World) -> Result<()> {
         .run_as_operator("use the tunnel", async move |operator| {
             let env = operator.env();
             let local = start_local_cluster(env, node).await?;
-            let (net, far_end) = (env.net.clone(), peer(node).client);
+            let net = env.net.clone();
+            let far_end = peer(node).client;
             let net = Arc::new(Tunnelled { net, far_end });
             for unary_only in [false, true] {
                 let env = Env {

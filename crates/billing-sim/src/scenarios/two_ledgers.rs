@@ -92,7 +92,8 @@ fn one_round(world: &mut World, other: &Arc<OtherLedger>) -> Result<()> {
     let first = world.invoices.len() as u64 + 1;
     let mut bills = Vec::new();
     for number in first..first + BILLS_A_ROUND {
-        let (invoice, amount) = (format!("inv-{number}"), 100 + number);
+        let invoice = format!("inv-{number}");
+        let amount = 100 + number;
         world.invoices.insert(invoice.clone(), amount);
         bills.push((invoice, pick(world, &PAYERS)?, amount));
     }

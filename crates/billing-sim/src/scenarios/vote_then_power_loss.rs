@@ -46,7 +46,8 @@ fn one_round(world: &mut World) -> Result<bool> {
     let term = term(world, voter);
     let other = all_but(world, &[FIRST, voter])[0];
     let [first_name, voter_name, other_name] = [FIRST, voter, other].map(node_name);
-    let (first_name, voter_name) = (first_name.as_str(), voter_name.as_str());
+    let first_name = first_name.as_str();
+    let voter_name = voter_name.as_str();
     world.network().partition(first_name, other_name.as_str());
     // The node with the greatest id stands, the leader votes for it, and the third node does not
     // notice.

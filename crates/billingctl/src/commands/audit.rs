@@ -67,7 +67,8 @@ struct Chain {
 impl Chain {
     /// Fails, with the reason, if the record does not continue the chain.
     fn follow(&mut self, record: &v1::AuditRecord) -> Result<(), String> {
-        let (index, last) = (record.index, self.last_index);
+        let index = record.index;
+        let last = self.last_index;
         let previous = ChainHash::try_from(record.previous_hash.as_slice())
             .map_err(|_| format!("record {index} names no record before it"))?;
         if self.records == 0 {
@@ -104,7 +105,9 @@ impl Chain {
     }
 
     fn card(self) -> Card {
-        let (records, first_index, last_index) = (self.records, self.first_index, self.last_index);
+        let records = self.records;
+        let first_index = self.first_index;
+        let last_index = self.last_index;
         let from_the_start = first_index == 1;
         let reach = match (records, from_the_start) {
             (0, _) => "empty".to_owned(),

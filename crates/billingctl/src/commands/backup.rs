@@ -200,7 +200,8 @@ async fn receive(
     let client = context.cluster.client().await?;
     let mut parts = client.backup().await?;
     let patience = PART_PATIENCE.max(context.options.timeout);
-    let (streams, clock) = (&mut *context.streams, &*context.env.clock);
+    let streams = &mut *context.streams;
+    let clock = &*context.env.clock;
     let mut progress = Progress::new(streams.stderr, streams.stderr_is_terminal, clock, None);
     let mut checker = Checker::new();
     while let Some(part) = next_part(&mut parts, clock, patience).await? {

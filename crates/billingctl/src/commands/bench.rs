@@ -188,7 +188,9 @@ async fn measure(
     let mut callers = JoinSet::new();
     for nth in 1..=bench.callers {
         let session = &sessions[usize::from(nth) % sessions.len()];
-        let (env, session, tally) = (env.clone(), session.clone(), tally.clone());
+        let env = env.clone();
+        let session = session.clone();
+        let tally = tally.clone();
         let invoice_id = format!("{prefix}-{nth}");
         callers.spawn(call(env, session, tally, bench.mode, invoice_id));
     }
@@ -281,7 +283,8 @@ fn card(bench: Bench, took: Duration, counted: &Tally, prefix: String) -> Card {
         Mode::Pipeline => "pipeline",
         Mode::Batch => "batch",
     };
-    let (pairs, failed) = (counted.pairs, counted.failed);
+    let pairs = counted.pairs;
+    let failed = counted.failed;
     let seconds = took.as_secs_f64();
     let pairs_per_second = rate(pairs, took);
     let [p50_us, p99_us, p999_us] =

@@ -74,7 +74,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_failed_read_after_the_cancellation_is_an_unknown_outcome() {
-        let (cluster, clock) = (Cluster::unreachable(), RealClock::new());
+        let cluster = Cluster::unreachable();
+        let clock = RealClock::new();
         let read = outcome(&cluster, &clock, "inv-7", Duration::ZERO).await;
         let problem = read.expect_err("no node answers");
         assert_eq!(problem.exit(), Exit::Unknown);

@@ -24,7 +24,8 @@ use crate::{
 };
 
 pub fn init_tls(mut context: Context<'_, '_>, init: &InitTls) -> Result<Exit, Problem> {
-    let (dir, now) = (&init.options.dir, now(&context)?);
+    let dir = &init.options.dir;
+    let now = now(&context)?;
     let (authority, own) = Authority::create(context.env.random.next_u64(), now)?;
     let mut issued = vec![own];
     for subject in node_subjects(&init.nodes)? {
@@ -40,13 +41,15 @@ pub fn init_tls(mut context: Context<'_, '_>, init: &InitTls) -> Result<Exit, Pr
 }
 
 pub fn issue_cert(mut context: Context<'_, '_>, issue: &IssueCert) -> Result<Exit, Problem> {
-    let (dir, now) = (&issue.options.dir, now(&context)?);
+    let dir = &issue.options.dir;
+    let now = now(&context)?;
     let authority = open_authority(dir, now)?;
     let subjects = match &issue.name {
         Some(name) => vec![Subject::client(name, &issue.roles).serving(issue.hosts.clone())],
         None => node_subjects(&issue.nodes)?,
     };
-    let (mut issued, mut next) = (Vec::new(), Vec::new());
+    let mut issued = Vec::new();
+    let mut next = Vec::new();
     for subject in subjects {
         next.push(format!("next: pass {}", flags(dir, &subject.name)));
         issued.push(authority.issue(subject, now, issue.options.valid_for)?);
@@ -62,7 +65,8 @@ pub fn issue_cert(mut context: Context<'_, '_>, issue: &IssueCert) -> Result<Exi
 }
 
 pub(super) fn open_authority(dir: &Path, now: OffsetDateTime) -> Result<Authority, Problem> {
-    let (bundle, key) = (read(dir, "ca.crt")?, read(dir, "ca.key")?);
+    let bundle = read(dir, "ca.crt")?;
+    let key = read(dir, "ca.key")?;
     Authority::open(&bundle, &key, now).map_err(|error| unusable(dir, &*error))
 }
 
@@ -183,7 +187,9 @@ fn flags(dir: &Path, name: &str) -> String {
 
 /// The commands that found a cluster with the new certificates, and ask for its status.
 fn first_commands(dir: &Path, nodes: &[NodeHosts]) -> Vec<String> {
-    let (mut machines, mut peers, mut endpoints) = (Vec::new(), Vec::new(), Vec::new());
+    let mut machines = Vec::new();
+    let mut peers = Vec::new();
+    let mut endpoints = Vec::new();
     for node @ NodeHosts { id, hosts } in nodes {
         let host = node.address_host();
         // Nodes on the same machine need different ports. `None` is this machine.

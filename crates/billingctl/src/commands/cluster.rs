@@ -167,11 +167,9 @@ async fn status(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
         }
     });
     let nodes = join_all(nodes).await;
-    let (lines, problems, healthy) = (
-        ledger_lines(&nodes),
-        problems(&nodes),
-        agree_on_leader(&nodes),
-    );
+    let lines = ledger_lines(&nodes);
+    let problems = problems(&nodes);
+    let healthy = agree_on_leader(&nodes);
     let unreachable = nodes.iter().all(|node| node.answer.is_err());
     let summary = object! { problems: problems.clone() };
     context

@@ -40,7 +40,8 @@ pub async fn run(mut context: Context<'_, '_>, args: &Doctor) -> Result<Exit, Pr
         failed_invoices(context.cluster, &survey)
     );
     let mut checks = examine(&survey, &reviews, &failed_invoices);
-    let (cluster, stale_ok) = (context.cluster, survey.leader().is_none());
+    let cluster = context.cluster;
+    let stale_ok = survey.leader().is_none();
     let (test_payments, objects) = tokio::join!(
         test_payments(cluster, stale_ok),
         objects_to_close(cluster, stale_ok, context.env.clock.wall_ms())
@@ -100,7 +101,8 @@ async fn go_live_checks(
     books: &[Money],
 ) -> Result<Vec<Check>, Problem> {
     let client = cluster.client().await?;
-    let (ledger, report) = (client.ledger(false).await?, client.report(0, false).await?);
+    let ledger = client.ledger(false).await?;
+    let report = client.report(0, false).await?;
     let mut trial = None;
     let paid = invoices(cluster, survey, InvoiceStatus::Paid).await;
     let mut paid = paid.take(if ledger.live { READ_MAX } else { 0 });
@@ -120,7 +122,8 @@ async fn go_live_checks(
 
 /// None without TLS. The check `reach` reports the nodes that did not answer.
 async fn expiries(context: &Context<'_, '_>, survey: &Survey) -> Option<Expiries> {
-    let (env, timeout) = (&context.env, context.options.timeout);
+    let env = &context.env;
+    let timeout = context.options.timeout;
     let tls = context.cluster.configured_client().ok()?.tls()?;
     let nodes = survey.answers().map(async |(asked, answer)| {
         let read = tls.node_certificate_expires_unix(env, &asked.address);
@@ -186,7 +189,8 @@ async fn test_payments(cluster: &Cluster, stale_ok: bool) -> TestPayments {
             let count: u64 = totals.map(|total| total.count).sum();
             found.count += count;
             let mut request = v1::ListGroupRequest::default();
-            (request.currency, request.stale_ok) = (currency.currency, stale_ok);
+            request.currency = currency.currency;
+            request.stale_ok = stale_ok;
             request.set_group(group);
             request.page_size = NAMED_MAX as u32;
             let wanted = found.count.min(NAMED_MAX as u64) as usize;

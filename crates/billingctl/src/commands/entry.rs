@@ -83,7 +83,8 @@ pub async fn credit(context: Context<'_, '_>, credit: Credit) -> Result<Exit, Pr
 
 /// Prints the invoice that gets the part, and says what both invoices still need.
 pub async fn split(mut context: Context<'_, '_>, split: Split) -> Result<Exit, Problem> {
-    let (from, to) = (&split.invoice_id, &split.to);
+    let from = &split.invoice_id;
+    let to = &split.to;
     let before = context.cluster.invoice(from).await?;
     let minor = share_minor(&split.amount, before.currency());
     let minor = minor.map_err(|mistake| refused(&mistake, from))?;

@@ -45,7 +45,8 @@ pub async fn run(
         Format::Json | Format::Jsonl | Format::Name => {
             let events: Vec<_> = events.into_iter().map(Row::json).collect();
             let balance = state.balance.clone();
-            let (status, summary) = (status(state.status), summary.join(" "));
+            let status = status(state.status);
+            let summary = summary.join(" ");
             printer.card(Card {
                 lines: Vec::new(),
                 name: invoice_id.clone(),

@@ -25,7 +25,8 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
         Verb::Get { invoice_id, read } => {
             let client = context.cluster.client().await?;
             let state = client.get_balance(&invoice_id, read.stale).await?.into();
-            let (now_ms, format) = (context.env.clock.wall_ms(), context.options.output);
+            let now_ms = context.env.clock.wall_ms();
+            let format = context.options.output;
             let card = invoice::invoice(state, now_ms, &context.streams.local_time_zone, format);
             context.print(card)
         }

@@ -69,8 +69,10 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
 
 async fn acquire(mut context: Context<'_, '_>, acquire: Acquire) -> Result<Exit, Problem> {
     let holder = acquire.holder.unwrap_or_else(default_holder);
-    let (cluster, id) = (context.cluster, &acquire.invoice_id);
-    let (client, clock) = (cluster.client().await?, context.env.clock.clone());
+    let cluster = context.cluster;
+    let id = &acquire.invoice_id;
+    let client = cluster.client().await?;
+    let clock = context.env.clock.clone();
     let began = clock.monotonic();
     let waited = || clock.monotonic().since(began);
     let waiting = wait_in_turns(acquire.wait, waited, async |turn| {

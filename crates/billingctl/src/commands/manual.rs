@@ -41,7 +41,8 @@ fn write_from_help(program: &Path, words: &[&str], folder: &Path) -> io::Result<
         let words = words.join(" ");
         return Err(io::Error::other(format!("`{words} --help` failed")));
     }
-    let (name, help) = (words.join("-"), String::from_utf8_lossy(&output.stdout));
+    let name = words.join("-");
+    let help = String::from_utf8_lossy(&output.stdout);
     let summary = help.lines().take_while(|line| !line.is_empty());
     let summary = Vec::from_iter(summary).join(" ");
     let summary = summary.split(". ").next().unwrap_or_default();
@@ -52,7 +53,8 @@ fn write_from_help(program: &Path, words: &[&str], folder: &Path) -> io::Result<
         .text([roman(format!("{name} - {summary}"))])
         .control("SH", ["DESCRIPTION"])
         .control("nf", []);
-    let (mut section, mut previous) = ("", "");
+    let mut section = "";
+    let mut previous = "";
     for line in help.lines() {
         let begins_paragraph = std::mem::replace(&mut previous, line).is_empty();
         if let Some(heading) = line.strip_suffix(':')

@@ -87,7 +87,8 @@ async fn wait_until_copied(
     target: u64,
 ) -> Result<(), Problem> {
     let mut signals = Signals::listen()?;
-    let (cluster, clock) = (context.cluster, context.env.clock.clone());
+    let cluster = context.cluster;
+    let clock = context.env.clock.clone();
     let mut progress = context.progress(Some(target));
     let stopped = || {
         Problem::failed(

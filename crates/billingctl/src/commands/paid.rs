@@ -67,7 +67,8 @@ impl Report {
             refused: refused_lines,
             broken: broken_lines,
         } = self;
-        let (refused, broken) = (refused_lines.len() as u64, broken_lines.len() as u64);
+        let refused = refused_lines.len() as u64;
+        let broken = broken_lines.len() as u64;
         Card {
             lines: vec![
                 ("paid", paid.to_string()),
@@ -164,7 +165,8 @@ async fn file(
             counted(count, "payment")
         ))?;
     }
-    let (cluster, format) = (context.cluster, context.options.output);
+    let cluster = context.cluster;
+    let format = context.options.output;
     let mut reporter = Reporter::new(name, context.progress(Some(count)), format);
     for broken in &read.broken {
         reporter.line(broken.line, &broken.reason);
@@ -231,7 +233,8 @@ async fn file(
     })
     .await;
     reporter.progress.finish();
-    let (paid, unknown) = (report.paid + report.unknown, report.unknown);
+    let paid = report.paid + report.unknown;
+    let unknown = report.unknown;
     let not_recorded = (report.refused.len() + report.broken.len()) as u64;
     context.print(report.card())?;
     outcome.map_err(|problem| match paid {

@@ -69,7 +69,8 @@ impl PaymentDates {
     }
 
     async fn read_history(&self, row: &mut InvoiceRow) -> Result<(), Problem> {
-        let (client, id) = (&self.client, row.name());
+        let client = &self.client;
+        let id = row.name();
         let last_payment = |records: Vec<AuditRecord>| records.iter().rev().find_map(paid_at);
         let newest = client.get_newest_invoice_history(&id, NEWEST_RECORDS, self.stale_ok);
         row.paid_at = match newest.await.map(last_payment) {

@@ -44,7 +44,8 @@ pub async fn run(context: Context<'_, '_>, expected: &LedgerId) -> Result<Exit, 
 /// Whether so many voters have emptied their folders that no leader can answer. The last of them
 /// has made this check with a quorum, so this node's own state is then enough.
 fn quorum_has_left(survey: &Survey) -> Result<bool, Problem> {
-    let (mut voters, mut remaining) = (0, 0);
+    let mut voters = 0;
+    let mut remaining = 0;
     for asked in survey.members_asked() {
         let answer = asked.answer.map_err(|why| {
             let what = format!("node {} does not answer: {why}", asked.member.node_id);

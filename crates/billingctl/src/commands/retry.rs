@@ -53,7 +53,8 @@ impl Row for Retried {
         vec![self.invoice_id.clone(), self.status(), self.refused()]
     }
     fn json(self) -> Json {
-        let (status, refused) = (self.status(), self.refused());
+        let status = self.status();
+        let refused = self.refused();
         object! { invoice_id: self.invoice_id, status, refused }
     }
 }

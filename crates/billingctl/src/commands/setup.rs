@@ -45,7 +45,8 @@ struct Plan {
 }
 
 pub fn run(mut context: Context<'_, '_>, setup: &Setup) -> Result<Exit, Problem> {
-    let (dir, now) = (&setup.options.dir, now(&context)?);
+    let dir = &setup.options.dir;
+    let now = now(&context)?;
     let bundles = bundles(setup)?;
     let founding = setup.ledger_id.as_ref().zip(setup.operator.as_ref());
     let (authority, ca_pem, own) = match founding {
@@ -176,7 +177,8 @@ impl Plan {
         cluster: &str,
         tokens: &str,
     ) -> Result<(), Problem> {
-        let (id, folder) = (node.id, Path::new(&node.hosts[0]).join("billingd"));
+        let id = node.id;
+        let folder = Path::new(&node.hosts[0]).join("billingd");
         let settings = format!(
             "# All settings: /usr/share/doc/billingd/docs/reference/configuration.md\n\
              node_id = {id}\n\
@@ -192,7 +194,8 @@ impl Plan {
         self.add(folder.join("tokens"), tokens);
         self.issue(&folder, subject)?;
 
-        let (name, etc) = (format!("backup-{id}"), Path::new("/etc/billingd"));
+        let name = format!("backup-{id}");
+        let etc = Path::new("/etc/billingd");
         let settings = client_settings("BILLINGCTL", &client_address(node), etc, &name);
         self.add(folder.join("backup.env"), settings.concat());
         self.issue(&folder, Subject::client(&name, &[Role::Backup]))
@@ -206,9 +209,11 @@ impl Plan {
         ledger: &LedgerId,
     ) -> Result<(), Problem> {
         let folder = Path::new(host).join("billing-worker");
-        let (name, etc) = (format!("worker-{number}"), Path::new("/etc/billing-worker"));
+        let name = format!("worker-{number}");
+        let etc = Path::new("/etc/billing-worker");
         let settings = client_settings("BILLING_WORKER", endpoints, etc, &name);
-        let (settings, api_host) = (settings.concat(), address_host(host));
+        let settings = settings.concat();
+        let api_host = address_host(host);
         let settings = format!(
             "# All variables: /usr/share/doc/billingd/docs/reference/worker.md\n\
              {settings}\
@@ -286,7 +291,8 @@ fn raft_address(node: &NodeHosts) -> String {
 
 fn founder_settings(ledger: &LedgerId, nodes: &[NodeHosts]) -> String {
     let peer = |node: &NodeHosts| {
-        let (client, raft) = (client_address(node), raft_address(node));
+        let client = client_address(node);
+        let raft = raft_address(node);
         format!("\"{}={client}/{raft}\"", node.id)
     };
     let peers: Vec<String> = nodes.iter().map(peer).collect();
@@ -294,7 +300,8 @@ fn founder_settings(ledger: &LedgerId, nodes: &[NodeHosts]) -> String {
 }
 
 fn joiner_settings(node: &NodeHosts) -> String {
-    let (client, raft) = (client_address(node), raft_address(node));
+    let client = client_address(node);
+    let raft = raft_address(node);
     format!("listen = \"{client}\"\nraft_listen = \"{raft}\"\n")
 }
 

@@ -188,7 +188,8 @@ fn described(Line { number, invoice }: Line) -> Option<String> {
     let due = invoice
         .due_at
         .map_or("now".to_owned(), |due| date(&time(&due)));
-    let (id, customer) = (invoice.invoice_id, invoice.customer_id);
+    let id = invoice.invoice_id;
+    let customer = invoice.customer_id;
     Some(format!(
         "line {number} is then invoice {id} of customer {customer}: {amount}, due {due}"
     ))
@@ -230,7 +231,8 @@ fn add_to(totals: &mut Totals, invoice: &v1::Invoice) {
 /// `invoice submit FILE`
 pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Problem> {
     let now = context.now_in(&args.sheet.zone);
-    let (streams, format) = (&mut *context.streams, context.options.output);
+    let streams = &mut *context.streams;
+    let format = context.options.output;
     let Input { name, text, bytes } = Input::open(&args.file, streams.stdin)?;
     let refused = |error| {
         let next = "nothing was submitted; see billingctl invoice submit --help";
@@ -253,7 +255,8 @@ pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Pr
         return Box::pin(file(context, Submit { sheet, ..args })).await;
     }
     let has_open_amounts = lines.deducts_payments();
-    let (terminal, clock) = (streams.stderr_is_terminal, &*context.env.clock);
+    let terminal = streams.stderr_is_terminal;
+    let clock = &*context.env.clock;
     let mut progress = Progress::new(streams.stderr, terminal, clock, None);
     let invoices = Invoices::read(lines, |line| {
         progress.update(line, &format!("{line} lines read"))
@@ -320,7 +323,8 @@ pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Pr
 
 /// `invoice generate N --submit`
 pub async fn generated(mut context: Context<'_, '_>, plan: &Plan) -> Result<Exit, Problem> {
-    let (cluster, format) = (context.cluster, context.options.output);
+    let cluster = context.cluster;
+    let format = context.options.output;
     let progress = context.progress(Some(plan.count));
     let reporter = Reporter::new("generated".to_owned(), progress, format);
     let mut submission = Submission::new(Some(cluster), reporter);
@@ -518,7 +522,8 @@ impl<'a> Submission<'a> {
             vec![None; ids.len()]
         };
         let mut request = v1::StateDebtsRequest::default();
-        let (mut positions, mut withheld) = (Vec::new(), Vec::new());
+        let mut positions = Vec::new();
+        let mut withheld = Vec::new();
         for ((position, invoice), known) in (0..).zip(invoices).zip(known) {
             let known = InvoiceState::from(known.unwrap_or_default());
             if known.awaits_debt && known.entries().iter().any(|it| !it.own && !it.struck) {

@@ -29,7 +29,8 @@ pub async fn run(mut context: Context<'_, '_>, watch: Watch) -> Result<Exit, Pro
             Format::Json => Format::Jsonl,
             format => format,
         };
-        let (cluster, streams) = (context.cluster, &mut *context.streams);
+        let cluster = context.cluster;
+        let streams = &mut *context.streams;
         let mut printer = Printer::new(streams.stdout, format, streams.stdout_columns);
         let mut listing = printer.listing::<WatchedLease>("events");
         tokio::select! {

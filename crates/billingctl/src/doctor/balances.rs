@@ -76,7 +76,8 @@ impl ObjectsToClose {
             };
         };
         let named = late.iter().map(|(object, ms)| {
-            let (id, object) = (&object.invoice_id, &object.provider_object);
+            let id = &object.invoice_id;
+            let object = &object.provider_object;
             format!("{id} ({object}, for {})", span(*ms))
         });
         let said = format!(
@@ -118,7 +119,8 @@ mod tests {
     fn only_an_object_that_has_waited_is_a_warning() {
         let check = |waited_ms| {
             let mut object = ObjectToClose::default();
-            (object.invoice_id, object.provider_object) = ("inv-7".into(), "pi_7".into());
+            object.invoice_id = "inv-7".into();
+            object.provider_object = "pi_7".into();
             let objects = ObjectsToClose {
                 count: 1,
                 waited_ms: vec![(object, waited_ms)],

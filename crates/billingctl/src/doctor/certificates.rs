@@ -38,7 +38,8 @@ pub struct Expiries(pub Vec<(Certificate, Result<i64, String>)>);
 
 impl Expiries {
     pub fn check(&self, now_ms: u64) -> Check {
-        let (mut found, mut first_ms) = (Findings::default(), u64::MAX);
+        let mut found = Findings::default();
+        let mut first_ms = u64::MAX;
         for (certificate, expires) in &self.0 {
             let name = certificate.name();
             let expires_ms = match expires {

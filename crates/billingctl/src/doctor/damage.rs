@@ -8,7 +8,8 @@ use super::check::{Check, Findings};
 pub fn damage_check(answers: &[(u64, GetDamageResponse)]) -> Option<Check> {
     let mut found = Findings::default();
     for (node, answer) in answers {
-        let (what, count) = (&answer.newest, answer.found);
+        let what = &answer.newest;
+        let count = answer.found;
         let said = format!("node {node} has a damaged file: {what}");
         match (answer.repairing, answer.obstacle.as_str()) {
             (true, "") => found.warn(said, "wait: the node is repairing it"),
@@ -32,7 +33,8 @@ mod tests {
     fn only_damage_that_a_node_cannot_repair_fails() {
         let level = |found, repairing, obstacle: &str| {
             let mut answer = GetDamageResponse::default();
-            (answer.found, answer.repairing) = (found, repairing);
+            answer.found = found;
+            answer.repairing = repairing;
             answer.obstacle = obstacle.to_owned();
             let answers = [(1, GetDamageResponse::default()), (2, answer)];
             damage_check(&answers).map(|check| check.level)

@@ -47,7 +47,8 @@ pub fn machines(members: &[&v1::Member]) -> Check {
 
 pub fn test_money(ledger: &v1::GetLedgerResponse, report: &v1::GetReportResponse) -> Check {
     let is_in_test = !sums(report, &[ReportGroup::CollectedInTest]).is_empty();
-    let (name, id) = ("rehearsal", &ledger.ledger_id);
+    let name = "rehearsal";
+    let id = &ledger.ledger_id;
     if ledger.has_test_attempts && !ledger.live {
         let next = "on each machine: sudo billingd-go-live";
         Check::fail(name, format!("ledger {id} is a rehearsal"), next)
@@ -62,7 +63,8 @@ pub fn test_money(ledger: &v1::GetLedgerResponse, report: &v1::GetReportResponse
 /// Passes if billingd has collected real money for this invoice.
 pub fn trial_of(invoice: &InvoiceState) -> Option<Check> {
     let payment = invoice.receipts().find(|entry| entry.own && !entry.test)?;
-    let (amount, reference) = (invoice.money(payment.amount_minor), &payment.entry_id);
+    let amount = invoice.money(payment.amount_minor);
+    let reference = &payment.entry_id;
     let said = format!("{} was charged {amount} as {reference}", id(invoice));
     Some(Check::ok("trial", said))
 }

@@ -119,7 +119,9 @@ fn state(survey: &Survey) -> Check {
 
 fn log(survey: &Survey) -> Check {
     let mut found = Findings::default();
-    let (mut kept_max, mut age_max, mut bytes_max) = (0, 0, 0);
+    let mut kept_max = 0;
+    let mut age_max = 0;
+    let mut bytes_max = 0;
     for status in survey.statuses() {
         let age = status.last_log_index.saturating_sub(status.snapshot_index);
         let kept = match status.first_log_index {
@@ -192,8 +194,10 @@ fn lag(survey: &Survey) -> Check {
 
 fn load(status: &v1::GetStatusResponse) -> Check {
     let mut found = Findings::default();
-    let (sessions, waiters) = (status.sessions, status.waiters);
-    let (open_max, queue_max) = (SESSIONS_OPEN_MAX as u64, WAITERS_PER_INVOICE_MAX as u64);
+    let sessions = status.sessions;
+    let waiters = status.waiters;
+    let open_max = SESSIONS_OPEN_MAX as u64;
+    let queue_max = WAITERS_PER_INVOICE_MAX as u64;
     let near = |count: u64, max: u64| count.saturating_mul(100) >= max.saturating_mul(NEAR_PERCENT);
     let open = format!("{sessions} sessions of {open_max}");
     let look = "one session a process is enough; see who opens so many: billingctl lease list";

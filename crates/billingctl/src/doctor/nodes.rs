@@ -149,7 +149,8 @@ fn leader(survey: &Survey) -> Check {
     let Some(newest) = leaders.last() else {
         return Check::fail("leader", "no node leads", again);
     };
-    let (id, term) = (newest.node_id, newest.term);
+    let id = newest.node_id;
+    let term = newest.term;
     let mut found = Findings::default();
     for status in &leaders[..leaders.len() - 1] {
         let said = format!(
@@ -215,7 +216,8 @@ fn version(survey: &Survey) -> Check {
             "start every member, or remove it: the leader waits for all of them",
         );
     }
-    let (ours, theirs) = (billing_env::VERSION, each(&|status| status.version.clone()));
+    let ours = billing_env::VERSION;
+    let theirs = each(&|status| status.version.clone());
     if versions.len() > 1 {
         found.warn(format!("versions differ: {theirs}"), FINISH_UPGRADE);
     } else if versions.len() == 1 && !versions.contains(ours) {
@@ -339,7 +341,8 @@ fn space(survey: &Survey) -> Check {
     let enlarge = "free space or enlarge the disk; do not delete files in the data folder";
     let mut found = Findings::default();
     for status in &known {
-        let (id, free) = (status.node_id, status.disk_free_bytes);
+        let id = status.node_id;
+        let free = status.disk_free_bytes;
         let free_of = format!("{} of {}", bytes(free), bytes(status.disk_size_bytes));
         let share = status.disk_size_bytes / 100 * DISK_FREE_WARN_PERCENT;
         if status.disk_full {

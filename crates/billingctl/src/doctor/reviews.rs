@@ -67,7 +67,8 @@ fn waiting(check: &'static str, level: Level, invoices: &[&InvoiceState], why: &
         .map(|invoice| format!("{}: {}", id(invoice), advice_for(invoice)))
         .collect();
     let count = invoices.len() as u64;
-    let (all, notes) = (counted(count, "invoice"), listed(notes, count));
+    let all = counted(count, "invoice");
+    let notes = listed(notes, count);
     let said = format!("{all} in REVIEW for {why}: {notes}");
     if invoices.len() > NAMED_MAX {
         next.push("the others: billingctl charge list --review".to_owned());

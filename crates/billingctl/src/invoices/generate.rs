@@ -43,7 +43,8 @@ impl Plan {
         hasher.update(&self.seed.to_le_bytes());
         hasher.update(&number.to_le_bytes());
         let drawn = hasher.finalize();
-        let (customer, amount) = (word(&drawn, 0), word(&drawn, 1));
+        let customer = word(&drawn, 0);
+        let amount = word(&drawn, 1);
         let amount = AMOUNT_MINOR_MIN + amount % (AMOUNT_MINOR_MAX - AMOUNT_MINOR_MIN + 1);
         v1::Invoice {
             invoice_id: format!("{}{number:0DIGITS$}", self.prefix),

@@ -68,7 +68,8 @@ impl Notation {
             .find_map(|word| Currency::new(word).ok());
         let heading = quoted(heading);
         let mut sheet = sheet.clone();
-        let (mut flags, mut questions) = (Vec::new(), Vec::new());
+        let mut flags = Vec::new();
+        let mut questions = Vec::new();
         if let Some(mapping) = &header.proposal {
             flags.push(format!("--columns {mapping}"));
             sheet.sheet.columns = Some(mapping.clone());
@@ -142,7 +143,8 @@ impl Notation {
     /// Shows an amount of the file in both units.
     fn both_units(&self, sample: &[&Cells]) -> String {
         let example = sample.iter().find_map(|cells| {
-            let (text, currency) = (&cells[AMOUNT], self.currency(&cells[CURRENCY]).ok()?);
+            let text = &cells[AMOUNT];
+            let currency = self.currency(&cells[CURRENCY]).ok()?;
             let major = Money::new(decimal_amount(text, currency, None).ok()?, currency);
             let minor = Money::new(text.parse().ok()?, currency);
             (major != minor)

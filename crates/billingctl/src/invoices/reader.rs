@@ -121,7 +121,8 @@ impl<R: Read> InvoiceLines<R> {
             Entry::Row(row) => Some(&row.cells),
             Entry::Skipped(_) | Entry::Broken(_) => None,
         });
-        let (header, rows) = (table.header(), rows.collect::<Vec<_>>());
+        let header = table.header();
+        let rows = rows.collect::<Vec<_>>();
         let (notation, proposal) =
             Notation::of(header, &rows, sheet, table.is_workbook()).map_err(Unreadable::Refused)?;
         let sums_items = sheet.items == Some(ItemAmounts::Sum);

@@ -273,7 +273,8 @@ impl Settlement {
         row: &[String],
         parse: impl Fn(&str) -> Option<i64>,
     ) -> Result<Owed, NotOwed> {
-        let (mut evidence, mut question) = (Evidence::default(), Ok(()));
+        let mut evidence = Evidence::default();
+        let mut question = Ok(());
         for column in &self.columns {
             let text = row.get(column.place).map_or("", String::as_str);
             match evidence.add(Cell { column, text }, status, &parse) {
@@ -411,7 +412,8 @@ impl<'a> Evidence<'a> {
         status: &str,
         parse: impl Fn(&str) -> Option<i64>,
     ) -> Result<(), NotOwed> {
-        let (Meaning { kind, is_certain }, text) = (cell.column.meaning, cell.text);
+        let Meaning { kind, is_certain } = cell.column.meaning;
+        let text = cell.text;
         let is = |words| is_one_of(words, text);
         let nonzero = || parse(text).filter(|it| *it != 0).map(|it| (cell, it));
         match kind {

@@ -65,7 +65,9 @@ impl TotalRows {
     /// `is_export`: the file is not in billingd's own format, and may total a single invoice.
     pub fn question(&self, is_export: bool) -> Option<String> {
         self.suspects.iter().rev().find_map(|(nth, line, id)| {
-            let (above, row, below) = (&self.rows[..*nth], &self.rows[*nth], &self.rows[nth + 1..]);
+            let above = &self.rows[..*nth];
+            let row = &self.rows[*nth];
+            let below = &self.rows[nth + 1..];
             let rows_min = |is_first_pair| if is_export && is_first_pair { 1 } else { 2 };
             let side = if row.may_be_sum(above.iter().rev(), rows_min(*nth == 1)) {
                 "above"
@@ -86,12 +88,14 @@ impl Row {
     /// Whether the nearest rows of other series add up to this one. A spreadsheet may or may not
     /// count settled rows and other currencies.
     fn may_be_sum<'a>(&self, neighbours: impl Iterator<Item = &'a Row>, rows_min: usize) -> bool {
-        let (mut sums, mut has_unknown) = ([(0_i64, 0); 4], false);
+        let mut sums = [(0_i64, 0); 4];
+        let mut has_unknown = false;
         for row in neighbours.take_while(|row| row.series != self.series) {
             let has_currency = row.currency == self.currency;
             let counts = [has_currency && row.is_owed, has_currency, row.is_owed, true];
             for ((sum, rows), _) in sums.iter_mut().zip(counts).filter(|(_, counts)| *counts) {
-                (*sum, *rows) = (sum.saturating_add(row.amount_minor), *rows + 1);
+                *sum = sum.saturating_add(row.amount_minor);
+                *rows = *rows + 1;
                 if *sum == self.amount_minor && *rows >= rows_min {
                     return true;
                 }

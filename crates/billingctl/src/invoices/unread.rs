@@ -122,7 +122,8 @@ impl Column {
         });
         // Grades from A to D have the letters of a pair too, but several others beside them.
         let has_pair = mark_pairs().any(|(debit, credit)| {
-            let (debits, credits) = (count(debit), count(credit));
+            let debits = count(debit);
+            let credits = count(credit);
             let has_debits = debits > 0 || (has_empty && credit == "cr");
             has_debits && credits > 0 && values.len() <= debits + credits + 1
         });

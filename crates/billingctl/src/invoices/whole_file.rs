@@ -72,8 +72,10 @@ impl Invoices {
         mut progress: impl FnMut(u64),
     ) -> Result<Invoices, Unreadable> {
         let mut spool = BufWriter::new(new_spool(&std::env::temp_dir()));
-        let (mut seen, mut groups) = (HashSet::new(), HashMap::new());
-        let (mut last_line, mut broken) = (0, 0);
+        let mut seen = HashSet::new();
+        let mut groups = HashMap::new();
+        let mut last_line = 0;
+        let mut broken = 0;
         while let Some(line) = lines.read()? {
             for hash in line.content.ids().iter().map(|id| id_hash(id)) {
                 if !seen.insert(hash) {

@@ -35,7 +35,8 @@ impl Row for Snapshot {
 pub fn backup(file: String, whole: &Whole, ledger: Option<&Ledger>) -> Card {
     let header = whole.header.clone();
     let wall_time = header.wall_time.as_ref().map(time);
-    let (blake3, state_hash) = (hex(&whole.blake3), hex(&header.state_hash));
+    let blake3 = hex(&whole.blake3);
+    let state_hash = hex(&header.state_hash);
     let card = Card {
         lines: vec![
             ("file", file.clone()),
@@ -72,7 +73,8 @@ fn with_contents(mut card: Card, ledger: &Ledger) -> Card {
         .map(|(name, count)| (status(v1::InvoiceStatus::from(*name)), *count))
         .collect();
     invoices.sort();
-    let (leases, sessions) = (ledger.leases_count(), ledger.sessions_count());
+    let leases = ledger.leases_count();
+    let sessions = ledger.sessions_count();
     let audit_records = (ledger.audit_last_index() + 1).saturating_sub(ledger.audit_first_index());
     let charge_alarms = ledger.charge_alarms();
     card.lines.extend([

@@ -188,7 +188,8 @@ mod tests {
                 ChargeRow(state).cells()[6].clone(),
             )
         };
-        let (live, test) = ("stripe acct_1 LIVE", "stripe acct_1 test");
+        let live = "stripe acct_1 LIVE";
+        let test = "stripe acct_1 test";
         assert_eq!(shown(true), (live.into(), "LIVE".into(), live.into()));
         assert_eq!(shown(false), (test.into(), "test".into(), test.into()));
     }

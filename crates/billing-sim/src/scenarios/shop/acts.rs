@@ -228,7 +228,8 @@ impl People {
 
     /// `None`: the act is impossible now.
     fn attempt(&mut self, shop: &mut Shop, act: Act, debt: usize) -> Option<Result<()>> {
-        let (id, way) = (shop.debts[debt].id.clone(), shop.debts[debt].way);
+        let id = shop.debts[debt].id.clone();
+        let way = shop.debts[debt].way;
         let sibling = shop.debts[debt].sibling;
         let truth = shop.standing(debt);
         let unpaid = Some(truth.unpaid()).filter(|unpaid| *unpaid > 0);
@@ -364,7 +365,8 @@ impl People {
             Act::Lower if way != Way::Row => {
                 let amount = part_of(shop, unpaid?)?;
                 self.papers += 1;
-                let (id, kind) = (format!("credit-{}", self.papers), EntryKind::CreditNote);
+                let id = format!("credit-{}", self.papers);
+                let kind = EntryKind::CreditNote;
                 shop.debts[debt].credit_notes.insert(id.clone(), amount);
                 ask = Some(Request::Record { id, kind, amount });
                 Ok(())
@@ -485,7 +487,8 @@ impl People {
             Some(debt.statement().amount)
                 .filter(|it| is_open && *it == shop.standing(nth).chargeable())
         };
-        let (amount, paid_invoice) = (whole(second)?, shop.debts[first].id.clone());
+        let amount = whole(second)?;
+        let paid_invoice = shop.debts[first].id.clone();
         let named = if is_listed {
             format!("{paid_invoice},{}", shop.debts[second].id)
         } else {
@@ -739,9 +742,10 @@ fn close_row(shop: &mut Shop, debt: usize, deletes: bool) -> Result<()> {
 /// The shop books money on its row, or corrects its own booking. Returns false if the row does not
 /// owe that much, or there is no table.
 fn book(shop: &mut Shop, nth: usize, reference: &str, amount: u64) -> Result<bool> {
-    let (Some(table), debt) = (shop.table_of(nth), &shop.debts[nth]) else {
+    let Some(table) = shop.table_of(nth) else {
         return Ok(false);
     };
+    let debt = &shop.debts[nth];
     let is_new = !table.booked(&debt.id)?.contains(reference);
     let fits = is_new && (1..=table.open(&debt.id)?).contains(&amount);
     if !(fits || debt.booked.contains(reference)) {

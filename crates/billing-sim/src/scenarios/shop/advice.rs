@@ -39,7 +39,8 @@ impl Sitting {
     }
 
     fn take_one_each(&mut self, shop: &mut Shop, findings: &[Finding]) -> Result<bool> {
-        let (known, mut invoices) = (self.taken.len(), Vec::new());
+        let known = self.taken.len();
+        let mut invoices = Vec::new();
         for ending in shop.endings(findings)? {
             ending.check_advice()?;
             invoices.push(ending.said.unwrap_or_default());
@@ -76,7 +77,8 @@ impl Sitting {
 
 /// The operator takes a step again only after one of these has changed.
 fn situation(said: &v1::InvoiceBalance) -> String {
-    let (is_closed, open) = (said.row_closed, said.row_open_minor);
+    let is_closed = said.row_closed;
+    let open = said.row_open_minor;
     let refunded = said.balance.as_ref().map_or(0, |it| it.refunded_minor);
     format!("row closed {is_closed}, last open with {open}, refunded {refunded}")
 }
@@ -90,7 +92,9 @@ struct Desk<'a, 'w> {
 
 impl Desk<'_, '_> {
     fn answer(&mut self, step: &v1::NextStep) -> Result<()> {
-        let (debt, entry, amount) = (self.debt, &step.entry_id, step.amount_minor.unsigned_abs());
+        let debt = self.debt;
+        let entry = &step.entry_id;
+        let amount = step.amount_minor.unsigned_abs();
         let truth = self.shop.standing(debt);
         let excess = truth.excess_over(truth.price);
         match step.kind() {
@@ -188,7 +192,8 @@ impl Desk<'_, '_> {
             number: AttemptNumber::FIRST,
             invoice: InvoiceId::new(id)?,
         };
-        let (key, entry) = (key.unwrap_or(&first).to_string(), entry.to_owned());
+        let key = key.unwrap_or(&first).to_string();
+        let entry = entry.to_owned();
         self.ask(Request::Confirm { key, entry });
         Ok(())
     }
@@ -279,7 +284,8 @@ impl Desk<'_, '_> {
             NextStepKind::SplitPayment => (self.debt, other),
             _ => (other, self.debt),
         };
-        let (payment, unpaid) = (step.entry_id.clone(), self.shop.standing(to).unpaid());
+        let payment = step.entry_id.clone();
+        let unpaid = self.shop.standing(to).unpaid();
         let debts = &mut self.shop.debts;
         if let Some(share) = debts[to].share.take_if(|it| it.payment == payment) {
             let amount = share

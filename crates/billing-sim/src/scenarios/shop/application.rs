@@ -218,7 +218,8 @@ impl Application {
         };
         let forms = self.forms.iter().filter(|it| it.debt == debt);
         for form in forms.filter(|it| it.attempt <= key.number.get()) {
-            let (object, payments) = (&form.secret.object, Payments::read(&world.provider)?);
+            let object = &form.secret.object;
+            let payments = Payments::read(&world.provider)?;
             if payments
                 .find(object.as_str())
                 .is_some_and(|it| it.is_payable())
@@ -244,7 +245,8 @@ impl Application {
             });
         let mut names = Vec::new();
         for (nth, answer) in answers {
-            let (debt, payments) = (&mut debts[nth], Payments::read(&world.provider)?);
+            let debt = &mut debts[nth];
+            let payments = Payments::read(&world.provider)?;
             let (name, is_true) = judge(&answer, debt, &payments);
             let said = answer.error().map_or_else(
                 || format!("{answer:?}"),

@@ -167,7 +167,8 @@ impl Debt {
             .iter()
             .position(|it| Some(it) == taken.as_ref());
         if let Some(nth) = nth.filter(|nth| *nth > self.accepted) {
-            (self.accepted, self.wanted) = (nth, self.wanted.max(nth));
+            self.accepted = nth;
+            self.wanted = self.wanted.max(nth);
             self.total = self.statements[nth].amount;
             if self.way == Way::Api {
                 self.payer.provider_customer = taken.map(|it| it.customer);
@@ -240,7 +241,8 @@ impl Debt {
         let by_operator = |reason: &Option<Evidence>| {
             (reason.as_ref()).is_some_and(|reason| reason.as_str() == BY_OPERATOR)
         };
-        let (mut recorded, mut cancelled_with) = (BTreeSet::new(), None);
+        let mut recorded = BTreeSet::new();
+        let mut cancelled_with = None;
         for seen in records.iter().filter(|seen| seen.is_of(&self.id)) {
             match &seen.record.what {
                 What::Charged { reference: id }

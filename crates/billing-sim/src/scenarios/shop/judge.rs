@@ -213,8 +213,11 @@ impl Ending<'_> {
 
     fn require(&self, property: &str, wrong: Option<String>) -> Result<()> {
         let Some(wrong) = wrong else { return Ok(()) };
-        let (status, step, truth) = (self.status(), self.step(), &self.truth);
-        let (due, to_refund) = (self.balance().due_minor, self.balance().to_refund_minor);
+        let status = self.status();
+        let step = self.step();
+        let truth = &self.truth;
+        let due = self.balance().due_minor;
+        let to_refund = self.balance().to_refund_minor;
         let step = step.map(|it| (it.kind(), &it.entry_id, it.amount_minor));
         let what = format!(
             "{wrong}: {status:?} with {due} due, {to_refund} to refund and the step {step:?}, and truly {truth:?}"
@@ -245,8 +248,10 @@ impl Ending<'_> {
 
     /// A program that asked about everything would never take wrong money.
     fn question_has_cause(&self) -> Option<String> {
-        let (step, debt) = (self.step()?, self.debt);
-        let (id, payment) = (&step.entry_id, self.payments.find(&step.entry_id));
+        let step = self.step()?;
+        let debt = self.debt;
+        let id = &step.entry_id;
+        let payment = self.payments.find(&step.entry_id);
         let has_loss = self.payments.of(&debt.id).any(|it| it.lost > 0);
         let has_cause = match step.kind() {
             NextStepKind::Refund => step.amount_minor > 0,
@@ -283,7 +288,11 @@ impl Ending<'_> {
             .transfers
             .iter()
             .filter_map(|(id, sum)| is_hidden(id).then_some(sum));
-        hidden.sum::<u64>() * u64::from(is_paid && !self.lists_payments())
+        if is_paid && !self.lists_payments() {
+            hidden.sum()
+        } else {
+            0
+        }
     }
 
     /// After payments of 80 and 30 for a debt of 80, billingd may name 30 at most, and only in a REVIEW.
@@ -314,7 +323,11 @@ impl Ending<'_> {
     /// attached nor confirmed.
     fn closed_is_not_payable(&self) -> Option<String> {
         let closed = [InvoiceStatus::Paid, InvoiceStatus::Cancelled];
-        let owed = self.truth.unpaid_most() * u64::from(!closed.contains(&self.status()));
+        let owed = if closed.contains(&self.status()) {
+            0
+        } else {
+            self.truth.unpaid_most()
+        };
         let mut ours = self.payments.of(&self.debt.id).filter(|it| it.ours);
         let payable = ours.find(|it| {
             it.amount > owed
@@ -334,7 +347,8 @@ impl Ending<'_> {
     }
 
     fn every_debt_ends(&self) -> Option<String> {
-        let (truth, status) = (&self.truth, self.status());
+        let truth = &self.truth;
+        let status = self.status();
         let payments = || self.payments.of(&self.debt.id);
         let wrong = match status {
             _ if self.step().is_some() => "its step does not help",

@@ -74,7 +74,8 @@ impl Request {
     async fn send(&self, client: &Client, invoice: &str) -> Result<(), Failure> {
         let record = async |id: &str, kind, amount: u64, payment: &str| {
             let mut entry = v1::RecordEntryRequest::new(invoice, id, kind);
-            (entry.amount_minor, entry.currency) = (amount.cast_signed(), "USD".to_owned());
+            entry.amount_minor = amount.cast_signed();
+            entry.currency = "USD".to_owned();
             entry.payment_id = payment.to_owned();
             entry.awaited = payment.is_empty().then(v1::Awaited::default);
             client.record_entry(entry).await.map(drop)

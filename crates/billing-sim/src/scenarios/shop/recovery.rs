@@ -138,10 +138,8 @@ fn workers_have_waited(shop: &Shop, kept: usize) -> Result<()> {
 fn recover(shop: &mut Shop) -> Result<bool> {
     let mut is_ready = true;
     for seller in shop.sellers() {
-        let (gate, source) = (
-            shop.operator.gate(&shop.debts, true)?,
-            shop.source("recover", seller),
-        );
+        let gate = shop.operator.gate(&shop.debts, true)?;
+        let source = shop.source("recover", seller);
         let job =
             (shop.world).start_as_operator(|client| operator::recover(client, gate, source))?;
         let recovery = shop.done("recover ends", job)??;

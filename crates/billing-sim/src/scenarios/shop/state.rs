@@ -202,7 +202,8 @@ impl<'w> Shop<'w> {
     /// The shop books what this payment or transfer is worth now. False: that changes nothing.
     pub fn book(&mut self, debt: usize, reference: &str) -> Result<bool> {
         let debt = &mut self.debts[debt];
-        let (id, amount) = (&debt.id, debt.worth_of(reference, &self.payments));
+        let id = &debt.id;
+        let amount = debt.worth_of(reference, &self.payments);
         (self.world).note(format_args!("the shop books {reference} on {id}: {amount}"));
         debt.booked.insert(reference.to_owned());
         let table = self.table.as_mut().context("no table")?;
@@ -250,7 +251,8 @@ impl<'w> Shop<'w> {
         let customer = id_at_provider(&name);
         match sibling {
             Some(first) => {
-                (self.debts[first].sibling, self.debts[first].undisturbed) = (Some(new), false)
+                self.debts[first].sibling = Some(new);
+                self.debts[first].undisturbed = false;
             }
             None => self.world.provider.add_customer(&customer)?,
         }
@@ -553,7 +555,8 @@ impl<'w> Shop<'w> {
     pub fn endings(&mut self, findings: &[Finding]) -> Result<Vec<Ending<'_>>> {
         let mut endings = Vec::new();
         for (nth, said) in self.read_invoices()?.into_iter().enumerate() {
-            let (debt, table) = (&self.debts[nth], self.table_of(nth));
+            let debt = &self.debts[nth];
+            let table = self.table_of(nth);
             let about_rows = findings
                 .iter()
                 .filter(|it| [RowLost, ReusedId, NotBooked, BookedOnly].contains(&it.kind));
@@ -586,7 +589,8 @@ impl<'w> Shop<'w> {
 
     /// Checks all properties of a settled shop whose operator has taken every step.
     pub fn close(mut self, findings: &[Finding]) -> Result<()> {
-        let (mut exemptions, mut ends) = (Vec::new(), Vec::new());
+        let mut exemptions = Vec::new();
+        let mut ends = Vec::new();
         for ending in self.endings(findings)? {
             exemptions.extend(ending.check_end()?);
             ends.push((ending.status(), ending.debt.undisturbed));
@@ -662,7 +666,8 @@ impl<'w> Shop<'w> {
         seller: u64,
     ) -> Result<oneshot::Receiver<Result<Vec<Finding>>>> {
         let gate = self.operator.gate(&self.debts, true)?;
-        let (source, record) = (self.source("reconcile", seller), self.world.record.clone());
+        let source = self.source("reconcile", seller);
+        let record = self.world.record.clone();
         let (handle, registration) = AbortHandle::new_pair();
         self.reconciliations.push(handle);
         self.world.start_as_operator(async move |client| {

@@ -30,7 +30,9 @@ pub fn read(
     })?;
     let format = context.options.output;
     let mut reporter = Reporter::new(name, context.progress(None), format);
-    let (mut ids, mut seen, mut broken) = (Vec::new(), HashSet::new(), Vec::new());
+    let mut ids = Vec::new();
+    let mut seen = HashSet::new();
+    let mut broken = Vec::new();
     for entry in entries {
         match entry {
             Entry::Row(id) if seen.insert(id.clone()) => ids.push(id.to_string()),

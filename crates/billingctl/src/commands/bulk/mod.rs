@@ -223,7 +223,8 @@ async fn apply(
         change.outcome = Outcome::Unanswered;
         planned.push(change);
     }
-    let (count, mut done) = (planned.len() as u64, 0);
+    let count = planned.len() as u64;
+    let mut done = 0;
     let mut progress = context.progress(Some(count));
     let answered = |()| {
         done += 1;

@@ -59,7 +59,8 @@ pub async fn by_filter(
     let client = context.cluster.client().await?;
     let now = context.now_for(zone, &[filter.due_since, filter.due_before]);
     let mut invoices = Box::pin(matching(&client, filter, &now, PAGE_ROWS, false)?);
-    let (mut changes, mut skipped) = (Vec::new(), 0);
+    let mut changes = Vec::new();
+    let mut skipped = 0;
     while let Some(state) = invoices.try_next().await? {
         if filter.status.is_empty() && !is_selected_by_default(action, state.status()) {
             skipped += 1;

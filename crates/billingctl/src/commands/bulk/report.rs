@@ -84,7 +84,8 @@ impl Row for &Change {
 /// The number of invoices with this outcome, and with their open amounts in words:
 /// `3 invoices, 37.50 EUR`.
 pub(super) fn total(changes: &[Change], outcome: &Outcome) -> (u64, String) {
-    let (mut count, mut sums) = (0, BTreeMap::<&str, u128>::new());
+    let mut count = 0;
+    let mut sums = BTreeMap::<&str, u128>::new();
     for Change {
         invoice,
         open_minor,

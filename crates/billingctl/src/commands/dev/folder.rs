@@ -119,7 +119,8 @@ impl Folder {
 
 impl Setup {
     fn new(args: &Dev, env: &Env) -> Result<(Setup, Vec<Reservation>), Problem> {
-        let (nodes, sandbox) = (args.nodes.unwrap_or(1), args.provider_url.is_none());
+        let nodes = args.nodes.unwrap_or(1);
+        let sandbox = args.provider_url.is_none();
         let (mut ports, ledger_id) = if args.nodes_only {
             (Ports::nodes_only(nodes), NODES_ONLY_LEDGER_ID.to_owned())
         } else {

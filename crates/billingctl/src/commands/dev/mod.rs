@@ -97,7 +97,8 @@ impl Stack {
         context: &mut Context<'_, '_>,
         rehearsal: Option<Rehearsal>,
     ) -> Result<Infallible, Problem> {
-        let (clock, client) = (context.env.clock.clone(), self.client.clone());
+        let clock = context.env.clock.clone();
+        let client = self.client.clone();
         self.start_all().await?;
         self.announce(context)?;
         let outcome = rehearsal.is_some().then(|| rehearsal::outcome(&client));
@@ -109,20 +110,22 @@ impl Stack {
         let mut restarts = FuturesUnordered::new();
         loop {
             tokio::select! {
-                Some(outcome) = &mut outcome => context.say(&outcome),
-                ended = self.processes.next_end() => {
-                    let ended = ended?;
-                    if !ended.was_stopped() {
-                        return Err(ended.into());
-                    }
-                    let (role, pause) = (ended.role, self.restart_pause(ended.role));
-                    restarts.push(clock.sleep(pause).map(move |()| role));
-                    let (name, pause) = (role.name(), format_duration(pause));
-                    let status = ended.status;
-                    context.say(&format!("{name} ended ({status}), and starts again in {pause}"));
-                }
-                Some(role) = restarts.next() => self.start(role)?,
-            }
+                            Some(outcome) = &mut outcome => context.say(&outcome),
+                            ended = self.processes.next_end() => {
+                                let ended = ended?;
+                                if !ended.was_stopped() {
+                                    return Err(ended.into());
+                                }
+                                let role = ended.role;
+            let pause = self.restart_pause(ended.role);
+                                restarts.push(clock.sleep(pause).map(move |()| role));
+                                let name = role.name();
+            let pause = format_duration(pause);
+                                let status = ended.status;
+                                context.say(&format!("{name} ended ({status}), and starts again in {pause}"));
+                            }
+                            Some(role) = restarts.next() => self.start(role)?,
+                        }
         }
     }
 
@@ -134,7 +137,8 @@ impl Stack {
     }
 
     async fn start_all(&mut self) -> Result<(), Problem> {
-        let (env, ports) = (self.client.env().clone(), self.folder.setup.ports.clone());
+        let env = self.client.env().clone();
+        let ports = self.folder.setup.ports.clone();
         for id in 1..=ports.nodes.len() {
             self.start(Role::Node(id))?;
         }
@@ -180,9 +184,11 @@ impl Stack {
     /// Prints the addresses, and for people a first command.
     fn announce(&self, context: &mut Context<'_, '_>) -> Result<(), Problem> {
         let ports = &self.folder.setup.ports;
-        let (api, sandbox) = (ports.api.map(Port::url), ports.sandbox.map(Port::url));
+        let api = ports.api.map(Port::url);
+        let sandbox = ports.sandbox.map(Port::url);
         let web_ui = ports.nodes.first().map(|node| node.web_ui.url());
-        let (endpoints, data) = (ports.endpoints(), self.folder.path.display().to_string());
+        let endpoints = ports.endpoints();
+        let data = self.folder.path.display().to_string();
         context.printer().card(Card {
             lines: vec![
                 ("HTTP API", api.clone().unwrap_or_default()),

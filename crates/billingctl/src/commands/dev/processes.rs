@@ -185,7 +185,8 @@ impl Processes {
 
 /// Each line is indented, and follows a line break.
 fn last_lines(log: &Path) -> io::Result<String> {
-    let (mut file, mut bytes) = (File::open(log)?, Vec::new());
+    let mut file = File::open(log)?;
+    let mut bytes = Vec::new();
     let start = file.metadata()?.len().saturating_sub(LOG_BYTES_READ);
     file.seek(SeekFrom::Start(start))?;
     file.read_to_end(&mut bytes)?;

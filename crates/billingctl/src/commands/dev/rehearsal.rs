@@ -80,7 +80,8 @@ pub async fn outcome(client: &Client) -> String {
         };
         if count(&[Pending, Processing, Charging, InDoubt]) <= status.pending_retries {
             let all = status.invoices.iter().map(|count| count.count).sum();
-            let (paid, all) = (count(&[Paid]), counted(all, "invoice"));
+            let paid = count(&[Paid]);
+            let all = counted(all, "invoice");
             return format!(
                 "rehearsal: {paid} of {all} in the ledger paid; nothing was booked in the database"
             );

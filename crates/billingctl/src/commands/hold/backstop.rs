@@ -50,7 +50,8 @@ impl Backstop {
             .stderr(Stdio::null())
             .spawn()
             .ok()?;
-        let (group, orders) = (Pid::from_child(&leader), leader.stdin.take());
+        let group = Pid::from_child(&leader);
+        let orders = leader.stdin.take();
         leader.wait().ok().filter(|status| status.success())?;
         orders.map(|orders| Backstop { group, orders })
     }

@@ -137,7 +137,8 @@ impl Supervised {
         guard: &LeaseGuard,
         signals: &mut Signals,
     ) -> End {
-        let (mut interrupted, ttl) = (false, self.schedule.ttl);
+        let mut interrupted = false;
+        let ttl = self.schedule.ttl;
         let report = loop {
             let signal = tokio::select! {
                 biased;
@@ -151,7 +152,8 @@ impl Supervised {
             let is_key = || self.in_terminal && is_in_foreground();
             let signal = signal.filter(|it| !(*it == Signal::INT && is_key()));
             self.schedule.valid_until_ns = guard.valid_until().0;
-            let (link, schedule) = (&mut self.link, &self.schedule);
+            let link = &mut self.link;
+            let schedule = &self.schedule;
             let sending = async {
                 if let Some(signal) = signal {
                     link.send(&Order::Signal(signal.as_raw())).await;

@@ -36,10 +36,8 @@ pub async fn run(
                 .try_for_each(|charge| listing.row(charge))?;
         }
     }
-    let (summary, headline) = (
-        &survey.summary,
-        format!("{}; nothing charged", survey.summary),
-    );
+    let summary = &survey.summary;
+    let headline = format!("{}; nothing charged", survey.summary);
     if let Some(listing) = listing {
         listing.end(false, "no row is due")?;
         context.say(&headline);
@@ -80,17 +78,16 @@ fn compare(
     for (candidate, number) in unread.candidates.iter().zip(1..) {
         context.say(&format!("{number}. {candidate}"));
     }
-    let (now, later) = (&summary.totals, &unread.due_later);
+    let now = &summary.totals;
+    let later = &unread.due_later;
     if later.count() > 0 || !expected.is_empty() {
         context.say(&format!("due now: {now}; due later: {later}"));
     }
     if expected.is_empty() {
         return true;
     }
-    let (of_due, of_all) = (
-        differences(expected, now),
-        differences(expected, &unread.open),
-    );
+    let of_due = differences(expected, now);
+    let of_all = differences(expected, &unread.open);
     if of_due.is_empty() || of_all.is_empty() {
         let when = if of_due.is_empty() {
             "now"
@@ -201,7 +198,8 @@ impl output::Row for Charge {
 
     fn csv_cells(&self) -> Vec<String> {
         let Charge { id, debt, doubt } = self.clone();
-        let (amount, currency) = (debt.amount.get().to_string(), debt.currency.to_string());
+        let amount = debt.amount.get().to_string();
+        let currency = debt.currency.to_string();
         vec![
             id,
             debt.customer.to_string(),

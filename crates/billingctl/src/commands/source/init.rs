@@ -128,7 +128,8 @@ fn seen_from(file: &Path, path: &Path) -> Result<PathBuf, Problem> {
             .canonicalize()
             .map_err(|error| cannot_write(file, &error))
     };
-    let (folder, mut target) = (resolve(folder)?, resolve(Path::new("."))?);
+    let folder = resolve(folder)?;
+    let mut target = resolve(Path::new("."))?;
     // The current folder is free of links now, so a leading `..` only shortens it.
     let mut parts = path.components().peekable();
     while let Some(part) =

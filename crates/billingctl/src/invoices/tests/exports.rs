@@ -14,7 +14,8 @@ pub fn check_owed(file: impl AsRef<[u8]>, flags: &str, expected: &str) {
         "--amounts decimal"
     };
     let texts = read(&file, &format!("--currency USD {unit} {flags}"));
-    let (mut owed, mut errors) = (Vec::new(), String::new());
+    let mut owed = Vec::new();
+    let mut errors = String::new();
     for text in &texts {
         match text.split(' ').collect::<Vec<_>>()[..] {
             ["--columns", ..] => {}

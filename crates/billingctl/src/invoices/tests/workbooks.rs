@@ -16,7 +16,8 @@ fn workbook(sheets: &[&str], format: &str) -> Vec<u8> {
             .expect(name);
         zip.write_all(xml.as_bytes()).expect(name);
     };
-    let (mut names, mut targets) = (String::new(), String::new());
+    let mut names = String::new();
+    let mut targets = String::new();
     for (nth, rows) in sheets.iter().enumerate() {
         names += &format!("<sheet name='S{nth}' r:id='r{nth}'/>");
         targets += &format!(
@@ -94,7 +95,8 @@ fn cells_keep_their_values() {
 
 #[test]
 fn the_operator_chooses_among_several_sheets() {
-    let (first, second) = (sheet("a c 1"), sheet("b c 2"));
+    let first = sheet("a c 1");
+    let second = sheet("b c 2");
     check_owed(workbook(&["", &second], ""), "", "b=200");
     let both = workbook(&[&first, &second], "");
     check_owed(&both, "", r#"? "S0", "S1": pass --sheet"#);
