@@ -184,7 +184,7 @@ impl<'a> Caller<'a> {
                 self.charge(way, group, call).await
             }));
             let counted = timed.await?.into_iter().skip(WARM_UP_CALLS as usize);
-            anyhow::Ok(Latencies::from_iter(counted).figures())
+            anyhow::Ok(counted.collect::<Latencies>().figures())
         };
         let (api, one_request) = tokio::try_join!(measure(Way::Api), measure(Way::OneRequest))?;
         Ok(Figure { api, one_request })

@@ -32,7 +32,7 @@ pub fn measure(folder: &Path, length: Duration) -> Result<Syncs> {
     let each_of_three = std::thread::scope(|scope| {
         let start = |writer| scope.spawn(move || rate(folder, writer, length / 2));
         let mut slowest = f64::INFINITY;
-        for writer in Vec::from_iter((0..AT_ONCE).map(start)) {
+        for writer in (0..AT_ONCE).map(start).collect::<Vec<_>>() {
             slowest = slowest.min(writer.join().ok().context("a writer panicked")??);
         }
         anyhow::Ok(slowest)

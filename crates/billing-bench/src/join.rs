@@ -259,7 +259,7 @@ fn show(
         "{} callers, none of whose calls failed",
         args.callers
     ));
-    let mb = |bytes: &[u64]| Vec::from_iter(bytes.iter().copied().map(megabytes));
+    let mb = |bytes: &[u64]| bytes.iter().copied().map(megabytes).collect::<Vec<_>>();
     report.line(format!(
         "resident memory of each node, MB: {} before, {} after, the new node last",
         mb(&resident.before).join(" "),

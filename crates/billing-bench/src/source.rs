@@ -100,13 +100,16 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
         let cells = runs
             .iter()
             .map(|run| run.get(title).map_or("-".to_owned(), number));
-        Vec::from_iter([(*title).to_owned()].into_iter().chain(cells))
+        [(*title).to_owned()]
+            .into_iter()
+            .chain(cells)
+            .collect::<Vec<_>>()
     };
     let mut report = Report::default();
     report.line("one worker at Stripe's live limits; pace and pauses count from the start of the first rescan; one run each");
     report.table(
-        &Vec::from_iter(head.iter().map(String::as_str)),
-        &Vec::from_iter(runs[1].0.iter().map(line)),
+        &head.iter().map(String::as_str).collect::<Vec<_>>(),
+        &runs[1].0.iter().map(line).collect::<Vec<_>>(),
     );
     for (name, figures) in head[1..].iter().zip(&runs) {
         report.fact(name, serde_json::to_value(figures)?);
@@ -197,7 +200,10 @@ async fn count_charges(
     let peak_bytes = cpu::resident_peak(worker.pid())?;
     let log = stop_worker(worker).await?;
 
-    let mut ends = Vec::from_iter(lines(&log, CHARGED).filter_map(charged).map(|(end, _)| end));
+    let mut ends: Vec<_> = lines(&log, CHARGED)
+        .filter_map(charged)
+        .map(|(end, _)| end)
+        .collect();
     let from = *ends.first().context("no charge was logged")? + WARM_UP.saturating_sub(first_after);
     ends.retain(|end| (from..from + length).contains(end));
     let marks = [&[from], &ends[..], &[from + length]].concat();
@@ -221,7 +227,10 @@ async fn count_charges(
 /// The longest time from a charge's end to its `on_paid`. Fails if a charge is not booked.
 fn slowest_booking_s(log: &str, postgres: &Postgres) -> Result<f64> {
     let booked = postgres.psql(BOOKED_AT)?;
-    let mut booked = BTreeMap::from_iter(booked.lines().filter_map(|row| row.split_once('|')));
+    let mut booked: BTreeMap<_, _> = booked
+        .lines()
+        .filter_map(|row| row.split_once('|'))
+        .collect();
     let mut slowest_s = 0.0_f64;
     for line in lines(log, CHARGED) {
         let id = field(line, " invoice=")?;

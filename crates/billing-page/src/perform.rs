@@ -43,7 +43,7 @@ fn is_as_previewed(now: &InvoiceState, previewed: &InvoiceState) -> bool {
         let entries = state.entries().iter();
         let entries = entries.filter(|it| !(it.own && previewed.open_minor() > 0));
         let entries = entries.map(|it| (it.entry_id.clone(), it.amount_minor, it.struck));
-        (state.sum(|it| it.owed_minor), Vec::from_iter(entries))
+        (state.sum(|it| it.owed_minor), entries.collect::<Vec<_>>())
     };
     money(now) == money(previewed)
 }
@@ -66,7 +66,9 @@ pub fn form_version(
     let figures = |state: &InvoiceState| (state.status, all_sums(state));
     let shown = preview.map(|invoices| {
         let pairs = invoices.iter();
-        Vec::from_iter(pairs.map(|(before, after)| (figures(before), figures(after))))
+        pairs
+            .map(|(before, after)| (figures(before), figures(after)))
+            .collect::<Vec<_>>()
     });
     let entry = (!action.choices(state).is_empty()).then_some(&form.entry);
     // No sum shows money in another currency, or money that waits for its invoice.

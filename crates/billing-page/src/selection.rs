@@ -135,7 +135,7 @@ impl Selection {
     fn has_words(&self, state: &InvoiceState) -> bool {
         let mut texts = vec![id(state), customer_name(state.customer_id())];
         texts.extend(state.entries().iter().map(|it| it.entry_id.clone()));
-        let texts = Vec::from_iter(texts.iter().map(|text| folded(text)));
+        let texts: Vec<_> = texts.iter().map(|text| folded(text)).collect();
         let amount = folded(&decimal(state.amount_minor(), state.currency()));
         let is_found = |word: &String| *word == amount || texts.iter().any(|it| it.contains(word));
         // Punctuation alone would be a part of every text.
@@ -160,7 +160,7 @@ impl Selection {
         for _ in 0..SCAN_CALLS_MAX {
             let (invoices, next) = self.list(api, size as u32, &token, stale_ok).await?;
             let matching = invoices.into_iter().enumerate();
-            let matching = Vec::from_iter(matching.filter(|(_, state)| self.matches(state)));
+            let matching: Vec<_> = matching.filter(|(_, state)| self.matches(state)).collect();
             if let Some((first_beyond, _)) = matching.get(page_size as usize - found.len()) {
                 // Only the node makes tokens. A shorter list ends where this page must.
                 size = *first_beyond;

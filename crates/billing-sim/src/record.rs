@@ -294,7 +294,9 @@ impl RunRecord {
     /// The whole trace, one event a line.
     pub fn text(&self) -> String {
         let lines = self.lines().into_iter();
-        String::from_iter(lines.map(|(at, event)| trace_line(at, &event) + "\n"))
+        lines
+            .map(|(at, event)| trace_line(at, &event) + "\n")
+            .collect()
     }
 
     pub fn hash(&self) -> String {

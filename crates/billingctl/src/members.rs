@@ -78,7 +78,7 @@ pub fn print_members(printer: &mut Printer<'_>, survey: &Survey) -> io::Result<(
     };
     printer.report(
         "members",
-        Vec::from_iter(rows),
+        rows.collect::<Vec<_>>(),
         "no member.",
         &lines,
         summary,

@@ -284,7 +284,7 @@ async fn queue(
         served: served.len(),
         out_of_order,
         handoffs_per_second: served.len() as f64 / last.as_secs_f64(),
-        wait: Latencies::from_iter(waits).figures(),
+        wait: waits.collect::<Latencies>().figures(),
     })
 }
 

@@ -27,7 +27,7 @@ pub fn advice(visit: &Visit<'_>, state: &InvoiceState) -> Markup {
     };
     let other_invoice = state.step().unwrap_or_default().other_invoice_id;
     let fits = |action: &Action| visit.is_operator() && action.fits(state);
-    let next = Vec::from_iter(next_actions(state).iter().copied().filter(fits));
+    let next: Vec<_> = next_actions(state).iter().copied().filter(fits).collect();
     let others = Action::ALL.into_iter().filter(fits);
     let id = id(state);
     html! {

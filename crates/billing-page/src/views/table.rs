@@ -112,7 +112,7 @@ pub fn why(state: &InvoiceState) -> String {
 }
 
 fn why_unpaid(state: &InvoiceState) -> String {
-    let mut sentences = Vec::from_iter(decline::sentence(state));
+    let mut sentences: Vec<_> = decline::sentence(state).into_iter().collect();
     sentences.extend(
         match (decline::other_reason(state), decline::remedy(state)) {
             (Some(code), _) if state.reason.is_empty() => Some(format!("Not charged: {code}")),

@@ -45,11 +45,10 @@ impl Totals {
 
 /// Each pair begins with a space.
 pub fn exemption_pairs(counts: &BTreeMap<String, u64>) -> String {
-    String::from_iter(
-        counts
-            .iter()
-            .map(|(name, count)| format!(" exempt.{name}={count}")),
-    )
+    counts
+        .iter()
+        .map(|(name, count)| format!(" exempt.{name}={count}"))
+        .collect()
 }
 
 impl Ended {

@@ -114,15 +114,17 @@ mod tests {
         let mut random = SmallRng::seed_from_u64(1);
         let mut linearizable = 0;
         for _ in 0..5_000 {
-            let history = Vec::from_iter((0..random.random_range(0..8)).map(|_| {
-                let called = Duration::from_secs(random.random_range(0..6));
-                Operation {
-                    called,
-                    returned: called + Duration::from_secs(random.random_range(0..5)),
-                    event: (random.random_range(0..2), random.random_range(0..2)),
-                }
-            }));
-            let fits = some_permutation_fits(&Vec::from_iter(&history), 0);
+            let history: Vec<_> = (0..random.random_range(0..8))
+                .map(|_| {
+                    let called = Duration::from_secs(random.random_range(0..6));
+                    Operation {
+                        called,
+                        returned: called + Duration::from_secs(random.random_range(0..5)),
+                        event: (random.random_range(0..2), random.random_range(0..2)),
+                    }
+                })
+                .collect();
+            let fits = some_permutation_fits(&history.iter().collect::<Vec<_>>(), 0);
             assert_eq!(find_order(history, 0, swap) == Order::Exists, fits);
             linearizable += usize::from(fits);
         }

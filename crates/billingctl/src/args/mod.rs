@@ -96,7 +96,11 @@ pub fn command() -> Command {
     let root = Cli::command();
     let global = root.get_arguments().filter(|flag| flag.is_global_set());
     let hidden: Vec<Arg> = global.map(|flag| flag.clone().hide(true)).collect();
-    let names = Vec::from_iter(hidden.iter().filter_map(Arg::get_long)).join(", --");
+    let names = hidden
+        .iter()
+        .filter_map(Arg::get_long)
+        .collect::<Vec<_>>()
+        .join(", --");
     let note = format!("Global options (see `billingctl --help`): --{names}");
     root.mut_subcommands(|noun| with_note(noun.args(&hidden), &note))
 }

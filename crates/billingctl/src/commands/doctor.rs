@@ -143,7 +143,8 @@ async fn expiries(context: &Context<'_, '_>, survey: &Survey) -> Option<Expiries
 /// The answers of the nodes that report their damage, by id.
 async fn damage(cluster: &Cluster, survey: &Survey) -> Vec<(u64, v1::GetDamageResponse)> {
     let nodes = (survey.answers()).map(|(asked, answer)| (answer.status.node_id, &asked.address));
-    let answers = BTreeMap::from_iter(nodes)
+    let answers = nodes
+        .collect::<BTreeMap<_, _>>()
         .into_iter()
         .map(async |(node, address)| {
             let damage = cluster.configured_client().ok()?.damage_of(address).await;

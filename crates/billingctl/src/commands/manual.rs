@@ -44,7 +44,7 @@ fn write_from_help(program: &Path, words: &[&str], folder: &Path) -> io::Result<
     let name = words.join("-");
     let help = String::from_utf8_lossy(&output.stdout);
     let summary = help.lines().take_while(|line| !line.is_empty());
-    let summary = Vec::from_iter(summary).join(" ");
+    let summary = summary.collect::<Vec<_>>().join(" ");
     let summary = summary.split(". ").next().unwrap_or_default();
     let source = format!("billingd {}", billing_env::VERSION);
     let mut page = Roff::new();

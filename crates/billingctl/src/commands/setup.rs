@@ -102,7 +102,7 @@ fn bundles(setup: &Setup) -> Result<Vec<Bundle>, Problem> {
     let nodes = setup.nodes.iter().map(|node| &node.hosts[0]);
     for (kind, hosts) in [
         ("node", nodes.clone().collect()),
-        ("worker", Vec::from_iter(&setup.workers)),
+        ("worker", setup.workers.iter().collect::<Vec<_>>()),
     ] {
         let mut seen = BTreeSet::new();
         if let Some(host) = hosts.into_iter().find(|host| !seen.insert(*host)) {

@@ -515,7 +515,7 @@ impl<'a> Submission<'a> {
         client: &Client,
         invoices: &[v1::Invoice],
     ) -> Result<v1::SubmitInvoicesResponse, Failure> {
-        let ids = Vec::from_iter(invoices.iter().map(|it| it.invoice_id.as_str()));
+        let ids: Vec<_> = invoices.iter().map(|it| it.invoice_id.as_str()).collect();
         let known = if self.has_open_amounts {
             client.get_balances(&ids, false).await?
         } else {
@@ -550,7 +550,7 @@ impl<'a> Submission<'a> {
         } else {
             let invoices = request.statements.into_iter().filter_map(|it| it.invoice);
             client
-                .submit_or_correct_invoices(Vec::from_iter(invoices))
+                .submit_or_correct_invoices(invoices.collect::<Vec<_>>())
                 .await?
         };
         for refused in &mut answer.refused {

@@ -80,7 +80,10 @@ pub fn no_trial() -> Check {
 /// `books`: the operator's totals.
 pub fn total(report: &v1::GetReportResponse, books: &[Money]) -> Check {
     let ledger = sums(report, &PAID_OR_DUE);
-    let mut books = Vec::from_iter(books.iter().map(|it| (it.currency.to_string(), it.minor)));
+    let mut books: Vec<_> = books
+        .iter()
+        .map(|it| (it.currency.to_string(), it.minor))
+        .collect();
     books.sort();
     let said = format!("paid plus due is {} in the ledger", listed(&ledger));
     if books.is_empty() {
@@ -112,7 +115,10 @@ fn sums(report: &v1::GetReportResponse, groups: &[ReportGroup]) -> Vec<(String, 
 }
 
 fn listed(sums: &[(String, u128)]) -> String {
-    let amounts = Vec::from_iter(sums.iter().map(|(code, minor)| money(*minor, code)));
+    let amounts: Vec<_> = sums
+        .iter()
+        .map(|(code, minor)| money(*minor, code))
+        .collect();
     if amounts.is_empty() {
         "0".to_owned()
     } else {

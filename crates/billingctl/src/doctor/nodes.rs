@@ -202,7 +202,7 @@ fn version(survey: &Survey) -> Check {
     let each = |show: &dyn Fn(&v1::GetStatusResponse) -> String| {
         let nodes = nodes.iter();
         let said = nodes.map(|status| format!("node {} {}", status.node_id, show(status)));
-        Vec::from_iter(said).join(", ")
+        said.collect::<Vec<_>>().join(", ")
     };
     // A node of the first release returns 0.
     let releases: BTreeSet<_> = nodes.iter().map(|status| status.release.max(1)).collect();
@@ -226,7 +226,11 @@ fn version(survey: &Survey) -> Check {
             "use the billingctl of the nodes' version",
         );
     }
-    let formats = Vec::from_iter(formats.iter().map(u32::to_string)).join(", ");
+    let formats = formats
+        .iter()
+        .map(u32::to_string)
+        .collect::<Vec<_>>()
+        .join(", ");
     found.check("version", format!("{ours} on all nodes, format {formats}"))
 }
 

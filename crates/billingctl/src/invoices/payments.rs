@@ -115,7 +115,7 @@ mod tests {
         let good = read.good.iter();
         let good = good.map(|it| (it.line, it.invoice_id.as_str(), it.reference.as_str()));
         assert_eq!(
-            Vec::from_iter(good),
+            good.collect::<Vec<_>>(),
             [
                 (2, "inv-1", "transfer 1"),
                 (7, "inv-5", "Smith, Ltd"),

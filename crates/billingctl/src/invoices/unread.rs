@@ -112,7 +112,7 @@ impl Column {
     fn marks_credits(&self) -> bool {
         // Negative items are deducted already.
         let charged = self.groups.iter().filter(|it| it.sum_minor >= 0);
-        let mut values = BTreeSet::from_iter(charged.filter_map(|it| it.value.as_deref()));
+        let mut values: BTreeSet<_> = charged.filter_map(|it| it.value.as_deref()).collect();
         let has_empty = values.remove("");
         let count = |mark| values.iter().filter(|it| is_mark(mark, it)).count();
         let heading = folded(&self.heading);
@@ -146,7 +146,7 @@ impl Column {
         format!(
             "{} is {}",
             quoted(&self.heading),
-            Vec::from_iter(groups).join("; ")
+            groups.collect::<Vec<_>>().join("; ")
         )
     }
 }

@@ -148,7 +148,10 @@ impl<'a> Printer<'a> {
     /// Starts a list whose rows arrive one by one. `field` is its name in JSON.
     pub fn listing<'p, R: Row>(&'p mut self, field: &'static str) -> Listing<'p, 'a, R> {
         let header = R::CSV_HEADERS.iter().copied().map(csv::column_name);
-        let waiting = Vec::from_iter((self.format == Format::Csv).then(|| header.collect()));
+        let waiting: Vec<_> = (self.format == Format::Csv)
+            .then(|| header.collect())
+            .into_iter()
+            .collect();
         Listing {
             printer: self,
             field,

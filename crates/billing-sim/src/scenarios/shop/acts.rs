@@ -242,7 +242,7 @@ impl People {
                 .payments
                 .of(&id)
                 .filter(|it| wanted(it) && !self.for_both.contains(&it.id));
-            shop.random.pick(&Vec::from_iter(among.cloned()))
+            shop.random.pick(&among.cloned().collect::<Vec<_>>())
         };
         let is_untouched = |it: &Payment| it.has_succeeded() && !it.disputed && it.refunded == 0;
         let mut ask = None;
@@ -691,7 +691,10 @@ pub fn pay_in_form(shop: &mut Shop, debt: usize, method: &str) -> Option<Result<
         .forms
         .iter()
         .filter(|form| form.debt == debt);
-    let form = shop.random.pick(&Vec::from_iter(forms.cloned()))?.secret;
+    let form = shop
+        .random
+        .pick(&forms.cloned().collect::<Vec<_>>())?
+        .secret;
     let path = format!("/v1/payment_intents/{}/confirm", form.object);
     let body = format!(
         "client_secret={}&payment_method={method}",

@@ -271,7 +271,7 @@ pub async fn recover(
 
 /// What billingd says about each invoice. `None`: it does not know it.
 pub async fn read(client: Client, invoices: Vec<String>) -> Vec<Option<v1::InvoiceBalance>> {
-    let invoices = Vec::from_iter(invoices.iter().map(String::as_str));
+    let invoices: Vec<_> = invoices.iter().map(String::as_str).collect();
     until_done(client, async |client: Client| {
         client.get_balances(&invoices, false).await
     })

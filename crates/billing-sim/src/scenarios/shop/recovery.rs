@@ -59,14 +59,17 @@ pub fn restore_cluster(
             .of(id)
             .any(|it| it.ours && it.has_succeeded() && !it.disputed)
     };
-    let late = Vec::from_iter(requests.extract_if(.., |(id, request)| {
-        let is_of_transfer = match request {
-            Request::Record { kind, .. } => *kind == EntryKind::Transfer,
-            Request::Refunded { payment, .. } => shop.payments.find(payment).is_none(),
-            _ => false,
-        };
-        in_haste && is_collected(id) && is_of_transfer
-    }));
+    let late: Vec<_> = requests
+        .extract_if(.., |(id, request)| {
+            let is_of_transfer = match request {
+                Request::Record { kind, .. } => *kind == EntryKind::Transfer,
+                Request::Refunded { payment, .. } => shop.payments.find(payment).is_none(),
+                _ => false,
+            };
+            in_haste && is_collected(id) && is_of_transfer
+        })
+        .into_iter()
+        .collect();
     repeat(shop, requests)?;
     let allow = async |client: Client| client.allow_charges("recovered").await;
     let job = (shop.world).start_as_operator(move |client| until_done(client, allow))?;

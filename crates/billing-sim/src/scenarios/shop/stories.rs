@@ -316,7 +316,9 @@ fn take(shop: &mut Shop, people: &mut People, step: Step) -> Result<()> {
         }
         Stall(point) => {
             let workers = shop.world.workers.values();
-            let pauses = Vec::from_iter(workers.map(|worker| worker.machine.pauses.clone()));
+            let pauses: Vec<_> = workers
+                .map(|worker| worker.machine.pauses.clone())
+                .collect();
             (pauses.iter()).for_each(|it| it.stall_at(point, Duration::from_secs(1)));
             shop.wait_until("a worker stalls", |_| {
                 pauses.iter().any(|it| !it.is_set(point))

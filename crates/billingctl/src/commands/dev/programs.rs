@@ -60,7 +60,7 @@ impl Programs {
         }
         command
             .args(["--node-id", &id.to_string()])
-            .args(["--peers", &Vec::from_iter(peers).join(",")])
+            .args(["--peers", &peers.collect::<Vec<_>>().join(",")])
             .args(["--listen", &own.clients.to_string()])
             .args(["--raft-listen", &own.raft.to_string()])
             .args(["--http-listen", &own.web_ui.to_string()])

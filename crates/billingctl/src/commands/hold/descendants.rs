@@ -96,7 +96,11 @@ impl Descendants {
 
 fn own_children() -> Vec<Pid> {
     let children = children_by_parent().remove(&getpid().as_raw_pid());
-    Vec::from_iter(children.into_iter().flatten().map(|child| child.id))
+    children
+        .into_iter()
+        .flatten()
+        .map(|child| child.id)
+        .collect()
 }
 
 /// Leaves out a process that exits during the search, or that `/proc` hides.

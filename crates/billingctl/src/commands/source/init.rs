@@ -273,7 +273,7 @@ fn command(
         ("payers", one(&args.payers.as_ref().map(path)), ""),
         ("time-zone", one(&choices.time_zone), ""),
         ("table", one(&choices.table), ""),
-        ("columns", Vec::from_iter(columns).join(","), ""),
+        ("columns", columns.collect::<Vec<_>>().join(","), ""),
         ("amounts", unit.to_owned(), ""),
         ("currency", one(&choices.currency), ""),
         ("open", choices.open.join(","), ""),

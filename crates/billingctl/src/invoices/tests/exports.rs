@@ -38,7 +38,7 @@ fn each_export_gives_what_is_owed_or_a_question() {
     let mut file = String::new();
     let lines = include_str!("exports.txt").lines();
     for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        match Vec::from_iter(line.split('|').map(str::trim))[..] {
+        match line.split('|').map(str::trim).collect::<Vec<_>>()[..] {
             [row] => file.extend([row.strip_prefix("> ").expect(line), "\n"]),
             [flags, expected] => check_owed(std::mem::take(&mut file), flags, expected),
             [headings, rows, flags, expected] => {
