@@ -114,17 +114,18 @@ pub async fn run_burst(common: &Common, args: &BurstArgs) -> Result<Report> {
     let workers = try_join_all(workers).await?;
     let began = Instant::now();
     let first_failure = std::sync::Once::new();
-    let calls = (0..args.calls).zip(workers.iter().cycle());
-    let calls = calls.map(async |(call, (caller, _))| {
-        let mut repeats = 0;
-        while let Err(error) = caller.charge(Way::Api, "burst", call).await {
-            repeats += 1;
-            first_failure.call_once(|| eprintln!("after {:.1?}: {error:#}", began.elapsed()));
-            ensure!(repeats <= REPEATS_MAX, "call {call}: {error:#}");
-            tokio::time::sleep(INTERVAL).await;
-        }
-        anyhow::Ok((began.elapsed(), repeats))
-    });
+    let calls = (0..args.calls)
+        .zip(workers.iter().cycle())
+        .map(async |(call, (caller, _))| {
+            let mut repeats = 0;
+            while let Err(error) = caller.charge(Way::Api, "burst", call).await {
+                repeats += 1;
+                first_failure.call_once(|| eprintln!("after {:.1?}: {error:#}", began.elapsed()));
+                ensure!(repeats <= REPEATS_MAX, "call {call}: {error:#}");
+                tokio::time::sleep(INTERVAL).await;
+            }
+            anyhow::Ok((began.elapsed(), repeats))
+        });
     let (ends, repeats): (Vec<_>, Vec<u32>) = try_join_all(calls).await?.into_iter().unzip();
     let took = began.elapsed();
     let repeats = repeats.iter().sum::<u32>();
@@ -223,8 +224,12 @@ impl<'a> Caller<'a> {
     async fn charged_of_queue(&self) -> Result<usize> {
         let books = self.shop.direct.get("/_config/books").await?;
         ensure!(books["totals"]["charged_twice"] == 0, "{}", books["totals"]);
-        let invoices = books["invoices"].as_object().context("no books")?.keys();
-        Ok(invoices.filter(|id| id.starts_with("queued-")).count())
+        Ok(books["invoices"]
+            .as_object()
+            .context("no books")?
+            .keys()
+            .filter(|id| id.starts_with("queued-"))
+            .count())
     }
 }
 

@@ -149,8 +149,9 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     kinds.sort_by_key(|kind| *kind == Fault::Link);
     let mut figures = Vec::new();
     for kind in kinds {
-        let lan = (kind == Fault::Link).then(|| VirtualNetwork::create(NODES));
-        let lan = lan.transpose()?;
+        let lan = (kind == Fault::Link)
+            .then(|| VirtualNetwork::create(NODES))
+            .transpose()?;
         figures.push(measure(common, args, Subject::Billingd, kind, lan.as_ref()).await?);
         if args.python.is_some() && kind != Fault::Busy {
             figures.push(measure(common, args, Subject::Python, kind, lan.as_ref()).await?);

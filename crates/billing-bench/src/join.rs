@@ -215,8 +215,10 @@ async fn join(
 }
 
 fn votes(status: &v1::GetStatusResponse, node: u64) -> bool {
-    let mut members = status.members.iter();
-    members.any(|member| member.node_id == node && member.voter)
+    status
+        .members
+        .iter()
+        .any(|member| member.node_id == node && member.voter)
 }
 
 fn show(

@@ -81,8 +81,8 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     let head = [invoices::EARLY, args.paid + args.open];
     let [among_few, among_many] = head.map(|count| format!("ms among {}", number(count as f64)));
     let rows = small.iter().zip(&large).map(|(small, large)| {
-        let figures = [small.ms, large.ms, large.ms / small.ms];
-        let figures = figures.map(|figure| format!("{figure:.2}"));
+        let figures =
+            [small.ms, large.ms, large.ms / small.ms].map(|figure| format!("{figure:.2}"));
         std::iter::once(small.what.to_owned())
             .chain(figures)
             .collect()
@@ -148,6 +148,8 @@ async fn check_first_invoice_is_refused(cluster: &BenchCluster) -> Result<()> {
 }
 
 fn largest(cluster: &mut BenchCluster, bytes_of: fn(u32) -> Result<u64>) -> Result<u64> {
-    let mut pids = cluster.pids()?.into_iter();
-    pids.try_fold(0, |largest, pid| Ok(bytes_of(pid)?.max(largest)))
+    cluster
+        .pids()?
+        .into_iter()
+        .try_fold(0, |largest, pid| Ok(bytes_of(pid)?.max(largest)))
 }

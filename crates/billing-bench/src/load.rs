@@ -254,8 +254,9 @@ pub fn spawn_thread<F: Future<Output = Result<()>>>(
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build();
-            let result = runtime.map_err(anyhow::Error::from);
-            let result = result.and_then(|runtime| runtime.block_on(work()));
+            let result = runtime
+                .map_err(anyhow::Error::from)
+                .and_then(|runtime| runtime.block_on(work()));
             // The receiver is gone when the measurement has failed already.
             let _ = ends.send(result);
         })?;

@@ -62,9 +62,13 @@ pub async fn measure(client: &Client, paid: u64) -> Result<Vec<LookUp>> {
 /// Fails unless the report counts `paid` invoices as collected.
 pub async fn check_report(client: &Client, paid: u64) -> Result<()> {
     let report = client.report(10, false).await?;
-    let totals = report.currencies.iter().flat_map(|it| &it.totals);
-    let collected = totals.filter(|total| total.group() == v1::ReportGroup::Collected);
-    let count: u64 = collected.map(|total| total.count).sum();
+    let count: u64 = report
+        .currencies
+        .iter()
+        .flat_map(|it| &it.totals)
+        .filter(|total| total.group() == v1::ReportGroup::Collected)
+        .map(|total| total.count)
+        .sum();
     ensure!(count == paid, "{paid} invoices are paid: {report:?}");
     Ok(())
 }

@@ -47,8 +47,10 @@ pub fn cores() -> Result<usize> {
 /// The load averages over 1, 5 and 15 minutes.
 pub fn load_averages() -> Result<Vec<f64>> {
     let text = read("/proc/loadavg")?;
-    let words = text.split_whitespace().take(3);
-    words.map(|word| Ok(word.parse()?)).collect()
+    text.split_whitespace()
+        .take(3)
+        .map(|word| Ok(word.parse()?))
+        .collect()
 }
 
 /// Formats the result of [`load_averages`] as `/proc/loadavg` does.

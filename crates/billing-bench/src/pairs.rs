@@ -162,9 +162,13 @@ pub async fn run(common: &Common, args: &Args, peers: &[Peer]) -> Result<Report>
 }
 
 fn cells(args: &Args, peers: &[Peer]) -> Vec<Cell> {
-    let ways = args.ways.iter().copied().map(Subject::Billingd);
-    let subjects = ways.chain(peers.iter().copied().map(Subject::Peer));
-    let subjects = subjects.filter(|who| !args.shared || who.can_wait());
+    let subjects = args
+        .ways
+        .iter()
+        .copied()
+        .map(Subject::Billingd)
+        .chain(peers.iter().copied().map(Subject::Peer))
+        .filter(|who| !args.shared || who.can_wait());
     let mut cells = Vec::new();
     for &callers in &args.callers {
         for who in subjects.clone() {

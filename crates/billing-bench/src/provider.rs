@@ -108,8 +108,8 @@ impl Shop {
     /// `flags`: further flags of the sandbox.
     pub async fn open(folder: &Path, flags: &[&str]) -> Result<Shop> {
         let key = rcgen::KeyPair::generate()?;
-        let certificate = rcgen::CertificateParams::new(["localhost".to_owned()])?;
-        let certificate = certificate.self_signed(&key)?;
+        let params = rcgen::CertificateParams::new(["localhost".to_owned()])?;
+        let certificate = params.self_signed(&key)?;
         let cert_file = folder.join("cert.pem");
         let key_file = folder.join("key.pem");
         fs::write(&cert_file, certificate.pem())?;
@@ -219,8 +219,8 @@ pub fn charged(line: &str) -> Option<(Duration, Duration)> {
     let (date, clock) = line.split_once('T')?;
     let (_, day) = date.rsplit_once('-')?;
     let (clock, _) = clock.split_once('Z')?;
-    let parts = std::iter::once(day).chain(clock.split(':'));
-    let seconds = parts
+    let seconds = std::iter::once(day)
+        .chain(clock.split(':'))
         .zip([86_400.0, 3_600.0, 60.0, 1.0])
         .try_fold(0.0, |sum, (part, each)| {
             Some(sum + part.parse::<f64>().ok()? * each)

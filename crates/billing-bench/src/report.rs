@@ -22,8 +22,8 @@ impl Report {
             .iter()
             .enumerate()
             .map(|(column, title)| {
-                let cells = rows.iter().filter_map(|row| row.get(column));
-                cells
+                rows.iter()
+                    .filter_map(|row| row.get(column))
                     .map(|cell| cell.chars().count())
                     .fold(title.len(), usize::max)
             })

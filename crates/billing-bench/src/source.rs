@@ -131,8 +131,9 @@ async fn from_file(common: &Common, args: &Args) -> Result<Figures> {
 }
 
 async fn from_table(common: &Common, args: &Args, rows: u32) -> Result<Figures> {
-    let postgres = Postgres::start_with_defaults().await?;
-    let postgres = postgres.context("PostgreSQL is not installed")?;
+    let postgres = Postgres::start_with_defaults()
+        .await?
+        .context("PostgreSQL is not installed")?;
     postgres.psql(&TABLES.replace("{rows}", &rows.to_string()))?;
     let cluster = BenchCluster::start(common).await?;
     let shop = Shop::open(cluster.folder(), &SANDBOX_FLAGS).await?;
@@ -226,8 +227,8 @@ async fn count_charges(
 
 /// The longest time from a charge's end to its `on_paid`. Fails if a charge is not booked.
 fn slowest_booking_s(log: &str, postgres: &Postgres) -> Result<f64> {
-    let booked = postgres.psql(BOOKED_AT)?;
-    let mut booked: BTreeMap<_, _> = booked
+    let listing = postgres.psql(BOOKED_AT)?;
+    let mut booked: BTreeMap<_, _> = listing
         .lines()
         .filter_map(|row| row.split_once('|'))
         .collect();

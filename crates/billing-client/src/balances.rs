@@ -262,8 +262,11 @@ impl Client {
             response.invoices.iter_mut().for_each(derive_owner);
             let mut found = BTreeMap::new();
             for shown in &response.invoices {
-                let invoice = shown.invoice.as_ref().and_then(|it| it.invoice.as_ref());
-                let invoice = invoice.ok_or_else(|| missing("invoice").of_read())?;
+                let invoice = shown
+                    .invoice
+                    .as_ref()
+                    .and_then(|it| it.invoice.as_ref())
+                    .ok_or_else(|| missing("invoice").of_read())?;
                 found.insert(invoice.invoice_id.as_str(), shown);
             }
             all.extend(ids.iter().map(|id| found.get(id).copied().cloned()));

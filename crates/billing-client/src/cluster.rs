@@ -53,8 +53,10 @@ impl Client {
     /// The cluster as the node at `address` (`host:port`) sees it. Asks once, for one attempt's
     /// time. Fails if the address is no endpoint, and its node knows that it is of another cluster.
     pub async fn status_of(&self, address: &str) -> Result<v1::GetStatusResponse, Failure> {
-        let status = self.call_target(address, self.inner.attempt, v1::GetStatusRequest {});
-        let (status, target) = status.await.map_err(Failure::of_read)?;
+        let (status, target) = self
+            .call_target(address, self.inner.attempt, v1::GetStatusRequest {})
+            .await
+            .map_err(Failure::of_read)?;
         // A node that follows a leader knows its own cluster's nodes.
         if target == Target::UncheckedMember
             && status.leader_id != 0

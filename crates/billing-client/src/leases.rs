@@ -132,8 +132,8 @@ impl Client {
     ) -> Result<Vec<Result<bool, Failure>>, Failure> {
         let count = items.len();
         let response = self.send(v1::ReleaseLeasesRequest { items }).await?;
-        let results = item_results!(response.items, release_leases_response, Released);
-        let results = results.map(|result| Ok(result?.was_current));
+        let results = item_results!(response.items, release_leases_response, Released)
+            .map(|result| Ok(result?.was_current));
         one_for_each(count, results.collect())
     }
 
@@ -145,8 +145,8 @@ impl Client {
     ) -> Result<Vec<Result<v1::Lease, Failure>>, Failure> {
         let count = items.len();
         let response = self.send(v1::RenewLeasesRequest { items }).await?;
-        let results = item_results!(response.items, renew_leases_response, Renewed);
-        let results = results.map(|result| result?.lease.ok_or_else(|| missing("lease")));
+        let results = item_results!(response.items, renew_leases_response, Renewed)
+            .map(|result| result?.lease.ok_or_else(|| missing("lease")));
         one_for_each(count, results.collect())
     }
 

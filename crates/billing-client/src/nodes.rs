@@ -129,15 +129,18 @@ struct Connection {
 
 impl Connection {
     fn pipelined(&mut self) -> Arc<Node> {
-        let open = self.pipelined.take().filter(|node| node.has_open_pipe());
-        let node = open.unwrap_or_else(|| {
-            Arc::new(Node {
-                address: self.plain.address.clone(),
-                channel: self.plain.channel.clone(),
-                pipe: Some(Pipe::open(self.plain.channel.clone())),
-                generation: self.plain.generation,
-            })
-        });
+        let node = self
+            .pipelined
+            .take()
+            .filter(|node| node.has_open_pipe())
+            .unwrap_or_else(|| {
+                Arc::new(Node {
+                    address: self.plain.address.clone(),
+                    channel: self.plain.channel.clone(),
+                    pipe: Some(Pipe::open(self.plain.channel.clone())),
+                    generation: self.plain.generation,
+                })
+            });
         self.pipelined = Some(node.clone());
         node
     }

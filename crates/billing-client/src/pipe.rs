@@ -325,8 +325,10 @@ impl Shared {
             state.end = Some(end.clone());
             state.cancelled.clear();
             state.unanswered = 0;
-            let unsent = std::mem::take(&mut state.urgent).into_iter();
-            let unsent: Vec<_> = unsent.chain(std::mem::take(&mut state.others)).collect();
+            let unsent: Vec<_> = std::mem::take(&mut state.urgent)
+                .into_iter()
+                .chain(std::mem::take(&mut state.others))
+                .collect();
             (std::mem::take(&mut state.sent), unsent)
         });
         for sent in sent.into_values() {

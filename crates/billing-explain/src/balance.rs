@@ -94,9 +94,12 @@ impl InvoiceState {
 
     /// The invoice's currency, or else that of its first entry. May be empty.
     pub fn currency(&self) -> &str {
-        let own = self.invoice.iter().map(|bill| &bill.currency);
-        let mut all = own.chain(self.entries().iter().map(|entry| &entry.currency));
-        all.find(|code| !code.is_empty()).map_or("", |code| code)
+        self.invoice
+            .iter()
+            .map(|bill| &bill.currency)
+            .chain(self.entries().iter().map(|entry| &entry.currency))
+            .find(|code| !code.is_empty())
+            .map_or("", |code| code)
     }
 
     /// Minor units of the invoice's currency as `362.63 EUR`. Empty for zero.
@@ -172,21 +175,25 @@ impl InvoiceState {
 
     /// The payments and transfers that count, the oldest first.
     pub fn receipts(&self) -> impl DoubleEndedIterator<Item = &v1::Entry> {
-        let entries = self.entries().iter();
-        entries.filter(|entry| is_receipt(entry) && !entry.struck)
+        self.entries()
+            .iter()
+            .filter(|entry| is_receipt(entry) && !entry.struck)
     }
 
     /// When the newest payment or transfer was made. None: there is none, or an earlier release
     /// recorded it.
     pub fn payment_date(&self) -> Option<Timestamp> {
-        let dates = self.receipts().filter_map(|entry| entry.at);
-        dates.max_by_key(|at| (at.seconds, at.nanos))
+        self.receipts()
+            .filter_map(|entry| entry.at)
+            .max_by_key(|at| (at.seconds, at.nanos))
     }
 
     /// The part of a payment that no refund, dispute or split has taken.
     pub fn kept_minor(&self, payment: &v1::Entry) -> i64 {
-        let entries = self.entries().iter();
-        let back = entries.filter(|entry| !entry.struck && entry.payment_id == payment.entry_id);
+        let back = self
+            .entries()
+            .iter()
+            .filter(|entry| !entry.struck && entry.payment_id == payment.entry_id);
         let own = payment.amount_minor.saturating_sub(payment.moved_minor);
         back.fold(own, |kept, entry| kept.saturating_sub(entry.amount_minor))
     }
@@ -228,8 +235,9 @@ impl InvoiceState {
     /// invoice id. If our payment of 80 were struck, a worker would take 80 again.
     pub fn last_typed_entry(&self) -> Option<&v1::Entry> {
         let is_typed = |kind| matches!(kind, EntryKind::Transfer | EntryKind::CreditNote);
-        let mut entries = self.entries().iter();
-        entries.rfind(|it| is_typed(it.kind()) && !it.struck)
+        self.entries()
+            .iter()
+            .rfind(|it| is_typed(it.kind()) && !it.struck)
     }
 
     /// The attempts to charge. The ledger also gives a number to each payment from outside.
@@ -273,8 +281,10 @@ impl InvoiceState {
     fn step_of_older_node(&self) -> v1::NextStep {
         use NextStepKind::{CheckDispute, ConfirmOrStrike, ListPayment, Refund, ResolveAttempt};
         let is_foreign = |entry: &&v1::Entry| entry.currency != self.currency();
-        let mut entries = self.entries().iter();
-        let unclear = entries.find(|it| !it.struck && (it.doubtful || is_foreign(it)));
+        let unclear = self
+            .entries()
+            .iter()
+            .find(|it| !it.struck && (it.doubtful || is_foreign(it)));
         let to_refund = self.sum(|it| it.to_refund_minor);
         let (kind, entry_id) = match (unclear, payments(self)) {
             _ if self.open_attempt.is_some() => (ResolveAttempt, ""),
@@ -339,6 +349,9 @@ pub fn entry_remarks(entry: &v1::Entry) -> Vec<String> {
         (entry.doubtful, "in doubt"),
         (entry.struck, "does not count"),
     ];
-    let remarks = remarks.into_iter().filter(|(holds, _)| *holds);
-    remarks.map(|(_, remark)| remark.to_owned()).collect()
+    remarks
+        .into_iter()
+        .filter(|(holds, _)| *holds)
+        .map(|(_, remark)| remark.to_owned())
+        .collect()
 }

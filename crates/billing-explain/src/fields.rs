@@ -98,8 +98,9 @@ fn owner(state: &InvoiceState) -> Option<String> {
 
 /// `API, revision 2`
 fn owner_line(state: &InvoiceState) -> String {
-    let line = owner(state).map(|owner| format!("{owner}, revision {}", state.revision));
-    line.unwrap_or_default()
+    owner(state)
+        .map(|owner| format!("{owner}, revision {}", state.revision))
+        .unwrap_or_default()
 }
 
 /// A sum of a balance: its name for programs, its label for people, and its value.
@@ -359,8 +360,10 @@ pub fn sums(state: &InvoiceState) -> Vec<(&'static str, String)> {
         "open" => minor != amount || !is_untouched,
         _ => true,
     };
-    let all = [("amount", amount)].into_iter().chain(all_sums(state));
-    all.filter(|sum| sum.1 > 0 && says_more(sum))
+    [("amount", amount)]
+        .into_iter()
+        .chain(all_sums(state))
+        .filter(|sum| sum.1 > 0 && says_more(sum))
         .map(|(label, minor)| (label, state.money(minor)))
         .collect()
 }
@@ -383,8 +386,9 @@ pub fn balance_cells(
         let open = (name == "due_minor").then(|| state.open_minor());
         (name, balance.map(sum).or(open).map(|sum| sum.to_string()))
     });
-    let entries = state.entries().iter();
-    let entries: Vec<_> = entries
+    let entries: Vec<_> = state
+        .entries()
+        .iter()
         .map(|it| {
             format!(
                 "{} {}",
@@ -397,8 +401,9 @@ pub fn balance_cells(
         ("payment_date", payment_date.as_ref().map(time)),
         ("entries", Some(entries.join(" | "))),
     ];
-    let cells = sums.into_iter().chain(more);
-    cells.map(|(name, cell)| (name, cell.unwrap_or_default()))
+    sums.into_iter()
+        .chain(more)
+        .map(|(name, cell)| (name, cell.unwrap_or_default()))
 }
 
 /// `re_1, 10.00 EUR, 2026-12-01 10:00 CET, of pi_1`

@@ -354,8 +354,9 @@ fn balance_sentences(state: &InvoiceState) -> Vec<String> {
         ("The open amount is", open),
         ("No entry covers", balance.gap_minor),
     ];
-    let parts = parts.into_iter().filter(|(_, minor)| *minor > 0);
     parts
+        .into_iter()
+        .filter(|(_, minor)| *minor > 0)
         .map(|(words, minor)| format!("{words} {}.", state.money(minor)))
         .collect()
 }

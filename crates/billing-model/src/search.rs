@@ -120,8 +120,8 @@ fn describe_path<M: Described<Action: Copy>>(
     path: Path<M::State, M::Action>,
 ) -> Vec<String> {
     let path = path.into_vec();
-    let steps = path.iter().zip(path.iter().skip(1));
-    steps
+    path.iter()
+        .zip(path.iter().skip(1))
         .filter_map(|((before, step), (after, _))| {
             step.map(|step| model.describe(before, step, after))
         })

@@ -284,8 +284,9 @@ impl State {
     /// Numbers the objects in the order in which ledger, backup and create keys mention them.
     fn rename_objects(&mut self) {
         let backup = self.backup.map_or(NONE, |backup| backup.object);
-        let named = [self.ledger.object, backup].into_iter().chain(self.creates);
-        let all = named
+        let all = [self.ledger.object, backup]
+            .into_iter()
+            .chain(self.creates)
             .chain(0..OBJECTS as u8)
             .filter(|object| *object != NONE);
         let mut names = [NONE; OBJECTS];

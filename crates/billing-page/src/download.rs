@@ -44,8 +44,9 @@ pub async fn invoices(visit: &Visit<'_>) -> Result<Response, Status> {
 }
 
 fn lines(invoices: Vec<InvoiceState>, now_ms: u64) -> std::io::Result<Vec<u8>> {
-    let rows = invoices.into_iter();
-    let rows = rows.map(|state| InvoiceRow::new(state, now_ms).sheet());
+    let rows = invoices
+        .into_iter()
+        .map(|state| InvoiceRow::new(state, now_ms).sheet());
     let mut text = Vec::new();
     csv::write(&mut text, &rows.collect::<Vec<_>>())?;
     Ok(text)

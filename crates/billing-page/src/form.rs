@@ -190,8 +190,8 @@ impl Form {
                 currency: picked.map(|it| it.currency.clone()).unwrap_or_default(),
             })),
             Action::Counted => {
-                let row = row_counting(found, &self.entry);
-                let row = row.map_err(|_| invalid("Only the table can answer for this payment"))?;
+                let row = row_counting(found, &self.entry)
+                    .map_err(|_| invalid("Only the table can answer for this payment"))?;
                 let mut request = v1::ReportRowsRequest::default();
                 request.source = state.source.clone();
                 request.rows = vec![row];
@@ -227,8 +227,10 @@ impl Form {
         now: &Zoned,
     ) -> Result<Change, ActionError> {
         // An entry of today gets the present time. Midnight would put it before today's charges.
-        let date = Some(&self.date).filter(|it| !it.is_empty() && **it != now.date().to_string());
-        let date = date.map(|text| text.parse()).transpose();
+        let date = Some(&self.date)
+            .filter(|it| !it.is_empty() && **it != now.date().to_string())
+            .map(|text| text.parse())
+            .transpose();
         let entry = TypedEntry {
             kind,
             reference: &self.reference,

@@ -38,8 +38,9 @@ pub fn check(
     method: &Method,
     headers: &HeaderMap,
 ) -> Result<Authority, &'static str> {
-    let host = header(headers, "host").and_then(|host| host.parse().ok());
-    let host: Authority = host.ok_or("The request has no valid Host header.")?;
+    let host: Authority = header(headers, "host")
+        .and_then(|host| host.parse().ok())
+        .ok_or("The request has no valid Host header.")?;
     // Another site can point its own name at this node (DNS rebinding). With TLS, the browser
     // refuses the node's certificate for that name.
     if !options.tls && !is_own_name(options, host.host()) {
@@ -65,8 +66,10 @@ pub fn check(
 }
 
 fn is_own_name(options: &Options, name: &str) -> bool {
-    let addresses = options.addresses.iter();
-    let hosts = addresses.filter_map(|address| Some(address.rsplit_once(':')?.0));
+    let hosts = options
+        .addresses
+        .iter()
+        .filter_map(|address| Some(address.rsplit_once(':')?.0));
     name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
         || hosts
             .chain(["localhost"])

@@ -28,11 +28,15 @@ pub type Preview = Vec<(InvoiceState, InvoiceState)>;
 pub fn new_entry(preview: &Preview) -> Option<&v1::Entry> {
     preview.iter().find_map(|(before, after)| {
         let counted_before = |id: &str| {
-            let mut known = before.entries().iter();
-            known.any(|it| it.entry_id == id && !it.struck)
+            before
+                .entries()
+                .iter()
+                .any(|it| it.entry_id == id && !it.struck)
         };
-        let mut entries = after.entries().iter();
-        entries.find(|it| !it.struck && !counted_before(&it.entry_id))
+        after
+            .entries()
+            .iter()
+            .find(|it| !it.struck && !counted_before(&it.entry_id))
     })
 }
 
@@ -40,9 +44,11 @@ pub fn new_entry(preview: &Preview) -> Option<&v1::Entry> {
 /// stayed open.
 fn is_as_previewed(now: &InvoiceState, previewed: &InvoiceState) -> bool {
     let money = |state: &InvoiceState| {
-        let entries = state.entries().iter();
-        let entries = entries.filter(|it| !(it.own && previewed.open_minor() > 0));
-        let entries = entries.map(|it| (it.entry_id.clone(), it.amount_minor, it.struck));
+        let entries = state
+            .entries()
+            .iter()
+            .filter(|it| !(it.own && previewed.open_minor() > 0))
+            .map(|it| (it.entry_id.clone(), it.amount_minor, it.struck));
         (state.sum(|it| it.owed_minor), entries.collect::<Vec<_>>())
     };
     money(now) == money(previewed)
@@ -65,8 +71,8 @@ pub fn form_version(
 ) -> String {
     let figures = |state: &InvoiceState| (state.status, all_sums(state));
     let shown = preview.map(|invoices| {
-        let pairs = invoices.iter();
-        pairs
+        invoices
+            .iter()
             .map(|(before, after)| (figures(before), figures(after)))
             .collect::<Vec<_>>()
     });
@@ -99,8 +105,12 @@ pub async fn preview(
         }
         response => response?,
     };
-    let pairs = response.before.into_iter().zip(response.after);
-    let preview: Preview = pairs.map(|(old, new)| (old.into(), new.into())).collect();
+    let preview: Preview = response
+        .before
+        .into_iter()
+        .zip(response.after)
+        .map(|(old, new)| (old.into(), new.into()))
+        .collect();
     // A retry may change only the time of the next attempt.
     let is_retry = matches!(action, Action::Retry | Action::RetryWithDefault);
     let is_same = |(old, new): &(_, _)| invoice_version(old) == invoice_version(new);
@@ -149,8 +159,11 @@ async fn change_invoice(
     }
     // The second request of a double click waits here, and then finds the invoice changed.
     let lock = visit.site.action_lock.clone().lock_owned().await;
-    let found = visit.api.balance(visit.query.get("id"), false).await;
-    let found = found.map_err(read_failed)?;
+    let found = visit
+        .api
+        .balance(visit.query.get("id"), false)
+        .await
+        .map_err(read_failed)?;
     let state = InvoiceState::from(found.clone());
     if is_stale(&state, fields) || !action.fits(&state) {
         return Err(ActionError::Stale);
@@ -173,8 +186,10 @@ async fn change_invoice(
         let _lock = lock;
         within(&*clock, ACTION_TIME_MAX, api.send(change)).await
     });
-    let sent = task.await.ok().flatten();
-    sent.unwrap_or_else(|| Err(no_answer()))?;
+    task.await
+        .ok()
+        .flatten()
+        .unwrap_or_else(|| Err(no_answer()))?;
     // The lock does not stop another node's form, billingctl or a webhook. Of two changes in the
     // same instant, the later one sees both here.
     for (_, previewed) in &preview {
@@ -203,8 +218,12 @@ async fn other_invoice_paid_by(
         return Ok(None);
     }
     loop {
-        let page = visit.api.invoices().find_invoices(request.clone()).await?;
-        let page = page.into_inner();
+        let page = visit
+            .api
+            .invoices()
+            .find_invoices(request.clone())
+            .await?
+            .into_inner();
         if let Some(other) = page.invoices.iter().map(id).find(|id| id != own_id) {
             let why = format!("The reference {reference} is the payment of invoice {other}.");
             return Ok(Some(why));

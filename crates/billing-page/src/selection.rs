@@ -159,8 +159,11 @@ impl Selection {
         let mut size = PAGE_MAX;
         for _ in 0..SCAN_CALLS_MAX {
             let (invoices, next) = self.list(api, size as u32, &token, stale_ok).await?;
-            let matching = invoices.into_iter().enumerate();
-            let matching: Vec<_> = matching.filter(|(_, state)| self.matches(state)).collect();
+            let matching: Vec<_> = invoices
+                .into_iter()
+                .enumerate()
+                .filter(|(_, state)| self.matches(state))
+                .collect();
             if let Some((first_beyond, _)) = matching.get(page_size as usize - found.len()) {
                 // Only the node makes tokens. A shorter list ends where this page must.
                 size = *first_beyond;

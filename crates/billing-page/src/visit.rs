@@ -86,8 +86,9 @@ pub fn invoice_url(id: &str) -> String {
 
 pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     // Another program on this host may have set a cookie that is not ASCII.
-    let lines = headers.get_all(COOKIE).iter();
-    lines
+    headers
+        .get_all(COOKIE)
+        .iter()
         .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'))
         .filter_map(|pair| str::from_utf8(pair).ok())
         .find_map(|pair| pair.trim().strip_prefix(name)?.strip_prefix('='))

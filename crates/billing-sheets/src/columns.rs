@@ -173,11 +173,12 @@ impl FromStr for Mapping {
 
 impl fmt::Display for Mapping {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let pairs = self
+        let text = self
             .0
             .iter()
-            .map(|(key, heading)| format!("{key}={heading}"));
-        let text = pairs.collect::<Vec<_>>().join(",");
+            .map(|(key, heading)| format!("{key}={heading}"))
+            .collect::<Vec<_>>()
+            .join(",");
         write!(f, "'{}'", text.replace('\'', r"'\''"))
     }
 }

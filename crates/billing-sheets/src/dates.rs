@@ -122,12 +122,11 @@ pub fn date(text: &str, order: Option<DateOrder>) -> Option<Result<Date, String>
     }
     let readings = Readings::of(text).map(|all| (all.day_first, all.month_first, all.year_first));
     match (readings.unwrap_or_default(), order) {
-        ((None, None, _), _) => {
-            let mut dates = CLEAR_FORMATS
-                .iter()
-                .filter_map(|format| Date::strptime(format, text).ok());
-            dates.find(|date| date.year() >= 1000).map(Ok)
-        }
+        ((None, None, _), _) => CLEAR_FORMATS
+            .iter()
+            .filter_map(|format| Date::strptime(format, text).ok())
+            .find(|date| date.year() >= 1000)
+            .map(Ok),
         ((Some(date), ..), Some(DateOrder::DayFirst))
         | ((_, Some(date), _), Some(DateOrder::MonthFirst))
         | ((Some(date), None, None) | (None, Some(date), None), None) => Some(Ok(date)),

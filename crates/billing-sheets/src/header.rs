@@ -36,8 +36,10 @@ impl Header {
 
     /// The headings that no column uses, each with its index in [`Row::all`](crate::Row::all).
     pub fn unused(&self) -> impl Iterator<Item = (usize, &String)> {
-        let headings = self.headings.iter().enumerate();
-        headings.filter(|(place, _)| !self.places.contains(&Some(*place)))
+        self.headings
+            .iter()
+            .enumerate()
+            .filter(|(place, _)| !self.places.contains(&Some(*place)))
     }
 
     /// Whether a heading belongs to a column that the user has switched off.
@@ -66,8 +68,10 @@ impl Header {
         let Some(first) = records.skip_blanks(',')? else {
             return Err(Unreadable::Refused("the file is empty".to_owned()));
         };
-        let text = records.peek_line(0)?.map(|line| line.text.as_str());
-        let declared = text.and_then(declared_separator);
+        let declared = records
+            .peek_line(0)?
+            .map(|line| line.text.as_str())
+            .and_then(declared_separator);
         let mut best: Option<Candidate> = None;
         for offset in usize::from(declared.is_some())..TOP_LINES_MAX {
             for separator in declared.into_iter().chain(SEPARATORS) {
@@ -123,29 +127,33 @@ impl Candidate {
         let names: Vec<_> = headings.iter().map(|heading| folded(heading)).collect();
         let places = || (0..names.len()).filter(|place| !names[*place].is_empty());
         let chosen = |column| options.columns.heading(column);
-        let wanted = columns
+        let wanted: Vec<_> = columns
             .iter()
-            .map(|column| folded(chosen(column).unwrap_or(column.name)));
-        let wanted: Vec<_> = wanted.collect();
+            .map(|column| folded(chosen(column).unwrap_or(column.name)))
+            .collect();
         let named = |name: &String| places().filter(|place| names[*place] == *name).collect();
         let exact: Vec<Vec<usize>> = wanted.iter().map(named).collect();
-        let similar = columns.iter().zip(&exact).map(|(column, exact)| {
-            let is_open = exact.is_empty() && chosen(column).is_none();
-            let unused = places().filter(|place| is_open && !wanted.contains(&names[*place]));
-            let similar: Vec<_> = unused
-                .clone()
-                .filter(|place| column.resembles(&names[*place]))
-                .collect();
-            let mut preferred = column.preferred.split_whitespace();
-            let best =
-                preferred.find_map(|name| unused.clone().find(|place| names[*place] == name));
-            match (&similar[..], best) {
-                ([place], _) if headings[*place] == column.key => similar,
-                (_, Some(best)) => vec![best],
-                (_, None) => similar,
-            }
-        });
-        let similar = similar.collect();
+        let similar = columns
+            .iter()
+            .zip(&exact)
+            .map(|(column, exact)| {
+                let is_open = exact.is_empty() && chosen(column).is_none();
+                let unused = places().filter(|place| is_open && !wanted.contains(&names[*place]));
+                let similar: Vec<_> = unused
+                    .clone()
+                    .filter(|place| column.resembles(&names[*place]))
+                    .collect();
+                let best = column
+                    .preferred
+                    .split_whitespace()
+                    .find_map(|name| unused.clone().find(|place| names[*place] == name));
+                match (&similar[..], best) {
+                    ([place], _) if headings[*place] == column.key => similar,
+                    (_, Some(best)) => vec![best],
+                    (_, None) => similar,
+                }
+            })
+            .collect();
         Candidate {
             line,
             separator,
@@ -171,8 +179,10 @@ impl Candidate {
     }
 
     fn is_certain(&self, columns: &[Column]) -> bool {
-        let mut columns = columns.iter().zip(&self.exact);
-        columns.all(|(column, exact)| !column.needs_heading || !exact.is_empty())
+        columns
+            .iter()
+            .zip(&self.exact)
+            .all(|(column, exact)| !column.needs_heading || !exact.is_empty())
     }
 
     fn into_header(self, columns: &[Column], options: &Options) -> Result<Header, String> {

@@ -142,8 +142,9 @@ impl<R: Read, const N: usize> Table<R, N> {
     /// The cells that may be the id. Each surplus separator may have moved it to the right.
     fn possible_ids(&self, cells: &[impl AsRef<str>]) -> Vec<String> {
         let surplus = cells.len().saturating_sub(self.header.headings.len());
-        let from_id = cells.iter().skip(self.header.places[0].unwrap_or(0));
-        from_id
+        cells
+            .iter()
+            .skip(self.header.places[0].unwrap_or(0))
             .take(surplus + 1)
             .map(|cell| self.value(cell.as_ref()))
             .collect()
@@ -151,12 +152,14 @@ impl<R: Read, const N: usize> Table<R, N> {
 
     /// Like `possible_ids`, for lines whose quotes are wrong.
     fn possible_ids_in_text(&self, text: &str) -> Vec<String> {
-        let ids = text.lines().flat_map(|line| {
-            let cells = line.split(self.header.separator);
-            let cells = cells.map(|cell| cell.trim_matches([' ', '"', '=']));
-            self.possible_ids(&cells.collect::<Vec<_>>())
-        });
-        ids.collect()
+        text.lines()
+            .flat_map(|line| {
+                let cells = line
+                    .split(self.header.separator)
+                    .map(|cell| cell.trim_matches([' ', '"', '=']));
+                self.possible_ids(&cells.collect::<Vec<_>>())
+            })
+            .collect()
     }
 
     fn value(&self, cell: &str) -> String {
@@ -269,8 +272,9 @@ impl<R: Read, const N: usize> Table<R, N> {
             .find(|cell| !cell.is_empty())
             .map_or("", String::as_str);
         let filled = cells.iter().filter(|cell| !cell.is_empty()).count();
-        let missing = (0..N).filter(|nth| self.columns[*nth].needs_value && cells[*nth].is_empty());
-        let missing = missing.count();
+        let missing = (0..N)
+            .filter(|nth| self.columns[*nth].needs_value && cells[*nth].is_empty())
+            .count();
         let is_complete = missing == 0 && filled >= N.min(2);
         let kind = if line < self.header.line {
             // Sorting a sheet can move its header below rows of data.

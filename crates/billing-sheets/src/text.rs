@@ -29,8 +29,10 @@ pub fn quoted(value: &str) -> String {
 
 /// Removes letter case, accents, spaces and punctuation: `Fällig am:` becomes `falligam`.
 pub fn folded(text: &str) -> String {
-    let kept = text.nfkd().filter(|c| c.is_alphanumeric() || *c == '#');
-    kept.flat_map(char::to_lowercase).collect()
+    text.nfkd()
+        .filter(|c| c.is_alphanumeric() || *c == '#')
+        .flat_map(char::to_lowercase)
+        .collect()
 }
 
 /// Whether a cell is the label of a total: `TOTAL`, `Summe EUR:`, `Total for Acme`.

@@ -113,11 +113,12 @@ fn check_styles(part: impl Read) -> Result<(), Refusal> {
 
 /// The sheet that the user named, or the only visible one with a value.
 fn choose_sheet(workbook: &mut Workbook, options: &Options) -> Result<String, Refusal> {
-    let sheets = workbook.sheets_metadata().iter();
-    let visible = sheets.filter(|sheet| {
-        sheet.typ == SheetType::WorkSheet && sheet.visible == SheetVisible::Visible
-    });
-    let names: Vec<_> = visible.map(|sheet| sheet.name.clone()).collect();
+    let names: Vec<_> = workbook
+        .sheets_metadata()
+        .iter()
+        .filter(|sheet| sheet.typ == SheetType::WorkSheet && sheet.visible == SheetVisible::Visible)
+        .map(|sheet| sheet.name.clone())
+        .collect();
     let mut candidates = Vec::new();
     for name in &names {
         let is_candidate = match &options.sheet {

@@ -279,12 +279,12 @@ impl Faults {
                 let worker = world.workers[&number?].clone();
                 // Mostly longer than the session; sometimes longer than the provider remembers the
                 // key.
-                let lasts = match world.random.below(6) {
+                let drawn = match world.random.below(6) {
                     0 => profile::KEY_RETENTION + world.random.between_ms(0, 20_000),
                     1 => profile::VALID_FOR + world.random.between_ms(0, 5_000),
                     _ => world.random.between_ms(500, 8_000),
                 };
-                let lasts = lasts.min(most_before_a_send(world, place == "checked"));
+                let lasts = drawn.min(most_before_a_send(world, place == "checked"));
                 worker.machine.pauses.stall_at(place, lasts);
             }
             Kind::NodeKilled => {
@@ -292,8 +292,11 @@ impl Faults {
                 return Some(self.kill(world, node));
             }
             Kind::PowerLoss => {
-                let mut running = running.into_iter();
-                return Some(running.try_for_each(|node| self.kill(world, node)));
+                return Some(
+                    running
+                        .into_iter()
+                        .try_for_each(|node| self.kill(world, node)),
+                );
             }
             Kind::WorkerKilled | Kind::CallerKilled => {
                 let among = if kind == Kind::WorkerKilled {

@@ -138,8 +138,9 @@ impl Forgotten {
 
     /// Whether the lost ledger may have answered this call, instead of the restored one.
     pub fn answer_to(&self, called: Duration, returned: Duration) -> bool {
-        let mut times = self.times.iter();
-        times.any(|(from, to)| called < *to && *from <= returned)
+        self.times
+            .iter()
+            .any(|(from, to)| called < *to && *from <= returned)
     }
 }
 
@@ -240,8 +241,10 @@ impl RunRecord {
         let now = self.now();
         let mut inner = self.inner();
         // Leases whose records the driver never saw count, too.
-        let acknowledgements = inner.acknowledgements.values().flatten();
-        let granted: Vec<u64> = acknowledgements
+        let granted: Vec<u64> = inner
+            .acknowledgements
+            .values()
+            .flatten()
             .filter_map(|(at, acknowledgement)| match acknowledgement {
                 Acknowledgement::Granted { token } if *at >= from => Some(*token),
                 _ => None,
@@ -293,8 +296,8 @@ impl RunRecord {
 
     /// The whole trace, one event a line.
     pub fn text(&self) -> String {
-        let lines = self.lines().into_iter();
-        lines
+        self.lines()
+            .into_iter()
             .map(|(at, event)| trace_line(at, &event) + "\n")
             .collect()
     }

@@ -40,8 +40,11 @@ fn run(scenario: &str, seeds: &[u64]) -> Result<Vec<String>> {
 #[test]
 fn three_nodes_survive_a_partition_and_a_crash() -> Result<()> {
     let lines = run("smoke", &SEEDS)?;
-    let hashes = lines.iter().filter_map(|line| line.split_once(" trace="));
-    let hashes: BTreeSet<_> = hashes.map(|(_, hash)| hash).collect();
+    let hashes: BTreeSet<_> = lines
+        .iter()
+        .filter_map(|line| line.split_once(" trace="))
+        .map(|(_, hash)| hash)
+        .collect();
     ensure!(
         hashes.len() == SEEDS.len(),
         "every seed gives another trace: {lines:#?}"
@@ -83,8 +86,11 @@ fn every_kind_of_event_occurs_in_the_shop() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let mut counts = BTreeMap::<String, u64>::new();
     let trace = folder.path().join("trace");
-    let seeds = SEEDS.into_iter().chain(101..=125);
-    let mut runs: Vec<_> = seeds.map(|seed| ("shop", seed)).collect();
+    let mut runs: Vec<_> = SEEDS
+        .into_iter()
+        .chain(101..=125)
+        .map(|seed| ("shop", seed))
+        .collect();
     // After the first seed, which names all kinds.
     runs.insert(1, UNDISTURBED);
     for (scenario, seed) in runs {

@@ -42,8 +42,10 @@ impl Subject {
     }
 
     pub fn node(node: &NodeHosts) -> Subject {
-        let loopback = LOOPBACK_HOSTS.map(String::from).into_iter();
-        let loopback = loopback.filter(|host| !node.hosts.contains(host));
+        let loopback = LOOPBACK_HOSTS
+            .map(String::from)
+            .into_iter()
+            .filter(|host| !node.hosts.contains(host));
         Subject {
             name: format!("node-{}", node.id),
             roles: vec![Role::Node.as_str()],

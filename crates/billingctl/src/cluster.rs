@@ -97,11 +97,11 @@ impl Cluster {
     }
 
     async fn accepts_connections(&self) -> bool {
-        let connects = self
+        let errors: FuturesUnordered<_> = self
             .endpoints
             .iter()
-            .map(|endpoint| self.connect_error(endpoint));
-        let errors: FuturesUnordered<_> = connects.collect();
+            .map(|endpoint| self.connect_error(endpoint))
+            .collect();
         errors.any(|error| ready(error.is_none())).await
     }
 
@@ -122,8 +122,9 @@ impl Cluster {
             ("no node answers".to_owned(), IS_IT_RUNNING)
         };
         for (endpoint, error) in self.endpoints.iter().zip(errors) {
-            let error = error.or_else(|| self.denials.lock().get(endpoint).cloned());
-            let error = error.unwrap_or_else(|| "answers again".to_owned());
+            let error = error
+                .or_else(|| self.denials.lock().get(endpoint).cloned())
+                .unwrap_or_else(|| "answers again".to_owned());
             what.push_str(&format!("\n  {endpoint:width$}  {error}"));
         }
         Problem::failed(what, next)

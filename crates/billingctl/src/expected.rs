@@ -26,11 +26,12 @@ pub fn differences(expected: &[Money], found: &Totals) -> Vec<String> {
         sums.entry(total.sum.currency).or_default()[1] = total.sum.minor;
     }
     sums.retain(|_, [expected, found]| expected != found);
-    let sentences = sums.into_iter().map(|(currency, [expected, found])| {
-        let word = if found > expected { "more" } else { "less" };
-        let [expected, found, difference] = [expected, found, found.abs_diff(expected)]
-            .map(|minor| Money::from_sum(minor, currency));
-        format!("expected {expected}, found {found}: {difference} {word}")
-    });
-    sentences.collect()
+    sums.into_iter()
+        .map(|(currency, [expected, found])| {
+            let word = if found > expected { "more" } else { "less" };
+            let [expected, found, difference] = [expected, found, found.abs_diff(expected)]
+                .map(|minor| Money::from_sum(minor, currency));
+            format!("expected {expected}, found {found}: {difference} {word}")
+        })
+        .collect()
 }

@@ -87,8 +87,10 @@ pub fn print_members(printer: &mut Printer<'_>, survey: &Survey) -> io::Result<(
 
 /// How many voters are left when `node_id` has left the cluster. None: it is no member.
 pub fn voters_without(survey: &Survey, node_id: u64) -> Option<u64> {
-    let mut members = survey.members().into_iter();
-    let leaving = members.find(|member| member.node_id == node_id)?;
+    let leaving = survey
+        .members()
+        .into_iter()
+        .find(|member| member.node_id == node_id)?;
     Some(survey.voters().len() as u64 - u64::from(leaving.voter))
 }
 
@@ -115,9 +117,12 @@ pub fn strength(voters: u64) -> String {
 pub fn changed(mut members: Vec<v1::Member>) -> Card {
     members.sort_by_key(|member| member.node_id);
     let ids = |wanted: fn(&v1::Member) -> bool, separator| {
-        let ids = members.iter().filter(|member| wanted(member));
-        let ids = ids.map(|member| member.node_id.to_string());
-        ids.collect::<Vec<_>>().join(separator)
+        members
+            .iter()
+            .filter(|member| wanted(member))
+            .map(|member| member.node_id.to_string())
+            .collect::<Vec<_>>()
+            .join(separator)
     };
     let voters = members.iter().filter(|member| member.voter).count() as u64;
     Card {

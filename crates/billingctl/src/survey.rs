@@ -61,12 +61,14 @@ impl Survey {
             .iter()
             .map(|asked| asked.address.as_str())
             .collect();
-        let addresses = self.members().into_iter().filter_map(|member| {
-            let address = member.client_address.as_str();
-            let known = answered.contains(&member.node_id) || asked.contains(address);
-            (!known && !address.is_empty()).then(|| address.to_owned())
-        });
-        addresses.collect()
+        self.members()
+            .into_iter()
+            .filter_map(|member| {
+                let address = member.client_address.as_str();
+                let known = answered.contains(&member.node_id) || asked.contains(address);
+                (!known && !address.is_empty()).then(|| address.to_owned())
+            })
+            .collect()
     }
 
     pub fn answers(&self) -> impl Iterator<Item = (&Asked, &NodeAnswer)> {
@@ -85,8 +87,10 @@ impl Survey {
     }
 
     pub fn statuses(&self) -> Vec<&v1::GetStatusResponse> {
-        let nodes = self.nodes().into_iter();
-        nodes.map(|answer| &answer.status).collect()
+        self.nodes()
+            .into_iter()
+            .map(|answer| &answer.status)
+            .collect()
     }
 
     /// The node that leads in the newest term. An old leader may not know yet that it lost.
@@ -117,25 +121,32 @@ impl Survey {
     }
 
     pub fn members_asked(&self) -> Vec<MemberAnswer<'_>> {
-        let asked = self.members().into_iter().map(|member| MemberAnswer {
-            member,
-            answer: self.answer_of(member),
-        });
-        asked.collect()
+        self.members()
+            .into_iter()
+            .map(|member| MemberAnswer {
+                member,
+                answer: self.answer_of(member),
+            })
+            .collect()
     }
 
     pub fn voters(&self) -> Vec<MemberAnswer<'_>> {
-        let members = self.members_asked().into_iter();
-        members.filter(|asked| asked.member.voter).collect()
+        self.members_asked()
+            .into_iter()
+            .filter(|asked| asked.member.voter)
+            .collect()
     }
 
     fn answer_of(&self, member: &v1::Member) -> Result<&NodeAnswer, &str> {
-        let mut answers = self.answers().map(|(_, answer)| answer);
-        let answer = answers.find(|answer| answer.status.node_id == member.node_id);
+        let answer = self
+            .answers()
+            .map(|(_, answer)| answer)
+            .find(|answer| answer.status.node_id == member.node_id);
         answer.ok_or_else(|| {
             let asked = self.asked.iter();
-            let mut at_address = asked.filter(|asked| asked.address == member.client_address);
-            let error = at_address.find_map(|asked| asked.answer.as_ref().err());
+            let error = asked
+                .filter(|asked| asked.address == member.client_address)
+                .find_map(|asked| asked.answer.as_ref().err());
             error.map_or("it has no address", String::as_str)
         })
     }

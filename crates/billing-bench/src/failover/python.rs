@@ -27,8 +27,8 @@ impl PythonCallers {
             .stdout(Stdio::piped())
             .spawn()
             .with_context(|| format!("cannot run {}", python.display()))?;
-        let results = BufReader::new(child.stdout.take().context("no pipe from Python")?);
-        let results = results.bytes().map_while(Result::ok);
+        let stdout = BufReader::new(child.stdout.take().context("no pipe from Python")?);
+        let results = stdout.bytes().map_while(Result::ok);
         thread::spawn(move || results.for_each(|result| note(result == b'+')));
         Ok(PythonCallers(child))
     }

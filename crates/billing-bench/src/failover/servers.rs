@@ -76,11 +76,11 @@ impl Servers {
     /// its term.
     pub async fn settled(&mut self) -> Result<(usize, u64)> {
         wait_for("all follow one leader", RECOVERED_WITHIN, async || {
-            let views = match &*self {
+            let answers = match &*self {
                 Servers::Billingd(cluster) => cluster.views().await,
                 Servers::Etcd(etcd) => etcd.views().await,
             };
-            let views: Vec<NodeView> = views.into_iter().flatten().collect();
+            let views: Vec<NodeView> = answers.into_iter().flatten().collect();
             let furthest = views.iter().map(|view| view.applied_index).max();
             if let Some((first, furthest)) = views.first().zip(furthest)
                 && first.leader_id != 0
@@ -90,8 +90,10 @@ impl Servers {
                         && view.applied_index + BEHIND_MAX >= furthest
                 })
             {
-                let leader = views.iter().position(|view| view.node_id == view.leader_id);
-                let leader = leader.context("the leader is no member")?;
+                let leader = views
+                    .iter()
+                    .position(|view| view.node_id == view.leader_id)
+                    .context("the leader is no member")?;
                 return Ok(Some((leader + 1, first.term)));
             }
             (1..=NODES).try_for_each(|id| self.process(id)?.check_running())?;

@@ -125,8 +125,12 @@ impl Etcd {
             for member in &mut self.members {
                 member.check_running()?;
             }
-            let mut views = self.views().await.into_iter();
-            Ok(views.position(|it| it.is_some_and(leads)).map(|at| at + 1))
+            Ok(self
+                .views()
+                .await
+                .into_iter()
+                .position(|it| it.is_some_and(leads))
+                .map(|at| at + 1))
         })
         .await
     }

@@ -105,8 +105,10 @@ impl Nats {
     }
 
     pub fn endpoints(&self) -> Vec<String> {
-        let ports = self.client_ports.iter();
-        ports.map(|port| format!("127.0.0.1:{port}")).collect()
+        self.client_ports
+            .iter()
+            .map(|port| format!("127.0.0.1:{port}"))
+            .collect()
     }
 }
 

@@ -112,8 +112,9 @@ async fn read(
             .rsplit('.')
             .next()
             .and_then(|last| last.parse().ok());
-        let sender = position.and_then(|position: usize| senders.get(position));
-        let sender = sender.with_context(|| format!("an answer for {subject}"))?;
+        let sender = position
+            .and_then(|position: usize| senders.get(position))
+            .with_context(|| format!("an answer for {subject}"))?;
         // Fails only when the caller was dropped.
         let _ = sender.try_send(answer.split_off(head));
     }

@@ -155,8 +155,9 @@ fn a_refusal_stays_certain_while_the_other_nodes_are_down() -> anyhow::Result<()
         // Some of these deadlines fall into an attempt that follows a refused connection.
         let calls = (20..40).map(async |tenths| {
             let builder = fake.builder().endpoints([DOWN, &fake.addresses[0]]);
-            let client = builder.deadline(Duration::from_millis(tenths * 100));
-            let client = client.build()?;
+            let client = builder
+                .deadline(Duration::from_millis(tenths * 100))
+                .build()?;
             let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
             assert_matches!(refused, Err(Failure::NotApplied(_)));
             anyhow::Ok(())

@@ -66,8 +66,11 @@ impl Ledger {
     }
 
     fn sum(&self, part: impl Fn(&Entry) -> u8) -> u8 {
-        let counted = self.entries.iter().filter(|entry| !entry.struck);
-        counted.map(part).sum()
+        self.entries
+            .iter()
+            .filter(|entry| !entry.struck)
+            .map(part)
+            .sum()
     }
 
     fn paid(&self) -> u8 {

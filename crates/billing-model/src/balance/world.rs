@@ -68,8 +68,11 @@ impl World {
     }
 
     fn reported(&self) -> u8 {
-        let reported = self.payments.iter().filter(|payment| payment.reported);
-        reported.map(Payment::worth).sum()
+        self.payments
+            .iter()
+            .filter(|payment| payment.reported)
+            .map(Payment::worth)
+            .sum()
     }
 
     /// What has paid the debt.
@@ -112,9 +115,12 @@ impl World {
 
     /// What the customer must get back, by all that was reported.
     pub fn excess(&self) -> u8 {
-        let payments = self.payments.iter();
-        let refunds = payments.filter(|payment| payment.refund_reported && !payment.struck);
-        let refunded: u8 = refunds.map(|payment| payment.refunded).sum();
+        let refunded: u8 = self
+            .payments
+            .iter()
+            .filter(|payment| payment.refund_reported && !payment.struck)
+            .map(|payment| payment.refunded)
+            .sum();
         self.reported().saturating_sub(self.owed() + refunded)
     }
 

@@ -22,14 +22,17 @@ fn nameless(state: &State) -> State {
         [2, 0, 1],
         [2, 1, 0],
     ];
-    let renamed = orders.map(|names| {
-        let mut other = *state;
-        other.rename(names);
-        other.workers.sort_unstable();
-        other.abandoned.sort_unstable();
-        other
-    });
-    renamed.into_iter().min().unwrap_or(*state)
+    orders
+        .map(|names| {
+            let mut other = *state;
+            other.rename(names);
+            other.workers.sort_unstable();
+            other.abandoned.sort_unstable();
+            other
+        })
+        .into_iter()
+        .min()
+        .unwrap_or(*state)
 }
 
 /// All reachable states.

@@ -27,8 +27,10 @@ const SHOW_PREVIEW: &str = "Show the new balance";
 /// the action.
 pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Response, Status> {
     let is_named = |action: &Action| action.name() == visit.query.get("do");
-    let named = Action::ALL.into_iter().find(is_named);
-    let named = named.ok_or_else(|| Status::not_found("there is no such action"))?;
+    let named = Action::ALL
+        .into_iter()
+        .find(is_named)
+        .ok_or_else(|| Status::not_found("there is no such action"))?;
     if !visit.is_operator() {
         return Err(Status::permission_denied(
             "this action needs the role operator",
@@ -333,8 +335,10 @@ fn balances(action: Action, state: &InvoiceState, preview: Option<&Preview>) -> 
 fn balance(before: &InvoiceState, after: Option<&InvoiceState>) -> Markup {
     let newest = after.unwrap_or(before);
     let text = |minor: i64| money(minor.unsigned_abs().into(), newest.currency());
-    let sums = all_sums(before).into_iter().zip(all_sums(newest));
-    let sums = sums.filter(|(old, new)| old.1 > 0 || new.1 > 0);
+    let sums = all_sums(before)
+        .into_iter()
+        .zip(all_sums(newest))
+        .filter(|(old, new)| old.1 > 0 || new.1 > 0);
     html! {
         table.preview {
             thead { tr {

@@ -113,8 +113,10 @@ pub fn waiting(report: &GetReportResponse) -> Markup {
 pub fn declined(visit: &Visit<'_>, report: &GetReportResponse) -> Markup {
     let count = |report: &CurrencyReport| total(report, ReportGroup::Declined).0;
     let currencies = || report.currencies.iter().filter(|it| count(it) > 0);
-    let largest = currencies().flat_map(|it| it.largest_declined.iter().cloned());
-    let largest: Vec<_> = largest.map(InvoiceState::from).collect();
+    let largest: Vec<_> = currencies()
+        .flat_map(|it| it.largest_declined.iter().cloned())
+        .map(InvoiceState::from)
+        .collect();
     if largest.is_empty() {
         return html! {};
     }

@@ -42,8 +42,12 @@ pub fn badge(status: InvoiceStatus) -> Markup {
 pub fn capitalized(text: &str) -> String {
     let text = clean(text);
     let mut chars = text.chars();
-    let first = chars.next().into_iter().flat_map(char::to_uppercase);
-    first.chain(chars).collect()
+    chars
+        .next()
+        .into_iter()
+        .flat_map(char::to_uppercase)
+        .chain(chars)
+        .collect()
 }
 
 /// A message of the node as a sentence.

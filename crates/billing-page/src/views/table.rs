@@ -153,8 +153,9 @@ fn stripe_url(state: &InvoiceState, payment: &str) -> Option<String> {
     let entry = state.entries().iter().find(|it| it.entry_id == payment);
     let is_test = entry.map_or_else(|| state.is_test(), |entry| entry.test);
     // Without the account, the dashboard opens the one that the viewer used last.
-    let account = terms(state).map(|terms| terms.account.as_str());
-    let account = account.filter(|account| account.starts_with("acct_") && is_id(account));
+    let account = terms(state)
+        .map(|terms| terms.account.as_str())
+        .filter(|account| account.starts_with("acct_") && is_id(account));
     let mut parts = vec!["https://dashboard.stripe.com"];
     parts.extend(account);
     parts.extend(is_test.then_some("test"));

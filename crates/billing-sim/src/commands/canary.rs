@@ -109,8 +109,8 @@ struct Line {
 impl Line {
     /// `None` for a line that is empty or a comment.
     fn parse(line: &str) -> Result<Option<Line>> {
-        let words = line.split('#').next().unwrap_or_default();
-        let words: Vec<&str> = words.split_whitespace().collect();
+        let without_comment = line.split('#').next().unwrap_or_default();
+        let words: Vec<&str> = without_comment.split_whitespace().collect();
         match words[..] {
             [] => Ok(None),
             [rule, scenario, seed, property] | [rule, scenario, seed, property, "alone"] => {
@@ -153,8 +153,9 @@ impl Line {
             println!("caught {self}");
             return Ok(true);
         }
-        let further = (1..=FURTHER_SEEDS).map(|n| self.seed.wrapping_add(n));
-        let jobs = further.map(|seed| self.job(seed, Some(self.rule)));
+        let jobs = (1..=FURTHER_SEEDS)
+            .map(|n| self.seed.wrapping_add(n))
+            .map(|seed| self.job(seed, Some(self.rule)));
         let Some(caught) = first_of(jobs, |end| self.is_caught_by(end))? else {
             let broken = without.broken().unwrap_or("nothing");
             println!(

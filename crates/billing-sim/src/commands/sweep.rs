@@ -194,11 +194,11 @@ impl Sweep {
         let range = self.first_seed..self.first_seed.saturating_add(self.seeds);
         done.retain(|seed, _| range.contains(seed));
         let seeds: Vec<u64> = range.collect();
-        let left = seeds
+        let jobs = seeds
             .iter()
             .copied()
-            .filter(|seed| !done.contains_key(seed));
-        let jobs = left.map(|seed| Job::new(&self.scenario, seed));
+            .filter(|seed| !done.contains_key(seed))
+            .map(|seed| Job::new(&self.scenario, seed));
         let began = Instant::now();
         let mut shown = Instant::now();
         let mut ran = 0_u64;

@@ -38,8 +38,8 @@ struct LiveMode {
 impl LiveMode {
     fn new(machine: &Machine, settings: &Settings) -> anyhow::Result<LiveMode> {
         let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519)?;
-        let certificate = rcgen::CertificateParams::new([PROVIDER.to_owned()])?;
-        let certificate = certificate.self_signed(&key)?.pem();
+        let params = rcgen::CertificateParams::new([PROVIDER.to_owned()])?;
+        let certificate = params.self_signed(&key)?.pem();
         let test_mode = Settings {
             live: false,
             seed: !settings.seed,
@@ -167,12 +167,14 @@ pub struct Row {
 impl Books {
     /// All successful charges, with their invoices.
     pub fn charges(&self) -> Vec<(String, Row)> {
-        let invoices = self.invoices().into_iter();
-        let charged = invoices.flat_map(|(invoice, rows)| {
-            let rows = rows.into_iter().filter(|row| row.succeeded);
-            rows.map(move |row| (invoice.clone(), row))
-        });
-        charged.collect()
+        self.invoices()
+            .into_iter()
+            .flat_map(|(invoice, rows)| {
+                rows.into_iter()
+                    .filter(|row| row.succeeded)
+                    .map(move |row| (invoice.clone(), row))
+            })
+            .collect()
     }
 
     /// All charges of an invoice, the oldest first.
@@ -191,8 +193,9 @@ impl Books {
 
     /// The successful charge of an invoice. The first one, if a fault allowed several.
     pub fn charge_of(&self, invoice: &str) -> Option<Row> {
-        let mut rows = self.charges_of(invoice).into_iter();
-        rows.find(|row| row.succeeded)
+        self.charges_of(invoice)
+            .into_iter()
+            .find(|row| row.succeeded)
     }
 
     /// All invoices in the books, with their charges.

@@ -11,8 +11,11 @@ pub struct StaleTokenRefused;
 
 impl Property for StaleTokenRefused {
     fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> Verdict {
-        let mut attempt = step.before.attempt.iter();
-        let may_decline_late = attempt.any(|it| it.withdrawn || it.was_pending);
+        let may_decline_late = step
+            .before
+            .attempt
+            .iter()
+            .any(|it| it.withdrawn || it.was_pending);
         let holders_only = match &step.record.what {
             // This decline ends no attempt, and can only delay the next one.
             What::NotCharged { proven: false, .. }

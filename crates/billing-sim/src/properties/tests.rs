@@ -54,12 +54,14 @@ impl Log {
 
     /// Each record was seen 1 ms after its time.
     fn seen(self) -> Vec<SeenRecord> {
-        let seen = self.0.into_iter().map(|record| SeenRecord {
-            not_before: Duration::from_millis(record.at.0),
-            at: Duration::from_millis(record.at.0 + 1),
-            record,
-        });
-        seen.collect()
+        self.0
+            .into_iter()
+            .map(|record| SeenRecord {
+                not_before: Duration::from_millis(record.at.0),
+                at: Duration::from_millis(record.at.0 + 1),
+                record,
+            })
+            .collect()
     }
 
     /// Passes the records to the property one by one.

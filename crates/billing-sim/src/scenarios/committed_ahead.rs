@@ -31,8 +31,8 @@ pub fn run(world: &mut World) -> Result<()> {
     copy.put_back(&world.hosts[&leader].disk.image());
     host.prepare(Box::new(move |disk| {
         Box::pin(async move {
-            let committed = copy.open(leader, None)?.log.state()?.committed;
-            let committed = committed.context("the leader has saved no committed index")?;
+            let saved = copy.open(leader, None)?.log.state()?.committed;
+            let committed = saved.context("the leader has saved no committed index")?;
             let log = disk.open(behind, None)?.log;
             log.save_committed(committed).await?;
             // The index is written with the next vote.

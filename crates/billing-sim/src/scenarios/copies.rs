@@ -70,8 +70,12 @@ fn one_invoice(world: &mut World, invoice: &str) -> Result<()> {
     }
     world.check_properties()?;
     let times = |is: fn(&What) -> bool| {
-        let own = world.records().iter().filter(|seen| seen.is_of(invoice));
-        own.filter(|seen| is(&seen.record.what)).count()
+        world
+            .records()
+            .iter()
+            .filter(|seen| seen.is_of(invoice))
+            .filter(|seen| is(&seen.record.what))
+            .count()
     };
     let begun = times(|what| matches!(what, What::Begun));
     let charged = times(|what| matches!(what, What::Charged { .. }));

@@ -61,9 +61,13 @@ fn one_round(world: &mut World) -> Result<()> {
     // The answer arrives, and the worker stalls.
     world.run_for(Duration::from_millis(100))?;
     let stalled = format!("{one} stalls at {place} for {stall:?}");
-    let lines = world.record.lines();
-    let since = lines.iter().rev().find(|(_, line)| *line == stalled);
-    let since = since.map(|(at, _)| *at);
+    let since = world
+        .record
+        .lines()
+        .iter()
+        .rev()
+        .find(|(_, line)| *line == stalled)
+        .map(|(at, _)| *at);
     let goes_on = since.with_context(|| format!("{one} did not stall at {place}"))? + stall;
     world.note(format_args!("{one} is away: {away:?}"));
     match away {

@@ -93,10 +93,12 @@ fn damage(world: &World, id: u64) -> Option<Damage> {
 
 /// The invoice records in the node's archive. Empty if it cannot read all of them.
 fn stored(world: &World, id: u64) -> Vec<Vec<u8>> {
-    let archive = world.hosts[&id].node().map(|node| node.archive().clone());
-    let rows = archive.and_then(|it| {
-        it.scan(ArchiveTable::Invoices, 1, u64::MAX, usize::MAX)
-            .ok()
-    });
+    let rows = world.hosts[&id]
+        .node()
+        .map(|node| node.archive().clone())
+        .and_then(|it| {
+            it.scan(ArchiveTable::Invoices, 1, u64::MAX, usize::MAX)
+                .ok()
+        });
     rows.into_iter().flatten().map(|(_, row)| row).collect()
 }

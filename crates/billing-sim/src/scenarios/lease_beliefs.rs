@@ -181,8 +181,10 @@ fn believe_a_guard(world: &mut World) -> Result<()> {
     const PROPERTY: &str = "holder_learns_of_end";
     let ttl = world.random.between_ms(2_000, 6_000);
     let holder = world.start_as_operator(async move |client| {
-        let session = client.open_session(SessionOptions::new("holder", ttl));
-        let session = session.await.ok()?;
+        let session = client
+            .open_session(SessionOptions::new("holder", ttl))
+            .await
+            .ok()?;
         let guard = session.acquire(INVOICE, AcquireOptions::default()).await;
         Some(guard.ok()?.lost().await)
     })?;

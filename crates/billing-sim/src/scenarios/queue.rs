@@ -109,8 +109,9 @@ impl Queue {
     pub fn served(self, world: &mut World, patience: Duration) -> Result<()> {
         let mut granted = Vec::new();
         for waiter in self.waiting {
-            let answer = world.done_within(2 * WAIT, "a waiter is granted", waiter)?;
-            let answer = answer.map_err(|why| broken("waiters_in_order", Some(self.invoice), why));
+            let answer = world
+                .done_within(2 * WAIT, "a waiter is granted", waiter)?
+                .map_err(|why| broken("waiters_in_order", Some(self.invoice), why));
             granted.push(answer?);
         }
         if !granted.is_sorted() {

@@ -54,8 +54,12 @@ pub fn run(world: &mut World) -> Result<()> {
     finish_run(world)?;
     // A bank debit can only be looked up, and a refused look-up leaves it open.
     let at_work = |seen: &&SeenRecord| matches!(seen.record.what, What::Pending { .. });
-    let at_work = world.records().iter().filter(at_work);
-    let at_work: BTreeSet<_> = at_work.map(|seen| &seen.record.invoice).collect();
+    let at_work: BTreeSet<_> = world
+        .records()
+        .iter()
+        .filter(at_work)
+        .map(|seen| &seen.record.invoice)
+        .collect();
     let in_doubt = |seen: &&SeenRecord| is_doubt(seen) && !at_work.contains(&seen.record.invoice);
     if let Some(seen) = world.records().iter().find(in_doubt) {
         let invoice = seen.record.invoice.as_ref().map(|id| id.as_str());

@@ -140,8 +140,8 @@ async fn claim(
         .claim_invoices(request)
         .await?;
     let claimed = answer.into_inner().claimed.into_iter();
-    let leases = claimed.filter_map(|claimed| claimed.lease);
-    Ok(leases
+    Ok(claimed
+        .filter_map(|claimed| claimed.lease)
         .map(|lease| (lease.invoice_id, lease.token))
         .collect())
 }

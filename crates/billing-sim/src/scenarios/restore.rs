@@ -86,8 +86,12 @@ pub(super) fn backup_length(file: &[u8]) -> Result<u64> {
 }
 
 pub(super) fn greatest_token(world: &World) -> u64 {
-    let tokens = world.records().iter().map(|seen| seen.record.token.0);
-    tokens.max().unwrap_or(0)
+    world
+        .records()
+        .iter()
+        .map(|seen| seen.record.token.0)
+        .max()
+        .unwrap_or(0)
 }
 
 pub(super) fn lose_all(world: &mut World) -> Result<()> {
@@ -115,8 +119,8 @@ pub(super) fn restore(world: &mut World, file: &[u8], kept: u64, attempt: u8) ->
         let restore_id = RestoreId([attempt; RestoreId::BYTES]);
         host.prepare(Box::new(move |disk| {
             Box::pin(async move {
-                let source = Source::read(Cursor::new(file), restore_id, &env);
-                let source = source.map_err(Error::msg)?;
+                let source =
+                    Source::read(Cursor::new(file), restore_id, &env).map_err(Error::msg)?;
                 let made = disk.create(&source.identity(id, &peers, &env))?;
                 source.fill(&made, id, &peers, &env).await?;
                 Ok(())
@@ -207,23 +211,32 @@ fn charge_by_hand(world: &mut World) -> Result<()> {
 }
 
 fn restored(world: &World) -> Option<(u64, u64)> {
-    let mut newest = world.records().iter().rev().map(|seen| &seen.record);
-    let record = newest.find(|record| matches!(record.what, What::Restored { .. }))?;
+    let record = world
+        .records()
+        .iter()
+        .rev()
+        .map(|seen| &seen.record)
+        .find(|record| matches!(record.what, What::Restored { .. }))?;
     Some((record.index, record.at.0))
 }
 
 fn granted_after(world: &World, index: u64) -> Option<(u64, u64)> {
-    let mut later = world.records().iter().map(|seen| &seen.record);
-    later
+    world
+        .records()
+        .iter()
+        .map(|seen| &seen.record)
         .find(|record| record.index > index && matches!(record.what, What::Acquired { .. }))
         .map(|record| (record.index, record.at.0))
 }
 
 fn nothing_begun(world: &World, index: u64) -> Result<()> {
-    let mut later = world.records().iter().map(|seen| &seen.record);
-    let begun = later.find(|record| {
-        record.index > index && matches!(record.what, What::Begun | What::TakenOver)
-    });
+    let begun = world
+        .records()
+        .iter()
+        .map(|seen| &seen.record)
+        .find(|record| {
+            record.index > index && matches!(record.what, What::Begun | What::TakenOver)
+        });
     match begun {
         Some(record) => Err(broken(
             "one_open_attempt",
@@ -246,8 +259,10 @@ fn report_all_charges(world: &mut World) -> Result<()> {
 /// Reports a charge without a lease.
 fn report_charge(world: &mut World, invoice: &str, row: &Row) -> Result<()> {
     // After a charge no request is sent under another key.
-    let mut posts = posts(world).into_iter().rev();
-    let last = posts.find(|(_, key)| key.invoice.as_str() == invoice);
+    let last = posts(world)
+        .into_iter()
+        .rev()
+        .find(|(_, key)| key.invoice.as_str() == invoice);
     let (_, key) = last.with_context(|| format!("{invoice} was charged under no key"))?;
     let charged = Outcome::charged(&row.id)?;
     insist(world, "tell the ledger of a charge", async move |client| {

@@ -49,8 +49,10 @@ pub fn run(world: &mut World) -> Result<()> {
     })?;
     world
         .wait_until_within(ENDED_WITHIN, "a look-up ends the attempt", |world| {
-            let mut records = world.records().iter();
-            records.any(|seen| matches!(seen.record.what, What::LookedUpNone { counts: true }))
+            world
+                .records()
+                .iter()
+                .any(|seen| matches!(seen.record.what, What::LookedUpNone { counts: true }))
         })
         .map_err(|error| missed("attempt_ends", error))?;
     ensure!(

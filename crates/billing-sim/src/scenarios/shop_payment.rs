@@ -87,8 +87,10 @@ fn wait_for_record(
     wanted: fn(&What) -> bool,
 ) -> Result<()> {
     world.wait_until_within(RECORDED_WITHIN, event, |world| {
-        let mut records = world.records().iter();
-        records.any(|seen| seen.is_of(invoice) && wanted(&seen.record.what))
+        world
+            .records()
+            .iter()
+            .any(|seen| seen.is_of(invoice) && wanted(&seen.record.what))
     })
 }
 

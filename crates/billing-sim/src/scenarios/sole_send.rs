@@ -108,8 +108,11 @@ fn one_round(world: &mut World) -> Result<()> {
     let left = first_arrives.saturating_sub(world.elapsed());
     world.run_for(left + Duration::from_secs(1))?;
     let heard = format!("key={key}:confirm");
-    let lines = world.record.lines();
-    let heard = lines.iter().filter(|(_, line)| line.contains(&heard));
+    let heard = world
+        .record
+        .lines()
+        .iter()
+        .filter(|(_, line)| line.contains(&heard));
     ensure!(
         heard.count() >= 2,
         "only one send arrived: this run proves nothing"
@@ -119,8 +122,9 @@ fn one_round(world: &mut World) -> Result<()> {
 
 /// The key of the open attempt.
 fn key(world: &World, invoice: &InvoiceId) -> Option<IdempotencyKey> {
-    let mut open = open_keys(world).into_iter();
-    open.find(|key| key.invoice == *invoice)
+    open_keys(world)
+        .into_iter()
+        .find(|key| key.invoice == *invoice)
 }
 
 /// Charges one invoice as a worker does. `restart` drops the gate in the middle, and a new one

@@ -325,8 +325,9 @@ fn send_stale_request(
     };
     let (request, answer) = match stale {
         StaleRequest::Begin => {
-            let begun = begin(world, invoice, old, true)?.map(|attempt| attempt.number);
-            let answer = begun.map(|attempt| CallAnswer::Begun { attempt });
+            let answer = begin(world, invoice, old, true)?
+                .map(|attempt| attempt.number)
+                .map(|attempt| CallAnswer::Begun { attempt });
             (Some(CallRequest::Begin { token }), answer)
         }
         StaleRequest::Attach => {
@@ -473,8 +474,11 @@ fn a_hasty_operator(world: &mut World, invoice: &str) -> Result<()> {
     }
     expect_both_refused(world, invoice)?;
     world.wait_until_within(PATIENCE, "the invoice is in REVIEW", |world| {
-        let mut own = world.records().iter().filter(|seen| seen.is_of(invoice));
-        own.any(|seen| matches!(seen.record.what, What::PutInReview { .. }))
+        world
+            .records()
+            .iter()
+            .filter(|seen| seen.is_of(invoice))
+            .any(|seen| matches!(seen.record.what, What::PutInReview { .. }))
     })?;
     expect_both_refused(world, invoice)?;
     if world.random.below(2) == 0 {

@@ -32,8 +32,12 @@ pub fn pick<T: Copy>(world: &World, among: &[T]) -> Result<T> {
 }
 
 pub fn all_but(world: &World, left_out: &[u64]) -> Vec<u64> {
-    let ids = world.hosts.keys().copied();
-    ids.filter(|id| !left_out.contains(id)).collect()
+    world
+        .hosts
+        .keys()
+        .copied()
+        .filter(|id| !left_out.contains(id))
+        .collect()
 }
 
 /// Repeats an operator's request until it succeeds.
@@ -140,21 +144,29 @@ pub fn leave_attempts_open(world: &mut World, invoices: u64, lasts_ms: u64) -> R
 
 /// The keys of the attempts that are open or closing.
 pub fn open_keys(world: &World) -> Vec<IdempotencyKey> {
-    let invoices = world.replay().invoices().values();
-    let attempts = invoices.filter_map(|known| known.attempt.as_ref());
-    attempts.map(|attempt| attempt.key.clone()).collect()
+    world
+        .replay()
+        .invoices()
+        .values()
+        .filter_map(|known| known.attempt.as_ref())
+        .map(|attempt| attempt.key.clone())
+        .collect()
 }
 
 /// The POST requests that reached the provider: when, and under which of the ledger's keys.
 pub fn posts(world: &World) -> Vec<(Duration, IdempotencyKey)> {
-    let posts = world.record.lines().into_iter().filter_map(|(at, line)| {
-        let request = line.strip_prefix("provider hears POST")?;
-        let (_, key) = request.split_once(" key=")?;
-        // The gate adds a suffix to the key.
-        let key = key.split([' ', ':']).next()?;
-        Some((at, IdempotencyKey::parse(key).ok()?))
-    });
-    posts.collect()
+    world
+        .record
+        .lines()
+        .into_iter()
+        .filter_map(|(at, line)| {
+            let request = line.strip_prefix("provider hears POST")?;
+            let (_, key) = request.split_once(" key=")?;
+            // The gate adds a suffix to the key.
+            let key = key.split([' ', ':']).next()?;
+            Some((at, IdempotencyKey::parse(key).ok()?))
+        })
+        .collect()
 }
 
 /// Checks that the cluster accepts writes: acquires and releases a lease.
@@ -179,8 +191,12 @@ pub fn release(world: &mut World, invoice: &str, token: u64) -> Result<()> {
 
 /// The greatest term of all nodes.
 pub fn highest_term(world: &World) -> Result<u64> {
-    let terms = world.statuses().into_values().map(|status| status.term);
-    terms.max().context("no node says its term")
+    world
+        .statuses()
+        .into_values()
+        .map(|status| status.term)
+        .max()
+        .context("no node says its term")
 }
 
 /// The callers start nothing new from now on.
@@ -208,8 +224,10 @@ pub fn finish_run(world: &mut World) -> Result<()> {
 
 /// The workers' invoices that have not ended and do not wait for their next attempt.
 pub fn under_way(world: &World) -> impl Iterator<Item = &String> {
-    let invoices = world.invoices.keys();
-    invoices.filter(|invoice| is_under_way(world.replay(), world.records(), invoice))
+    world
+        .invoices
+        .keys()
+        .filter(|invoice| is_under_way(world.replay(), world.records(), invoice))
 }
 
 /// Whether every invoice of the workers has ended or waits for its next attempt.

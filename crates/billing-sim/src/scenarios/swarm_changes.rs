@@ -117,8 +117,12 @@ impl Changes {
     }
 
     fn voters(&self, world: &World) -> Vec<u64> {
-        let members = world.hosts.keys().copied();
-        members.filter(|id| !self.leaving.contains(id)).collect()
+        world
+            .hosts
+            .keys()
+            .copied()
+            .filter(|id| !self.leaving.contains(id))
+            .collect()
     }
 
     fn step_done(&mut self, world: &mut World, what: &str, then: Then) -> Result<()> {

@@ -185,8 +185,9 @@ fn cut_off_for_a_while(world: &mut World, cut_off: &[String]) -> Result<()> {
 type Bill = (String, &'static str, u64);
 
 fn to_cluster(world: &mut World, bills: &[Bill]) -> Result<()> {
-    let bills = bills.iter();
-    let bills = bills.map(|(invoice, customer, amount)| bill(invoice, customer, *amount));
+    let bills = bills
+        .iter()
+        .map(|(invoice, customer, amount)| bill(invoice, customer, *amount));
     submit_bills(world, bills.collect())
 }
 
@@ -199,8 +200,10 @@ fn to_other(other: &OtherLedger, bills: &[Bill]) -> Result<()> {
 }
 
 fn is_paid(world: &World, invoice: &str) -> bool {
-    let mut records = world.records().iter();
-    records.any(|seen| matches!(seen.record.what, What::Paid) && seen.is_of(invoice))
+    world
+        .records()
+        .iter()
+        .any(|seen| matches!(seen.record.what, What::Paid) && seen.is_of(invoice))
 }
 
 fn is_paid_in(other: &OtherLedger, invoice: &str) -> bool {

@@ -45,10 +45,8 @@ pub fn run(world: &mut World) -> Result<()> {
         world.run_between_ms(0, 20_000)?;
     }
     finish_run(world)?;
-    let any = |wanted: fn(&What) -> bool| {
-        let mut records = world.records().iter();
-        records.any(|seen| wanted(&seen.record.what))
-    };
+    let any =
+        |wanted: fn(&What) -> bool| world.records().iter().any(|seen| wanted(&seen.record.what));
     ensure!(any(|what| matches!(what, What::Paid)), "nothing was paid");
     ensure!(
         !any(|what| matches!(what, What::PutInReview { .. })),

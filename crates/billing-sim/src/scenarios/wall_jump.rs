@@ -73,8 +73,9 @@ pub fn run(world: &mut World) -> Result<()> {
         "a command failed for another reason than the clock: {answers:?}"
     );
     world.run_for(Duration::from_secs(1))?;
-    let mut records = world.records().iter();
-    let submitted = records
+    let submitted = world
+        .records()
+        .iter()
         .find(|seen| seen.is_of(SUBMITTED) && matches!(seen.record.what, What::Submitted { .. }))
         .context("the invoice was not submitted")?;
     ensure!(

@@ -41,8 +41,11 @@ pub fn run(world: &mut World) -> Result<()> {
     world.invoices.insert(INVOICE.to_owned(), AMOUNT);
     submit_bills(world, vec![due])?;
     let claimed_ahead = |world: &World| {
-        let mut own = world.records().iter().filter(|seen| seen.is_of(INVOICE));
-        let claim = own.find(|seen| matches!(seen.record.what, What::Acquired { .. }))?;
+        let claim = world
+            .records()
+            .iter()
+            .filter(|seen| seen.is_of(INVOICE))
+            .find(|seen| matches!(seen.record.what, What::Acquired { .. }))?;
         Some(runs_ahead(claim.record.wall, claim.at))
     };
     world.wait_until("the worker claims the invoice", |world| {

@@ -125,6 +125,8 @@ pub(super) fn client_name(name: &str) -> Result<String, String> {
 }
 
 fn client_role(text: &str) -> Result<Role, &'static str> {
-    let role = text.parse().ok().filter(|role| *role != Role::Node);
-    role.ok_or("write reader, backup, worker, gate or operator; for a node, use --node ID=HOST")
+    text.parse()
+        .ok()
+        .filter(|role| *role != Role::Node)
+        .ok_or("write reader, backup, worker, gate or operator; for a node, use --node ID=HOST")
 }

@@ -94,8 +94,11 @@ pub struct Cli {
 /// The declaration of [`Cli`]. The help of a subcommand only names the global options.
 pub fn command() -> Command {
     let root = Cli::command();
-    let global = root.get_arguments().filter(|flag| flag.is_global_set());
-    let hidden: Vec<Arg> = global.map(|flag| flag.clone().hide(true)).collect();
+    let hidden: Vec<Arg> = root
+        .get_arguments()
+        .filter(|flag| flag.is_global_set())
+        .map(|flag| flag.clone().hide(true))
+        .collect();
     let names = hidden
         .iter()
         .filter_map(Arg::get_long)

@@ -143,8 +143,10 @@ fn shown_is_hashed(shown: &v1::AuditRecord, hashed: &HashedRecord) -> bool {
         hash: _, // `follow` has compared it.
     } = hashed;
     let or_empty = |text: Option<String>| text.unwrap_or_default();
-    let shown_wall = shown.wall_time.as_ref();
-    let shown_wall = shown_wall.map(|time| wall_time(time, "wall_time"));
+    let shown_wall = shown
+        .wall_time
+        .as_ref()
+        .map(|time| wall_time(time, "wall_time"));
     shown.index == *index
         && shown.cluster_time_ms == at.0
         && shown_wall == Some(Ok(*wall))

@@ -54,8 +54,8 @@ pub async fn snapshot(
         nodes
             .iter()
             .map(|node| cluster.take_snapshot_of(node, patience)),
-    );
-    let taken = taken.await;
+    )
+    .await;
     let mut rows = Vec::new();
     let mut problems = Vec::new();
     for (node, taken) in nodes.iter().zip(taken) {
@@ -135,8 +135,8 @@ async fn into_stdout(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
     let whole = receive(&mut context, |stdout, part| {
         let written = write_part(&mut &mut *stdout, part).and_then(|()| stdout.flush());
         written.map_err(unwritten)
-    });
-    let whole = whole.await?;
+    })
+    .await?;
     let card = backup::backup("-".to_owned(), &whole, None);
     Printer::new(context.streams.stderr, context.options.output, None).card(card)?;
     Ok(Exit::Done)
@@ -349,8 +349,8 @@ pub async fn restore(mut context: Context<'_, '_>, restore: Restore) -> Result<E
                 )
             })?;
         if !output.status.success() {
-            let message = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-            let message = message.strip_prefix("billingd: ").unwrap_or(&message);
+            let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+            let message = stderr.strip_prefix("billingd: ").unwrap_or(&stderr);
             let next = if rows.is_empty() {
                 "no folder was made"
             } else {

@@ -40,8 +40,10 @@ impl<'a> BackupFolder<'a> {
         let dir = std::path::absolute(self.dir)?;
         let missing = dir.ancestors().take_while(|path| !path.exists()).count();
         (fs::DirBuilder::new().recursive(true).mode(0o700)).create(&dir)?;
-        let mut parents = dir.ancestors().skip(1).take(missing);
-        parents.try_for_each(|parent| fs::File::open(parent)?.sync_all())
+        dir.ancestors()
+            .skip(1)
+            .take(missing)
+            .try_for_each(|parent| fs::File::open(parent)?.sync_all())
     }
 
     pub fn new_file(&self) -> PathBuf {
@@ -52,18 +54,28 @@ impl<'a> BackupFolder<'a> {
     /// does not count, so a wrong clock cannot make the new backup outdated.
     pub fn outdated(&self, keep: NonZeroUsize) -> io::Result<Vec<PathBuf>> {
         let names = self.names_up_to(&self.new_name)?;
-        let finished = names.iter().filter(|name| name.ends_with(FINISHED));
-        let oldest_kept = finished.rev().take(keep.get()).min();
-        let outdated = names.iter().filter(|name| Some(*name) < oldest_kept);
-        Ok(outdated.map(|name| self.dir.join(name)).collect())
+        let oldest_kept = names
+            .iter()
+            .filter(|name| name.ends_with(FINISHED))
+            .rev()
+            .take(keep.get())
+            .min();
+        Ok(names
+            .iter()
+            .filter(|name| Some(*name) < oldest_kept)
+            .map(|name| self.dir.join(name))
+            .collect())
     }
 
     /// The unfinished files of runs that began more than [`RUN_TIME_MAX`] ago.
     pub fn abandoned(&self) -> io::Result<Vec<PathBuf>> {
         let began = (self.now - RUN_TIME_MAX).strftime(TIME_FORMAT);
         let names = self.names_up_to(&format!("{}{began}", self.prefix))?;
-        let unfinished = names.iter().filter(|name| name.ends_with(UNFINISHED));
-        Ok(unfinished.map(|name| self.dir.join(name)).collect())
+        Ok(names
+            .iter()
+            .filter(|name| name.ends_with(UNFINISHED))
+            .map(|name| self.dir.join(name))
+            .collect())
     }
 
     /// The oldest first.

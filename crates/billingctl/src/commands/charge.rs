@@ -204,8 +204,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_failed_read_after_the_change_is_no_failure() {
-        let next = next_decision(&Cluster::unreachable(), "inv-7", InvoiceStatus::Review).await;
-        let next = next.expect("the invoice waits for an operator");
+        let next = next_decision(&Cluster::unreachable(), "inv-7", InvoiceStatus::Review)
+            .await
+            .expect("the invoice waits for an operator");
         assert!(next.contains("billingctl invoice get inv-7"), "{next}");
     }
 }

@@ -104,8 +104,9 @@ async fn go_live_checks(
     let ledger = client.ledger(false).await?;
     let report = client.report(0, false).await?;
     let mut trial = None;
-    let paid = invoices(cluster, survey, InvoiceStatus::Paid).await;
-    let mut paid = paid.take(if ledger.live { READ_MAX } else { 0 });
+    let mut paid = invoices(cluster, survey, InvoiceStatus::Paid)
+        .await
+        .take(if ledger.live { READ_MAX } else { 0 });
     while trial.is_none()
         && let Some(invoice) = paid.next().await
     {
@@ -142,8 +143,8 @@ async fn expiries(context: &Context<'_, '_>, survey: &Survey) -> Option<Expiries
 
 /// The answers of the nodes that report their damage, by id.
 async fn damage(cluster: &Cluster, survey: &Survey) -> Vec<(u64, v1::GetDamageResponse)> {
-    let nodes = (survey.answers()).map(|(asked, answer)| (answer.status.node_id, &asked.address));
-    let answers = nodes
+    let answers = (survey.answers())
+        .map(|(asked, answer)| (answer.status.node_id, &asked.address))
         .collect::<BTreeMap<_, _>>()
         .into_iter()
         .map(async |(node, address)| {
@@ -186,8 +187,12 @@ async fn test_payments(cluster: &Cluster, stale_ok: bool) -> TestPayments {
         }
         for currency in client.report(0, stale_ok).await?.currencies {
             let group = v1::ReportGroup::CollectedInTest;
-            let totals = currency.totals.iter().filter(|it| it.group() == group);
-            let count: u64 = totals.map(|total| total.count).sum();
+            let count: u64 = currency
+                .totals
+                .iter()
+                .filter(|it| it.group() == group)
+                .map(|total| total.count)
+                .sum();
             found.count += count;
             let mut request = v1::ListGroupRequest::default();
             request.currency = currency.currency;

@@ -86,19 +86,24 @@ pub async fn split(mut context: Context<'_, '_>, split: Split) -> Result<Exit, P
     let from = &split.invoice_id;
     let to = &split.to;
     let before = context.cluster.invoice(from).await?;
-    let minor = share_minor(&split.amount, before.currency());
-    let minor = minor.map_err(|mistake| refused(&mistake, from))?;
+    let minor =
+        share_minor(&split.amount, before.currency()).map_err(|mistake| refused(&mistake, from))?;
     let request = SplitPaymentRequest::new(from, &split.payment, to, minor);
-    let now = context.cluster.client().await?.split_payment(request).await;
-    let now = now.map_err(|failure| match failure {
-        Failure::Rejected(refused) => Problem::refused(
-            in_words(&refused),
-            format!("see its payments: billingctl invoice get {}", quoted(from)),
-        ),
-        failure => {
-            Problem::from(failure).if_unknown("repeat the command: a part is given only once")
-        }
-    })?;
+    let now = context
+        .cluster
+        .client()
+        .await?
+        .split_payment(request)
+        .await
+        .map_err(|failure| match failure {
+            Failure::Rejected(refused) => Problem::refused(
+                in_words(&refused),
+                format!("see its payments: billingctl invoice get {}", quoted(from)),
+            ),
+            failure => {
+                Problem::from(failure).if_unknown("repeat the command: a part is given only once")
+            }
+        })?;
     // The payment is split, whether or not the invoices can be read now.
     let after = context.cluster.invoice(to).await.ok();
     let format = context.options.output;
@@ -148,8 +153,9 @@ pub async fn record(
     zone: &Zone,
 ) -> Result<Exit, Problem> {
     let invoice_id = id(before);
-    let request = typed.request(before, &context.now_for(zone, &[typed.date]));
-    let request = request.map_err(|mistake| refused(&mistake, &invoice_id))?;
+    let request = typed
+        .request(before, &context.now_for(zone, &[typed.date]))
+        .map_err(|mistake| refused(&mistake, &invoice_id))?;
     let client = context.cluster.client().await?;
     let now = client.record_entry(request).await;
     let repeat = "repeat the command: the same reference is recorded only once";

@@ -22,8 +22,10 @@ pub fn write(folder: &Path) -> Result<Exit, Problem> {
     let write = || {
         fs::create_dir_all(folder)?;
         clap_mangen::generate_to(Cli::command(), folder)?;
-        let mut programs = programs.iter().zip(OTHER_PROGRAMS);
-        programs.try_for_each(|(program, name)| write_from_help(program, &[name], folder))
+        programs
+            .iter()
+            .zip(OTHER_PROGRAMS)
+            .try_for_each(|(program, name)| write_from_help(program, &[name], folder))
     };
     write().map(|()| Exit::Done).map_err(|error| {
         let folder = folder.display();
@@ -43,9 +45,14 @@ fn write_from_help(program: &Path, words: &[&str], folder: &Path) -> io::Result<
     }
     let name = words.join("-");
     let help = String::from_utf8_lossy(&output.stdout);
-    let summary = help.lines().take_while(|line| !line.is_empty());
-    let summary = summary.collect::<Vec<_>>().join(" ");
-    let summary = summary.split(". ").next().unwrap_or_default();
+    let summary = help
+        .lines()
+        .take_while(|line| !line.is_empty())
+        .collect::<Vec<_>>()
+        .join(" ")
+        .split(". ")
+        .next()
+        .unwrap_or_default();
     let source = format!("billingd {}", billing_env::VERSION);
     let mut page = Roff::new();
     page.control("TH", [&name, "1", "\"\"", &source])

@@ -106,8 +106,11 @@ async fn wait_until_copied(
                 "see how far it is: billingctl cluster members",
             ))?,
         };
-        let mut members = status.members.iter();
-        let Some(member) = members.find(|member| member.node_id == node_id) else {
+        let Some(member) = status
+            .members
+            .iter()
+            .find(|member| member.node_id == node_id)
+        else {
             return Err(Problem::failed(
                 format!("node {node_id} was added and is no member any more"),
                 "another operator has removed it",

@@ -200,8 +200,9 @@ async fn file(
             Ok(InvoiceStatus::Paid) | Err(_) => None,
             Ok(_) => cluster.invoice(&payment.invoice_id).await.ok(),
         };
-        let early = state.filter(|state| state.awaits_debt);
-        let is_part = early.map(|state| is_early_part(&state, &payment.reference));
+        let is_part = state
+            .filter(|state| state.awaits_debt)
+            .map(|state| is_early_part(&state, &payment.reference));
         Ok::<_, Problem>((payment, marked, is_part))
     };
     let outcome = call_each(payments, mark, |(payment, marked, is_early_part)| {

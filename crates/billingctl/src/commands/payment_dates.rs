@@ -43,16 +43,16 @@ impl PaymentDates {
 
     /// Sets `paid_at` in the rows of PAID invoices.
     pub async fn fill(&mut self, rows: &mut [InvoiceRow]) -> Result<(), Problem> {
-        let paid = rows
+        let paid: Vec<_> = rows
             .iter_mut()
             .filter(|row| row.state.status() == InvoiceStatus::Paid)
-            .filter(|row| self.for_all || row.payment_date().is_none());
-        let paid: Vec<_> = paid.collect();
+            .filter(|row| self.for_all || row.payment_date().is_none())
+            .collect();
         self.paid_rows += paid.len();
         // Reading the audit log needs a leader, and a stale list must work without one.
         if paid.is_empty() || self.paid_rows <= HISTORIES_MAX || self.stale_ok {
-            let reads = stream::iter(paid).map(|row| self.read_history(row));
-            return reads
+            return stream::iter(paid)
+                .map(|row| self.read_history(row))
                 .buffer_unordered(HISTORIES_AT_ONCE)
                 .try_collect()
                 .await;
@@ -111,8 +111,10 @@ impl PaymentIndex {
 
     /// Reads the records since the last call. Workers may charge while the list is printed.
     async fn catch_up(&mut self, client: &Client) -> Result<(), Problem> {
-        let insert = self.database.prepare("REPLACE INTO paid VALUES (?, ?, ?)");
-        let mut insert = insert.map_err(file_failed)?;
+        let mut insert = self
+            .database
+            .prepare("REPLACE INTO paid VALUES (?, ?, ?)")
+            .map_err(file_failed)?;
         let mut records = Box::pin(client.read_audit_log(self.next_index, 0));
         while let Some(record) = records.try_next().await? {
             self.next_index = record.index.saturating_add(1);

@@ -133,8 +133,11 @@ async fn say_methods(
     default_method: bool,
 ) {
     // The retry refuses a wrong id, and goes on with the others.
-    let ids = invoice_ids.iter().map(String::as_str);
-    let ids: Vec<_> = ids.filter(|id| InvoiceId::new(id).is_ok()).collect();
+    let ids: Vec<_> = invoice_ids
+        .iter()
+        .map(String::as_str)
+        .filter(|id| InvoiceId::new(id).is_ok())
+        .collect();
     let Ok(states) = client.get_balances(&ids, false).await else {
         context.say("the payment methods could not be read");
         return;

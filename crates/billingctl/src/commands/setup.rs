@@ -211,8 +211,7 @@ impl Plan {
         let folder = Path::new(host).join("billing-worker");
         let name = format!("worker-{number}");
         let etc = Path::new("/etc/billing-worker");
-        let settings = client_settings("BILLING_WORKER", endpoints, etc, &name);
-        let settings = settings.concat();
+        let settings = client_settings("BILLING_WORKER", endpoints, etc, &name).concat();
         let api_host = address_host(host);
         let settings = format!(
             "# All variables: /usr/share/doc/billingd/docs/reference/worker.md\n\
@@ -248,8 +247,12 @@ impl Plan {
             let path = format!("{host}/billing-worker/api-{mode}-tokens");
             self.add(path, tokens.to_string());
         }
-        let ca = absolute(dir)?.join("ca.crt").display().to_string();
-        let ca = ca.replace('\\', r"\\").replace('"', "\\\"");
+        let ca = absolute(dir)?
+            .join("ca.crt")
+            .display()
+            .to_string()
+            .replace('\\', r"\\")
+            .replace('"', "\\\"");
         let curl = format!(
             "cacert = \"{ca}\"\n\
              header = \"Authorization: Bearer {token}\"\n\

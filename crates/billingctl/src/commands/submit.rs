@@ -464,9 +464,10 @@ impl<'a> Submission<'a> {
             .into_iter()
             .map(|line| (line.number, line.invoice))
             .unzip();
-        let client = cluster.client().await;
-        let client =
-            client.map_err(|problem| self.stopped(problem, cluster.was_denied(), &numbers))?;
+        let client = cluster
+            .client()
+            .await
+            .map_err(|problem| self.stopped(problem, cluster.was_denied(), &numbers))?;
         let answer = self.send(&client, &invoices).await;
         let denied = answer.as_ref().is_err_and(billing_client::is_denied);
         let answer = answer.map_err(|failure| self.stopped(failure.into(), denied, &numbers))?;
@@ -654,7 +655,10 @@ async fn with_status(
         });
         Ok::<_, Problem>(found.then_some(invoice_id))
     };
-    let reads = futures::stream::iter(invoice_ids).map(read);
-    let found: Vec<Option<String>> = reads.buffered(CALLS_AT_ONCE).try_collect().await?;
+    let found: Vec<Option<String>> = futures::stream::iter(invoice_ids)
+        .map(read)
+        .buffered(CALLS_AT_ONCE)
+        .try_collect()
+        .await?;
     Ok(found.into_iter().flatten().collect())
 }

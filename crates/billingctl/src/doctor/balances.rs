@@ -33,8 +33,10 @@ impl TestPayments {
                 None => Check::ok("mode", "no test payment counts as real money"),
             };
         };
-        let named = self.named.iter();
-        let named = named.map(|(id, payment)| format!("{id} ({payment})"));
+        let named = self
+            .named
+            .iter()
+            .map(|(id, payment)| format!("{id} ({payment})"));
         let said = format!(
             "{}{} paid in test mode in a live ledger, so no money moved: {}",
             self.unread.as_ref().map_or("", |_| "at least "),
@@ -62,8 +64,11 @@ pub struct ObjectsToClose {
 
 impl ObjectsToClose {
     pub fn check(&self) -> Check {
-        let waited = self.waited_ms.iter();
-        let late: Vec<_> = waited.filter(|(_, ms)| *ms >= CLOSING_WARN_MS).collect();
+        let late: Vec<_> = self
+            .waited_ms
+            .iter()
+            .filter(|(_, ms)| *ms >= CLOSING_WARN_MS)
+            .collect();
         let count = counted(self.count, "open payment");
         let Some((first, _)) = late.first() else {
             return match (&self.unread, self.count) {
@@ -102,9 +107,13 @@ pub fn unmatched_money(report: &GetReportResponse) -> impl Iterator<Item = Check
         (ReportGroup::Gap, "gaps", "a restore has lost entries of"),
     ];
     groups.into_iter().filter_map(|(group, name, said)| {
-        let totals = report.currencies.iter().flat_map(|it| &it.totals);
-        let totals = totals.filter(|total| total.group() == group);
-        let count: u64 = totals.map(|total| total.count).sum();
+        let count: u64 = report
+            .currencies
+            .iter()
+            .flat_map(|it| &it.totals)
+            .filter(|total| total.group() == group)
+            .map(|total| total.count)
+            .sum();
         let said = format!("{said} {}", counted(count, "invoice"));
         (count > 0).then(|| Check::warn(name, said, format!("billingctl invoice list --{name}")))
     })

@@ -59,8 +59,10 @@ impl FailedInvoices {
                 (None, count) => Check::ok("failed", format!("{count} FAILED after a decline")),
             };
         };
-        let named = self.named.iter();
-        let named = named.map(|(id, cause)| format!("{id} ({cause})"));
+        let named = self
+            .named
+            .iter()
+            .map(|(id, cause)| format!("{id} ({cause})"));
         let said = format!(
             "{}{} FAILED without a bank's decline: {}",
             self.unread.as_ref().map_or("", |_| "at least "),

@@ -32,8 +32,10 @@ pub fn security(has_tls: bool) -> Check {
 }
 
 pub fn machines(members: &[&v1::Member]) -> Check {
-    let addresses = members.iter().map(|member| &member.client_address);
-    let mut hosts = addresses.filter_map(|address| Some(address.rsplit_once(':')?.0));
+    let mut hosts = members
+        .iter()
+        .map(|member| &member.client_address)
+        .filter_map(|address| Some(address.rsplit_once(':')?.0));
     let mut seen = BTreeSet::new();
     match hosts.find(|host| !seen.insert(*host)) {
         None => Check::ok("machines", "no two nodes share a host"),

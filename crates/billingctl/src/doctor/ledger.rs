@@ -44,8 +44,11 @@ pub fn checks(survey: &Survey, in_review: &Reviews) -> Vec<Check> {
 
 fn ledger(survey: &Survey) -> Check {
     let statuses = survey.statuses();
-    let ids = statuses.iter().map(|status| status.ledger_id.as_str());
-    let ids: BTreeSet<&str> = ids.filter(|id| !id.is_empty()).collect();
+    let ids: BTreeSet<&str> = statuses
+        .iter()
+        .map(|status| status.ledger_id.as_str())
+        .filter(|id| !id.is_empty())
+        .collect();
     let ids: Vec<&str> = ids.into_iter().collect();
     match ids.as_slice() {
         [] => Check::fail(

@@ -200,9 +200,11 @@ fn version(survey: &Survey) -> Check {
     let versions: BTreeSet<_> = nodes.iter().map(|status| status.version.as_str()).collect();
     let formats: BTreeSet<_> = nodes.iter().map(|status| status.format).collect();
     let each = |show: &dyn Fn(&v1::GetStatusResponse) -> String| {
-        let nodes = nodes.iter();
-        let said = nodes.map(|status| format!("node {} {}", status.node_id, show(status)));
-        said.collect::<Vec<_>>().join(", ")
+        nodes
+            .iter()
+            .map(|status| format!("node {} {}", status.node_id, show(status)))
+            .collect::<Vec<_>>()
+            .join(", ")
     };
     // A node of the first release returns 0.
     let releases: BTreeSet<_> = nodes.iter().map(|status| status.release.max(1)).collect();
@@ -292,9 +294,12 @@ fn clocks(survey: &Survey) -> Check {
         let pair = nodes_listed(&[first.node_id, last.node_id]);
         judge(apart, format!("{pair} are {} apart", span(apart)));
     }
-    let statuses = survey.statuses().into_iter();
-    let silent = statuses.filter(|status| status.wall_time.is_none());
-    let silent: Vec<u64> = silent.map(|status| status.node_id).collect();
+    let silent: Vec<u64> = survey
+        .statuses()
+        .into_iter()
+        .filter(|status| status.wall_time.is_none())
+        .map(|status| status.node_id)
+        .collect();
     if !silent.is_empty() {
         let said = format!("no word of its time from {}", nodes_listed(&silent));
         found.warn(said, "it is of an older version: finish the upgrade");

@@ -155,12 +155,12 @@ pub fn meaning(heading: &str) -> Option<Meaning> {
     let heading = folded(heading);
     let stems = PREFIXES
         .iter()
-        .filter_map(|prefix| heading.strip_prefix(prefix));
-    let stems = stems.flat_map(|rest| {
-        SUFFIXES
-            .iter()
-            .filter_map(move |suffix| rest.strip_suffix(suffix))
-    });
+        .filter_map(|prefix| heading.strip_prefix(prefix))
+        .flat_map(|rest| {
+            SUFFIXES
+                .iter()
+                .filter_map(move |suffix| rest.strip_suffix(suffix))
+        });
     for (table, is_certain) in [(&HEADINGS[..], true), (&AMBIGUOUS_HEADINGS[..], false)] {
         let known = |stem| {
             table

@@ -62,8 +62,8 @@ impl Notation {
         let says_minor = names_minor_units(heading);
         let is_ours = is_one_of("amountminor", heading);
         let mark = DecimalMark::proved_by(column(AMOUNT));
-        let words = heading.split(|c: char| !c.is_alphabetic());
-        let heading_currency = words
+        let heading_currency = heading
+            .split(|c: char| !c.is_alphabetic())
             .filter(|word| !is_one_of("all top", word))
             .find_map(|word| Currency::new(word).ok());
         let heading = quoted(heading);
@@ -235,8 +235,9 @@ impl Notation {
             Err(bound) => bound,
         };
         let (day, time) = split_time(local);
-        let day = date(day, self.date_order).ok_or_else(|| wrong(text, &bound))?;
-        let day = day.map_err(|fault| format!("due_at {fault}"))?;
+        let day = date(day, self.date_order)
+            .ok_or_else(|| wrong(text, &bound))?
+            .map_err(|fault| format!("due_at {fault}"))?;
         // Exports add midnight to a date that has no time.
         if time == Time::midnight() {
             return due_at(&day.to_string(), &zone_of_dates).map_err(|bound| wrong(text, &bound));

@@ -360,8 +360,10 @@ impl<R: Read> InvoiceLines<R> {
         let amount = if self.settlement.per_item {
             self.notation.signed_amount(amount, currency)?
         } else {
-            let minor = self.notation.amount(amount, currency)?;
-            let minor = minor.ok_or_else(|| NotOwed::Settled(quoted(amount)))?;
+            let minor = self
+                .notation
+                .amount(amount, currency)?
+                .ok_or_else(|| NotOwed::Settled(quoted(amount)))?;
             minor.get().cast_signed()
         };
         let parse = |text: &str| self.notation.signed_amount(text, currency).ok();

@@ -366,8 +366,10 @@ impl Settlement {
         evidence: &Evidence,
     ) -> Result<Option<(Kind, i64)>, NotOwed> {
         let stated = [Kind::Open, Kind::Due].into_iter().find_map(|kind| {
-            let mut cells = evidence.open.iter();
-            let cell = cells.find(|(cell, _)| cell.column.is_certainly(kind));
+            let cell = evidence
+                .open
+                .iter()
+                .find(|(cell, _)| cell.column.is_certainly(kind));
             let own = (self.amount_kind == Some(kind)).then_some(amount);
             Some((kind, own.or(cell.map(|(_, open)| *open))?))
         });

@@ -75,8 +75,10 @@ impl UnreadColumns {
 
     /// One text for each column that tells the lines apart.
     pub fn notes(&self) -> impl Iterator<Item = String> {
-        let columns = self.0.iter().filter(|column| column.values().len() > 1);
-        columns.map(|column| format!("not read: {}", column.sums()))
+        self.0
+            .iter()
+            .filter(|column| column.values().len() > 1)
+            .map(|column| format!("not read: {}", column.sums()))
     }
 }
 
@@ -111,8 +113,12 @@ impl Column {
 
     fn marks_credits(&self) -> bool {
         // Negative items are deducted already.
-        let charged = self.groups.iter().filter(|it| it.sum_minor >= 0);
-        let mut values: BTreeSet<_> = charged.filter_map(|it| it.value.as_deref()).collect();
+        let mut values: BTreeSet<_> = self
+            .groups
+            .iter()
+            .filter(|it| it.sum_minor >= 0)
+            .filter_map(|it| it.value.as_deref())
+            .collect();
         let has_empty = values.remove("");
         let count = |mark| values.iter().filter(|it| is_mark(mark, it)).count();
         let heading = folded(&self.heading);

@@ -107,10 +107,11 @@ pub fn invoice(
 
 /// `2 PAID, 1 REVIEW`
 pub fn counts(invoices: &[(String, u64)]) -> String {
-    let counts = invoices
+    invoices
         .iter()
-        .map(|(status, count)| format!("{count} {status}"));
-    counts.collect::<Vec<_>>().join(", ")
+        .map(|(status, count)| format!("{count} {status}"))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// An object with a field for each status.

@@ -48,21 +48,22 @@ pub fn role(number: i32) -> String {
 
 /// The counts under the names of their statuses, sorted by name.
 fn named(invoices: &[v1::StatusCount]) -> Vec<(String, u64)> {
-    let named = invoices
+    let mut named: Vec<_> = invoices
         .iter()
-        .map(|count| (status(count.status), count.count));
-    let mut named: Vec<_> = named.collect();
+        .map(|count| (status(count.status), count.count))
+        .collect();
     named.sort();
     named
 }
 
 /// How many invoices have this status.
 pub fn invoices_in(status: InvoiceStatus, answer: &GetStatusResponse) -> u64 {
-    let counts = answer
+    answer
         .invoices
         .iter()
-        .filter(|count| count.status() == status);
-    counts.map(|count| count.count).sum()
+        .filter(|count| count.status() == status)
+        .map(|count| count.count)
+        .sum()
 }
 
 impl Row for Node {
@@ -208,9 +209,10 @@ fn disks(nodes: &[Node]) -> String {
 
 /// The free space of the fullest disk. Empty: no node reports it.
 fn free_space(nodes: &[Node]) -> String {
-    let known = answers(nodes).map(|(_, status)| status);
-    let known = known.filter(|status| status.disk_size_bytes > 0);
-    let fullest = known.min_by_key(|status| status.disk_free_bytes);
+    let fullest = answers(nodes)
+        .map(|(_, status)| status)
+        .filter(|status| status.disk_size_bytes > 0)
+        .min_by_key(|status| status.disk_free_bytes);
     fullest.map_or_else(String::new, |status| {
         format!(
             "{} of {} on the fullest disk",
@@ -260,8 +262,11 @@ pub fn problems(nodes: &[Node]) -> Vec<String> {
             problems.push(format!("{} does not answer: {error}", node.endpoint));
         }
     }
-    let versions = answers(nodes).map(|(_, status)| status.version.as_str());
-    let versions: Vec<&str> = versions.collect::<BTreeSet<_>>().into_iter().collect();
+    let versions: Vec<&str> = answers(nodes)
+        .map(|(_, status)| status.version.as_str())
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .collect();
     if versions.len() > 1 {
         problems.push(format!(
             "the nodes run different versions: {}",

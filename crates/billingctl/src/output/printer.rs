@@ -63,18 +63,19 @@ impl<'a> Printer<'a> {
         match self.format {
             Format::Table => table::card(self.out, &card.lines, self.columns),
             Format::Csv => {
-                let columns = card.lines.into_iter();
-                let (header, row) = columns
+                let (header, row) = card
+                    .lines
+                    .into_iter()
                     .map(|(label, value)| (csv::column_name(label), value))
                     .unzip();
                 csv::write(self.out, &[header, row])
             }
             Format::Json => self.json_document(&card.json),
             Format::Jsonl => self.json_line(&card.json),
-            Format::Name => {
-                let mut names = card.name.split('\n');
-                names.try_for_each(|name| writeln!(self.out, "{}", clean(name)))
-            }
+            Format::Name => card
+                .name
+                .split('\n')
+                .try_for_each(|name| writeln!(self.out, "{}", clean(name))),
         }
     }
 

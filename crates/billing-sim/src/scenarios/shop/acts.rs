@@ -302,8 +302,11 @@ impl People {
                 Ok(())
             }
             Act::TryAgain => {
-                let records = shop.world.records().iter().filter(|it| it.is_of(&id));
-                let last = records
+                let last = shop
+                    .world
+                    .records()
+                    .iter()
+                    .filter(|it| it.is_of(&id))
                     .filter_map(|it| it.record.key.as_ref())
                     .next_back()?;
                 call(shop, debt, 0, Some(last.number))
@@ -433,8 +436,10 @@ impl People {
             Act::Reconcile => shop.start_reconcile(shop.debts[debt].seller).map(drop),
             Act::Rehearse => {
                 // A ledger cannot know that it is live before its first live attempt.
-                let mut records = shop.world.records().iter();
-                records.find(|seen| seen.record.what == What::Begun)?;
+                shop.world
+                    .records()
+                    .iter()
+                    .find(|seen| seen.record.what == What::Begun)?;
                 self.chores.push(Chore::MendSecondWorker);
                 shop.start_second_worker(SecondWorker::WithTestKey)
             }

@@ -55,10 +55,10 @@ impl Sitting {
                 }
                 is_new
             };
-            let named = findings
+            let steps = findings
                 .iter()
-                .filter(|it| it.invoice_id.iter().any(|it| it.as_str() == id));
-            let steps = named.flat_map(|it| &it.next_step);
+                .filter(|it| it.invoice_id.iter().any(|it| it.as_str() == id))
+                .flat_map(|it| &it.next_step);
             if steps.clone().any(|it| *it == NextStep::Wait) {
                 continue;
             }
@@ -183,8 +183,12 @@ impl Desk<'_, '_> {
     /// `billingctl charge resolve --charged`, which uses the invoice's newest key, or else its first.
     fn confirm(&mut self, entry: &str) -> Result<()> {
         let id = &self.shop.debts[self.debt].id;
-        let records = self.shop.world.records().iter().filter(|it| it.is_of(id));
-        let key = records
+        let key = self
+            .shop
+            .world
+            .records()
+            .iter()
+            .filter(|it| it.is_of(id))
             .flat_map(|it| &it.record.key)
             .max_by_key(|it| it.number);
         let first = IdempotencyKey {

@@ -82,9 +82,11 @@ impl Payments {
 /// `parts`: its charges, refunds and disputes.
 fn payment(intent: &Value, parts: &[&Value]) -> Payment {
     let sum = |object: &str, status: &str| -> u64 {
-        let parts = parts.iter();
-        let wanted = parts.filter(|part| part["object"] == object && part["status"] == status);
-        wanted.filter_map(|part| part["amount"].as_u64()).sum()
+        parts
+            .iter()
+            .filter(|part| part["object"] == object && part["status"] == status)
+            .filter_map(|part| part["amount"].as_u64())
+            .sum()
     };
     let is_debit = |part: &&Value| {
         part["status"] == "succeeded" && part["payment_method_details"]["type"] == "us_bank_account"

@@ -179,8 +179,11 @@ impl Debt {
 
     /// What this payment or transfer has brought for this invoice.
     pub fn worth_of(&self, id: &str, payments: &Payments) -> u64 {
-        let transfer = self.transfers.get(id).copied();
-        let paid = transfer.or(payments.find(id).map(Payment::paid));
+        let paid = self
+            .transfers
+            .get(id)
+            .copied()
+            .or(payments.find(id).map(Payment::paid));
         paid.unwrap_or(0) - self.moved.get(id).unwrap_or(&0)
     }
 
@@ -199,8 +202,10 @@ impl Debt {
                 .of(&self.id)
                 .map(|it| (&it.id, self.worth_of(&it.id, payments))),
         );
-        let credit_notes = self.credit_notes.iter();
-        let credited = credit_notes.filter_map(|(id, sum)| recorded.contains(id).then_some(sum));
+        let credited = self
+            .credit_notes
+            .iter()
+            .filter_map(|(id, sum)| recorded.contains(id).then_some(sum));
         let total = self.total.saturating_sub(credited.sum());
         let worth = |kept: &BTreeSet<String>| -> u64 {
             total.min(kept.iter().filter_map(|id| money.get(id)).sum())
@@ -270,8 +275,10 @@ impl Debt {
                     if payment.as_str() == id)
             })
         };
-        let lost = payments.of(&self.id).filter(|it| it.lost > 0);
-        lost.filter(|it| !is_recorded(&it.id))
+        payments
+            .of(&self.id)
+            .filter(|it| it.lost > 0)
+            .filter(|it| !is_recorded(&it.id))
             .map(|it| it.lost)
             .sum()
     }
@@ -299,15 +306,19 @@ impl Debt {
         }
         refunds.retain(|(ids, _)| ids.iter().all(|id| recorded.contains(id.as_str())));
         let given_back: u64 = refunds.iter().map(|(_, amount)| *amount).sum();
-        let papers = self.transfers.iter().chain(&self.credit_notes);
-        let amounts = papers.filter_map(|(id, amount)| recorded.contains(id).then_some(amount));
+        let amounts = self
+            .transfers
+            .iter()
+            .chain(&self.credit_notes)
+            .filter_map(|(id, amount)| recorded.contains(id).then_some(amount));
         let stated = records
             .iter()
             .rev()
             .find_map(|it| statement_in(it, &self.id));
         // A row states only its open amount.
-        let stated = stated.as_ref().filter(|_| self.way != Way::Row);
         stated
+            .as_ref()
+            .filter(|_| self.way != Way::Row)
             .unwrap_or(&self.statements[0])
             .amount
             .saturating_sub(amounts.sum::<u64>().saturating_sub(given_back))
@@ -316,7 +327,10 @@ impl Debt {
     /// The most that could be charged at some moment since `since`.
     pub fn chargeable_since(&self, since: Duration) -> u64 {
         let first = self.history.partition_point(|(at, _)| *at < since);
-        let changes = self.history[first.saturating_sub(1)..].iter();
-        changes.map(|(_, amount)| *amount).max().unwrap_or(0)
+        self.history[first.saturating_sub(1)..]
+            .iter()
+            .map(|(_, amount)| *amount)
+            .max()
+            .unwrap_or(0)
     }
 }

@@ -69,8 +69,10 @@ impl ChargesWhatIsOwed {
             let invoice = sent.key.invoice.as_str();
             let debt = debts.iter().find(|debt| debt.id == invoice);
             let (granted, begun) = lease_and_begin(world, &sent).unwrap_or_default();
-            let mut before = world.records()[..begun].iter().rev();
-            let stated = before.find_map(|it| statement_in(it, invoice));
+            let stated = world.records()[..begun]
+                .iter()
+                .rev()
+                .find_map(|it| statement_in(it, invoice));
             let is_payer = stated.is_none_or(|it| it.customer == sent.customer);
             let debt = debt.filter(|it| it.way != Way::Api || is_payer);
             let owed = debt.map_or(0, |debt| {
@@ -299,8 +301,9 @@ impl Ending<'_> {
     fn refund_is_owed(&self) -> Option<String> {
         let given_back = self.truth.refunded.saturating_sub(self.debt.gifts);
         let most = (self.truth.paid).saturating_sub(self.truth.price_least + given_back);
-        let advised = self.step().filter(|it| it.kind() == NextStepKind::Refund);
-        let named = advised
+        let named = self
+            .step()
+            .filter(|it| it.kind() == NextStepKind::Refund)
             .map_or(0, |it| it.amount_minor)
             .max(self.balance().to_refund_minor);
         let is_final = [InvoiceStatus::Paid, InvoiceStatus::Cancelled].contains(&self.status());
@@ -328,12 +331,15 @@ impl Ending<'_> {
         } else {
             self.truth.unpaid_most()
         };
-        let mut ours = self.payments.of(&self.debt.id).filter(|it| it.ours);
-        let payable = ours.find(|it| {
-            it.amount > owed
-                && it.is_payable()
-                && (it.was_confirmed || self.attached.contains(&it.id))
-        })?;
+        let payable = self
+            .payments
+            .of(&self.debt.id)
+            .filter(|it| it.ours)
+            .find(|it| {
+                it.amount > owed
+                    && it.is_payable()
+                    && (it.was_confirmed || self.attached.contains(&it.id))
+            })?;
         Some(format!("{} can still be paid", payable.id))
     }
 
@@ -341,8 +347,11 @@ impl Ending<'_> {
     fn secret_ends(&self, except: Option<&ObjectId>) -> Option<String> {
         let except = except.map(ObjectId::as_str);
         let has_secret = |id: &str| self.forms.iter().any(|it| it.secret.object.as_str() == id);
-        let mut payable = self.payments.of(&self.debt.id).filter(|it| it.is_payable());
-        let open = payable.find(|it| has_secret(&it.id) && except != Some(&it.id))?;
+        let open = self
+            .payments
+            .of(&self.debt.id)
+            .filter(|it| it.is_payable())
+            .find(|it| has_secret(&it.id) && except != Some(&it.id))?;
         Some(format!("the customer can still pay {}", open.id))
     }
 

@@ -109,8 +109,10 @@ pub fn run(world: &mut World) -> Result<()> {
 /// Draws a share in sixths, and then about that share of `all`.
 fn some_of<T: Copy>(random: &SeededRandom, all: &[T], sixths: &[u64]) -> Vec<T> {
     let share = random.one_of(sixths);
-    let all = all.iter().copied();
-    all.filter(|_| random.below(6) < share).collect()
+    all.iter()
+        .copied()
+        .filter(|_| random.below(6) < share)
+        .collect()
 }
 
 fn bill_someone(shop: &mut Shop, people: &mut People) -> Result<()> {

@@ -34,8 +34,9 @@ pub fn restore_cluster(
     shop.reconciliations.drain(..).for_each(|it| it.abort());
     shop.application.hang_up();
     lose_all(shop.world)?;
-    let lost = shop.world.records()[kept_len..].iter();
-    let lost = lost.flat_map(|seen| &seen.record.invoice);
+    let lost = shop.world.records()[kept_len..]
+        .iter()
+        .flat_map(|seen| &seen.record.invoice);
     shop.lost.extend(lost.map(ToString::to_string));
     shop.mend_workers()?;
     shop.run_for(Duration::from_millis(200))?;
@@ -114,21 +115,23 @@ fn repeat(shop: &mut Shop, requests: Vec<(String, Request)>) -> Result<()> {
 
 /// Since the restore, only the ledger's own time-outs have changed an invoice.
 fn workers_have_waited(shop: &Shop, kept: usize) -> Result<()> {
-    let mut records = shop.world.records()[kept..].iter().map(|seen| &seen.record);
-    let by_worker = records.find(|record| {
-        matches!(
-            record.what,
-            What::Submitted { .. }
-                | What::RowChanged { .. }
-                | What::InvoiceCancelled { .. }
-                | What::WithdrawalAsked { .. }
-                | What::Requeued { .. }
-                | What::Charged { .. }
-                | What::EntryRecorded { .. }
-                | What::ObjectCancelled { .. }
-                | What::Postponed { .. }
-        )
-    });
+    let by_worker = shop.world.records()[kept..]
+        .iter()
+        .map(|seen| &seen.record)
+        .find(|record| {
+            matches!(
+                record.what,
+                What::Submitted { .. }
+                    | What::RowChanged { .. }
+                    | What::InvoiceCancelled { .. }
+                    | What::WithdrawalAsked { .. }
+                    | What::Requeued { .. }
+                    | What::Charged { .. }
+                    | What::EntryRecorded { .. }
+                    | What::ObjectCancelled { .. }
+                    | What::Postponed { .. }
+            )
+        });
     let Some(record) = by_worker else {
         return Ok(());
     };
@@ -147,8 +150,12 @@ fn recover(shop: &mut Shop) -> Result<bool> {
             (shop.world).start_as_operator(|client| operator::recover(client, gate, source))?;
         let recovery = shop.done("recover ends", job)??;
         operator::note_report(&shop.world.record, &recovery.report);
-        let mut steps = recovery.report.findings.iter().flat_map(|it| &it.next_step);
-        let has_step = steps.any(|it| *it == NextStep::RepeatCorrection);
+        let has_step = recovery
+            .report
+            .findings
+            .iter()
+            .flat_map(|it| &it.next_step)
+            .any(|it| *it == NextStep::RepeatCorrection);
         ensure!(recovery.ready || has_step, "recover is stuck: {recovery}");
         is_ready &= recovery.ready;
     }

@@ -170,8 +170,12 @@ impl<'w> Shop<'w> {
     fn name_refused_seller(&mut self) -> Result<()> {
         let mut refused = None;
         self.wait_until("one seller's worker is refused", |shop| {
-            let lines = shop.world.record.lines();
-            let line = lines.iter().find(|(_, line)| line.contains("Set `name`"));
+            let line = shop
+                .world
+                .record
+                .lines()
+                .iter()
+                .find(|(_, line)| line.contains("Set `name`"));
             refused = line.and_then(|(_, line)| {
                 shop.sellers()
                     .find(|it| line.starts_with(&worker_name(*it)))
@@ -557,12 +561,16 @@ impl<'w> Shop<'w> {
         for (nth, said) in self.read_invoices()?.into_iter().enumerate() {
             let debt = &self.debts[nth];
             let table = self.table_of(nth);
-            let about_rows = findings
+            let mut named = findings
                 .iter()
-                .filter(|it| [RowLost, ReusedId, NotBooked, BookedOnly].contains(&it.kind));
-            let mut named = about_rows.flat_map(|it| &it.invoice_id);
-            let records = self.world.records().iter().filter(|it| it.is_of(&debt.id));
-            let mut early = records.take_while(|it| statement_in(it, &debt.id).is_none());
+                .filter(|it| [RowLost, ReusedId, NotBooked, BookedOnly].contains(&it.kind))
+                .flat_map(|it| &it.invoice_id);
+            let mut early = self
+                .world
+                .records()
+                .iter()
+                .filter(|it| it.is_of(&debt.id))
+                .take_while(|it| statement_in(it, &debt.id).is_none());
             let replayed = self.world.replay().invoice(&debt.id);
             endings.push(Ending {
                 debt,
@@ -612,8 +620,9 @@ impl<'w> Shop<'w> {
 
     /// Whether a record after the first `known` ones is about a debt.
     fn has_changed_after(&self, known: usize) -> bool {
-        let mut new = self.world.records()[known..].iter();
-        new.any(|seen| self.debts.iter().any(|debt| seen.is_of(&debt.id)))
+        self.world.records()[known..]
+            .iter()
+            .any(|seen| self.debts.iter().any(|debt| seen.is_of(&debt.id)))
     }
 
     /// Lets days pass until no invoice waits for a worker. The properties report what remains.

@@ -315,8 +315,10 @@ fn take(shop: &mut Shop, people: &mut People, step: Step) -> Result<()> {
             shop.run_for(Duration::from_millis(500))?;
         }
         Stall(point) => {
-            let workers = shop.world.workers.values();
-            let pauses: Vec<_> = workers
+            let pauses: Vec<_> = shop
+                .world
+                .workers
+                .values()
                 .map(|worker| worker.machine.pauses.clone())
                 .collect();
             (pauses.iter()).for_each(|it| it.stall_at(point, Duration::from_secs(1)));
@@ -331,8 +333,11 @@ fn take(shop: &mut Shop, people: &mut People, step: Step) -> Result<()> {
         UseForm => pay_in_form(shop, debt, VISA)
             .ok_or_else(|| failed(shop, "it has no form".to_owned()))??,
         Declines(wanted) => {
-            let records = shop.world.records().iter().map(|seen| &seen.record.what);
-            let found = records
+            let found = shop
+                .world
+                .records()
+                .iter()
+                .map(|seen| &seen.record.what)
                 .filter(|it| matches!(it, What::NotCharged { counted: true, .. }))
                 .count();
             if found != wanted {
@@ -343,8 +348,11 @@ fn take(shop: &mut Shop, people: &mut People, step: Step) -> Result<()> {
             }
         }
         Expect(status) => {
-            let said = shop.read_invoices()?.swap_remove(debt);
-            let said = said.and_then(|said| said.invoice).map(|said| said.status());
+            let said = shop
+                .read_invoices()?
+                .swap_remove(debt)
+                .and_then(|state| state.invoice)
+                .map(|invoice| invoice.status());
             if said != Some(status) {
                 return Err(failed(shop, format!("it is {said:?}, not {status:?}")));
             }

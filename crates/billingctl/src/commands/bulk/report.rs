@@ -121,13 +121,13 @@ pub fn print(
     } else {
         ("changed", total(changes, &Outcome::Changed).1)
     }];
-    let others = [
+    let counts = [
         ("unchanged", unchanged),
         ("refused", refused),
         ("unknown", unknown),
         ("broken", broken),
     ];
-    let others = others.into_iter().filter(|(_, count)| *count > 0);
+    let others = counts.into_iter().filter(|(_, count)| *count > 0);
     lines.extend(others.map(|(label, count)| (label, count.to_string())));
     let summary = object! {
         dry_run, would_change, changed, unchanged, refused, unknown, broken,

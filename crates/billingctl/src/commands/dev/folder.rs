@@ -177,8 +177,9 @@ fn lock(path: &Path) -> Result<File, Problem> {
         .recursive(true)
         .mode(0o700)
         .create(path);
-    let folder = created.and_then(|()| File::open(path));
-    let folder = folder.map_err(|error| unusable(path, &error))?;
+    let folder = created
+        .and_then(|()| File::open(path))
+        .map_err(|error| unusable(path, &error))?;
     match folder.try_lock() {
         Ok(()) => Ok(folder),
         Err(TryLockError::Error(error)) => Err(unusable(path, &error)),
@@ -197,8 +198,9 @@ fn is_empty(path: &Path) -> Result<bool, Problem> {
 /// The setup of the ledger in a folder that has files. None: a new ledger may begin there.
 fn find_ledger(args: &Dev, path: &Path) -> Result<Option<Setup>, Problem> {
     let mut setup = read_setup(args, path)?;
-    let nodes = (1..=setup.ports.nodes.len()).map(|id| node_folder(path, id));
-    let (present, missing): (Vec<_>, Vec<_>) = nodes.partition(|node| node.exists());
+    let (present, missing): (Vec<_>, Vec<_>) = (1..=setup.ports.nodes.len())
+        .map(|id| node_folder(path, id))
+        .partition(|node| node.exists());
     if setup.is_nodes_only() {
         // The user's own workers may have charged before the addresses were printed, so the data
         // of these nodes is never deleted.

@@ -43,8 +43,9 @@ pub async fn run(mut context: Context<'_, '_>, args: Dev) -> Result<Exit, Proble
             .map_err(|error| Problem::failed(format!("--exit-with-parent: {error}"), ""))?;
     }
     let programs = Programs::find(&args)?;
-    let rehearsal = OptionFuture::from(args.source.as_deref().map(Rehearsal::open));
-    let rehearsal = rehearsal.await.transpose()?;
+    let rehearsal = OptionFuture::from(args.source.as_deref().map(Rehearsal::open))
+        .await
+        .transpose()?;
     let mut signals = if args.nodes_only {
         Signals::listen_without_hang_up()?
     } else {

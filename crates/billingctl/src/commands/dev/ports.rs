@@ -72,8 +72,10 @@ impl Ports {
 
     /// The nodes' addresses for clients.
     pub fn endpoints(&self) -> Vec<String> {
-        let nodes = self.nodes.iter();
-        nodes.map(|node| node.clients.to_string()).collect()
+        self.nodes
+            .iter()
+            .map(|node| node.clients.to_string())
+            .collect()
     }
 
     /// Replaces each port by one that no other socket has. Keep the result until
@@ -99,10 +101,11 @@ impl Ports {
     }
 
     fn all(&mut self) -> impl Iterator<Item = &mut Port> {
-        let nodes = self.nodes.iter_mut();
-        let nodes = nodes.flat_map(|node| [&mut node.clients, &mut node.raft, &mut node.web_ui]);
-        let others = self.api.iter_mut().chain(&mut self.sandbox);
-        others.chain(nodes)
+        let nodes = self
+            .nodes
+            .iter_mut()
+            .flat_map(|node| [&mut node.clients, &mut node.raft, &mut node.web_ui]);
+        self.api.iter_mut().chain(&mut self.sandbox).chain(nodes)
     }
 }
 

@@ -146,9 +146,9 @@ impl Processes {
 
     /// Ends the worker first, which needs the others to finish its charges.
     pub async fn stop(mut self, clock: &dyn Clock) {
-        let running = std::mem::take(&mut self.running).into_iter();
-        let (worker, others): (Vec<_>, _) =
-            running.partition(|(role, _)| matches!(role, Role::Worker(_)));
+        let (worker, others): (Vec<_>, _) = std::mem::take(&mut self.running)
+            .into_iter()
+            .partition(|(role, _)| matches!(role, Role::Worker(_)));
         for together in [worker, others] {
             for (_, child) in &together {
                 let id = child.id().and_then(|id| i32::try_from(id).ok());
@@ -192,6 +192,9 @@ fn last_lines(log: &Path) -> io::Result<String> {
     file.read_to_end(&mut bytes)?;
     let text = String::from_utf8_lossy(&bytes);
     let skipped = text.lines().count().saturating_sub(LOG_LINES_SHOWN);
-    let lines = text.lines().skip(skipped);
-    Ok(lines.flat_map(|line| ["\n  ", line]).collect())
+    Ok(text
+        .lines()
+        .skip(skipped)
+        .flat_map(|line| ["\n  ", line])
+        .collect())
 }

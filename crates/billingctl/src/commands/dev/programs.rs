@@ -47,8 +47,9 @@ impl Programs {
     /// Node `id`, from 1. It bootstraps the cluster unless the folder has recorded that.
     pub fn node(&self, folder: &Folder, id: usize) -> Command {
         let setup = &folder.setup;
-        let peers = (1..).zip(&setup.ports.nodes);
-        let peers = peers.map(|(id, node)| format!("{id}={}/{}", node.clients, node.raft));
+        let peers = (1..)
+            .zip(&setup.ports.nodes)
+            .map(|(id, node)| format!("{id}={}/{}", node.clients, node.raft));
         let own = &setup.ports.nodes[id - 1];
         let mut command;
         if setup.is_nodes_only() {
@@ -88,8 +89,11 @@ impl Programs {
 
     pub fn worker(&self, folder: &Folder, api: Port) -> Command {
         let ports = &folder.setup.ports;
-        let provider_url = folder.setup.provider_url.clone();
-        let provider_url = provider_url.or(ports.sandbox.map(Port::url));
+        let provider_url = folder
+            .setup
+            .provider_url
+            .clone()
+            .or(ports.sandbox.map(Port::url));
         let mut command = isolated(&self.worker);
         command
             .args(["--endpoints", &ports.endpoints().join(",")])
@@ -119,8 +123,11 @@ fn isolated(program: &Path) -> Command {
 }
 
 fn test_key(with_sandbox: bool) -> Result<String, Problem> {
-    let given = env::var_os(KEY_VARIABLE).unwrap_or_default();
-    let given = given.to_string_lossy().trim().to_owned();
+    let given = env::var_os(KEY_VARIABLE)
+        .unwrap_or_default()
+        .to_string_lossy()
+        .trim()
+        .to_owned();
     let is_test_key = given.starts_with("sk_test_") || given.starts_with("rk_test_");
     if !is_test_key && !given.is_empty() {
         return Err(Problem::refused(

@@ -74,9 +74,12 @@ pub async fn outcome(client: &Client) -> String {
             continue;
         };
         let count = |wanted: &[InvoiceStatus]| -> u64 {
-            let counts = status.invoices.iter();
-            let counts = counts.filter(|count| wanted.contains(&count.status()));
-            counts.map(|count| count.count).sum()
+            status
+                .invoices
+                .iter()
+                .filter(|count| wanted.contains(&count.status()))
+                .map(|count| count.count)
+                .sum()
         };
         if count(&[Pending, Processing, Charging, InDoubt]) <= status.pending_retries {
             let all = status.invoices.iter().map(|count| count.count).sum();

@@ -172,8 +172,10 @@ fn exit(code: i32) -> Exit {
 /// `ana@host`
 pub fn default_holder() -> String {
     let names = ["USER", "LOGNAME"];
-    let user = names.into_iter().find_map(|name| std::env::var(name).ok());
-    let user = user.unwrap_or_else(|| format!("uid{}", rustix::process::getuid()));
+    let user = names
+        .into_iter()
+        .find_map(|name| std::env::var(name).ok())
+        .unwrap_or_else(|| format!("uid{}", rustix::process::getuid()));
     let system = rustix::system::uname();
     format!("{user}@{}", system.nodename().to_string_lossy())
 }

@@ -94,8 +94,11 @@ impl Supervised {
             .env("BILLING_TOKEN", guard.token().0.to_string())
             .process_group(0)
             .spawn()?;
-        let id = watchdog.id().and_then(|id| i32::try_from(id).ok());
-        let id = id.and_then(Pid::from_raw).ok_or(io::ErrorKind::NotFound)?;
+        let id = watchdog
+            .id()
+            .and_then(|id| i32::try_from(id).ok())
+            .and_then(Pid::from_raw)
+            .ok_or(io::ErrorKind::NotFound)?;
         let connecting = async {
             let mut link = tokio::select! {
                 link = Link::accept(&listener, id) => link?,

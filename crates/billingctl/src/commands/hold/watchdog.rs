@@ -71,8 +71,9 @@ pub fn run_as_watchdog() -> Option<ExitCode> {
     let socket = arguments.next()?.into_string().ok()?;
     // Only for `ps` and `top`, which would show "exe".
     let _ = fs::write("/proc/self/comm", NAME);
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
-    let runtime = runtime.enable_all().build();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
     let watched = runtime.and_then(|runtime| runtime.block_on(watch(&socket, &RealClock)));
     Some(watched.unwrap_or(ExitCode::FAILURE))
 }
@@ -106,8 +107,10 @@ async fn run(
 ) -> io::Result<ExitCode> {
     let mut exits = signal(SignalKind::child())?;
     let mut descendants = Descendants::adopt()?;
-    let group = job.group.or(backstop.map(|it| it.group.as_raw_pid()));
-    let group = group.map_or_else(new_group, Ok)?;
+    let group = job
+        .group
+        .or(backstop.map(|it| it.group.as_raw_pid()))
+        .map_or_else(new_group, Ok)?;
     let tell_backstop = |command| backstop.into_iter().for_each(|it| it.set_command(command));
     let mut schedule = Schedule {
         ttl: job.ttl,
@@ -174,15 +177,17 @@ fn new_group() -> io::Result<i32> {
 fn start(job: &Job, group: i32) -> Result<Pid, Report> {
     let mut command = Command::new(&job.program);
     command.args(&job.arguments).env(&job.marker, "1");
-    let started = command.process_group(group).spawn();
-    let started = started.map(|child| Pid::from_child(&child));
-    started.map_err(|error| Report::NotStarted {
-        code: match error.kind() {
-            io::ErrorKind::NotFound => NOT_FOUND,
-            _ => NOT_RUNNABLE,
-        },
-        error: error.to_string(),
-    })
+    command
+        .process_group(group)
+        .spawn()
+        .map(|child| Pid::from_child(&child))
+        .map_err(|error| Report::NotStarted {
+            code: match error.kind() {
+                io::ErrorKind::NotFound => NOT_FOUND,
+                _ => NOT_RUNNABLE,
+            },
+            error: error.to_string(),
+        })
 }
 
 /// Collects the children that have exited. Returns a report if the command is among them.
@@ -190,8 +195,10 @@ fn reap(descendants: &mut Descendants, command: Pid) -> Option<Report> {
     let mut report = None;
     descendants.reap(|id, status| {
         if id == command {
-            let killed = status.terminating_signal().map(Report::Killed);
-            report = killed.or(status.exit_status().map(Report::Exited));
+            report = status
+                .terminating_signal()
+                .map(Report::Killed)
+                .or(status.exit_status().map(Report::Exited));
         }
     });
     report

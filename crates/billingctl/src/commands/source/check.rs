@@ -154,8 +154,8 @@ fn summary_json(summary: &Summary, unread: &Unread) -> Json {
         .iter()
         .map(CustomerId::as_str);
     let reasons = |rows: &Named| -> Vec<_> {
-        let first = rows.first.iter();
-        first
+        rows.first
+            .iter()
             .map(|(id, reason)| object! { invoice_id: id.as_str(), reason: reason.as_str() })
             .collect()
     };

@@ -119,8 +119,11 @@ fn choices(args: &SourceInit) -> Result<Choices, Problem> {
 /// `path` as `file` must name it. A relative path stays relative, so that a copy of the folder
 /// uses its own database.
 fn seen_from(file: &Path, path: &Path) -> Result<PathBuf, Problem> {
-    let folder = file.parent().filter(|it| !it.as_os_str().is_empty());
-    let Some(folder) = folder.filter(|_| path.is_relative()) else {
+    let Some(folder) = file
+        .parent()
+        .filter(|it| !it.as_os_str().is_empty())
+        .filter(|_| path.is_relative())
+    else {
         return Ok(path.to_owned());
     };
     let resolve = |folder: &Path| {
@@ -140,13 +143,17 @@ fn seen_from(file: &Path, path: &Path) -> Result<PathBuf, Problem> {
         }
     }
     target.extend(parts);
-    let pairs = folder.components().zip(target.components());
-    let shared = pairs.take_while(|(a, b)| a == b).count();
-    let up = folder
+    let shared = folder
+        .components()
+        .zip(target.components())
+        .take_while(|(a, b)| a == b)
+        .count();
+    Ok(folder
         .components()
         .skip(shared)
-        .map(|_| Component::ParentDir);
-    Ok(up.chain(target.components().skip(shared)).collect())
+        .map(|_| Component::ParentDir)
+        .chain(target.components().skip(shared))
+        .collect())
 }
 
 fn cannot_write(file: &Path, error: &std::io::Error) -> Problem {

@@ -24,12 +24,13 @@ pub fn invoices(file: &[u8]) -> Vec<v1::Invoice> {
     let (lines, proposal) = InvoiceLines::open(file, &InvoiceSheet::default()).expect("a header");
     assert!(proposal.is_none());
     let lines = Invoices::read(lines, |_| {}).expect("a file within the limits");
-    let invoices = lines.filter_map(|entry| match entry.expect("a slice has no I/O errors") {
-        Outcome::Invoice(line) => Some(line.invoice),
-        Outcome::Skipped(_) | Outcome::Settled(..) => None,
-        Outcome::Broken(broken) => panic!("{broken:?} in {}", String::from_utf8_lossy(file)),
-    });
-    invoices.collect()
+    lines
+        .filter_map(|entry| match entry.expect("a slice has no I/O errors") {
+            Outcome::Invoice(line) => Some(line.invoice),
+            Outcome::Skipped(_) | Outcome::Settled(..) => None,
+            Outcome::Broken(broken) => panic!("{broken:?} in {}", String::from_utf8_lossy(file)),
+        })
+        .collect()
 }
 
 /// One text for the proposal, and one for each invoice and each error.
