@@ -248,9 +248,13 @@ fn report(args: &Args, idle: &Figure, busy: &Figure, queue_per_second: f64) -> R
     };
     let queued = number(args.queued.into());
     let rows = [
-        row("idle, median".to_owned(), idle, |it| it.p50_ms),
-        row(format!("{queued} queued, median"), busy, |it| it.p50_ms),
-        row(format!("{queued} queued, p99"), busy, |it| it.p99_ms),
+        row("idle, median".to_owned(), idle, |latency| latency.p50_ms),
+        row(format!("{queued} queued, median"), busy, |latency| {
+            latency.p50_ms
+        }),
+        row(format!("{queued} queued, p99"), busy, |latency| {
+            latency.p99_ms
+        }),
     ];
     let head = ["worker", "calls", "API ms", "one request ms", "ratio"];
     report.table(&head, &rows);

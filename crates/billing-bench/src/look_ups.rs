@@ -65,7 +65,7 @@ pub async fn check_report(client: &Client, paid: u64) -> Result<()> {
     let count: u64 = report
         .currencies
         .iter()
-        .flat_map(|it| &it.totals)
+        .flat_map(|currency| &currency.totals)
         .filter(|total| total.group() == v1::ReportGroup::Collected)
         .map(|total| total.count)
         .sum();

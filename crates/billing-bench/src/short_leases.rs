@@ -49,14 +49,14 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
         eprintln!("{} leases have ended", number(to as f64));
     }
 
-    let row = |it: &Sample| {
+    let row = |sample: &Sample| {
         let bytes = [
-            it.resident_bytes,
-            it.log_bytes,
-            it.snapshots_bytes,
-            it.archive_bytes,
+            sample.resident_bytes,
+            sample.log_bytes,
+            sample.snapshots_bytes,
+            sample.archive_bytes,
         ];
-        let leases = std::iter::once(number(it.leases as f64));
+        let leases = std::iter::once(number(sample.leases as f64));
         leases.chain(bytes.map(megabytes)).collect()
     };
     let mut report = Report::default();

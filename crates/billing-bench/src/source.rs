@@ -69,7 +69,10 @@ impl Figures {
     }
 
     fn get(&self, title: &str) -> Option<f64> {
-        self.0.iter().find(|it| it.0 == title).map(|it| it.1)
+        self.0
+            .iter()
+            .find(|figure| figure.0 == title)
+            .map(|figure| figure.1)
     }
 
     fn add_ratio(&mut self, title: &'static str, of: &str, base: Option<f64>) {

@@ -58,7 +58,8 @@ pub(crate) fn out_of_bounds(out: OutOfBounds) -> Failure {
 fn without_balance(invoice: v1::GetInvoiceResponse) -> v1::InvoiceBalance {
     let mut shown = v1::InvoiceBalance::default();
     let attempt = invoice.open_attempt.as_ref();
-    shown.provider_object = attempt.map_or_else(String::new, |it| it.provider_object.clone());
+    shown.provider_object =
+        attempt.map_or_else(String::new, |attempt| attempt.provider_object.clone());
     shown.invoice = Some(invoice);
     derive_owner(&mut shown);
     shown
@@ -66,8 +67,11 @@ fn without_balance(invoice: v1::GetInvoiceResponse) -> v1::InvoiceBalance {
 
 /// A node older than 0.4 sends neither the owner nor the revision of a stated debt.
 pub(crate) fn derive_owner(shown: &mut v1::InvoiceBalance) {
-    let bill = shown.invoice.as_ref().and_then(|it| it.invoice.as_ref());
-    if shown.revision > 0 || bill.is_none_or(|it| it.customer_id.is_empty()) {
+    let bill = shown
+        .invoice
+        .as_ref()
+        .and_then(|state| state.invoice.as_ref());
+    if shown.revision > 0 || bill.is_none_or(|invoice| invoice.customer_id.is_empty()) {
         return;
     }
     shown.revision = 1;
@@ -103,14 +107,15 @@ impl Client {
         }
         let entry = Box::new(RecordEntry::try_from(&entry).map_err(out_of_bounds)?);
         match Command::RecordEntry(entry).in_release(BALANCES - 1) {
-            Some(Command::SettleCharge(it)) => {
-                let id = it.invoice.as_str();
-                let key = it.key.to_string();
-                self.settle_charge(id, it.token, &key, &it.outcome).await
+            Some(Command::SettleCharge(settle)) => {
+                let id = settle.invoice.as_str();
+                let key = settle.key.to_string();
+                self.settle_charge(id, settle.token, &key, &settle.outcome)
+                    .await
             }
-            Some(Command::MarkInvoicePaid(it)) => {
-                let id = it.invoice.as_str();
-                let reference = it.reference.as_str();
+            Some(Command::MarkInvoicePaid(mark_paid)) => {
+                let id = mark_paid.invoice.as_str();
+                let reference = mark_paid.reference.as_str();
                 self.mark_invoice_paid(id, reference).await
             }
             _ => Err(needs_upgrade("RecordEntry")),
@@ -199,7 +204,8 @@ impl Client {
         let payment = BeginPayment::try_from(request).map_err(out_of_bounds)?;
         let invoice = self.get_invoice(invoice_id, false).await?.invoice;
         // An id that was never submitted has no amount, and BeginCharge refuses it.
-        if let Some(Ok(invoiced @ 1..)) = invoice.map(|it| u64::try_from(it.amount_minor)) {
+        if let Some(Ok(invoiced @ 1..)) = invoice.map(|invoice| u64::try_from(invoice.amount_minor))
+        {
             balance::check_whole_amount(&payment, invoiced).map_err(Failure::Rejected)?;
         }
         self.begin_charge(invoice_id, token, terms).await
@@ -265,7 +271,7 @@ impl Client {
                 let invoice = shown
                     .invoice
                     .as_ref()
-                    .and_then(|it| it.invoice.as_ref())
+                    .and_then(|state| state.invoice.as_ref())
                     .ok_or_else(|| missing("invoice").of_read())?;
                 found.insert(invoice.invoice_id.as_str(), shown);
             }
@@ -308,7 +314,7 @@ impl Client {
             };
             let mut page = self.read(find).await?;
             page.invoices.retain(|shown| {
-                let customer = shown.invoice.as_ref().map(|it| &it.customer_id);
+                let customer = shown.invoice.as_ref().map(|state| &state.customer_id);
                 [0, shown.status].contains(&list.status)
                     && (list.customer_id.is_empty() || customer == Some(&list.customer_id))
             });

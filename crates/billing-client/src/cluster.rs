@@ -61,7 +61,7 @@ impl Client {
         if target == Target::UncheckedMember
             && status.leader_id != 0
             && let Some(known) = self.inner.nodes.folder.node_id()
-            && status.members.iter().all(|it| it.node_id != known)
+            && status.members.iter().all(|member| member.node_id != known)
         {
             return Err(Failure::NotApplied(not_of_cluster()));
         }

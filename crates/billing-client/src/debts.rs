@@ -110,7 +110,7 @@ pub(crate) fn check_accepted(mut response: v1::SubmitInvoicesResponse) -> Result
     };
     let rejection = refused
         .rejection
-        .and_then(|it| Rejection::try_from(it).ok());
+        .and_then(|rejection| Rejection::try_from(rejection).ok());
     Err(rejection.map_or_else(|| missing("rejection"), Failure::Rejected))
 }
 

@@ -74,7 +74,10 @@ impl LeaseCheck {
     }
 
     fn report_end(&self) {
-        let session_loss = self.session.as_ref().and_then(|it| it.deadline.loss());
+        let session_loss = self
+            .session
+            .as_ref()
+            .and_then(|session| session.deadline.loss());
         let invoice = self.invoice.clone();
         let token = self.token;
         let ended = Loss::Ended(Rejection::LeaseEnded { invoice, token });

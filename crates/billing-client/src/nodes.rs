@@ -355,7 +355,12 @@ impl Nodes {
         let mut state = self.state.lock();
         let known = state.leader.as_deref() == Some(address);
         let avoided = state.is_avoided(address, now);
-        let is_endpoint = || state.configured.iter().any(|it| **it == *address);
+        let is_endpoint = || {
+            state
+                .configured
+                .iter()
+                .any(|configured| **configured == *address)
+        };
         // With an invalid address every call would first fail to connect.
         if known
             || avoided

@@ -46,7 +46,7 @@ fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
             format!(
                 "look for this key at the provider, then: billingctl charge resolve {id} --key {} \
                  --not-charged --evidence TEXT, or --charged REFERENCE if money moved",
-                quoted(attempt.map_or("KEY", |it| &it.idempotency_key))
+                quoted(attempt.map_or("KEY", |attempt| &attempt.idempotency_key))
             )
         }
         // A node without balances knows no amounts and no refunds.
@@ -58,8 +58,11 @@ fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
         NextStepKind::Refund => refund(state, step),
         NextStepKind::ConfirmOrStrike => {
             // An early transfer of 30 then counts as 30. A charge of another sum closes the invoice.
-            let is_early = |it: &v1::Entry| !it.own && it.currency == state.currency();
-            let asked = state.entries().iter().find(|it| it.entry_id == *entry);
+            let is_early = |entry: &v1::Entry| !entry.own && entry.currency == state.currency();
+            let asked = state
+                .entries()
+                .iter()
+                .find(|known| known.entry_id == *entry);
             let does = match (asked, state.partial_excess(step)) {
                 (Some(entry), _) if is_early(entry) => "belongs to this invoice".to_owned(),
                 (_, Some(excess)) => format!(
@@ -116,8 +119,12 @@ fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
         ),
         NextStepKind::StateDebt => {
             let typed = state.last_typed_entry();
-            let mistake =
-                typed.map(|it| format!("; if the id is a mistake: {}", strike_of(&it.entry_id)));
+            let mistake = typed.map(|typed_entry| {
+                format!(
+                    "; if the id is a mistake: {}",
+                    strike_of(&typed_entry.entry_id)
+                )
+            });
             format!(
                 "state the debt under this id: repeat the application's call, submit the invoice \
                  with its whole amount, or let a worker read its row{}",
@@ -191,7 +198,7 @@ mod tests {
         let mut state = InvoiceState::default();
         let balance = state.balance.get_or_insert_default();
         balance.owed_minor = owed * 100;
-        balance.paid_minor = receipts.iter().map(|it| it.amount_minor).sum();
+        balance.paid_minor = receipts.iter().map(|receipt| receipt.amount_minor).sum();
         balance.entries = receipts.to_vec();
         let last = &receipts[receipts.len() - 1];
         let step = v1::NextStep::new(kind, &last.entry_id, last.amount_minor);

@@ -112,7 +112,7 @@ impl InvoiceState {
 
     /// The payment method that an application has named for the next attempt.
     pub fn named_method(&self) -> Option<&str> {
-        Some(self.order.as_ref()?.payment_method.as_str()).filter(|it| !it.is_empty())
+        Some(self.order.as_ref()?.payment_method.as_str()).filter(|method| !method.is_empty())
     }
 
     /// Whether an application has stated the debt, and has not asked for its charge.
@@ -151,7 +151,8 @@ impl InvoiceState {
             || (self.is_withdrawn() && !self.attempt_outdated);
         match self.open_minor() {
             0 if is_cancelled => {
-                let settled = self.sum(|it| it.credited_minor.saturating_add(it.paid_minor));
+                let settled =
+                    self.sum(|balance| balance.credited_minor.saturating_add(balance.paid_minor));
                 self.amount_minor().saturating_sub(settled).max(0)
             }
             open => open,
@@ -160,7 +161,7 @@ impl InvoiceState {
 
     /// The sum that the customer still owes, plus the gap that a restore has left.
     pub fn uncovered_minor(&self) -> i64 {
-        self.open_minor() + self.sum(|it| it.gap_minor)
+        self.open_minor() + self.sum(|balance| balance.gap_minor)
     }
 
     /// One sum of the balance. Zero if the node sends none.
@@ -170,7 +171,9 @@ impl InvoiceState {
 
     /// The oldest first.
     pub fn entries(&self) -> &[v1::Entry] {
-        self.balance.as_ref().map_or(&[], |it| &it.entries)
+        self.balance
+            .as_ref()
+            .map_or(&[], |balance| &balance.entries)
     }
 
     /// The payments and transfers that count, the oldest first.
@@ -201,9 +204,11 @@ impl InvoiceState {
     /// The payment to refund for this step, and the amount. If 50 are too much and no payment has
     /// more than 30 left, that is 30. The next step names the other 20.
     pub fn refund_for<'a>(&'a self, step: &'a v1::NextStep) -> (&'a str, i64) {
-        let part = |it: &v1::Entry| self.kept_minor(it).min(step.amount_minor);
-        let receipts = self.receipts().filter(|it| it.currency == self.currency());
-        match receipts.max_by_key(|it| (part(it), it.entry_id == step.entry_id)) {
+        let part = |entry: &v1::Entry| self.kept_minor(entry).min(step.amount_minor);
+        let receipts = self
+            .receipts()
+            .filter(|receipt| receipt.currency == self.currency());
+        match receipts.max_by_key(|receipt| (part(receipt), receipt.entry_id == step.entry_id)) {
             Some(best) => (&best.entry_id, part(best)),
             None => (&step.entry_id, step.amount_minor),
         }
@@ -212,14 +217,16 @@ impl InvoiceState {
     /// What a confirmation of this step's payment would keep, if that is only a part of it. We
     /// charged 90 and the row asks for 2, so that is 88.
     pub fn partial_excess(&self, step: &v1::NextStep) -> Option<i64> {
-        let excess = self.sum(|it| it.paid_minor - it.refunded_minor - it.owed_minor);
+        let excess =
+            self.sum(|balance| balance.paid_minor - balance.refunded_minor - balance.owed_minor);
         (1..step.amount_minor).contains(&excess).then_some(excess)
     }
 
     /// Whether a refund by hand must wait for disputes. A card and a transfer have each paid 80. If
     /// the transfer goes back and the bank then takes the card's 80, nothing is paid.
     pub fn may_lose_payment(&self) -> bool {
-        self.receipts().any(|it| self.is_at_stripe(&it.entry_id))
+        self.receipts()
+            .any(|receipt| self.is_at_stripe(&receipt.entry_id))
     }
 
     /// Whether the application may have stated only the rest of a debt. After a deposit of 50, a
@@ -227,8 +234,8 @@ impl InvoiceState {
     pub fn may_be_rest(&self) -> bool {
         self.owner == i32::from(v1::Owner::Api)
             && self.revision == 1
-            && self.sum(|it| it.owed_minor) == self.amount_minor()
-            && self.receipts().any(|it| !it.own)
+            && self.sum(|balance| balance.owed_minor) == self.amount_minor()
+            && self.receipts().any(|receipt| !receipt.own)
     }
 
     /// The newest transfer or credit note that counts. Only such an entry can have a mistyped
@@ -237,23 +244,28 @@ impl InvoiceState {
         let is_typed = |kind| matches!(kind, EntryKind::Transfer | EntryKind::CreditNote);
         self.entries()
             .iter()
-            .rfind(|it| is_typed(it.kind()) && !it.struck)
+            .rfind(|entry| is_typed(entry.kind()) && !entry.struck)
     }
 
     /// The attempts to charge. The ledger also gives a number to each payment from outside.
     pub fn charge_attempts(&self) -> usize {
-        let outside = self.entries().iter().filter(|it| is_receipt(it) && !it.own);
+        let outside = self
+            .entries()
+            .iter()
+            .filter(|entry| is_receipt(entry) && !entry.own);
         (self.attempts as usize).saturating_sub(outside.count())
     }
 
     /// Whether a payment was struck or disputed. Such an invoice is charged again only by its id.
     pub fn lost_a_payment(&self) -> bool {
-        !self.struck_references.is_empty() || self.sum(|it| it.disputed_minor) > 0
+        !self.struck_references.is_empty() || self.sum(|balance| balance.disputed_minor) > 0
     }
 
     /// Whether a worker must cancel the open attempt.
     pub fn is_withdrawn(&self) -> bool {
-        self.open_attempt.as_ref().is_some_and(|it| it.withdrawn)
+        self.open_attempt
+            .as_ref()
+            .is_some_and(|attempt| attempt.withdrawn)
     }
 
     /// Whether the newest attempt or a payment that counts was made in test mode.
@@ -263,7 +275,8 @@ impl InvoiceState {
 
     /// Whether this payment was made at Stripe. Other programs' payments are known by their prefix.
     pub fn is_at_stripe(&self, payment_id: &str) -> bool {
-        let is_share = |it: &v1::Entry| it.entry_id == payment_id && !it.split_from.is_empty();
+        let is_share =
+            |entry: &v1::Entry| entry.entry_id == payment_id && !entry.split_from.is_empty();
         matches!(payment_id.split_once('_'), Some(("pi" | "ch" | "py", _)))
             && !self.entries().iter().any(is_share)
             && terms(self)
@@ -284,8 +297,8 @@ impl InvoiceState {
         let unclear = self
             .entries()
             .iter()
-            .find(|it| !it.struck && (it.doubtful || is_foreign(it)));
-        let to_refund = self.sum(|it| it.to_refund_minor);
+            .find(|entry| !entry.struck && (entry.doubtful || is_foreign(entry)));
+        let to_refund = self.sum(|balance| balance.to_refund_minor);
         let (kind, entry_id) = match (unclear, payments(self)) {
             _ if self.open_attempt.is_some() => (ResolveAttempt, ""),
             (_, []) => (ResolveAttempt, ""),

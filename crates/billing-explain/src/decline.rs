@@ -67,7 +67,9 @@ pub fn sentence(state: &InvoiceState) -> Option<String> {
 /// message to the cardholder, which is known by its "your".
 pub fn other_reason(state: &InvoiceState) -> Option<&str> {
     let is_replaced = |reason: &str| {
-        let says_your = reason.split(' ').any(|it| it.eq_ignore_ascii_case("your"));
+        let says_your = reason
+            .split(' ')
+            .any(|word| word.eq_ignore_ascii_case("your"));
         bank_decline(state).is_some_and(|code| says_your || reason.contains(&format!("({code}")))
     };
     match state.reason.as_str() {

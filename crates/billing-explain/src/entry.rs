@@ -88,8 +88,13 @@ impl TypedEntry<'_> {
         self.payment.clone_into(&mut request.payment_id);
         request.awaited = state.awaits_debt.then(Default::default);
         if let Some(text) = self.amount {
-            let refunded = state.receipts().find(|it| it.entry_id == self.payment);
-            let code = currency_of(text, refunded.map_or(state.currency(), |it| &it.currency));
+            let refunded = state
+                .receipts()
+                .find(|receipt| receipt.entry_id == self.payment);
+            let code = currency_of(
+                text,
+                refunded.map_or(state.currency(), |receipt| &receipt.currency),
+            );
             request.amount_minor = minor_units(text, code)?;
             // A correction may have changed the invoice's currency since it was read.
             code.clone_into(&mut request.currency);
@@ -134,8 +139,11 @@ pub fn share_minor(text: &str, currency: &str) -> Result<i64, Mistake> {
 
 fn check_against_balance(state: &InvoiceState, new: &RecordEntryRequest) -> Result<(), Mistake> {
     let reference = new.entry_id.clone();
-    let known = state.entries().iter().find(|it| it.entry_id == reference);
-    if known.is_some_and(|it| it.struck) || state.struck_references.contains(&reference) {
+    let known = state
+        .entries()
+        .iter()
+        .find(|entry| entry.entry_id == reference);
+    if known.is_some_and(|entry| entry.struck) || state.struck_references.contains(&reference) {
         // A payment of all that is open may count again.
         return match new.amount_minor {
             0 => Ok(()),
@@ -159,7 +167,9 @@ fn check_against_balance(state: &InvoiceState, new: &RecordEntryRequest) -> Resu
         let open = state.money(uncovered);
         return Err(Mistake::CreditAboveOpen { credit, open });
     }
-    let refunded = state.receipts().find(|it| it.entry_id == new.payment_id);
+    let refunded = state
+        .receipts()
+        .find(|receipt| receipt.entry_id == new.payment_id);
     if refunded.is_some_and(|payment| state.kept_minor(payment) < new.amount_minor) {
         let payment = new.payment_id.clone();
         return Err(Mistake::RefundAboveKept { payment });

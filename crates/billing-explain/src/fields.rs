@@ -107,13 +107,21 @@ fn owner_line(state: &InvoiceState) -> String {
 type Sum = (&'static str, &'static str, fn(&v1::Balance) -> i64);
 
 const SUMS: [Sum; 7] = [
-    ("owed_minor", "owed", |it| it.owed_minor),
-    ("credited_minor", "credited", |it| it.credited_minor),
-    ("paid_minor", "paid", |it| it.paid_minor),
-    ("refunded_minor", "refunded", |it| it.refunded_minor),
-    ("disputed_minor", "disputed", |it| it.disputed_minor),
-    ("due_minor", "open", |it| it.due_minor),
-    ("to_refund_minor", "to refund", |it| it.to_refund_minor),
+    ("owed_minor", "owed", |balance| balance.owed_minor),
+    ("credited_minor", "credited", |balance| {
+        balance.credited_minor
+    }),
+    ("paid_minor", "paid", |balance| balance.paid_minor),
+    ("refunded_minor", "refunded", |balance| {
+        balance.refunded_minor
+    }),
+    ("disputed_minor", "disputed", |balance| {
+        balance.disputed_minor
+    }),
+    ("due_minor", "open", |balance| balance.due_minor),
+    ("to_refund_minor", "to refund", |balance| {
+        balance.to_refund_minor
+    }),
 ];
 
 impl From<InvoiceRow> for Json {
@@ -231,10 +239,10 @@ impl InvoiceRow {
             status(state.status),
             state.currency().to_owned(),
             major(state.amount_minor()),
-            major(state.sum(|it| it.paid_minor)),
-            major(state.sum(|it| it.refunded_minor)),
+            major(state.sum(|balance| balance.paid_minor)),
+            major(state.sum(|balance| balance.refunded_minor)),
             major(state.open_minor()),
-            major(state.sum(|it| it.to_refund_minor)),
+            major(state.sum(|balance| balance.to_refund_minor)),
             due_at.as_ref().map(time).unwrap_or_default(),
             self.payment_date().as_ref().map(time).unwrap_or_default(),
             mode_name(state).to_owned(),
@@ -355,7 +363,8 @@ pub fn sums(state: &InvoiceState) -> Vec<(&'static str, String)> {
     let is_untouched = state.entries().is_empty();
     let says_more = |&(label, minor): &(&str, i64)| match label {
         "owed" => {
-            minor != amount - state.sum(|it| it.credited_minor) && minor != state.open_minor()
+            minor != amount - state.sum(|balance| balance.credited_minor)
+                && minor != state.open_minor()
         }
         "open" => minor != amount || !is_untouched,
         _ => true,
@@ -371,7 +380,7 @@ pub fn sums(state: &InvoiceState) -> Vec<(&'static str, String)> {
 /// Each sum of the balance with its label, in minor units. The order is always the same.
 pub fn all_sums(state: &InvoiceState) -> Vec<(&'static str, i64)> {
     let sums = SUMS.map(|(_, label, sum)| (label, state.sum(sum)));
-    let gap = ("gap", state.sum(|it| it.gap_minor));
+    let gap = ("gap", state.sum(|balance| balance.gap_minor));
     sums.into_iter().chain([gap]).collect()
 }
 
@@ -389,11 +398,11 @@ pub fn balance_cells(
     let entries: Vec<_> = state
         .entries()
         .iter()
-        .map(|it| {
+        .map(|entry| {
             format!(
                 "{} {}",
-                kind_name(it.kind()),
-                entry_line(it, &TimeZone::UTC)
+                kind_name(entry.kind()),
+                entry_line(entry, &TimeZone::UTC)
             )
         })
         .collect();

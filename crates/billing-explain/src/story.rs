@@ -272,7 +272,7 @@ pub fn summary(state: &InvoiceState) -> Vec<String> {
 fn status_sentence(state: &InvoiceState) -> String {
     match state.status() {
         InvoiceStatus::Pending | InvoiceStatus::Processing | InvoiceStatus::Failed => {
-            let unpaid = match state.sum(|it| it.paid_minor) {
+            let unpaid = match state.sum(|balance| balance.paid_minor) {
                 ..=0 => "It is not paid",
                 _ => "It is paid in part",
             };
@@ -313,7 +313,7 @@ pub fn question(state: &InvoiceState) -> String {
     match step.kind() {
         NextStepKind::Refund if step.amount_minor > 0 => format!(
             "the customer has paid {} too much.",
-            state.money(state.sum(|it| it.to_refund_minor))
+            state.money(state.sum(|balance| balance.to_refund_minor))
         ),
         NextStepKind::ListPayment => format!("{is_counted} payment {entry}."),
         NextStepKind::CheckDispute => format!("{is_counted} dispute {entry}."),
@@ -436,7 +436,7 @@ pub fn next_step(state: &InvoiceState, now_ms: u64, zone: &TimeZone, remedy: &st
                 .into()
         }
         InvoiceStatus::Paid => "billingd does not charge the customer again.".into(),
-        InvoiceStatus::Failed if state.sum(|it| it.disputed_minor) > 0 => format!(
+        InvoiceStatus::Failed if state.sum(|balance| balance.disputed_minor) > 0 => format!(
             "No attempt follows. Ask the customer why the money went back. To charge {} again: {remedy}",
             state.money(state.open_minor())
         ),

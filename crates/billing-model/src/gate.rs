@@ -53,7 +53,10 @@ impl InvoiceModel {
         only_if(ready && self.may_send(state, &who))?;
         let key = self.key_of(who.opening);
         if state.creates[key] == NONE {
-            let free = state.objects.iter().position(|it| *it == Object::Absent)?;
+            let free = state
+                .objects
+                .iter()
+                .position(|object| *object == Object::Absent)?;
             state.objects[free] = Object::Confirmable;
             state.creates[key] = free as u8;
         }

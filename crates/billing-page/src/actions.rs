@@ -162,7 +162,7 @@ impl Action {
                 is_next
                     && !state
                         .receipts()
-                        .any(|it| it.own && it.entry_id == step.entry_id)
+                        .any(|receipt| receipt.own && receipt.entry_id == step.entry_id)
             }
             Action::StateDebt => is_next,
             Action::MarkPaid => owed,

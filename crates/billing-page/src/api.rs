@@ -152,20 +152,24 @@ impl Api {
         let mut balances = self.balances();
         let mut debts = self.debts();
         match change {
-            Change::RecordEntry(it) => balances.record_entry(it).await.map(drop),
-            Change::ResolveCharge(it) => charges.resolve_charge(it).await.map(drop),
-            Change::StrikePayment(it) => charges.strike_payment(it).await.map(drop),
-            Change::SplitPayment(it) => debts.split_payment(it).await.map(drop),
-            Change::CancelInvoice(it) => invoices.cancel_invoice(it).await.map(drop),
-            Change::WithdrawInvoice(it) => invoices.withdraw_invoice(it).await.map(drop),
-            Change::RequeueInvoice(it) => invoices.requeue_invoice(it).await.map(drop),
-            Change::RetryInvoice(it) => invoices.retry_invoice(it).await.map(drop),
-            Change::RetryWithDefaultMethod(it) => {
-                debts.retry_with_default_method(it).await.map(drop)
+            Change::RecordEntry(request) => balances.record_entry(request).await.map(drop),
+            Change::ResolveCharge(request) => charges.resolve_charge(request).await.map(drop),
+            Change::StrikePayment(request) => charges.strike_payment(request).await.map(drop),
+            Change::SplitPayment(request) => debts.split_payment(request).await.map(drop),
+            Change::CancelInvoice(request) => invoices.cancel_invoice(request).await.map(drop),
+            Change::WithdrawInvoice(request) => invoices.withdraw_invoice(request).await.map(drop),
+            Change::RequeueInvoice(request) => invoices.requeue_invoice(request).await.map(drop),
+            Change::RetryInvoice(request) => invoices.retry_invoice(request).await.map(drop),
+            Change::RetryWithDefaultMethod(request) => {
+                debts.retry_with_default_method(request).await.map(drop)
             }
-            Change::ForceRelease(it) => self.cluster().force_release(it).await.map(drop),
-            Change::StateDebts(it) => none_refused(debts.state_debts(it).await?.into_inner()),
-            Change::ReportRows(it) => none_refused(balances.report_rows(it).await?.into_inner()),
+            Change::ForceRelease(request) => self.cluster().force_release(request).await.map(drop),
+            Change::StateDebts(request) => {
+                none_refused(debts.state_debts(request).await?.into_inner())
+            }
+            Change::ReportRows(request) => {
+                none_refused(balances.report_rows(request).await?.into_inner())
+            }
             _ => Err(Status::unimplemented("the web UI does not make this call")),
         }
     }

@@ -143,7 +143,7 @@ impl Form {
     ) -> Result<Change, ActionError> {
         let state = &InvoiceState::from(found.clone());
         let choices = action.choices(state);
-        let picked = choices.iter().find(|it| it.entry_id == self.entry);
+        let picked = choices.iter().find(|choice| choice.entry_id == self.entry);
         if !choices.is_empty() && picked.is_none() {
             return Err(invalid("Pick one of the recorded entries"));
         }
@@ -186,8 +186,10 @@ impl Form {
             // If the entry is struck meanwhile, the ledger records it again with these values.
             Action::Keep | Action::Confirm => resolve(Word::Charged(Charged {
                 reference: self.entry.clone(),
-                amount_minor: picked.map_or(0, |it| it.amount_minor),
-                currency: picked.map(|it| it.currency.clone()).unwrap_or_default(),
+                amount_minor: picked.map_or(0, |choice| choice.amount_minor),
+                currency: picked
+                    .map(|choice| choice.currency.clone())
+                    .unwrap_or_default(),
             })),
             Action::Counted => {
                 let row = row_counting(found, &self.entry)
@@ -228,7 +230,7 @@ impl Form {
     ) -> Result<Change, ActionError> {
         // An entry of today gets the present time. Midnight would put it before today's charges.
         let date = Some(&self.date)
-            .filter(|it| !it.is_empty() && **it != now.date().to_string())
+            .filter(|date| !date.is_empty() && **date != now.date().to_string())
             .map(|text| text.parse())
             .transpose();
         let entry = TypedEntry {
@@ -311,7 +313,7 @@ impl Form {
                 self.entry
             ));
         }
-        for known in state.entries().iter().filter(|it| !it.struck) {
+        for known in state.entries().iter().filter(|entry| !entry.struck) {
             let is_same_kind = known.kind == new.kind || (is_receipt(known) && is_receipt(new));
             // Two clerks name one transfer differently, but not its amount.
             let is_alike =

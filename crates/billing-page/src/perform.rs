@@ -31,12 +31,12 @@ pub fn new_entry(preview: &Preview) -> Option<&v1::Entry> {
             before
                 .entries()
                 .iter()
-                .any(|it| it.entry_id == id && !it.struck)
+                .any(|entry| entry.entry_id == id && !entry.struck)
         };
         after
             .entries()
             .iter()
-            .find(|it| !it.struck && !counted_before(&it.entry_id))
+            .find(|entry| !entry.struck && !counted_before(&entry.entry_id))
     })
 }
 
@@ -47,9 +47,12 @@ fn is_as_previewed(now: &InvoiceState, previewed: &InvoiceState) -> bool {
         let entries = state
             .entries()
             .iter()
-            .filter(|it| !(it.own && previewed.open_minor() > 0))
-            .map(|it| (it.entry_id.clone(), it.amount_minor, it.struck));
-        (state.sum(|it| it.owed_minor), entries.collect::<Vec<_>>())
+            .filter(|entry| !(entry.own && previewed.open_minor() > 0))
+            .map(|entry| (entry.entry_id.clone(), entry.amount_minor, entry.struck));
+        (
+            state.sum(|balance| balance.owed_minor),
+            entries.collect::<Vec<_>>(),
+        )
     };
     money(now) == money(previewed)
 }

@@ -81,8 +81,8 @@ impl Period {
         };
         let from = bound("from")?;
         let to = bound("to")?;
-        let start = from.map_or(i64::MIN, |it| it.as_second());
-        let unix_s = start..to.map_or(i64::MAX, |it| it.as_second());
+        let start = from.map_or(i64::MIN, |time| time.as_second());
+        let unix_s = start..to.map_or(i64::MAX, |time| time.as_second());
         Ok(from.or(to).map(|_| Period { by_payment, unix_s }))
     }
 
@@ -91,7 +91,7 @@ impl Period {
         if self.by_payment {
             times.extend(state.receipts().filter_map(|entry| entry.at))
         } else {
-            times.extend(state.invoice.as_ref().and_then(|it| it.due_at))
+            times.extend(state.invoice.as_ref().and_then(|invoice| invoice.due_at))
         }
         times.iter().any(|at| self.unix_s.contains(&at.seconds))
     }
@@ -134,10 +134,11 @@ impl Selection {
     /// A word is a part of the id, the customer's name or an entry's id, or it is the whole amount.
     fn has_words(&self, state: &InvoiceState) -> bool {
         let mut texts = vec![id(state), customer_name(state.customer_id())];
-        texts.extend(state.entries().iter().map(|it| it.entry_id.clone()));
+        texts.extend(state.entries().iter().map(|entry| entry.entry_id.clone()));
         let texts: Vec<_> = texts.iter().map(|text| folded(text)).collect();
         let amount = folded(&decimal(state.amount_minor(), state.currency()));
-        let is_found = |word: &String| *word == amount || texts.iter().any(|it| it.contains(word));
+        let is_found =
+            |word: &String| *word == amount || texts.iter().any(|text| text.contains(word));
         // Punctuation alone would be a part of every text.
         self.words.iter().any(|word| !word.is_empty()) && self.words.iter().all(is_found)
     }

@@ -73,7 +73,8 @@ pub struct Invoice {
 impl Invoice {
     /// The recorded object, unless it has been paid. The rest of an invoice needs a new one.
     pub fn unpaid_object(&self) -> Option<&ObjectId> {
-        let is_paid = |object: &ObjectId| self.charges.iter().any(|it| it == object.as_str());
+        let is_paid =
+            |object: &ObjectId| self.charges.iter().any(|charge| charge == object.as_str());
         self.object.as_ref().filter(|object| !is_paid(object))
     }
 }

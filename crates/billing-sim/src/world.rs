@@ -321,7 +321,9 @@ impl World {
     pub fn skip(&mut self, time: Duration) -> Result<()> {
         self.check_properties()?;
         self.skipped += time;
-        self.machines.values().for_each(|it| it.clock.skip(time));
+        self.machines
+            .values()
+            .for_each(|machine| machine.clock.skip(time));
         self.note(format_args!("{} minutes pass", time.as_secs() / 60));
         Ok(())
     }

@@ -162,11 +162,19 @@ fn show_beats(report: &mut Report, beats: &[(&str, Latencies)]) {
     let mut rows = Vec::new();
     let mut facts = Vec::new();
     for (phase, latencies) in beats {
-        let it = latencies.figures();
-        let mut row = vec![(*phase).to_owned(), number(it.count as f64)];
-        row.extend([it.p50_ms, it.p99_ms, it.p999_ms, it.most_ms].map(|ms| format!("{ms:.1}")));
+        let percentiles = latencies.figures();
+        let mut row = vec![(*phase).to_owned(), number(percentiles.count as f64)];
+        row.extend(
+            [
+                percentiles.p50_ms,
+                percentiles.p99_ms,
+                percentiles.p999_ms,
+                percentiles.most_ms,
+            ]
+            .map(|ms| format!("{ms:.1}")),
+        );
         rows.push(row);
-        facts.push(serde_json::json!({"phase": phase, "latency": it}));
+        facts.push(serde_json::json!({"phase": phase, "latency": percentiles}));
     }
     let title = "keep-alives, from when they were due";
     let head = [title, "beats", "p50 ms", "p99 ms", "p99.9 ms", "worst ms"];
@@ -270,7 +278,7 @@ async fn queue(
     served.sort_unstable_by_key(|served| served.token);
     let waits = served
         .iter()
-        .map(|it| it.at.saturating_duration_since(freed));
+        .map(|waiter| waiter.at.saturating_duration_since(freed));
     let last = waits.clone().max().unwrap_or_default();
     // Tokens grow with every grant, so in the order of tokens the waves must not decrease.
     let mut latest = 0;

@@ -129,7 +129,7 @@ impl Etcd {
                 .views()
                 .await
                 .into_iter()
-                .position(|it| it.is_some_and(leads))
+                .position(|view| view.is_some_and(leads))
                 .map(|at| at + 1))
         })
         .await

@@ -87,7 +87,7 @@ impl World {
         for payment in self
             .payments
             .iter_mut()
-            .filter(|it| it.refund_reported && !it.struck)
+            .filter(|payment| payment.refund_reported && !payment.struck)
         {
             payment.returned = payment.refunded.min(payment.returned + too_much);
         }

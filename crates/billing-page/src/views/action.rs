@@ -44,7 +44,7 @@ pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Re
     let state = InvoiceState::from(found.clone());
     let fitting = Action::ALL
         .into_iter()
-        .find(|it| is_named(it) && it.fits(&state));
+        .find(|action| is_named(action) && action.fits(&state));
     let Some(action) = fitting.filter(|_| !(posted && is_stale(&state, fields))) else {
         let error = Some(ActionError::Stale);
         return Ok(dialog(visit, named, error, &back, html! {}));
@@ -169,7 +169,7 @@ fn dialog(
 fn amount(action: Action, preview: &Preview) -> String {
     use Action::{Cancel, Counted, Keep, Requeue, Retry, RetryWithDefault};
     match (action, preview.first()) {
-        (Keep, Some((before, _))) => before.money(before.sum(|it| it.to_refund_minor)),
+        (Keep, Some((before, _))) => before.money(before.sum(|balance| balance.to_refund_minor)),
         (Cancel, Some((before, _))) => before.money(before.uncancelled_minor()),
         (Counted | Requeue | Retry | RetryWithDefault, Some((_, after))) => {
             after.money(after.open_minor())
@@ -313,7 +313,7 @@ fn reason_input(action: Action, reason: &str) -> Markup {
 }
 
 fn balances(action: Action, state: &InvoiceState, preview: Option<&Preview>) -> Markup {
-    let owed = |state: &InvoiceState| state.sum(|it| it.owed_minor);
+    let owed = |state: &InvoiceState| state.sum(|balance| balance.owed_minor);
     let own = preview.and_then(|invoices| invoices.first());
     let given_up = own.map_or(0, |(before, after)| owed(before) - owed(after));
     html! {

@@ -98,8 +98,9 @@ fn step_in_words(state: &InvoiceState, step: &v1::NextStep) -> String {
         ),
         NextStepKind::StateDebt if step.entry_id.is_empty() => {
             let typed = state.last_typed_entry();
-            let strike =
-                typed.map(|it| format!(" If the id is wrong, strike \"{}\".", it.entry_id));
+            let strike = typed.map(|typed_entry| {
+                format!(" If the id is wrong, strike \"{}\".", typed_entry.entry_id)
+            });
             format!(
                 "If the invoice comes from an application or from an open row of a table, wait for \
                  it. Otherwise state the whole debt here.{}",

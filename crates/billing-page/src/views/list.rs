@@ -41,7 +41,10 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
             }
         }
     };
-    let download = url("/invoices.csv", &FIELDS.map(|it| (it, visit.query.get(it))));
+    let download = url(
+        "/invoices.csv",
+        &FIELDS.map(|field| (field, visit.query.get(field))),
+    );
     let customers = customer::beginning_with(visit, text).await;
     let totals = if customer.is_empty() {
         html! {}
@@ -75,7 +78,9 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
 
 fn date_filter(visit: &Visit<'_>) -> Markup {
     let value = |name| visit.query.get(name);
-    let kept = FIELDS.into_iter().filter(|it| !DATE_FIELDS.contains(it));
+    let kept = FIELDS
+        .into_iter()
+        .filter(|field| !DATE_FIELDS.contains(field));
     html! {
         form.filter action="/invoices" {
             @for name in kept {

@@ -28,7 +28,9 @@ pub fn group_name(group: ReportGroup) -> &'static str {
 /// The number of invoices in a group, and their sum in minor units.
 fn total(report: &CurrencyReport, group: ReportGroup) -> (u64, u64) {
     let found = report.totals.iter().find(|total| total.group() == group);
-    found.map_or((0, 0), |it| (it.count, it.amount_minor.unsigned_abs()))
+    found.map_or((0, 0), |total| {
+        (total.count, total.amount_minor.unsigned_abs())
+    })
 }
 
 fn group_url(group: ReportGroup, currency: &str) -> String {
@@ -48,11 +50,19 @@ pub fn sums(visit: &Visit<'_>, report: &Result<GetReportResponse, Status>) -> Ma
     use ReportGroup::{
         Awaiting, Collected, CollectedInTest, Declined, Gap, InDoubt, Open, ToRefund,
     };
-    let currencies = report.as_ref().map_or(&[][..], |it| &it.currencies);
-    let has = |group| currencies.iter().any(|it| total(it, group).0 > 0);
+    let currencies = report.as_ref().map_or(&[][..], |report| &report.currencies);
+    let has = |group| {
+        currencies
+            .iter()
+            .any(|currency| total(currency, group).0 > 0)
+    };
     let is_mixed = visit.ledger.live && has(CollectedInTest);
     let mut groups = vec![Collected, Open, Declined, InDoubt];
-    groups.extend([ToRefund, Awaiting, Gap].into_iter().filter(|it| has(*it)));
+    groups.extend(
+        [ToRefund, Awaiting, Gap]
+            .into_iter()
+            .filter(|group| has(*group)),
+    );
     groups.extend(is_mixed.then_some(CollectedInTest));
     html! {
             section #money .card {
@@ -112,9 +122,14 @@ pub fn waiting(report: &GetReportResponse) -> Markup {
 /// Amounts of two currencies cannot be compared, so each currency has its own order.
 pub fn declined(visit: &Visit<'_>, report: &GetReportResponse) -> Markup {
     let count = |report: &CurrencyReport| total(report, ReportGroup::Declined).0;
-    let currencies = || report.currencies.iter().filter(|it| count(it) > 0);
+    let currencies = || {
+        report
+            .currencies
+            .iter()
+            .filter(|currency| count(currency) > 0)
+    };
     let largest: Vec<_> = currencies()
-        .flat_map(|it| it.largest_declined.iter().cloned())
+        .flat_map(|currency| currency.largest_declined.iter().cloned())
         .map(InvoiceState::from)
         .collect();
     if largest.is_empty() {

@@ -88,14 +88,16 @@ pub fn cause(text: &str) -> Markup {
 
 /// Why the invoice has its status, as far as its state tells.
 pub fn why(state: &InvoiceState) -> String {
-    let disputed = state.money(state.sum(|it| it.disputed_minor));
+    let disputed = state.money(state.sum(|balance| balance.disputed_minor));
     match state.status() {
         InvoiceStatus::Review => capitalized(&question(state)),
         InvoiceStatus::InDoubt if state.is_withdrawn() => "A worker cancels the payment.".into(),
         // `reason` may belong to an earlier attempt.
         InvoiceStatus::InDoubt => "The charge has no clear outcome yet.".into(),
         InvoiceStatus::Waiting if state.awaits_debt => "Waits for its invoice.".into(),
-        InvoiceStatus::Paid if state.sum(|it| it.gap_minor) > 0 => capitalized(&state.note),
+        InvoiceStatus::Paid if state.sum(|balance| balance.gap_minor) > 0 => {
+            capitalized(&state.note)
+        }
         InvoiceStatus::Waiting => "The provider is processing the payment.".into(),
         // The newest decline may be older than that payment.
         InvoiceStatus::Failed if !disputed.is_empty() => format!("The bank took back {disputed}."),
@@ -150,7 +152,10 @@ fn stripe_url(state: &InvoiceState, payment: &str) -> Option<String> {
     if !state.is_at_stripe(payment) || !is_id(payment) {
         return None;
     }
-    let entry = state.entries().iter().find(|it| it.entry_id == payment);
+    let entry = state
+        .entries()
+        .iter()
+        .find(|entry| entry.entry_id == payment);
     let is_test = entry.map_or_else(|| state.is_test(), |entry| entry.test);
     // Without the account, the dashboard opens the one that the viewer used last.
     let account = terms(state)

@@ -32,7 +32,10 @@ struct Totals {
 
 impl Totals {
     fn add(&mut self, line: &str) {
-        for (key, number) in line.split_whitespace().filter_map(|it| it.split_once('=')) {
+        for (key, number) in line
+            .split_whitespace()
+            .filter_map(|word| word.split_once('='))
+        {
             let number = number.parse().unwrap_or(0);
             if let Some(name) = key.strip_prefix("exempt.") {
                 *self.exemptions.entry(name.to_owned()).or_default() += number;

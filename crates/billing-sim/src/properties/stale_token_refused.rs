@@ -15,7 +15,7 @@ impl Property for StaleTokenRefused {
             .before
             .attempt
             .iter()
-            .any(|it| it.withdrawn || it.was_pending);
+            .any(|attempt| attempt.withdrawn || attempt.was_pending);
         let holders_only = match &step.record.what {
             // This decline ends no attempt, and can only delay the next one.
             What::NotCharged { proven: false, .. }

@@ -81,7 +81,7 @@ pub fn run(world: &mut World) -> Result<()> {
     ensure!(
         archives
             .iter()
-            .all(|it| !it.is_empty() && *it == archives[0]),
+            .all(|archive| !archive.is_empty() && *archive == archives[0]),
         "the archives differ"
     );
     Ok(())
@@ -96,8 +96,9 @@ fn stored(world: &World, id: u64) -> Vec<Vec<u8>> {
     let rows = world.hosts[&id]
         .node()
         .map(|node| node.archive().clone())
-        .and_then(|it| {
-            it.scan(ArchiveTable::Invoices, 1, u64::MAX, usize::MAX)
+        .and_then(|archive| {
+            archive
+                .scan(ArchiveTable::Invoices, 1, u64::MAX, usize::MAX)
                 .ok()
         });
     rows.into_iter().flatten().map(|(_, row)| row).collect()

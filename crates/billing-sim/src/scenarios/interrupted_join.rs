@@ -104,7 +104,11 @@ fn join(world: &mut World, syncs: u64) -> Result<(u64, bool)> {
     let fresh = world.new_node_id();
     let job = begin_add(world, fresh)?;
     world.done("add a learner", job)?;
-    let added_at = world.statuses().values().map(|it| it.last_log).max();
+    let added_at = world
+        .statuses()
+        .values()
+        .map(|status| status.last_log)
+        .max();
     let caught_up = |world: &World| {
         let status = world.status(fresh);
         status.is_some_and(|status| Some(status.applied) >= added_at && status.snapshot.is_some())

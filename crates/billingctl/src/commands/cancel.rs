@@ -67,7 +67,7 @@ pub async fn run(mut context: Context<'_, '_>, cancel: Cancel) -> Result<Exit, P
 }
 
 fn say_what_is_kept(context: &mut Context<'_, '_>, state: &InvoiceState) {
-    let kept = state.sum(|it| it.paid_minor - it.refunded_minor);
+    let kept = state.sum(|balance| balance.paid_minor - balance.refunded_minor);
     if kept > 0 && state.status() == InvoiceStatus::Cancelled {
         let kept = state.money(kept);
         context.say(&format!(

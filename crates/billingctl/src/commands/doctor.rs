@@ -190,7 +190,7 @@ async fn test_payments(cluster: &Cluster, stale_ok: bool) -> TestPayments {
             let count: u64 = currency
                 .totals
                 .iter()
-                .filter(|it| it.group() == group)
+                .filter(|total| total.group() == group)
                 .map(|total| total.count)
                 .sum();
             found.count += count;

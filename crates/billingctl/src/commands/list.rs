@@ -58,7 +58,7 @@ pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Probl
     let batch_rows = page_size(if drops_rows { 0 } else { limit });
     let batches = matching(&client, &filter, &now, batch_rows, read.stale)?
         .try_filter(|state| ready(!payment.awaiting || state.awaits_debt))
-        .try_filter(|state| ready(!payment.gaps || state.sum(|it| it.gap_minor) > 0))
+        .try_filter(|state| ready(!payment.gaps || state.sum(|balance| balance.gap_minor) > 0))
         .map_ok(|state| InvoiceRow::new(state, clock.wall_ms()))
         .try_ready_chunks(batch_rows as usize)
         .map_err(|error| error.1);

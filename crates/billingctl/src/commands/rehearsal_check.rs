@@ -66,7 +66,7 @@ fn check_invoice(invoice: &InvoiceState) -> Result<(), Problem> {
         return Err(Problem::refused(what, ""));
     }
     // A payment that the bank took back counts as struck, and was real all the same.
-    let is_disputed = invoice.sum(|it| it.disputed_minor) > 0;
+    let is_disputed = invoice.sum(|balance| balance.disputed_minor) > 0;
     let real = invoice.entries().iter().find(|entry| {
         let is_receipt = matches!(entry.kind(), EntryKind::Payment | EntryKind::Transfer);
         is_receipt && !entry.test && (is_disputed || !entry.struck)

@@ -146,7 +146,7 @@ async fn say_methods(
     let mut by_method = BTreeMap::<_, Vec<_>>::new();
     for state in states
         .map(InvoiceState::from)
-        .filter(|it| it.open_minor() > 0)
+        .filter(|state| state.open_minor() > 0)
     {
         let method = match state
             .named_method()

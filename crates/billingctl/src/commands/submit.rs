@@ -264,7 +264,7 @@ pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Pr
     progress.finish();
     let mut invoices = invoices.map_err(refused)?;
     let differences =
-        compare(&mut invoices, &args.expect_total, &now).map_err(|it| refused(it.into()))?;
+        compare(&mut invoices, &args.expect_total, &now).map_err(|error| refused(error.into()))?;
     let question = invoices.currency_question.take();
     // The report of a dry run names the broken and skipped lines, which may explain a difference.
     let dry_run = args.dry_run || !differences.is_empty() || question.is_some();
@@ -516,7 +516,10 @@ impl<'a> Submission<'a> {
         client: &Client,
         invoices: &[v1::Invoice],
     ) -> Result<v1::SubmitInvoicesResponse, Failure> {
-        let ids: Vec<_> = invoices.iter().map(|it| it.invoice_id.as_str()).collect();
+        let ids: Vec<_> = invoices
+            .iter()
+            .map(|invoice| invoice.invoice_id.as_str())
+            .collect();
         let known = if self.has_open_amounts {
             client.get_balances(&ids, false).await?
         } else {
@@ -527,7 +530,12 @@ impl<'a> Submission<'a> {
         let mut withheld = Vec::new();
         for ((position, invoice), known) in (0..).zip(invoices).zip(known) {
             let known = InvoiceState::from(known.unwrap_or_default());
-            if known.awaits_debt && known.entries().iter().any(|it| !it.own && !it.struck) {
+            if known.awaits_debt
+                && known
+                    .entries()
+                    .iter()
+                    .any(|entry| !entry.own && !entry.struck)
+            {
                 let invoice_id = invoice.invoice_id.clone();
                 let reason = format!(
                     "entries wait for invoice {invoice_id}, and this file may have deducted them \
@@ -549,7 +557,10 @@ impl<'a> Submission<'a> {
         let mut answer = if self.correct_attempted {
             client.state_debts(request).await?
         } else {
-            let invoices = request.statements.into_iter().filter_map(|it| it.invoice);
+            let invoices = request
+                .statements
+                .into_iter()
+                .filter_map(|statement| statement.invoice);
             client
                 .submit_or_correct_invoices(invoices.collect::<Vec<_>>())
                 .await?

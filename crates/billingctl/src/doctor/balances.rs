@@ -110,7 +110,7 @@ pub fn unmatched_money(report: &GetReportResponse) -> impl Iterator<Item = Check
         let count: u64 = report
             .currencies
             .iter()
-            .flat_map(|it| &it.totals)
+            .flat_map(|currency| &currency.totals)
             .filter(|total| total.group() == group)
             .map(|total| total.count)
             .sum();

@@ -31,7 +31,7 @@ impl FailedInvoices {
     pub fn add(&mut self, invoice: &InvoiceState) {
         let cause = match last_decline(invoice) {
             // The newest decline may be older than that payment.
-            _ if invoice.sum(|it| it.disputed_minor) > 0 => "the bank took money back",
+            _ if invoice.sum(|balance| balance.disputed_minor) > 0 => "the bank took money back",
             _ if !invoice.struck_references.is_empty() => "its payment was struck",
             Some(code) if !is_by_bank(code) => code,
             Some(_) => {

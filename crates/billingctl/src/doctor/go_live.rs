@@ -84,7 +84,7 @@ pub fn total(report: &v1::GetReportResponse, books: &[Money]) -> Check {
     let ledger = sums(report, &PAID_OR_DUE);
     let mut books: Vec<_> = books
         .iter()
-        .map(|it| (it.currency.to_string(), it.minor))
+        .map(|sum| (sum.currency.to_string(), sum.minor))
         .collect();
     books.sort();
     let said = format!("paid plus due is {} in the ledger", listed(&ledger));
@@ -105,10 +105,10 @@ pub fn total(report: &v1::GetReportResponse, books: &[Money]) -> Check {
 /// The sum of these groups for each currency that has one, in order of currency.
 fn sums(report: &v1::GetReportResponse, groups: &[ReportGroup]) -> Vec<(String, u128)> {
     let mut sums = BTreeMap::<String, u128>::new();
-    for it in &report.currencies {
-        for total in &it.totals {
+    for currency in &report.currencies {
+        for total in &currency.totals {
             if groups.contains(&total.group()) && total.amount_minor > 0 {
-                let sum = sums.entry(it.currency.clone()).or_default();
+                let sum = sums.entry(currency.currency.clone()).or_default();
                 *sum += u128::from(total.amount_minor.unsigned_abs());
             }
         }

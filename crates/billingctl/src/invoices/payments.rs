@@ -112,10 +112,13 @@ mod tests {
     fn each_line_is_a_payment_or_reported_by_its_number() {
         let file = "reference,invoice_id\ntransfer 1,inv-1\n\n,inv-2\ntransfer 3,inv\t3\ntransfer 4,inv-1\n\"Smith, Ltd\",inv-5\ntransfer 1,inv-1\n";
         let read = read_payments(file.as_bytes(), &Options::default()).expect("it has a header");
-        let good = read
-            .good
-            .iter()
-            .map(|it| (it.line, it.invoice_id.as_str(), it.reference.as_str()));
+        let good = read.good.iter().map(|payment| {
+            (
+                payment.line,
+                payment.invoice_id.as_str(),
+                payment.reference.as_str(),
+            )
+        });
         assert_eq!(
             good.collect::<Vec<_>>(),
             [

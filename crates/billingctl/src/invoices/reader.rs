@@ -394,7 +394,10 @@ impl<R: Read> InvoiceLines<R> {
         if owed.is_currency_assumed {
             self.lacks_company_currency = self.company_currency.is_none();
             // An invoice of 100 USD shows as 90 in the company's EUR. 90 USD are not owed.
-            if let Some(company) = self.company_currency.filter(|it| *it != currency) {
+            if let Some(company) = self
+                .company_currency
+                .filter(|company_currency| *company_currency != currency)
+            {
                 return Err(NotOwed::Unclear(format!(
                     "the amount is in {company}, but the invoice is in {currency}: export the open \
                      amount in the invoice's currency, and name it in --columns"

@@ -240,7 +240,7 @@ impl Settlement {
     pub fn is_status(&self, place: usize) -> bool {
         self.columns
             .iter()
-            .any(|it| it.place == place && it.meaning.kind == Kind::Status)
+            .any(|column| column.place == place && column.meaning.kind == Kind::Status)
     }
 
     fn has(&self, kind: Kind) -> bool {
@@ -335,7 +335,7 @@ impl Settlement {
         if let Some((cell, _)) = totals
             .iter()
             .chain(foreign)
-            .find(|(_, it)| *it < 0 && amount > 0)
+            .find(|(_, minor)| *minor < 0 && amount > 0)
         {
             return Err(cell.question("so the row may be a credit"));
         }
@@ -349,7 +349,9 @@ impl Settlement {
                 value == amount || totals.iter().any(|(_, other)| *other == value)
             }
         };
-        if self.amount_kind == Some(Kind::Foreign) || foreign.iter().any(|(_, it)| agrees(*it)) {
+        if self.amount_kind == Some(Kind::Foreign)
+            || foreign.iter().any(|(_, minor)| agrees(*minor))
+        {
             return Ok(false);
         }
         Err(NotOwed::Unclear(format!(
@@ -417,7 +419,11 @@ impl<'a> Evidence<'a> {
         let Meaning { kind, is_certain } = cell.column.meaning;
         let text = cell.text;
         let is = |words| is_one_of(words, text);
-        let nonzero = || parse(text).filter(|it| *it != 0).map(|it| (cell, it));
+        let nonzero = || {
+            parse(text)
+                .filter(|minor| *minor != 0)
+                .map(|minor| (cell, minor))
+        };
         match kind {
             Kind::Total => {
                 self.totals.extend(nonzero());

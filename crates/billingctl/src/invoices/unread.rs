@@ -92,7 +92,8 @@ impl Column {
                 value.is_empty() || (is_zero(value) && !value.contains(char::is_lowercase));
             (is_number || self.has_many_values) && !is_unset
         });
-        let is_same = |it: &&mut Group| it.value == new.value && it.currency == new.currency;
+        let is_same =
+            |group: &&mut Group| group.value == new.value && group.currency == new.currency;
         if let Some(group) = self.groups.iter_mut().find(is_same) {
             group.lines += new.lines;
             group.sum_minor = group.sum_minor.saturating_add(new.sum_minor);
@@ -108,7 +109,10 @@ impl Column {
     }
 
     fn values(&self) -> BTreeSet<Option<&str>> {
-        self.groups.iter().map(|it| it.value.as_deref()).collect()
+        self.groups
+            .iter()
+            .map(|group| group.value.as_deref())
+            .collect()
     }
 
     fn marks_credits(&self) -> bool {
@@ -116,11 +120,11 @@ impl Column {
         let mut values: BTreeSet<_> = self
             .groups
             .iter()
-            .filter(|it| it.sum_minor >= 0)
-            .filter_map(|it| it.value.as_deref())
+            .filter(|group| group.sum_minor >= 0)
+            .filter_map(|group| group.value.as_deref())
             .collect();
         let has_empty = values.remove("");
-        let count = |mark| values.iter().filter(|it| is_mark(mark, it)).count();
+        let count = |mark| values.iter().filter(|value| is_mark(mark, value)).count();
         let heading = folded(&self.heading);
         let names = |mark: &str| mark.len() > SHORT_MARK_BYTES_MAX && heading.contains(mark);
         let is_named = mark_pairs().any(|(debit, credit)| {

@@ -55,7 +55,7 @@ impl Row for v1::AuditRecord {
 /// is not checked.
 fn what(record: &v1::AuditRecord) -> Option<What> {
     let decoded = AuditRecord::from_canonical(&record.canonical, CHAIN_START);
-    decoded.ok().map(|it| it.what)
+    decoded.ok().map(|record| record.what)
 }
 
 /// The record's detail. A number of seconds or milliseconds in it becomes a date or a span.

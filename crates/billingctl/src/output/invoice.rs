@@ -23,7 +23,8 @@ impl ChargeRow {
     /// `amounts` stand between the key and the provider.
     fn cells_with<const N: usize>(&self, amounts: [String; N]) -> Vec<String> {
         let ChargeRow(state) = self;
-        let numbered = |it: &v1::ChargeAttempt| format!("{} {}", it.number, attempt_state(it));
+        let numbered =
+            |attempt: &v1::ChargeAttempt| format!("{} {}", attempt.number, attempt_state(attempt));
         let number = state.open_attempt.as_ref().map(numbered);
         let attempt = state.open_attempt.clone().unwrap_or_default();
         let mut cells = vec![
@@ -68,7 +69,10 @@ impl Row for ChargeRow {
     fn csv_cells(&self) -> Vec<String> {
         let ChargeRow(state) = self;
         let mut cells = self.cells_with([state.invoice.as_ref().map(amount).unwrap_or_default()]);
-        let sums = [state.open_minor(), state.sum(|it| it.to_refund_minor)];
+        let sums = [
+            state.open_minor(),
+            state.sum(|balance| balance.to_refund_minor),
+        ];
         cells.extend(sums.map(|sum| sum.to_string()));
         cells
     }

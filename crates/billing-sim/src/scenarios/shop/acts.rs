@@ -212,7 +212,7 @@ impl People {
             for debt in &mut shop.debts {
                 let mut payments = shop.payments.of(&debt.id);
                 debt.undisturbed &= !shop.lost.contains(&debt.id)
-                    && !payments.any(|it| it.ours && it.created_s == debt.due_s);
+                    && !payments.any(|payment| payment.ours && payment.created_s == debt.due_s);
             }
         }
         let invoice = if of_the_whole_shop {
@@ -241,10 +241,12 @@ impl People {
             let among = shop
                 .payments
                 .of(&id)
-                .filter(|it| wanted(it) && !self.for_both.contains(&it.id));
+                .filter(|payment| wanted(payment) && !self.for_both.contains(&payment.id));
             shop.random.pick(&among.cloned().collect::<Vec<_>>())
         };
-        let is_untouched = |it: &Payment| it.has_succeeded() && !it.disputed && it.refunded == 0;
+        let is_untouched = |payment: &Payment| {
+            payment.has_succeeded() && !payment.disputed && payment.refunded == 0
+        };
         let mut ask = None;
         let done = match act {
             Act::PayOnPage => self.pay_on_page(shop, debt, unpaid?),
@@ -269,9 +271,9 @@ impl People {
                 Ok(())
             }
             Act::CompleteChallenge | Act::AbandonChallenge => {
-                let intent = payment(|it| {
-                    let asks = it.needs_authentication || it.status == "requires_action";
-                    it.ours && it.is_payable() && asks
+                let intent = payment(|payment| {
+                    let asks = payment.needs_authentication || payment.status == "requires_action";
+                    payment.ours && payment.is_payable() && asks
                 })?;
                 challenge(shop, &intent.id, act == Act::CompleteChallenge)
             }
@@ -306,8 +308,8 @@ impl People {
                     .world
                     .records()
                     .iter()
-                    .filter(|it| it.is_of(&id))
-                    .filter_map(|it| it.record.key.as_ref())
+                    .filter(|record| record.is_of(&id))
+                    .filter_map(|record| record.record.key.as_ref())
                     .next_back()?;
                 call(shop, debt, 0, Some(last.number))
             }
@@ -490,7 +492,7 @@ impl People {
             let debt = &shop.debts[nth];
             let is_open = debt.share.is_none() && is_stated(shop.world.records(), &debt.id);
             Some(debt.statement().amount)
-                .filter(|it| is_open && *it == shop.standing(nth).chargeable())
+                .filter(|amount| is_open && *amount == shop.standing(nth).chargeable())
         };
         let amount = whole(second)?;
         let paid_invoice = shop.debts[first].id.clone();
@@ -570,7 +572,12 @@ impl People {
                     Some(payment) if payment.is_running() => {
                         self.chores.push(Chore::BookPayment { debt, id });
                     }
-                    payment => drop(book(shop, debt, &id, payment.map_or(0, |it| it.paid()))?),
+                    payment => drop(book(
+                        shop,
+                        debt,
+                        &id,
+                        payment.map_or(0, |payment| payment.paid()),
+                    )?),
                 },
                 Chore::BookTransfer { debt, reference } => {
                     let amount = shop.debts[debt].transfers[&reference];

@@ -57,16 +57,25 @@ impl Sitting {
             };
             let steps = findings
                 .iter()
-                .filter(|it| it.invoice_id.iter().any(|it| it.as_str() == id))
-                .flat_map(|it| &it.next_step);
-            if steps.clone().any(|it| *it == NextStep::Wait) {
+                .filter(|finding| {
+                    finding
+                        .invoice_id
+                        .iter()
+                        .any(|invoice_id| invoice_id.as_str() == id)
+                })
+                .flat_map(|finding| &finding.next_step);
+            if steps.clone().any(|step| *step == NextStep::Wait) {
                 continue;
             }
-            let mut steps = steps.filter(|it| !matches!(it, NextStep::Ledger { .. }));
-            if let Some(step) = said.next_step.iter().find(|it| is_new(format!("{it:?}"))) {
+            let mut steps = steps.filter(|step| !matches!(step, NextStep::Ledger { .. }));
+            if let Some(step) = said
+                .next_step
+                .iter()
+                .find(|step| is_new(format!("{step:?}")))
+            {
                 shop.count(&format!("step {:?}", step.kind()), 1);
                 Desk { shop, debt, said }.answer(step)?;
-            } else if let Some(step) = steps.find(|it| is_new(format!("{it:?}"))) {
+            } else if let Some(step) = steps.find(|step| is_new(format!("{step:?}"))) {
                 Desk { shop, debt, said }.repair(step)?;
             }
             shop.read_books()?;
@@ -79,7 +88,10 @@ impl Sitting {
 fn situation(said: &v1::InvoiceBalance) -> String {
     let is_closed = said.row_closed;
     let open = said.row_open_minor;
-    let refunded = said.balance.as_ref().map_or(0, |it| it.refunded_minor);
+    let refunded = said
+        .balance
+        .as_ref()
+        .map_or(0, |balance| balance.refunded_minor);
     format!("row closed {is_closed}, last open with {open}, refunded {refunded}")
 }
 
@@ -144,7 +156,11 @@ impl Desk<'_, '_> {
             NextStep::RestoreRow => self.shop.publish(debt)?,
             NextStep::CheckVoidRow if excess > 0 => self.refund("", excess)?,
             NextStep::BookPayment | NextStep::CheckVoidRow => {
-                for entry in self.entries().iter().filter(|it| it.own && !it.struck) {
+                for entry in self
+                    .entries()
+                    .iter()
+                    .filter(|entry| entry.own && !entry.struck)
+                {
                     self.shop.book(debt, &entry.entry_id)?;
                 }
             }
@@ -188,9 +204,9 @@ impl Desk<'_, '_> {
             .world
             .records()
             .iter()
-            .filter(|it| it.is_of(id))
-            .flat_map(|it| &it.record.key)
-            .max_by_key(|it| it.number);
+            .filter(|record| record.is_of(id))
+            .flat_map(|record| &record.record.key)
+            .max_by_key(|key| key.number);
         let first = IdempotencyKey {
             ledger: LedgerId::new(LEDGER)?,
             number: AttemptNumber::FIRST,
@@ -209,12 +225,12 @@ impl Desk<'_, '_> {
     /// Gives `amount` back, from the payment `first` as far as it reaches.
     fn refund(&mut self, first: &str, mut amount: u64) -> Result<()> {
         let mut entries = self.entries();
-        entries.retain(|it| !it.struck && it.kind() != EntryKind::CreditNote);
-        entries.sort_by_key(|it| it.entry_id != first);
-        for entry in entries.iter().filter(|it| it.payment_id.is_empty()) {
+        entries.retain(|entry| !entry.struck && entry.kind() != EntryKind::CreditNote);
+        entries.sort_by_key(|entry| entry.entry_id != first);
+        for entry in entries.iter().filter(|entry| entry.payment_id.is_empty()) {
             let payment = entry.entry_id.clone();
-            let returns = entries.iter().filter(|it| it.payment_id == payment);
-            let gone = entry.moved_minor + returns.map(|it| it.amount_minor).sum::<i64>();
+            let returns = entries.iter().filter(|entry| entry.payment_id == payment);
+            let gone = entry.moved_minor + returns.map(|entry| entry.amount_minor).sum::<i64>();
             let part = amount.min((entry.amount_minor - gone).try_into().unwrap_or(0));
             if part == 0 {
                 continue;
@@ -261,7 +277,7 @@ impl Desk<'_, '_> {
         for (id, amount) in debt
             .transfers
             .iter()
-            .filter(|it| debt.booked.contains(it.0))
+            .filter(|transfer| debt.booked.contains(transfer.0))
         {
             self.shop
                 .operator
@@ -274,7 +290,12 @@ impl Desk<'_, '_> {
         let table = self.shop.table_of(self.debt).context("it has no row")?;
         let mut has_changed = false;
         for id in table.booked(&self.shop.debts[self.debt].id)? {
-            if self.shop.payments.find(&id).is_some_and(|it| it.lost > 0) {
+            if self
+                .shop
+                .payments
+                .find(&id)
+                .is_some_and(|payment| payment.lost > 0)
+            {
                 has_changed |= self.shop.book(self.debt, &id)?;
             }
         }
@@ -291,7 +312,7 @@ impl Desk<'_, '_> {
         let payment = step.entry_id.clone();
         let unpaid = self.shop.standing(to).unpaid();
         let debts = &mut self.shop.debts;
-        if let Some(share) = debts[to].share.take_if(|it| it.payment == payment) {
+        if let Some(share) = debts[to].share.take_if(|share| share.payment == payment) {
             let amount = share
                 .amount
                 .min(unpaid)

@@ -152,8 +152,8 @@ impl Application {
                 Ok(charged.invoice.invoice.unwrap_or_default().status())
             }
         };
-        self.start(world, nth, usize::MAX, charge, move |it| {
-            Answer::Charge(Asked { amount, is_exact }, it)
+        self.start(world, nth, usize::MAX, charge, move |answer| {
+            Answer::Charge(Asked { amount, is_exact }, answer)
         })
     }
 
@@ -216,13 +216,13 @@ impl Application {
         else {
             return Ok(());
         };
-        let forms = self.forms.iter().filter(|it| it.debt == debt);
-        for form in forms.filter(|it| it.attempt <= key.number.get()) {
+        let forms = self.forms.iter().filter(|form| form.debt == debt);
+        for form in forms.filter(|form| form.attempt <= key.number.get()) {
             let object = &form.secret.object;
             let payments = Payments::read(&world.provider)?;
             if payments
                 .find(object.as_str())
-                .is_some_and(|it| it.is_payable())
+                .is_some_and(|payment| payment.is_payable())
             {
                 let what = format!("{key} has ended, and the customer can still pay {object}");
                 return Err(broken("secret_ends", Some(key.invoice.as_str()), what));
@@ -250,7 +250,7 @@ impl Application {
             let (name, is_true) = judge(&answer, debt, &payments);
             let said = answer.error().map_or_else(
                 || format!("{answer:?}"),
-                |it| format!("{it}: {:?}", it.next_step),
+                |error| format!("{error}: {:?}", error.next_step),
             );
             world.note(format_args!("{name} about {}: {said}", debt.id));
             if !is_true {
@@ -279,7 +279,7 @@ impl Application {
         debt: &mut Debt,
         answer: &Answer,
     ) -> Result<()> {
-        match (answer, answer.error().map(|it| it.next_step)) {
+        match (answer, answer.error().map(|error| error.next_step)) {
             (Answer::Form(_), _) | (_, Some(NextStep::CallLater | NextStep::LeaveToTable)) => {}
             // The running payment may be for an older amount. Then a job is told to call later.
             (Answer::Charge(asked, Ok(InvoiceStatus::Waiting)), _) if asked.is_exact => {}
@@ -297,8 +297,8 @@ impl Application {
                 self.pay_now(world, nth, debt)?;
             }
             (_, Some(NextStep::CorrectDebt | NextStep::StateDebt)) => {
-                let shown = answer.error().and_then(|it| it.invoice.as_ref());
-                let revision = shown.map_or(0, |it| it.revision);
+                let shown = answer.error().and_then(|error| error.invoice.as_ref());
+                let revision = shown.map_or(0, |invoice| invoice.revision);
                 self.state(world, nth, &debt.id, (debt.statement().clone(), revision))?;
             }
             // The shop drops a correction that has come too late.
@@ -328,33 +328,42 @@ fn is_unresolved(error: &ApiError) -> bool {
 
 /// The kind of the answer, and whether it has been true. Money may have gone back since.
 fn judge(answer: &Answer, debt: &Debt, payments: &Payments) -> (&'static str, bool) {
-    let ours = || payments.of(&debt.id).filter(|it| it.ours);
-    let taken = payments.of(&debt.id).filter(|it| it.has_succeeded());
+    let ours = || payments.of(&debt.id).filter(|payment| payment.ours);
+    let taken = payments
+        .of(&debt.id)
+        .filter(|payment| payment.has_succeeded());
     let papers = debt.transfers.values().chain(debt.credit_notes.values());
     let covered = taken
-        .map(|it| it.amount)
+        .map(|payment| payment.amount)
         .chain(papers.copied())
         .sum::<u64>();
     // The amount of a payment that still runs is compared by the HTTP route, which is not simulated.
     let is_right = |asked: &Asked, status| {
         let is_booked = asked.is_exact && status == InvoiceStatus::Paid;
-        let mut confirmed = payments.of(&debt.id).filter(|it| it.was_confirmed);
-        debt.statements.iter().any(|it| it.amount == asked.amount)
-            && (!is_booked || confirmed.any(|it| it.amount == asked.amount))
+        let mut confirmed = payments
+            .of(&debt.id)
+            .filter(|payment| payment.was_confirmed);
+        debt.statements
+            .iter()
+            .any(|statement| statement.amount == asked.amount)
+            && (!is_booked || confirmed.any(|payment| payment.amount == asked.amount))
     };
     match answer {
         Answer::Charge(asked, Ok(status)) if !is_right(asked, *status) => {
             ("answer to a wrong amount", false)
         }
         Answer::Charge(_, Ok(InvoiceStatus::Paid)) => ("answer paid", covered >= debt.total),
-        Answer::Charge(_, Ok(_)) => ("answer processing", ours().any(|it| it.was_confirmed)),
+        Answer::Charge(_, Ok(_)) => (
+            "answer processing",
+            ours().any(|payment| payment.was_confirmed),
+        ),
         Answer::Charge(_, Err(error)) if error.reason == Reason::Declined => (
             "answer declined",
-            ours().any(|it| it.was_declined) && !is_unresolved(error),
+            ours().any(|payment| payment.was_declined) && !is_unresolved(error),
         ),
         Answer::Form(Ok((form, _))) => (
             "answer with a form",
-            ours().any(|it| it.id == form.object.as_str()),
+            ours().any(|payment| payment.id == form.object.as_str()),
         ),
         // Any other refusal must not hide an attempt for this call.
         Answer::Charge(_, Err(error)) => {

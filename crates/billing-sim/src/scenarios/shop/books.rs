@@ -71,7 +71,9 @@ impl Payments {
     }
 
     pub fn of<'a>(&'a self, invoice: &'a str) -> impl Iterator<Item = &'a Payment> {
-        self.0.iter().filter(move |it| it.invoice == invoice)
+        self.0
+            .iter()
+            .filter(move |payment| payment.invoice == invoice)
     }
 
     pub fn find(&self, id: &str) -> Option<&Payment> {

@@ -139,7 +139,9 @@ pub fn statement_in(seen: &SeenRecord, invoice: &str) -> Option<Statement> {
 }
 
 pub fn is_stated(records: &[SeenRecord], invoice: &str) -> bool {
-    records.iter().any(|it| statement_in(it, invoice).is_some())
+    records
+        .iter()
+        .any(|record| statement_in(record, invoice).is_some())
 }
 
 impl Share {
@@ -165,13 +167,13 @@ impl Debt {
         let nth = self
             .statements
             .iter()
-            .position(|it| Some(it) == taken.as_ref());
+            .position(|statement| Some(statement) == taken.as_ref());
         if let Some(nth) = nth.filter(|nth| *nth > self.accepted) {
             self.accepted = nth;
             self.wanted = self.wanted.max(nth);
             self.total = self.statements[nth].amount;
             if self.way == Way::Api {
-                self.payer.provider_customer = taken.map(|it| it.customer);
+                self.payer.provider_customer = taken.map(|statement| statement.customer);
             }
         }
         nth.is_none_or(|nth| nth == self.accepted)
@@ -193,14 +195,14 @@ impl Debt {
             .filter(|(id, _)| {
                 [&recorded, &self.booked, &self.reported]
                     .iter()
-                    .any(|it| it.contains(*id))
+                    .any(|ids| ids.contains(*id))
             })
             .map(|(id, amount)| (id, *amount))
             .collect();
         money.extend(
             payments
                 .of(&self.id)
-                .map(|it| (&it.id, self.worth_of(&it.id, payments))),
+                .map(|payment| (&payment.id, self.worth_of(&payment.id, payments))),
         );
         let credited = self
             .credit_notes
@@ -219,20 +221,20 @@ impl Debt {
                 worth(&(by_shop & by_operator)),
             ),
         };
-        let running = payments.of(&self.id).filter(|it| it.is_running());
-        let refunded: u64 = payments.of(&self.id).map(|it| it.refunded).sum();
+        let running = payments.of(&self.id).filter(|payment| payment.is_running());
+        let refunded: u64 = payments.of(&self.id).map(|payment| payment.refunded).sum();
         let refunded = refunded + self.refunded_by_hand;
         let share = self
             .share
             .iter()
-            .filter(|it| it.is_visible(&self.id, records));
+            .filter(|share| share.is_visible(&self.id, records));
         Standing {
             price,
             price_least,
             paid: money.values().sum(),
             running: running
                 .map(|payment| payment.amount)
-                .chain(share.map(|it| it.amount))
+                .chain(share.map(|share| share.amount))
                 .sum(),
             refunded,
             excess_refunded: refunded.min(self.overpaid_most),
@@ -277,9 +279,9 @@ impl Debt {
         };
         payments
             .of(&self.id)
-            .filter(|it| it.lost > 0)
-            .filter(|it| !is_recorded(&it.id))
-            .map(|it| it.lost)
+            .filter(|payment| payment.lost > 0)
+            .filter(|payment| !is_recorded(&payment.id))
+            .map(|payment| payment.lost)
             .sum()
     }
 
@@ -314,7 +316,7 @@ impl Debt {
         let stated = records
             .iter()
             .rev()
-            .find_map(|it| statement_in(it, &self.id));
+            .find_map(|record| statement_in(record, &self.id));
         // A row states only its open amount.
         stated
             .as_ref()

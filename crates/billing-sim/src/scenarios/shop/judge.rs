@@ -42,7 +42,10 @@ impl ChargesWhatIsOwed {
             let Some((intent, worker, key)) = confirmation_in(&line) else {
                 continue;
             };
-            if before.find(intent).is_some_and(|it| !it.is_payable()) {
+            if before
+                .find(intent)
+                .is_some_and(|payment| !payment.is_payable())
+            {
                 continue;
             }
             let path = format!("/v1/payment_intents/{intent}");
@@ -72,9 +75,9 @@ impl ChargesWhatIsOwed {
             let stated = world.records()[..begun]
                 .iter()
                 .rev()
-                .find_map(|it| statement_in(it, invoice));
-            let is_payer = stated.is_none_or(|it| it.customer == sent.customer);
-            let debt = debt.filter(|it| it.way != Way::Api || is_payer);
+                .find_map(|record| statement_in(record, invoice));
+            let is_payer = stated.is_none_or(|statement| statement.customer == sent.customer);
+            let debt = debt.filter(|debt| debt.way != Way::Api || is_payer);
             let owed = debt.map_or(0, |debt| {
                 // The ledger also knows what was recorded between the grant and the begin.
                 let in_ledger = debt.rest_after(&world.records()[..begun]);
@@ -203,7 +206,7 @@ impl Ending<'_> {
         };
         let lacks_result = self
             .table
-            .is_some_and(|it| it.lost_results.contains(&self.debt.id));
+            .is_some_and(|table| table.lost_results.contains(&self.debt.id));
         match check_sums(0) {
             Ok(()) => {}
             Err(_) if check_sums(self.hidden()).is_ok() => needed.push(Exemption::HiddenTransfer),
@@ -220,7 +223,7 @@ impl Ending<'_> {
         let truth = &self.truth;
         let due = self.balance().due_minor;
         let to_refund = self.balance().to_refund_minor;
-        let step = step.map(|it| (it.kind(), &it.entry_id, it.amount_minor));
+        let step = step.map(|step| (step.kind(), &step.entry_id, step.amount_minor));
         let what = format!(
             "{wrong}: {status:?} with {due} due, {to_refund} to refund and the step {step:?}, and truly {truth:?}"
         );
@@ -254,12 +257,12 @@ impl Ending<'_> {
         let debt = self.debt;
         let id = &step.entry_id;
         let payment = self.payments.find(&step.entry_id);
-        let has_loss = self.payments.of(&debt.id).any(|it| it.lost > 0);
+        let has_loss = self.payments.of(&debt.id).any(|payment| payment.lost > 0);
         let has_cause = match step.kind() {
             NextStepKind::Refund => step.amount_minor > 0,
             NextStepKind::ListPayment => {
                 // After a dispute, the shop may also have booked a payment of billingd by hand.
-                let is_outside = has_loss || payment.is_none_or(|it| !it.ours);
+                let is_outside = has_loss || payment.is_none_or(|payment| !payment.ours);
                 let is_listed = self.lists_payments() && self.in_row.contains(id);
                 let is_unclear = (is_outside && !is_listed) || self.was_lost;
                 debt.way == Way::Row && debt.worth_of(id, self.payments) > 0 && is_unclear
@@ -271,7 +274,10 @@ impl Ending<'_> {
                 // A credit note of 51 has waited for a debt that is then stated with 22.
                 let credited: u64 = debt.credit_notes.values().sum();
                 let is_too_large = debt.credit_notes.contains_key(id)
-                    && debt.statements.iter().any(|it| it.amount < credited);
+                    && debt
+                        .statements
+                        .iter()
+                        .any(|statement| statement.amount < credited);
                 self.was_lost || self.was_cancelled_early || is_too_large
             }
             NextStepKind::RecordLostEntries => self.was_lost,
@@ -303,8 +309,8 @@ impl Ending<'_> {
         let most = (self.truth.paid).saturating_sub(self.truth.price_least + given_back);
         let named = self
             .step()
-            .filter(|it| it.kind() == NextStepKind::Refund)
-            .map_or(0, |it| it.amount_minor)
+            .filter(|step| step.kind() == NextStepKind::Refund)
+            .map_or(0, |step| step.amount_minor)
             .max(self.balance().to_refund_minor);
         let is_final = [InvoiceStatus::Paid, InvoiceStatus::Cancelled].contains(&self.status());
         (named.unsigned_abs() > most || (named > 0 && is_final))
@@ -334,11 +340,11 @@ impl Ending<'_> {
         let payable = self
             .payments
             .of(&self.debt.id)
-            .filter(|it| it.ours)
-            .find(|it| {
-                it.amount > owed
-                    && it.is_payable()
-                    && (it.was_confirmed || self.attached.contains(&it.id))
+            .filter(|payment| payment.ours)
+            .find(|payment| {
+                payment.amount > owed
+                    && payment.is_payable()
+                    && (payment.was_confirmed || self.attached.contains(&payment.id))
             })?;
         Some(format!("{} can still be paid", payable.id))
     }
@@ -346,12 +352,16 @@ impl Ending<'_> {
     /// All customer attempts have ended.
     fn secret_ends(&self, except: Option<&ObjectId>) -> Option<String> {
         let except = except.map(ObjectId::as_str);
-        let has_secret = |id: &str| self.forms.iter().any(|it| it.secret.object.as_str() == id);
+        let has_secret = |id: &str| {
+            self.forms
+                .iter()
+                .any(|form| form.secret.object.as_str() == id)
+        };
         let open = self
             .payments
             .of(&self.debt.id)
-            .filter(|it| it.is_payable())
-            .find(|it| has_secret(&it.id) && except != Some(&it.id))?;
+            .filter(|payment| payment.is_payable())
+            .find(|payment| has_secret(&payment.id) && except != Some(&payment.id))?;
         Some(format!("the customer can still pay {}", open.id))
     }
 
@@ -370,7 +380,7 @@ impl Ending<'_> {
             }
             InvoiceStatus::Unspecified | InvoiceStatus::Cancelled => {
                 let is_closed = truth.cancelled || self.debt.closed_with.is_some();
-                let by_us = payments().any(|it| it.ours && it.paid() > 0);
+                let by_us = payments().any(|payment| payment.ours && payment.paid() > 0);
                 (by_us && !is_closed && truth.excess_refunded == 0)
                     .then_some("billingd has collected it")?
             }
@@ -381,7 +391,7 @@ impl Ending<'_> {
                 "another amount is owed"
             }
             InvoiceStatus::Failed => {
-                let has_reason = payments().any(|it| it.was_declined || it.lost > 0)
+                let has_reason = payments().any(|payment| payment.was_declined || payment.lost > 0)
                     || truth.excess_refunded > 0;
                 (!has_reason).then_some("no payment was refused, and none has gone back")?
             }

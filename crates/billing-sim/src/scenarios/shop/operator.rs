@@ -179,9 +179,12 @@ impl Operator {
 
     /// Starts the next request when the last one has its answer.
     pub fn work(&mut self, world: &World, debts: &mut [Debt]) -> Result<()> {
-        if self.current.take_if(|it| it.try_recv().is_ok()).is_some()
+        if self
+            .current
+            .take_if(|answer| answer.try_recv().is_ok())
+            .is_some()
             && let Some((invoice, Request::Record { id, .. })) = self.made.last()
-            && let Some(debt) = debts.iter_mut().find(|it| it.id == *invoice)
+            && let Some(debt) = debts.iter_mut().find(|debt| debt.id == *invoice)
         {
             debt.reported.insert(id.clone());
         }

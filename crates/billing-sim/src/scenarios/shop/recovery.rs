@@ -31,7 +31,9 @@ pub fn restore_cluster(
     let kept_len = usize::try_from(kept)?;
     let is_known = |shop: &Shop| shop.world.records().len() >= kept_len;
     shop.wait_until("the backup is of what is known", is_known)?;
-    shop.reconciliations.drain(..).for_each(|it| it.abort());
+    shop.reconciliations
+        .drain(..)
+        .for_each(|reconciliation| reconciliation.abort());
     shop.application.hang_up();
     lose_all(shop.world)?;
     let lost = shop.world.records()[kept_len..]
@@ -51,14 +53,14 @@ pub fn restore_cluster(
     shop.run_for(VISIT)?;
     workers_have_waited(shop, kept_len)?;
     let mut requests = shop.operator.made.split_off(requests_kept);
-    let has_splits = (requests.iter()).any(|(_, it)| matches!(it, Request::Split { .. }));
+    let has_splits = (requests.iter()).any(|(_, request)| matches!(request, Request::Split { .. }));
     let is_ready = recover(shop)? && !has_splits;
     repeat_corrections(shop)?;
     ensure!(is_ready || recover(shop)?, "recover does not get ready");
     let is_collected = |id: &str| {
         shop.payments
             .of(id)
-            .any(|it| it.ours && it.has_succeeded() && !it.disputed)
+            .any(|payment| payment.ours && payment.has_succeeded() && !payment.disputed)
     };
     let late: Vec<_> = requests
         .extract_if(.., |(id, request)| {
@@ -93,11 +95,13 @@ fn repeat_corrections(shop: &mut Shop) -> Result<()> {
         let debt = &mut shop.debts[nth];
         debt.wanted = debt.accepted;
         if debt.accepted > 0 || debt.sibling.is_some() {
-            shop.restate(nth, said.map_or(0, |it| it.revision))?;
+            shop.restate(nth, said.map_or(0, |state| state.revision))?;
         }
     }
     shop.wait_for_operator()?;
-    shop.wait_until("the debts are stated", |it| !it.application.is_stating())
+    shop.wait_until("the debts are stated", |shop| {
+        !shop.application.is_stating()
+    })
 }
 
 fn repeat(shop: &mut Shop, requests: Vec<(String, Request)>) -> Result<()> {
@@ -154,8 +158,8 @@ fn recover(shop: &mut Shop) -> Result<bool> {
             .report
             .findings
             .iter()
-            .flat_map(|it| &it.next_step)
-            .any(|it| *it == NextStep::RepeatCorrection);
+            .flat_map(|finding| &finding.next_step)
+            .any(|next_step| *next_step == NextStep::RepeatCorrection);
         ensure!(recovery.ready || has_step, "recover is stuck: {recovery}");
         is_ready &= recovery.ready;
     }

@@ -178,7 +178,7 @@ impl<'w> Shop<'w> {
                 .find(|(_, line)| line.contains("Set `name`"));
             refused = line.and_then(|(_, line)| {
                 shop.sellers()
-                    .find(|it| line.starts_with(&worker_name(*it)))
+                    .find(|seller| line.starts_with(&worker_name(*seller)))
             });
             refused.is_some()
         })?;
@@ -200,7 +200,9 @@ impl<'w> Shop<'w> {
     /// `None`: the debt is not from the table.
     pub fn row_open(&self, debt: usize) -> Result<Option<u64>> {
         let table = self.table_of(debt);
-        table.map(|it| it.open(&self.debts[debt].id)).transpose()
+        table
+            .map(|table| table.open(&self.debts[debt].id))
+            .transpose()
     }
 
     /// The shop books what this payment or transfer is worth now. False: that changes nothing.
@@ -219,7 +221,7 @@ impl<'w> Shop<'w> {
     }
 
     pub fn wait_for_operator(&mut self) -> Result<()> {
-        self.wait_until("the operator is done", |it| it.operator.is_idle())
+        self.wait_until("the operator is done", |shop| shop.operator.is_idle())
     }
 
     pub fn count(&mut self, event: &str, times: u64) {
@@ -563,14 +565,16 @@ impl<'w> Shop<'w> {
             let table = self.table_of(nth);
             let mut named = findings
                 .iter()
-                .filter(|it| [RowLost, ReusedId, NotBooked, BookedOnly].contains(&it.kind))
-                .flat_map(|it| &it.invoice_id);
+                .filter(|finding| {
+                    [RowLost, ReusedId, NotBooked, BookedOnly].contains(&finding.kind)
+                })
+                .flat_map(|finding| &finding.invoice_id);
             let mut early = self
                 .world
                 .records()
                 .iter()
-                .filter(|it| it.is_of(&debt.id))
-                .take_while(|it| statement_in(it, &debt.id).is_none());
+                .filter(|record| record.is_of(&debt.id))
+                .take_while(|record| statement_in(record, &debt.id).is_none());
             let replayed = self.world.replay().invoice(&debt.id);
             endings.push(Ending {
                 debt,
@@ -580,14 +584,14 @@ impl<'w> Shop<'w> {
                 table,
                 row_open: self.row_open(nth)?,
                 in_row: table
-                    .map(|it| it.booked(&debt.id))
+                    .map(|table| table.booked(&debt.id))
                     .transpose()?
                     .unwrap_or_default(),
                 was_cancelled_early: early
-                    .any(|it| matches!(it.record.what, What::InvoiceCancelled { .. })),
+                    .any(|record| matches!(record.record.what, What::InvoiceCancelled { .. })),
                 was_lost: self.lost.contains(&debt.id),
                 has_finding: named.any(|id| id.as_str() == debt.id),
-                object: replayed.and_then(|it| it.object.as_ref()),
+                object: replayed.and_then(|attempt| attempt.object.as_ref()),
                 attached: &self.attached,
                 forms: &self.application.forms,
             });
@@ -608,7 +612,10 @@ impl<'w> Shop<'w> {
             self.count("undisturbed", undisturbed.into());
         }
         for kind in Exemption::ALL {
-            let times = exemptions.iter().filter(|it| **it == kind).count();
+            let times = exemptions
+                .iter()
+                .filter(|exemption| **exemption == kind)
+                .count();
             (self.world.record).count_exemption(format!("{kind:?}"), times as u64);
         }
         for (event, count) in &self.counts {
@@ -644,7 +651,9 @@ impl<'w> Shop<'w> {
             let mut has_ended = true;
             for (debt, said) in self.read_invoices()?.into_iter().enumerate() {
                 let said = said.unwrap_or_default();
-                let is_final = said.invoice.map(|it| ended.contains(&it.status()));
+                let is_final = said
+                    .invoice
+                    .map(|invoice| ended.contains(&invoice.status()));
                 if self.debts[debt].needs_call && is_final != Some(true) {
                     self.state(debt)?;
                 }

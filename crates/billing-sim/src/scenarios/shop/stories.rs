@@ -296,7 +296,9 @@ fn take(shop: &mut Shop, people: &mut People, step: Step) -> Result<()> {
         BillSilently => drop(shop.bill(VISA, 80 * DOLLAR, Duration::ZERO, None)?),
         Charged(wanted) => {
             let payments = shop.payments.of(&shop.debts[debt].id);
-            let found = payments.filter(|it| it.ours && it.has_succeeded()).count();
+            let found = payments
+                .filter(|payment| payment.ours && payment.has_succeeded())
+                .count();
             if found != wanted {
                 return Err(failed(shop, format!("it was charged {found} times")));
             }
@@ -321,11 +323,11 @@ fn take(shop: &mut Shop, people: &mut People, step: Step) -> Result<()> {
                 .values()
                 .map(|worker| worker.machine.pauses.clone())
                 .collect();
-            (pauses.iter()).for_each(|it| it.stall_at(point, Duration::from_secs(1)));
+            (pauses.iter()).for_each(|pause| pause.stall_at(point, Duration::from_secs(1)));
             shop.wait_until("a worker stalls", |_| {
-                pauses.iter().any(|it| !it.is_set(point))
+                pauses.iter().any(|pause| !pause.is_set(point))
             })?;
-            pauses.iter().for_each(|it| it.forget());
+            pauses.iter().for_each(|pause| pause.forget());
         }
         Stop(worker) => shop.world.stop_machine(&worker_name(worker), false),
         Resume(worker) => shop.world.resume_machine(&worker_name(worker)),
@@ -338,7 +340,7 @@ fn take(shop: &mut Shop, people: &mut People, step: Step) -> Result<()> {
                 .records()
                 .iter()
                 .map(|seen| &seen.record.what)
-                .filter(|it| matches!(it, What::NotCharged { counted: true, .. }))
+                .filter(|event| matches!(event, What::NotCharged { counted: true, .. }))
                 .count();
             if found != wanted {
                 return Err(failed(

@@ -253,7 +253,7 @@ async fn apply(
             change.accepted(action, state.status());
         }
 
-        if state.sum(|it| it.to_refund_minor) > 0 && state.open_attempt.is_none() {
+        if state.sum(|balance| balance.to_refund_minor) > 0 && state.open_attempt.is_none() {
             change.outcome = Outcome::Refused(format!("{MOVED_FIRST}: {}", advice_for(&state)));
         } else if state.closing_object && !wait.is_zero() {
             change.outcome = Outcome::Withdrawn;

@@ -98,7 +98,7 @@ fn is_selected_by_default(action: Action<'_>, status: InvoiceStatus) -> bool {
 /// Unlike a filter, an id lets a payment in full wait for its invoice.
 fn named_change(action: Action<'_>, state: InvoiceState) -> Change {
     let outcome = match (action, state.awaits_debt) {
-        (Action::MarkPaid(it), true) if is_early_part(&state, it) => {
+        (Action::MarkPaid(payment), true) if is_early_part(&state, payment) => {
             Outcome::Refused(PAYS_A_PART.to_owned())
         }
         (Action::MarkPaid(_), true) => Outcome::Planned,
@@ -125,7 +125,7 @@ fn predict(action: Action<'_>, state: &InvoiceState) -> Outcome {
     if !state.is_submitted() {
         return refused("it was never submitted");
     }
-    let has = |references: &[String], reference| references.iter().any(|it| it == reference);
+    let has = |references: &[String], reference| references.iter().any(|known| known == reference);
     let is_settled = state.uncancelled_minor() == 0;
     match (action, state.status(), payments(state), &state.open_attempt) {
         (Action::Cancel(_), Cancelled, ..)
@@ -165,7 +165,7 @@ pub fn is_early_part(state: &InvoiceState, reference: &str) -> bool {
     state
         .entries()
         .iter()
-        .any(|it| it.entry_id == reference && it.amount_minor > 0)
+        .any(|entry| entry.entry_id == reference && entry.amount_minor > 0)
 }
 
 pub fn was_struck(reference: &str) -> String {

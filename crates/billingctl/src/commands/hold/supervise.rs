@@ -78,7 +78,7 @@ impl Supervised {
         // With a pipe as stdin, a command may still ask for a password. A script's background job
         // has the device /dev/null.
         let is_piped = fstat(io::stdin())
-            .is_ok_and(|it| FileType::from_raw_mode(it.st_mode) != FileType::CharacterDevice);
+            .is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) != FileType::CharacterDevice);
         let in_terminal = stdin_is_terminal || (is_piped && is_in_foreground());
         let command = acquire.command.split_first();
         let (program, arguments) = command.ok_or(io::ErrorKind::InvalidInput)?;
@@ -153,7 +153,7 @@ impl Supervised {
             interrupted |= signal.is_some();
             // Ctrl-C has reached the command already.
             let is_key = || self.in_terminal && is_in_foreground();
-            let signal = signal.filter(|it| !(*it == Signal::INT && is_key()));
+            let signal = signal.filter(|signal| !(*signal == Signal::INT && is_key()));
             self.schedule.valid_until_ns = guard.valid_until().0;
             let link = &mut self.link;
             let schedule = &self.schedule;

@@ -109,9 +109,13 @@ async fn run(
     let mut descendants = Descendants::adopt()?;
     let group = job
         .group
-        .or(backstop.map(|it| it.group.as_raw_pid()))
+        .or(backstop.map(|backstop| backstop.group.as_raw_pid()))
         .map_or_else(new_group, Ok)?;
-    let tell_backstop = |command| backstop.into_iter().for_each(|it| it.set_command(command));
+    let tell_backstop = |command| {
+        backstop
+            .into_iter()
+            .for_each(|backstop| backstop.set_command(command))
+    };
     let mut schedule = Schedule {
         ttl: job.ttl,
         valid_until_ns: job.valid_until_ns,

@@ -83,7 +83,13 @@ fn choices(args: &SourceInit) -> Result<Choices, Problem> {
         other => other.clone(),
     };
     let is_decided = |value: &String| !value.starts_with(GUESS_MARK);
-    let decided = |values: &[String]| values.iter().filter(|it| is_decided(it)).cloned().collect();
+    let decided = |values: &[String]| {
+        values
+            .iter()
+            .filter(|value| is_decided(value))
+            .cloned()
+            .collect()
+    };
     Ok(Choices {
         version: args.file_version.map(|version| match version {
             SourceFileVersion::Columns => FileVersion::Columns,
@@ -94,7 +100,7 @@ fn choices(args: &SourceInit) -> Result<Choices, Problem> {
         columns: args
             .columns
             .iter()
-            .filter(|(_, it)| is_decided(it))
+            .filter(|(_, value)| is_decided(value))
             .cloned()
             .collect(),
         amounts: args.amounts.and_then(|unit| match unit {
@@ -121,7 +127,7 @@ fn choices(args: &SourceInit) -> Result<Choices, Problem> {
 fn seen_from(file: &Path, path: &Path) -> Result<PathBuf, Problem> {
     let Some(folder) = file
         .parent()
-        .filter(|it| !it.as_os_str().is_empty())
+        .filter(|parent| !parent.as_os_str().is_empty())
         .filter(|_| path.is_relative())
     else {
         return Ok(path.to_owned());
@@ -136,7 +142,7 @@ fn seen_from(file: &Path, path: &Path) -> Result<PathBuf, Problem> {
     // The current folder is free of links now, so a leading `..` only shortens it.
     let mut parts = path.components().peekable();
     while let Some(part) =
-        parts.next_if(|it| matches!(it, Component::CurDir | Component::ParentDir))
+        parts.next_if(|part| matches!(part, Component::CurDir | Component::ParentDir))
     {
         if part == Component::ParentDir {
             target.pop();
@@ -188,7 +194,7 @@ fn write(
     context.say(&format!("wrote {}:", file.display()));
     for line in text
         .lines()
-        .filter(|it| !it.is_empty() && !it.starts_with('#'))
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
     {
         context.say(&format!("  {line}"));
     }
@@ -291,8 +297,13 @@ fn command(
     ] {
         words.extend((value != default).then(|| option(name, &value)));
     }
-    words.extend(choices.conditions.iter().map(|it| option("where", it)));
-    words.extend(choices.deduct.iter().map(|it| option("deduct", it)));
+    words.extend(
+        choices
+            .conditions
+            .iter()
+            .map(|condition| option("where", condition)),
+    );
+    words.extend(choices.deduct.iter().map(|column| option("deduct", column)));
     words.extend(args.add_columns.then(|| "--add-columns".to_owned()));
     words.extend((args.force && proposal.text.is_none()).then(|| "--force".to_owned()));
     words.extend_from_slice(&proposal.answers);
@@ -312,7 +323,11 @@ fn questions(file: &str, proposal: &Proposal, command: String) -> Problem {
         }
         None => "Answer with the command below; nothing was written.".to_owned(),
     });
-    if proposal.answers.iter().any(|it| it.contains(GUESS_MARK)) {
+    if proposal
+        .answers
+        .iter()
+        .any(|answer| answer.contains(GUESS_MARK))
+    {
         lines.push(format!("Only you can decide the values with {GUESS_MARK}. Complete or replace each, and remove its mark: until then it answers nothing."));
     }
     Problem::failed(lines.join("\n"), command)
