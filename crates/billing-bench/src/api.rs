@@ -21,7 +21,7 @@ use tokio::net::TcpStream;
 
 use crate::{
     cluster::BenchCluster,
-    common::Common,
+    common::CommonArgs,
     direct::Connection,
     pace,
     provider::Shop,
@@ -78,7 +78,7 @@ struct Caller<'a> {
     token: String,
 }
 
-pub async fn run(common: &Common, args: &Args) -> Result<Report> {
+pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     let mut cluster = BenchCluster::start(common).await?;
     let shop = Shop::open(cluster.folder(), &SANDBOX_FLAGS).await?;
     let (caller, mut worker) = Caller::start(&cluster, &shop, 0).await?;
@@ -107,7 +107,7 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     report(args, &idle, &busy, queue_per_second)
 }
 
-pub async fn run_burst(common: &Common, args: &BurstArgs) -> Result<Report> {
+pub async fn run_burst(common: &CommonArgs, args: &BurstArgs) -> Result<Report> {
     let cluster = BenchCluster::start(common).await?;
     let shop = Shop::open(cluster.folder(), &pace::SANDBOX_FLAGS).await?;
     let workers = (0..BURST_WORKERS).map(|nth| Caller::start(&cluster, &shop, nth));

@@ -9,7 +9,7 @@ use billing_testkit::harness::{Cluster, ClusterOptions};
 use serde::Serialize;
 
 use crate::{
-    common::Common,
+    common::CommonArgs,
     cpu,
     load::{self, Caller, Measurement},
     report::megabytes,
@@ -26,12 +26,12 @@ pub struct BenchCluster {
 }
 
 impl BenchCluster {
-    pub async fn start(common: &Common) -> Result<BenchCluster> {
+    pub async fn start(common: &CommonArgs) -> Result<BenchCluster> {
         BenchCluster::with_nodes(common, NODES).await
     }
 
     /// The same with another number of nodes than three.
-    pub async fn with_nodes(common: &Common, nodes: usize) -> Result<BenchCluster> {
+    pub async fn with_nodes(common: &CommonArgs, nodes: usize) -> Result<BenchCluster> {
         BenchCluster::with(common, |options| {
             options.nodes = nodes;
             Ok(())
@@ -40,12 +40,12 @@ impl BenchCluster {
     }
 
     /// Three nodes with mutual TLS and roles.
-    pub async fn secure(common: &Common) -> Result<BenchCluster> {
+    pub async fn secure(common: &CommonArgs) -> Result<BenchCluster> {
         BenchCluster::with(common, tls::secure).await
     }
 
     async fn with(
-        common: &Common,
+        common: &CommonArgs,
         adjust: impl FnOnce(&mut ClusterOptions) -> Result<()>,
     ) -> Result<BenchCluster> {
         let folder = folder(common)?;
@@ -116,7 +116,7 @@ impl BenchCluster {
 }
 
 /// Creates a folder on the measured disk. It is removed when the value is dropped.
-pub fn folder(common: &Common) -> Result<tempfile::TempDir> {
+pub fn folder(common: &CommonArgs) -> Result<tempfile::TempDir> {
     tempfile::Builder::new()
         .prefix("bench-")
         .tempdir_in(&common.folder)

@@ -4,7 +4,7 @@ use std::{ops::RangeInclusive, path::PathBuf, time::Duration};
 
 /// Options of every measurement.
 #[derive(Debug, clap::Args)]
-pub struct Common {
+pub struct CommonArgs {
     /// Where the nodes' folders are made, on the disk to measure
     #[arg(long, global = true, default_value = "target", value_name = "FOLDER")]
     pub folder: PathBuf,
@@ -19,7 +19,7 @@ pub struct Common {
     pub seconds: u8,
 }
 
-impl Common {
+impl CommonArgs {
     pub fn length(&self) -> Duration {
         Duration::from_secs(u64::from(self.seconds))
     }

@@ -20,7 +20,7 @@ use serde::Serialize;
 
 use crate::{
     cluster::{self, NODES},
-    common::Common,
+    common::CommonArgs,
     load::Size,
     peers::etcd,
     report::Report,
@@ -136,7 +136,7 @@ struct Figure {
     slow_syncs: usize,
 }
 
-pub async fn run(common: &Common, args: &Args) -> Result<Report> {
+pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     let mut report = Report::default();
     let with_etcd = |kind: &Fault| args.peers == Peers::Etcd && *kind != Fault::Busy;
     if args.kind.iter().any(with_etcd) {
@@ -238,7 +238,7 @@ impl Figure {
 
 /// Repeats one kind of fault on one cluster under load.
 async fn measure(
-    common: &Common,
+    common: &CommonArgs,
     args: &Args,
     who: Subject,
     kind: Fault,

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::{
     cluster::{BenchCluster, NODES},
-    common::Common,
+    common::CommonArgs,
     invoices::{self, Invoices},
     load::{Load, Size, Window},
     plain,
@@ -21,7 +21,7 @@ use crate::{
 /// A node counts as caught up when it is at most this many entries behind the leader. The leader
 /// promotes no node before.
 const BEHIND_MAX: u64 = 100;
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const SAY_AGAIN: Duration = Duration::from_secs(5);
 /// The log must first grow longer than the part that is kept behind a snapshot.
 const PURGED_WITHIN: Duration = Duration::from_secs(600);
@@ -60,7 +60,7 @@ struct Joined {
 
 /// Acquire and release pairs before or during the join.
 #[derive(Debug, Serialize)]
-struct Side {
+struct PairFigures {
     pairs: Percentiles,
     /// The longest time without a completed pair.
     gap_ms: f64,
@@ -69,10 +69,10 @@ struct Side {
     seconds: f64,
 }
 
-impl Side {
-    fn new(window: &Window) -> Side {
+impl PairFigures {
+    fn new(window: &Window) -> PairFigures {
         let (gap, gap_ended) = window.longest_pause();
-        Side {
+        PairFigures {
             pairs: window.latencies.figures(),
             gap_ms: gap.as_secs_f64() * 1_000.0,
             gap_at_seconds: gap_ended.as_secs_f64(),
@@ -81,7 +81,7 @@ impl Side {
     }
 }
 
-pub async fn run(common: &Common, args: &Args) -> Result<Report> {
+pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     let mut cluster = BenchCluster::start(common).await?;
     invoices::submit(&cluster, 0..args.invoices).await?;
     eprintln!("{} invoices are submitted", number(args.invoices as f64));
@@ -102,10 +102,10 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     tokio::time::sleep(common.length()).await;
     load.check()?;
     let before = cluster.memory("before")?.resident_bytes;
-    let without = Side::new(&load.next_window());
+    let without = PairFigures::new(&load.next_window());
     let mut joined = join(args, &mut cluster, &endpoint, &mut load).await?;
     joined.snapshot_bytes = snapshot_bytes;
-    let during = Side::new(&load.next_window());
+    let during = PairFigures::new(&load.next_window());
     load.check()?;
     let after = cluster.memory("after")?.resident_bytes;
     load.stop().await?;
@@ -131,7 +131,7 @@ async fn purge(cluster: &mut BenchCluster, leader: &str, load: &mut Load) -> Res
             .take_snapshot_of(leader, PURGED_WITHIN)
             .await
             .context("no snapshot could be taken")?;
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         load.check()?;
         let status = cluster.nodes.client.status_of(leader).await?;
         if status.first_log_index > 1 {
@@ -159,9 +159,9 @@ async fn join(
     let new_node = u64::try_from(new_node)?;
     let mut installed = None;
     let mut caught_up = None;
-    let mut said = begun;
+    let mut reported_at = begun;
     loop {
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         load.check()?;
         cluster.nodes.all_running()?;
         // The new node is asked first, so that entries which the leader applies meanwhile count as
@@ -180,8 +180,8 @@ async fn join(
                 caught_up.get_or_insert(took);
             }
         }
-        if said.elapsed() >= SAY_AGAIN {
-            said = Instant::now();
+        if reported_at.elapsed() >= SAY_AGAIN {
+            reported_at = Instant::now();
             eprintln!(
                 "{:.0} s: the new node has applied {} of {}, its snapshot reaches {}, the leader's {}, whose log begins at {}",
                 took.as_secs_f64(),
@@ -224,8 +224,8 @@ fn votes(status: &v1::GetStatusResponse, node: u64) -> bool {
 fn show(
     args: &Args,
     joined: &Joined,
-    without: &Side,
-    during: &Side,
+    without: &PairFigures,
+    during: &PairFigures,
     resident: &Resident,
 ) -> Result<Report> {
     let mut report = Report::default();
@@ -238,7 +238,7 @@ fn show(
         joined.caught_up_seconds,
         joined.voter_seconds
     ));
-    let row = |what: &str, side: &Side| {
+    let row = |what: &str, side: &PairFigures| {
         vec![
             what.to_owned(),
             number(side.pairs.count as f64),

@@ -10,7 +10,7 @@ use serde::Serialize;
 use crate::{
     charges,
     cluster::{BenchCluster, bytes_on_disk},
-    common::Common,
+    common::CommonArgs,
     cpu, invoices, look_ups,
     report::{Report, megabytes, number},
     restart,
@@ -45,7 +45,7 @@ struct ChargeRun {
     resident_bytes: u64,
 }
 
-pub async fn run(common: &Common, args: &Args) -> Result<Report> {
+pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     let mut cluster = BenchCluster::with_nodes(common, args.nodes.into()).await?;
     charge_run(&mut cluster, 0, invoices::EARLY).await?;
     let small = look_ups::measure(&cluster.nodes.client, invoices::EARLY).await?;

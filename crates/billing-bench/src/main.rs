@@ -36,7 +36,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
 
-use common::Common;
+use common::CommonArgs;
 use report::Report;
 
 /// The same allocator as billingd: the load generator shares the cores with the nodes.
@@ -52,7 +52,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[command(name = "billing-bench", version = billing_env::VERSION)]
 struct Args {
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
     #[command(subcommand)]
     command: Bench,
 }
@@ -164,7 +164,7 @@ fn parse(line: &str) -> Result<Bench, clap::Error> {
     Bench::try_parse_from(["billing-bench"].into_iter().chain(line.split(' ')))
 }
 
-async fn measure(common: &Common, bench: &Bench) -> Result<Report> {
+async fn measure(common: &CommonArgs, bench: &Bench) -> Result<Report> {
     match bench {
         Bench::All => bail!("`all` is no single measurement"),
         Bench::Pairs(args) => pairs::run(common, args, &[]).await,

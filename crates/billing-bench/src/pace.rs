@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::{
     cluster::BenchCluster,
-    common::Common,
+    common::CommonArgs,
     provider::{LOG_CHARGES, Shop, charged},
     report::Report,
 };
@@ -43,7 +43,7 @@ pub struct Figure {
     refused: u64,
 }
 
-pub async fn run(common: &Common, args: &Args) -> Result<Report> {
+pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     let mut figures = Vec::new();
     for &workers in &args.workers {
         eprintln!("charging {} invoices; workers: {workers}", args.invoices);
@@ -84,7 +84,7 @@ pub fn report(invoices: u32, figures: &[Figure]) -> Result<Report> {
     Ok(report)
 }
 
-async fn measure(common: &Common, workers: u8, invoices: u32) -> Result<Figure> {
+async fn measure(common: &CommonArgs, workers: u8, invoices: u32) -> Result<Figure> {
     let cluster = BenchCluster::start(common).await?;
     let shop = Shop::open(cluster.folder(), &SANDBOX_FLAGS).await?;
     // The sandbox creates customers whose ids have Stripe's form.

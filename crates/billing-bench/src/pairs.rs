@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::{
     cluster::{self, BenchCluster},
-    common::Common,
+    common::CommonArgs,
     disk,
     invoices::Invoices,
     load::{Measurement, Size},
@@ -103,7 +103,7 @@ struct Figure {
     fairness: f64,
 }
 
-pub async fn run(common: &Common, args: &Args, peers: &[Peer]) -> Result<Report> {
+pub async fn run(common: &CommonArgs, args: &Args, peers: &[Peer]) -> Result<Report> {
     let folder = cluster::folder(common)?;
     let mut running = Running::start(folder.path(), peers).await?;
     let mut billingd = BenchCluster::start(common).await?;

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use crate::{
     cluster::BenchCluster,
-    common::Common,
+    common::CommonArgs,
     direct::{Direct, KEY},
     disk,
     load::{self, WARM_UP},
@@ -62,14 +62,14 @@ impl Charges {
 }
 
 #[derive(Debug, Serialize)]
-struct Side {
+struct ChargeFigures {
     per_second: Median,
     latency: Percentiles,
 }
 
-impl Side {
-    fn of(rounds: &[Charges]) -> Side {
-        Side {
+impl ChargeFigures {
+    fn of(rounds: &[Charges]) -> ChargeFigures {
+        ChargeFigures {
             per_second: median_of(rounds, |round| round.per_second),
             latency: Latencies::merged(rounds.iter().map(|round| &round.latencies)).figures(),
         }
@@ -79,8 +79,8 @@ impl Side {
 #[derive(Debug, Serialize)]
 struct Figure {
     in_flight: u16,
-    direct: Side,
-    through: Side,
+    direct: ChargeFigures,
+    through: ChargeFigures,
     /// Charges a second through billingd, as a share of the direct ones.
     ratio: f64,
     added_p50_ms: f64,
@@ -231,7 +231,7 @@ pub fn charged(line: &str) -> Option<(Duration, Duration)> {
     ))
 }
 
-pub async fn run(common: &Common, args: &Args) -> Result<Report> {
+pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     let mut cluster = BenchCluster::start(common).await?;
     let mut shop = Shop::open(cluster.folder(), &[]).await?;
     let length = common.length() + WARM_UP;
@@ -274,7 +274,7 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     report(common, &levels, &syncs)
 }
 
-fn report(common: &Common, levels: &[Level], syncs: &[disk::Syncs]) -> Result<Report> {
+fn report(common: &CommonArgs, levels: &[Level], syncs: &[disk::Syncs]) -> Result<Report> {
     let mut report = Report::default();
     disk::show(syncs, &mut report);
     report.line(format!(
@@ -284,8 +284,8 @@ fn report(common: &Common, levels: &[Level], syncs: &[disk::Syncs]) -> Result<Re
     let mut rows = Vec::new();
     let mut figures = Vec::new();
     for level in levels {
-        let direct = Side::of(&level.direct);
-        let through = Side::of(&level.through);
+        let direct = ChargeFigures::of(&level.direct);
+        let through = ChargeFigures::of(&level.through);
         let figure = Figure {
             in_flight: level.in_flight,
             ratio: through.per_second.middle / direct.per_second.middle,
@@ -294,7 +294,9 @@ fn report(common: &Common, levels: &[Level], syncs: &[disk::Syncs]) -> Result<Re
             direct,
             through,
         };
-        let both = |side: &Side| format!("{:.2}, {:.2}", side.latency.p50_ms, side.latency.p99_ms);
+        let both = |side: &ChargeFigures| {
+            format!("{:.2}, {:.2}", side.latency.p50_ms, side.latency.p99_ms)
+        };
         rows.push(vec![
             figure.in_flight.to_string(),
             figure.direct.per_second.to_string(),

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::{
     cluster::{BenchCluster, bytes_on_disk},
-    common::Common,
+    common::CommonArgs,
     cpu,
     report::{Report, megabytes, number},
     restart,
@@ -38,7 +38,7 @@ struct Sample {
     archive_bytes: u64,
 }
 
-pub async fn run(common: &Common, args: &Args) -> Result<Report> {
+pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     let mut cluster = BenchCluster::with_nodes(common, 1).await?;
     let mut samples = Vec::new();
     for run in 0..RUNS {

@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use crate::{
     cluster::BenchCluster,
-    common::Common,
+    common::CommonArgs,
     cpu,
     pace::SANDBOX_FLAGS,
     provider::{LOG_CHARGES, Shop, charged, stop_worker},
@@ -87,7 +87,7 @@ impl Figures {
 const PACE: &str = "charges/s";
 const MEMORY: &str = "worker's peak MB";
 
-pub async fn run(common: &Common, args: &Args) -> Result<Report> {
+pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     let mut runs = vec![from_file(common, args).await?];
     let mut head = vec![String::new(), "file".to_owned()];
     for &rows in &args.invoices {
@@ -120,7 +120,7 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     Ok(report)
 }
 
-async fn from_file(common: &Common, args: &Args) -> Result<Figures> {
+async fn from_file(common: &CommonArgs, args: &Args) -> Result<Figures> {
     let cluster = BenchCluster::start(common).await?;
     let shop = Shop::open(cluster.folder(), &SANDBOX_FLAGS).await?;
     let due =
@@ -133,7 +133,7 @@ async fn from_file(common: &Common, args: &Args) -> Result<Figures> {
     Ok(figures)
 }
 
-async fn from_table(common: &Common, args: &Args, rows: u32) -> Result<Figures> {
+async fn from_table(common: &CommonArgs, args: &Args, rows: u32) -> Result<Figures> {
     let postgres = Postgres::start_with_defaults()
         .await?
         .context("PostgreSQL is not installed")?;
@@ -190,7 +190,7 @@ async fn count_charges(
     figures: &mut Figures,
 ) -> Result<String> {
     let ready = Instant::now();
-    worker.wait_for_words(CHARGED).await?;
+    worker.wait_for_output(CHARGED).await?;
     let first_after = ready.elapsed();
     tokio::time::sleep(WARM_UP.saturating_sub(first_after)).await;
     let counting = Instant::now();

@@ -67,11 +67,11 @@ impl SafetyMargin {
 pub(crate) struct Deadline {
     clock: Arc<dyn Clock>,
     margin: SafetyMargin,
-    state: Mutex<State>,
+    state: Mutex<DeadlineState>,
     changed: Notify,
 }
 
-struct State {
+struct DeadlineState {
     valid_until: BootTime,
     loss: Option<Loss>,
 }
@@ -93,7 +93,7 @@ impl Deadline {
     }
 
     fn until(clock: Arc<dyn Clock>, margin: SafetyMargin, valid_until: BootTime) -> Deadline {
-        let state = Mutex::new(State {
+        let state = Mutex::new(DeadlineState {
             valid_until,
             loss: None,
         });
@@ -155,7 +155,7 @@ impl Deadline {
         self.loss_in(&mut self.state.lock())
     }
 
-    fn loss_in(&self, state: &mut State) -> Option<Loss> {
+    fn loss_in(&self, state: &mut DeadlineState) -> Option<Loss> {
         if state.loss.is_none()
             && state.valid_until != NEVER
             && self.clock.boottime() >= state.valid_until

@@ -247,7 +247,7 @@ impl LeaseGuard {
             return Ok(self);
         }
         let client = self.owner.client();
-        // In a box, since it takes room in every acquire and is seldom needed.
+        // Boxed, because it would enlarge every acquire and is seldom needed.
         let renewed = Box::pin(client.renew(&self.lease.invoice_id, self.token(), ttl)).await?;
         let inner = &client.inner;
         let clock = inner.env.clock.clone();

@@ -43,7 +43,7 @@ pub(crate) struct Nodes {
     connect_timeout: Duration,
     options: ConnectionOptions,
     pub folder: ClusterFolder,
-    state: Mutex<State>,
+    state: Mutex<RoutingState>,
 }
 
 impl std::fmt::Debug for Nodes {
@@ -54,7 +54,7 @@ impl std::fmt::Debug for Nodes {
     }
 }
 
-struct State {
+struct RoutingState {
     configured: Vec<Arc<str>>,
     leader: Option<Arc<str>>,
     /// Index of the configured endpoint to try next.
@@ -172,7 +172,7 @@ impl Nodes {
         // Random, so that many clients with the same list of endpoints do not all begin at one
         // node.
         let first = env.random.next_u64() % configured.len() as u64;
-        let state = State {
+        let state = RoutingState {
             configured,
             leader: None,
             endpoint_index: usize::try_from(first).unwrap_or(0),
@@ -245,9 +245,14 @@ impl Nodes {
         channel
     }
 
-    fn connection(&self, state: &mut State, address: Arc<str>, pipelined: bool) -> Arc<Node> {
+    fn connection(
+        &self,
+        state: &mut RoutingState,
+        address: Arc<str>,
+        pipelined: bool,
+    ) -> Arc<Node> {
         if state.connected.len() >= ADDRESSES_MAX && !state.connected.contains_key(&address) {
-            let State {
+            let RoutingState {
                 connected,
                 configured,
                 ..
@@ -401,7 +406,7 @@ impl Nodes {
     }
 }
 
-impl State {
+impl RoutingState {
     /// The first configured endpoint, from `endpoint_index` on, that is not avoided. It stays the
     /// same until it fails, so that a client does not connect to every node.
     fn next_endpoint(&self, now: MonoTime) -> Arc<str> {

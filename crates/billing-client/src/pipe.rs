@@ -44,7 +44,7 @@ const REQUEST_BYTES_MAX: usize = 4 << 20;
 
 /// The handle on the stream. The stream ends when the handle is dropped.
 pub(crate) struct Pipe {
-    shared: Arc<Shared>,
+    shared: Arc<SharedPipe>,
 }
 
 /// How one request ended.
@@ -78,12 +78,12 @@ pub(crate) struct Delivery {
 }
 
 #[derive(Default)]
-struct Shared {
-    state: Mutex<State>,
+struct SharedPipe {
+    state: Mutex<PipeState>,
 }
 
 #[derive(Default)]
-struct State {
+struct PipeState {
     /// Not taken by the connection yet. Both queues are ordered by tag.
     urgent: VecDeque<Queued>,
     others: VecDeque<Queued>,
@@ -99,7 +99,7 @@ struct State {
     leader_address: Option<String>,
     /// The handle was dropped.
     closing: bool,
-    end: Option<End>,
+    end: Option<StreamEnd>,
 }
 
 struct Queued {
@@ -115,7 +115,7 @@ struct Caller {
 
 /// Why the stream ended.
 #[derive(Clone)]
-enum End {
+enum StreamEnd {
     Unsupported,
     /// The node did not accept the stream. What the status proves holds for all its requests.
     NotOpened(Status),
@@ -126,7 +126,7 @@ impl Pipe {
     /// Opens the stream in the background; requests may be queued at once. Must be called inside a
     /// tokio runtime, on which the stream then runs.
     pub fn open(channel: Channel) -> Pipe {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(SharedPipe::default());
         tokio::spawn(run_stream(shared.clone(), channel));
         Pipe { shared }
     }
@@ -183,7 +183,7 @@ impl Drop for Pipe {
 
 /// A request whose caller still waits. Gives the request up when the caller's future is dropped.
 struct PendingRequest<'a> {
-    shared: &'a Shared,
+    shared: &'a SharedPipe,
     tag: u64,
     open: bool,
 }
@@ -196,9 +196,9 @@ impl Drop for PendingRequest<'_> {
     }
 }
 
-impl Shared {
+impl SharedPipe {
     /// Changes the state, and wakes the connection if there is a message for it.
-    fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+    fn change<T>(&self, change: impl FnOnce(&mut PipeState) -> T) -> T {
         let mut state = self.state.lock();
         let changed = change(&mut state);
         let writer = if state.has_work() {
@@ -320,7 +320,7 @@ impl Shared {
         }
     }
 
-    fn end(&self, end: End) {
+    fn end(&self, end: StreamEnd) {
         let (sent, unsent) = self.change(|state| {
             state.end = Some(end.clone());
             state.cancelled.clear();
@@ -340,7 +340,7 @@ impl Shared {
     }
 }
 
-impl State {
+impl PipeState {
     fn has_work(&self) -> bool {
         self.closing
             || self.end.is_some()
@@ -370,28 +370,28 @@ impl State {
     }
 }
 
-impl End {
+impl StreamEnd {
     /// The result of a request that the connection had taken.
     fn for_sent(&self) -> PipeResult {
         match self {
-            End::Unsupported => PipeResult::Unsupported,
-            End::NotOpened(status) => PipeResult::Failed(Failure::from(status.clone())),
-            End::Broken(status) => PipeResult::Failed(Failure::Unknown(status.clone())),
+            StreamEnd::Unsupported => PipeResult::Unsupported,
+            StreamEnd::NotOpened(status) => PipeResult::Failed(Failure::from(status.clone())),
+            StreamEnd::Broken(status) => PipeResult::Failed(Failure::Unknown(status.clone())),
         }
     }
 
     /// The result of a request that the connection had not taken yet: it was not applied.
     fn for_unsent(&self) -> PipeResult {
         match self {
-            End::Unsupported => PipeResult::Unsupported,
+            StreamEnd::Unsupported => PipeResult::Unsupported,
             // Keeps its source, by which calls.rs sees that no connection was made.
-            End::NotOpened(status) if billing_proto::status::never_connected(status) => {
+            StreamEnd::NotOpened(status) if billing_proto::status::never_connected(status) => {
                 PipeResult::Failed(Failure::NotApplied(status.clone()))
             }
-            End::NotOpened(status) | End::Broken(status) if denies(status.code()) => {
+            StreamEnd::NotOpened(status) | StreamEnd::Broken(status) if denies(status.code()) => {
                 PipeResult::Failed(Failure::NotApplied(status.clone()))
             }
-            End::NotOpened(status) | End::Broken(status) => {
+            StreamEnd::NotOpened(status) | StreamEnd::Broken(status) => {
                 let ended = format!(
                     "the stream ended before the request was sent: {}",
                     status.message()
@@ -403,7 +403,7 @@ impl End {
 }
 
 /// Opens the stream and hands its responses to their callers until it ends.
-async fn run_stream(shared: Arc<Shared>, channel: Channel) {
+async fn run_stream(shared: Arc<SharedPipe>, channel: Channel) {
     let requests = requests(shared.clone());
     let end = match LeaseServiceClient::new(channel).pipeline(requests).await {
         Ok(response) => {
@@ -413,20 +413,20 @@ async fn run_stream(shared: Arc<Shared>, channel: Channel) {
                 match responses.message().await {
                     Ok(Some(response)) => shared.received(response),
                     Ok(None) => {
-                        break End::Broken(Status::unavailable("the node ended the stream"));
+                        break StreamEnd::Broken(Status::unavailable("the node ended the stream"));
                     }
-                    Err(status) => break End::Broken(status),
+                    Err(status) => break StreamEnd::Broken(status),
                 }
             }
         }
-        Err(status) if status.code() == Code::Unimplemented => End::Unsupported,
-        Err(status) => End::NotOpened(status),
+        Err(status) if status.code() == Code::Unimplemented => StreamEnd::Unsupported,
+        Err(status) => StreamEnd::NotOpened(status),
     };
     shared.end(end);
 }
 
 /// The stream from which the connection takes its messages.
-fn requests(shared: Arc<Shared>) -> impl Stream<Item = v1::PipelineRequest> + Send + 'static {
+fn requests(shared: Arc<SharedPipe>) -> impl Stream<Item = v1::PipelineRequest> + Send + 'static {
     stream::poll_fn(move |cx| {
         let mut state = shared.state.lock();
         if let Some(next) = state.next() {

@@ -13,16 +13,16 @@ use parking_lot::Mutex;
 const SPAN_MAX: u64 = ANSWERS_KEPT_MAX as u64;
 
 pub(crate) struct Seqs {
-    state: Mutex<State>,
+    state: Mutex<SeqWindow>,
     freed: Notify,
 }
 
-struct State {
+struct SeqWindow {
     next: u64,
     open: BTreeSet<u64>,
 }
 
-impl State {
+impl SeqWindow {
     fn done_below(&self) -> u64 {
         self.open.first().copied().unwrap_or(self.next)
     }
@@ -38,7 +38,7 @@ pub(crate) struct Issued {
 impl Seqs {
     pub fn new() -> Seqs {
         Seqs {
-            state: Mutex::new(State {
+            state: Mutex::new(SeqWindow {
                 next: 1,
                 open: BTreeSet::new(),
             }),

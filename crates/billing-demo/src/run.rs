@@ -38,7 +38,7 @@ const KILL_AT: f64 = 0.30;
 const RESTART_AT: f64 = 0.55;
 /// A worker is stalled when this share of the invoices is paid.
 const STALL_AT: f64 = 0.10;
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const LEADER_WITHIN: Duration = Duration::from_secs(30);
 /// The run fails when no further invoice is paid for this long.
 const STUCK_AFTER: Duration = Duration::from_secs(120);
@@ -365,7 +365,7 @@ async fn break_things(stage: &mut Stage, pace: &Pace) -> Result<Faults> {
                 pace.total
             );
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     bar.finish_and_clear();
     Ok(faults)

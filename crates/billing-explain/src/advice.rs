@@ -208,9 +208,17 @@ mod tests {
     #[test]
     fn a_confirmation_names_the_excess_that_it_would_keep() {
         let charged = [receipt("pi_1", v1::EntryKind::Payment, 90)];
-        let said = |owed| advice_about(NextStepKind::ConfirmOrStrike, owed, &charged);
-        assert!(said(2).contains("refund up to 88.00 USD"), "{}", said(2));
-        assert!(!said(90).contains("refund up to"), "{}", said(90));
+        let advice_for = |owed| advice_about(NextStepKind::ConfirmOrStrike, owed, &charged);
+        assert!(
+            advice_for(2).contains("refund up to 88.00 USD"),
+            "{}",
+            advice_for(2)
+        );
+        assert!(
+            !advice_for(90).contains("refund up to"),
+            "{}",
+            advice_for(90)
+        );
     }
 
     #[test]

@@ -1,13 +1,13 @@
 //! The list of searches: each provider profile with all rules, then with single rules missing, and
 //! the verdict that each search must reach.
 
-use crate::config::{KeyRetention, MissingRules, Rule, SearchConfig, Verdict};
+use crate::config::{KeyRetention, MissingRules, Rule, SearchConfig, SearchResult};
 
 /// Allows everything that can go wrong with any profile.
 pub const BASE: SearchConfig = SearchConfig {
     name: "",
     what: "",
-    expected: Verdict::Safe,
+    expected: SearchResult::Safe,
     balance: false,
     workers: 3,
     abandoned_max: 3,
@@ -128,7 +128,7 @@ const fn wrong_money(name: &'static str, what: &'static str, rule: Rule) -> Sear
     SearchConfig {
         name,
         what,
-        expected: Verdict::WrongMoney,
+        expected: SearchResult::WrongMoney,
         ..without(BALANCE, rule)
     }
 }
@@ -137,7 +137,7 @@ const fn safe(name: &'static str, what: &'static str, config: SearchConfig) -> S
     SearchConfig {
         name,
         what,
-        expected: Verdict::Safe,
+        expected: SearchResult::Safe,
         ..config
     }
 }
@@ -146,7 +146,7 @@ const fn double(name: &'static str, what: &'static str, config: SearchConfig) ->
     SearchConfig {
         name,
         what,
-        expected: Verdict::Double,
+        expected: SearchResult::Double,
         ..config
     }
 }
@@ -292,7 +292,7 @@ pub const SEARCHES: &[SearchConfig] = &[
     SearchConfig {
         name: "object/second-key",
         what: "the next lease holder begins under a new key: two open attempts, but both confirm one object",
-        expected: Verdict::TwoOpen,
+        expected: SearchResult::TwoOpen,
         ..without(with_two_workers(OBJECT), Rule::OneKeyAtATime)
     },
     safe(

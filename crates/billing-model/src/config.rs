@@ -134,7 +134,7 @@ impl MissingRules {
 
 /// What a search finds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum SearchResult {
     /// No reachable state breaks a property.
     Safe,
     /// Some reachable state has two successful charges.
@@ -151,7 +151,7 @@ pub struct SearchConfig {
     pub name: &'static str,
     /// One line for `billing-model list`: the assumption, or the missing rule.
     pub what: &'static str,
-    pub expected: Verdict,
+    pub expected: SearchResult,
     /// Search the model in [`crate::balance`]. Of the settings below, it reads only `missing`.
     pub balance: bool,
     /// At most [`crate::state::WORKERS`].

@@ -4,7 +4,7 @@ use stateright::Model;
 
 use crate::model::{InvoiceModel, ModelStep, WorkerStep};
 use crate::state::{
-    Attempt, InvoicePhase, KeyMemory, NONE, NUMBERS, Object, State, number_of, stage,
+    Attempt, InvoicePhase, KeyMemory, NONE, NUMBERS, Object, ProtocolState, number_of, stage,
 };
 
 /// A model whose steps can be put into words.
@@ -13,7 +13,7 @@ pub trait Described: Model {
 }
 
 impl Described for InvoiceModel {
-    fn describe(&self, before: &State, step: ModelStep, after: &State) -> String {
+    fn describe(&self, before: &ProtocolState, step: ModelStep, after: &ProtocolState) -> String {
         let key = |opening: u8| self.key_name(opening);
         let live = before.live_opening().map(|opening| opening as u8);
         let name = live.map_or_else(|| "nothing".to_owned(), key);
@@ -75,10 +75,10 @@ impl Described for InvoiceModel {
 impl InvoiceModel {
     fn describe_worker(
         &self,
-        before: &State,
+        before: &ProtocolState,
         worker: usize,
         step: WorkerStep,
-        after: &State,
+        after: &ProtocolState,
     ) -> String {
         let was = before.workers[worker];
         let is = after.workers[worker];
@@ -165,8 +165,8 @@ impl InvoiceModel {
     /// The outcome of a request that has arrived.
     fn describe_answer(
         &self,
-        before: &State,
-        after: &State,
+        before: &ProtocolState,
+        after: &ProtocolState,
         (opening, object): (u8, u8),
         approves: bool,
     ) -> &'static str {

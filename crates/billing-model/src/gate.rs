@@ -5,10 +5,10 @@
 use crate::config::Rule;
 use crate::model::InvoiceModel;
 use crate::state::{
-    ABANDONED_MAX, Activity, NONE, Object, SentRequest, State, Worker, only_if, stage,
+    ABANDONED_MAX, Activity, NONE, Object, ProtocolState, SentRequest, Worker, only_if, stage,
 };
 
-impl State {
+impl ProtocolState {
     /// Keeps a request whose sender has stopped waiting. Beyond the bound the request is lost,
     /// which can happen to any request.
     fn add_abandoned(&mut self, send: SentRequest, max: u8) {
@@ -47,7 +47,7 @@ impl Worker {
 impl InvoiceModel {
     /// Creates an object under the attempt's create key. The provider returns the same object as
     /// long as it remembers that key.
-    pub fn create(&self, state: &mut State, worker: usize) -> Option<()> {
+    pub fn create(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let who = state.workers[worker];
         let ready = self.config.objects && who.activity == Activity::Begun && who.object == NONE;
         only_if(ready && self.may_send(state, &who))?;
@@ -67,7 +67,7 @@ impl InvoiceModel {
     }
 
     /// Sends the charge. The request may take any time to arrive.
-    pub fn send(&self, state: &mut State, worker: usize) -> Option<()> {
+    pub fn send(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let who = state.workers[worker];
         let ready = matches!(who.activity, Activity::Begun | Activity::Doubt)
             && (!self.config.objects || who.object != NONE);
@@ -82,7 +82,7 @@ impl InvoiceModel {
     }
 
     /// Stops waiting, or the answer was lost.
-    pub fn give_up(&self, state: &mut State, worker: usize) -> Option<()> {
+    pub fn give_up(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let who = &mut state.workers[worker];
         let request = who.request()?;
         who.activity = Activity::Doubt;
@@ -93,7 +93,7 @@ impl InvoiceModel {
 
     /// Finds no charge in the provider's books. Before `in_flight_max` has passed, one may still
     /// follow.
-    pub fn look_up(&self, state: &mut State, worker: usize) -> Option<()> {
+    pub fn look_up(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let who = state.workers[worker];
         let free = matches!(
             who.activity,
@@ -112,7 +112,7 @@ impl InvoiceModel {
     }
 
     /// Whether a look-up at this moment may find no charge.
-    pub fn shows_nothing(&self, state: &State, opening: usize) -> bool {
+    pub fn shows_nothing(&self, state: &ProtocolState, opening: usize) -> bool {
         if self.config.timeless() || state.stages[opening] != stage::DRAINED {
             return true;
         }
@@ -125,7 +125,7 @@ impl InvoiceModel {
     }
 
     /// A second gate starts to work under the lease of another one, with the same token.
-    pub fn second_gate(&self, state: &mut State, worker: usize) -> Option<()> {
+    pub fn second_gate(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let idle = state.workers[worker].activity == Activity::Idle;
         only_if(self.config.second_gates && idle && state.ledger.leased)?;
         let opener = state.workers.iter().find(|who| who.current && who.opened);
@@ -135,7 +135,7 @@ impl InvoiceModel {
 
     /// The gate restarts under the same lease and forgets its requests. A sent request stays
     /// on its way.
-    pub fn restart(&self, state: &mut State, worker: usize) -> Option<()> {
+    pub fn restart(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let who = state.workers[worker];
         let nothing_to_forget = matches!(who.activity, Activity::Idle | Activity::Leased);
         only_if(self.config.restarts && who.current && !nothing_to_forget)?;
@@ -147,7 +147,7 @@ impl InvoiceModel {
     }
 
     /// A worker without a lease stops. A worker with a lease ends with `lease_ends`.
-    pub fn dies(&self, state: &mut State, worker: usize) -> Option<()> {
+    pub fn dies(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let who = state.workers[worker];
         only_if(who.activity != Activity::Idle && !who.current)?;
         state.workers[worker] = Worker::default();
@@ -156,7 +156,7 @@ impl InvoiceModel {
 
     /// True time passes for one opening. Requests that were sent in time arrive before the last
     /// stage, or never.
-    pub fn time_passes(&self, state: &mut State, opening: u8) -> Option<()> {
+    pub fn time_passes(&self, state: &mut ProtocolState, opening: u8) -> Option<()> {
         let at = usize::from(opening);
         // All attempts have equal terms, so the deadlines of an earlier attempt pass first.
         let in_order = state.stages[..at]
@@ -183,7 +183,7 @@ impl InvoiceModel {
     }
 
     /// ClusterTime continues after it stood still or was set back by a restore.
-    pub fn cluster_time_moves(&self, state: &mut State) -> Option<()> {
+    pub fn cluster_time_moves(&self, state: &mut ProtocolState) -> Option<()> {
         let opening = state.live_opening()?;
         only_if(self.config.cluster_lags() && state.ledger.cluster_stage < state.stages[opening])?;
         state.ledger.cluster_stage += 1;

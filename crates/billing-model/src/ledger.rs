@@ -4,11 +4,11 @@
 use crate::config::{KeyRetention, Rule};
 use crate::model::InvoiceModel;
 use crate::state::{
-    Activity, Attempt, InvoicePhase, NONE, NUMBERS, Object, State, Worker, number_of, only_if,
-    stage,
+    Activity, Attempt, InvoicePhase, NONE, NUMBERS, Object, ProtocolState, Worker, number_of,
+    only_if, stage,
 };
 
-impl State {
+impl ProtocolState {
     /// Ends the lease and invalidates its token.
     pub fn end_lease(&mut self) {
         self.ledger.leased = false;
@@ -27,7 +27,12 @@ impl State {
 impl InvoiceModel {
     /// Grants the lease if the status allows it and no lease stands. `old` names a worker that
     /// already holds the same token, which is possible only if a rule is missing.
-    pub fn acquire(&self, state: &mut State, worker: usize, old: Option<usize>) -> Option<()> {
+    pub fn acquire(
+        &self,
+        state: &mut ProtocolState,
+        worker: usize,
+        old: Option<usize>,
+    ) -> Option<()> {
         let free = state.ledger.phase == InvoicePhase::Ready && !state.ledger.leased;
         only_if(free && state.workers[worker].activity == Activity::Idle)?;
         if let Some(old) = old {
@@ -43,7 +48,7 @@ impl InvoiceModel {
 
     /// Whether `not_after` + `in_flight_max` of the open attempt has passed, so that a look-up
     /// under a lease granted now counts.
-    fn is_drained(&self, state: &State) -> bool {
+    fn is_drained(&self, state: &ProtocolState) -> bool {
         let Some(opening) = state.live_opening() else {
             return false;
         };
@@ -58,16 +63,16 @@ impl InvoiceModel {
     }
 
     /// The lease was released, expired, or was ended by an operator.
-    pub fn lease_ends(&self, state: &mut State) -> Option<()> {
+    pub fn lease_ends(&self, state: &mut ProtocolState) -> Option<()> {
         state.ledger.leased.then(|| state.end_lease())
     }
 
     /// Whether the ledger accepts this worker's token. `rule` is the one that refuses a stale token.
-    fn accepts_token(&self, state: &State, who: &Worker, rule: Rule) -> bool {
+    fn accepts_token(&self, state: &ProtocolState, who: &Worker, rule: Rule) -> bool {
         who.current || (!self.config.has(rule) && state.ledger.phase != InvoicePhase::Paid)
     }
 
-    pub fn begin(&self, state: &mut State, worker: usize) -> Option<()> {
+    pub fn begin(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let config = &self.config;
         let ledger = state.ledger;
         let who = state.workers[worker];
@@ -88,7 +93,7 @@ impl InvoiceModel {
     }
 
     /// Continues the open attempt under the same key. The caller may be a second gate.
-    fn take_over(&self, state: &mut State, worker: usize, number: usize) {
+    fn take_over(&self, state: &mut ProtocolState, worker: usize, number: usize) {
         let opening = state.ledger.openings[number];
         let who = &mut state.workers[worker];
         let own = who.opened && who.opening == opening;
@@ -113,7 +118,7 @@ impl InvoiceModel {
         };
     }
 
-    fn open(&self, state: &mut State, worker: usize, number: usize) {
+    fn open(&self, state: &mut ProtocolState, worker: usize, number: usize) {
         let era = if state.restored { NUMBERS } else { 0 };
         let opening = (number + era) as u8;
         let ledger = &mut state.ledger;
@@ -136,7 +141,7 @@ impl InvoiceModel {
     }
 
     /// The first attached object wins; later callers get it as the answer.
-    pub fn attach(&self, state: &mut State, worker: usize) -> Option<()> {
+    pub fn attach(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let ledger = state.ledger;
         let who = state.workers[worker];
         only_if(who.activity == Activity::Created)?;
@@ -160,7 +165,7 @@ impl InvoiceModel {
 
     /// Settles with a decline. The gate states why the decline is final, and the ledger checks that
     /// reason.
-    pub fn decline(&self, state: &mut State, worker: usize) -> Option<()> {
+    pub fn decline(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let config = &self.config;
         let who = state.workers[worker];
         only_if(who.activity == Activity::HeardNo)?;
@@ -179,7 +184,7 @@ impl InvoiceModel {
     }
 
     /// The gate states its strongest reason. Returns whether that reason holds.
-    fn is_final_decline(&self, state: &State, number: usize, who: &Worker) -> bool {
+    fn is_final_decline(&self, state: &ProtocolState, number: usize, who: &Worker) -> bool {
         let config = &self.config;
         let ledger = &state.ledger;
         if config.objects {
@@ -202,7 +207,7 @@ impl InvoiceModel {
     }
 
     /// The attempt that a report under this worker's token settles; `None` if it is refused.
-    fn attempt_to_settle(&self, state: &State, who: &Worker, rule: Rule) -> Option<usize> {
+    fn attempt_to_settle(&self, state: &ProtocolState, who: &Worker, rule: Rule) -> Option<usize> {
         only_if(self.accepts_token(state, who, rule))?;
         let number = state.ledger.live()?;
         (number_of(who.opening) == number).then_some(number)
@@ -210,7 +215,7 @@ impl InvoiceModel {
 
     /// Settles with a look-up that found nothing. Whether it counts depends on when the lease was
     /// granted, not on when the gate looked.
-    pub fn report_nothing(&self, state: &mut State, worker: usize) -> Option<()> {
+    pub fn report_nothing(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let config = &self.config;
         let who = state.workers[worker];
         only_if(who.activity == Activity::SawNothing)?;
@@ -232,7 +237,7 @@ impl InvoiceModel {
 
     /// Records a charge. The ledger accepts this fact from every source (gate, look-up, webhook,
     /// operator) at any time.
-    pub fn charge_reported(&self, state: &mut State, key: u8) -> Option<()> {
+    pub fn charge_reported(&self, state: &mut ProtocolState, key: u8) -> Option<()> {
         let bit = 1 << key;
         only_if(state.charged & bit != 0 && state.ledger.recorded & bit == 0)?;
         let ledger = &mut state.ledger;
@@ -282,7 +287,7 @@ impl InvoiceModel {
 
     /// Records that the object is cancelled. Neither the object nor an attempt that uses it can
     /// succeed any more.
-    pub fn cancel_reported(&self, state: &mut State) -> Option<()> {
+    pub fn cancel_reported(&self, state: &mut ProtocolState) -> Option<()> {
         let object = state.ledger.standing_object()?;
         only_if(state.objects[usize::from(object)] == Object::Cancelled)?;
         state.ledger.cancelled = true;
@@ -294,7 +299,7 @@ impl InvoiceModel {
 
     /// If the provider has no look-up, the invoice goes to REVIEW once nothing can be in flight.
     /// Only ClusterTime decides this.
-    pub fn goes_to_review(&self, state: &mut State) -> Option<()> {
+    pub fn goes_to_review(&self, state: &mut ProtocolState) -> Option<()> {
         let ledger = &state.ledger;
         ledger.live()?;
         let due = ledger.cluster_stage == stage::DRAINED
@@ -306,7 +311,7 @@ impl InvoiceModel {
     }
 
     /// Possible only if a rule is missing: a closing attempt ends because time has passed.
-    pub fn closing_expires(&self, state: &mut State) -> Option<()> {
+    pub fn closing_expires(&self, state: &mut ProtocolState) -> Option<()> {
         let number = state.ledger.live()?;
         let due = state.ledger.attempts[number] == Attempt::Closing
             && state.ledger.cluster_stage == stage::DRAINED;
@@ -317,7 +322,7 @@ impl InvoiceModel {
 
     /// Whether the gate may send now: within the window from BeginCharge, and once only if the
     /// provider honours no keys.
-    pub fn may_send(&self, state: &State, who: &Worker) -> bool {
+    pub fn may_send(&self, state: &ProtocolState, who: &Worker) -> bool {
         let config = &self.config;
         let within = state.stages[usize::from(who.opening)] == stage::OPEN
             || who.window_wrong

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, thread};
 
 use anyhow::{Context, Result, bail};
 use billing_model::catalogue::{self, SEARCHES};
-use billing_model::config::{SearchConfig, Verdict};
+use billing_model::config::{SearchConfig, SearchResult};
 use billing_model::search::{SearchOutcome, search};
 use clap::{Parser, Subcommand};
 
@@ -172,26 +172,30 @@ fn line(config: &SearchConfig, outcome: &SearchOutcome) -> bool {
 
 fn verdict(outcome: &SearchOutcome) -> String {
     match &outcome.finding {
-        Ok((Verdict::Safe, _)) => "safe".to_owned(),
-        Ok((Verdict::Double, steps)) => format!("double charge found in {} steps", steps.len()),
-        Ok((Verdict::TwoOpen, steps)) => format!("two open attempts in {} steps", steps.len()),
-        Ok((Verdict::WrongMoney, steps)) => format!("wrong money found in {} steps", steps.len()),
+        Ok((SearchResult::Safe, _)) => "safe".to_owned(),
+        Ok((SearchResult::Double, steps)) => {
+            format!("double charge found in {} steps", steps.len())
+        }
+        Ok((SearchResult::TwoOpen, steps)) => format!("two open attempts in {} steps", steps.len()),
+        Ok((SearchResult::WrongMoney, steps)) => {
+            format!("wrong money found in {} steps", steps.len())
+        }
         Err(_) => "broken model".to_owned(),
     }
 }
 
 fn expected(config: &SearchConfig) -> &'static str {
     match config.expected {
-        Verdict::Safe => "safe",
-        Verdict::Double => "double",
-        Verdict::TwoOpen => "two open",
-        Verdict::WrongMoney => "wrong",
+        SearchResult::Safe => "safe",
+        SearchResult::Double => "double",
+        SearchResult::TwoOpen => "two open",
+        SearchResult::WrongMoney => "wrong",
     }
 }
 
 fn steps(outcome: &SearchOutcome) {
     match &outcome.finding {
-        Ok((Verdict::Safe, _)) => println!("  every reachable state keeps every property"),
+        Ok((SearchResult::Safe, _)) => println!("  every reachable state keeps every property"),
         Ok((_, steps)) => {
             for (at, step) in steps.iter().enumerate() {
                 println!("  {:>2}  {step}", at + 1);

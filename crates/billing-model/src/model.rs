@@ -5,8 +5,8 @@ use stateright::{Model, Property};
 
 use crate::config::SearchConfig;
 use crate::state::{
-    Activity, Attempt, InvoicePhase, Ledger, NUMBERS, OBJECTS, OPENINGS, SentRequest, State,
-    WORKERS, number_of, stage,
+    Activity, Attempt, InvoicePhase, Ledger, NUMBERS, OBJECTS, OPENINGS, ProtocolState,
+    SentRequest, WORKERS, number_of, stage,
 };
 
 /// Properties that every state must have.
@@ -84,7 +84,7 @@ impl InvoiceModel {
     }
 
     /// Changes the state by one step. `None`: the step is not possible.
-    fn apply(&self, state: &mut State, step: ModelStep) -> Option<()> {
+    fn apply(&self, state: &mut ProtocolState, step: ModelStep) -> Option<()> {
         match step {
             ModelStep::Worker(worker, step) => match step {
                 WorkerStep::Acquire => self.acquire(state, worker, None),
@@ -125,14 +125,14 @@ impl InvoiceModel {
 }
 
 impl Model for InvoiceModel {
-    type State = State;
+    type State = ProtocolState;
     type Action = ModelStep;
 
-    fn init_states(&self) -> Vec<State> {
-        vec![State::default()]
+    fn init_states(&self) -> Vec<ProtocolState> {
+        vec![ProtocolState::default()]
     }
 
-    fn actions(&self, state: &State, steps: &mut Vec<ModelStep>) {
+    fn actions(&self, state: &ProtocolState, steps: &mut Vec<ModelStep>) {
         use WorkerStep::*;
         let workers = 0..usize::from(self.config.workers).min(WORKERS);
         for worker in workers.clone() {
@@ -183,7 +183,7 @@ impl Model for InvoiceModel {
         ]);
     }
 
-    fn next_state(&self, before: &State, step: ModelStep) -> Option<State> {
+    fn next_state(&self, before: &ProtocolState, step: ModelStep) -> Option<ProtocolState> {
         let mut after = *before;
         self.apply(&mut after, step)?;
         if self.normalized {
@@ -194,21 +194,21 @@ impl Model for InvoiceModel {
 
     fn properties(&self) -> Vec<Property<Self>> {
         let mut properties = vec![
-            Property::always(ONE_CHARGE, |_, state: &State| state.charges <= 1),
-            Property::always(ONE_OPEN_ATTEMPT, |_, state: &State| {
+            Property::always(ONE_CHARGE, |_, state: &ProtocolState| state.charges <= 1),
+            Property::always(ONE_OPEN_ATTEMPT, |_, state: &ProtocolState| {
                 state.ledger.live_all().count() <= 1
             }),
-            Property::always(STATUS_TRUE, |_, state: &State| status_true(state)),
-            Property::sometimes(PAID, |_, state: &State| {
+            Property::always(STATUS_TRUE, |_, state: &ProtocolState| status_true(state)),
+            Property::sometimes(PAID, |_, state: &ProtocolState| {
                 state.ledger.phase == InvoicePhase::Paid
             }),
-            Property::sometimes(SECOND_PAYS, |_, state: &State| {
+            Property::sometimes(SECOND_PAYS, |_, state: &ProtocolState| {
                 state.ledger.phase == InvoicePhase::Paid
                     && state.ledger.attempts == [Attempt::Dead, Attempt::Settled]
             }),
         ];
         if self.config.review_reachable {
-            properties.push(Property::sometimes(REVIEW, |_, state: &State| {
+            properties.push(Property::sometimes(REVIEW, |_, state: &ProtocolState| {
                 state.ledger.phase == InvoicePhase::Review
             }));
         }
@@ -218,7 +218,7 @@ impl Model for InvoiceModel {
 
 /// A PAID invoice has exactly one recorded charge, a recorded charge really happened, and it shows
 /// as PAID or REVIEW.
-fn status_true(state: &State) -> bool {
+fn status_true(state: &ProtocolState) -> bool {
     let Ledger {
         phase, recorded, ..
     } = state.ledger;

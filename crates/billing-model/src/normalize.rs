@@ -5,12 +5,12 @@
 use crate::config::{KeyRetention, Rule};
 use crate::model::InvoiceModel;
 use crate::state::{
-    Activity, Attempt, KeyMemory, NONE, NUMBERS, OBJECTS, OPENINGS, Object, SentRequest, State,
-    Worker, stage,
+    Activity, Attempt, KeyMemory, NONE, NUMBERS, OBJECTS, OPENINGS, Object, ProtocolState,
+    SentRequest, Worker, stage,
 };
 
 impl InvoiceModel {
-    pub fn normalize(&self, state: &mut State) {
+    pub fn normalize(&self, state: &mut ProtocolState) {
         for at in 0..state.workers.len() {
             let who = state.workers[at];
             if self.is_idle(state, &who) {
@@ -40,7 +40,7 @@ impl InvoiceModel {
 
     /// Whether every further step of this worker would be refused: it has no current token and may
     /// not send.
-    fn is_idle(&self, state: &State, who: &Worker) -> bool {
+    fn is_idle(&self, state: &ProtocolState, who: &Worker) -> bool {
         let config = &self.config;
         if who.current || self.old_tokens_live() {
             return false;
@@ -60,7 +60,7 @@ impl InvoiceModel {
         }
     }
 
-    fn normalize_ledger(&self, state: &mut State) {
+    fn normalize_ledger(&self, state: &mut ProtocolState) {
         let counts = self.config.counts_senders();
         for ledger in [Some(&mut state.ledger), state.backup.as_mut()]
             .into_iter()
@@ -89,7 +89,7 @@ impl InvoiceModel {
         }
     }
 
-    fn normalize_provider(&self, state: &mut State) {
+    fn normalize_provider(&self, state: &mut ProtocolState) {
         for key in 0..OPENINGS {
             if self.key_matters(state, key) {
                 continue;
@@ -112,7 +112,7 @@ impl InvoiceModel {
     }
 
     /// Whether a request may still be sent under this key, now or after the ledger issues it again.
-    fn key_matters(&self, state: &State, key: usize) -> bool {
+    fn key_matters(&self, state: &ProtocolState, key: usize) -> bool {
         let again = self.config.restore && !state.restored;
         let issued_later = (0..NUMBERS).any(|number| {
             let opening = if state.restored {
@@ -130,7 +130,7 @@ impl InvoiceModel {
     }
 
     /// Whether a rule still depends on the time that has passed for this opening.
-    fn time_matters(&self, state: &State, opening: u8) -> bool {
+    fn time_matters(&self, state: &ProtocolState, opening: u8) -> bool {
         if self.config.timeless() {
             return false;
         }
@@ -149,7 +149,7 @@ impl InvoiceModel {
 }
 
 /// Whether a worker or an abandoned request belongs to a matching opening.
-fn uses(state: &State, such: impl Fn(u8) -> bool) -> bool {
+fn uses(state: &ProtocolState, such: impl Fn(u8) -> bool) -> bool {
     let worker = state
         .workers
         .iter()
@@ -161,7 +161,7 @@ fn uses(state: &State, such: impl Fn(u8) -> bool) -> bool {
             .any(|send| *send != SentRequest::GONE && such(send.opening))
 }
 
-fn refers_to_object(state: &State, object: u8) -> bool {
+fn refers_to_object(state: &ProtocolState, object: u8) -> bool {
     state.ledger.object == object
         || state.backup.is_some_and(|backup| backup.object == object)
         || state.workers.iter().any(|who| who.object == object)

@@ -3,11 +3,11 @@
 
 use crate::config::Rule;
 use crate::model::InvoiceModel;
-use crate::state::{InvoicePhase, NONE, OBJECTS, Object, State, only_if, stage};
+use crate::state::{InvoicePhase, NONE, OBJECTS, Object, ProtocolState, only_if, stage};
 
 impl InvoiceModel {
     /// An operator finds no charge in the provider's books, and reports it later.
-    pub fn operator_looks(&self, state: &mut State) -> Option<()> {
+    pub fn operator_looks(&self, state: &mut ProtocolState) -> Option<()> {
         let opening = state.live_opening()?;
         only_if(self.config.slow_operators && self.shows_nothing(state, opening))?;
         state.operator_saw_nothing_for = opening as u8;
@@ -16,7 +16,7 @@ impl InvoiceModel {
 
     /// ResolveCharge "not charged". Only ClusterTime decides whether it is early, so that a wrong
     /// wall clock cannot block it.
-    pub fn not_charged(&self, state: &mut State) -> Option<()> {
+    pub fn not_charged(&self, state: &mut ProtocolState) -> Option<()> {
         let config = &self.config;
         let ledger = state.ledger;
         let number = ledger.live()?;
@@ -38,7 +38,7 @@ impl InvoiceModel {
     }
 
     /// ResolveCharge "charged", for the one charge that is already recorded.
-    pub fn charge_confirmed(&self, state: &mut State) -> Option<()> {
+    pub fn charge_confirmed(&self, state: &mut ProtocolState) -> Option<()> {
         let ledger = &state.ledger;
         let payable = ledger.phase == InvoicePhase::Review
             && ledger.recorded.count_ones() == 1
@@ -48,7 +48,7 @@ impl InvoiceModel {
         Some(())
     }
 
-    pub fn requeue(&self, state: &mut State) -> Option<()> {
+    pub fn requeue(&self, state: &mut ProtocolState) -> Option<()> {
         let ledger = &state.ledger;
         let over = matches!(ledger.phase, InvoicePhase::Failed | InvoicePhase::Review)
             && ledger.recorded == 0;
@@ -62,7 +62,7 @@ impl InvoiceModel {
         Some(())
     }
 
-    pub fn back_up(&self, state: &mut State) -> Option<()> {
+    pub fn back_up(&self, state: &mut ProtocolState) -> Option<()> {
         only_if(self.config.restore && !state.restored && state.backup.is_none())?;
         let mut backup = state.ledger;
         backup.leased = false;
@@ -73,7 +73,7 @@ impl InvoiceModel {
 
     /// Puts the ledger back to the backup, ClusterTime included. The provider keeps everything that
     /// happened since.
-    pub fn restore(&self, state: &mut State) -> Option<()> {
+    pub fn restore(&self, state: &mut ProtocolState) -> Option<()> {
         state.ledger = state.backup.take()?;
         state.restored = true;
         state.end_lease();
@@ -84,7 +84,7 @@ impl InvoiceModel {
 
     /// AllowCharges: after the longest `valid_for` + `in_flight_max`, and after a comparison with
     /// the provider's books.
-    pub fn allow_charges(&self, state: &mut State) -> Option<()> {
+    pub fn allow_charges(&self, state: &mut ProtocolState) -> Option<()> {
         let config = &self.config;
         let quiet = state.stages.iter().all(|stage| *stage == stage::DRAINED)
             || !config.has(Rule::AllowAfterDrain);

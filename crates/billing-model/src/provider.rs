@@ -3,11 +3,13 @@
 
 use crate::config::KeyRetention;
 use crate::model::InvoiceModel;
-use crate::state::{Activity, KeyMemory, NONE, Object, SentRequest, State, Worker, only_if, stage};
+use crate::state::{
+    Activity, KeyMemory, NONE, Object, ProtocolState, SentRequest, Worker, only_if, stage,
+};
 
 /// The provider's answer to a charge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answered {
+pub enum ProviderAnswer {
     Yes,
     No,
     /// An error that says nothing about the charge.
@@ -17,16 +19,21 @@ pub enum Answered {
 impl InvoiceModel {
     /// Handles a request. `approves` is the bank's decision, if the bank is asked. If it is not
     /// asked, only `approves = true` returns a state, so that the search counts that step once.
-    fn carry_out(&self, state: &mut State, send: SentRequest, approves: bool) -> Option<Answered> {
+    fn carry_out(
+        &self,
+        state: &mut ProtocolState,
+        send: SentRequest,
+        approves: bool,
+    ) -> Option<ProviderAnswer> {
         let config = &self.config;
         let key = self.key_of(send.opening);
         let asked = match state.memory[key] {
-            KeyMemory::Yes(_) => Some(Answered::Yes),
-            KeyMemory::No(_) => Some(Answered::No),
+            KeyMemory::Yes(_) => Some(ProviderAnswer::Yes),
+            KeyMemory::No(_) => Some(ProviderAnswer::No),
             KeyMemory::Nothing if send.object == NONE => None,
             KeyMemory::Nothing => match state.objects[usize::from(send.object)] {
-                Object::Succeeded => Some(Answered::Yes),
-                Object::Cancelled | Object::Absent => Some(Answered::Unclear),
+                Object::Succeeded => Some(ProviderAnswer::Yes),
+                Object::Cancelled | Object::Absent => Some(ProviderAnswer::Unclear),
                 Object::Confirmable => None,
             },
         };
@@ -41,9 +48,9 @@ impl InvoiceModel {
             }
         }
         let (memory, answered) = if approves {
-            (KeyMemory::Yes(send.opening), Answered::Yes)
+            (KeyMemory::Yes(send.opening), ProviderAnswer::Yes)
         } else {
-            (KeyMemory::No(send.opening), Answered::No)
+            (KeyMemory::No(send.opening), ProviderAnswer::No)
         };
         if config.keys != KeyRetention::Ignored && (approves || config.sticky) {
             state.memory[key] = memory;
@@ -53,21 +60,21 @@ impl InvoiceModel {
 
     /// The request arrives and the worker gets the answer. A successful charge is reported in a
     /// later step.
-    pub fn answer(&self, state: &mut State, worker: usize, approves: bool) -> Option<()> {
+    pub fn answer(&self, state: &mut ProtocolState, worker: usize, approves: bool) -> Option<()> {
         let request = state.workers[worker].request()?;
         let answered = self.carry_out(state, request, approves)?;
         let who = &mut state.workers[worker];
         who.late = false;
         match answered {
-            Answered::Yes => *who = Worker::default(),
-            Answered::No => who.activity = Activity::HeardNo,
-            Answered::Unclear => who.activity = Activity::Doubt,
+            ProviderAnswer::Yes => *who = Worker::default(),
+            ProviderAnswer::No => who.activity = Activity::HeardNo,
+            ProviderAnswer::Unclear => who.activity = Activity::Doubt,
         }
         Some(())
     }
 
     /// A request arrives whose sender has stopped waiting.
-    pub fn arrive(&self, state: &mut State, which: u8, approves: bool) -> Option<()> {
+    pub fn arrive(&self, state: &mut ProtocolState, which: u8, approves: bool) -> Option<()> {
         let at = usize::from(which);
         let send = state.abandoned[at];
         only_if(send != SentRequest::GONE)?;
@@ -77,7 +84,7 @@ impl InvoiceModel {
     }
 
     /// The provider forgets a key, as early as the search's assumptions allow.
-    pub fn key_forgotten(&self, state: &mut State, key: u8) -> Option<()> {
+    pub fn key_forgotten(&self, state: &mut ProtocolState, key: u8) -> Option<()> {
         let at = usize::from(key);
         let (KeyMemory::Yes(first) | KeyMemory::No(first)) = state.memory[at] else {
             return None;
@@ -92,7 +99,7 @@ impl InvoiceModel {
         Some(())
     }
 
-    pub fn create_forgotten(&self, state: &mut State, key: u8) -> Option<()> {
+    pub fn create_forgotten(&self, state: &mut ProtocolState, key: u8) -> Option<()> {
         let at = usize::from(key);
         only_if(self.config.creates_forgotten && state.creates[at] != NONE)?;
         state.creates[at] = NONE;
@@ -100,7 +107,7 @@ impl InvoiceModel {
     }
 
     /// An unpaid object is cancelled at the provider, for good.
-    pub fn cancel_object(&self, state: &mut State, object: u8) -> Option<()> {
+    pub fn cancel_object(&self, state: &mut ProtocolState, object: u8) -> Option<()> {
         let at = usize::from(object);
         only_if(state.objects[at] == Object::Confirmable)?;
         state.objects[at] = Object::Cancelled;

@@ -7,13 +7,13 @@ use std::time::Instant;
 use stateright::{Checker, Expectation, HasDiscoveries, Path};
 
 use crate::balance::{BalanceModel, RIGHT_MONEY};
-use crate::config::{SearchConfig, Verdict};
+use crate::config::{SearchConfig, SearchResult};
 use crate::describe::Described;
 use crate::model::{InvoiceModel, ONE_CHARGE, ONE_OPEN_ATTEMPT};
 
 /// The verdict, with one line for each step of the shortest way there. An error: another property
 /// failed, or a state that must be reachable is not, so the model itself has a bug.
-pub type Finding = Result<(Verdict, Vec<String>), String>;
+pub type Finding = Result<(SearchResult, Vec<String>), String>;
 
 #[derive(Clone, Debug)]
 pub struct SearchOutcome {
@@ -27,7 +27,7 @@ pub struct SearchOutcome {
 
 impl SearchOutcome {
     #[must_use]
-    pub fn as_expected(&self, expected: Verdict) -> bool {
+    pub fn as_expected(&self, expected: SearchResult) -> bool {
         matches!(self.finding, Ok((verdict, _)) if verdict == expected)
     }
 }
@@ -36,18 +36,22 @@ impl SearchOutcome {
 pub fn search(config: &SearchConfig) -> SearchOutcome {
     if config.balance {
         let missing = config.missing;
-        return search_for(BalanceModel { missing }, RIGHT_MONEY, Verdict::WrongMoney);
+        return search_for(
+            BalanceModel { missing },
+            RIGHT_MONEY,
+            SearchResult::WrongMoney,
+        );
     }
     let model = InvoiceModel {
         config: *config,
         normalized: true,
     };
-    search_for(model, ONE_CHARGE, Verdict::Double)
+    search_for(model, ONE_CHARGE, SearchResult::Double)
 }
 
 /// Searches until `property` fails. The search is breadth first on one thread, so that the first
 /// failure found is near a shortest one.
-fn search_for<M>(model: M, property: &'static str, failed: Verdict) -> SearchOutcome
+fn search_for<M>(model: M, property: &'static str, failed: SearchResult) -> SearchOutcome
 where
     M: Described + Copy + Send + Sync + 'static,
     M::State: Clone + Debug + Hash + PartialEq + Send + Sync,
@@ -92,11 +96,11 @@ where
 /// Checks all other properties of a search that found no wrong money.
 fn judge<M>(model: &M, checker: &impl Checker<M>) -> Finding
 where
-    M: Described<State: Clone + PartialEq, Action: Copy + PartialEq>,
+    M: Described<ProtocolState: Clone + PartialEq, Action: Copy + PartialEq>,
 {
     let found = checker.discoveries();
     if let Some(path) = found.get(ONE_OPEN_ATTEMPT) {
-        return Ok((Verdict::TwoOpen, describe_path(model, path.clone())));
+        return Ok((SearchResult::TwoOpen, describe_path(model, path.clone())));
     }
     for property in model.properties() {
         let path = found.get(property.name);
@@ -112,7 +116,7 @@ where
             | (Expectation::Sometimes, Some(_)) => {}
         }
     }
-    Ok((Verdict::Safe, Vec::new()))
+    Ok((SearchResult::Safe, Vec::new()))
 }
 
 fn describe_path<M: Described<Action: Copy>>(

@@ -188,7 +188,7 @@ pub enum KeyMemory {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct State {
+pub struct ProtocolState {
     pub ledger: Ledger,
     pub backup: Option<Ledger>,
     pub restored: bool,
@@ -209,7 +209,7 @@ pub struct State {
     pub operator_saw_nothing_for: u8,
 }
 
-impl Default for State {
+impl Default for ProtocolState {
     fn default() -> Self {
         Self {
             ledger: Ledger {
@@ -240,7 +240,7 @@ impl Default for State {
     }
 }
 
-impl State {
+impl ProtocolState {
     /// The opening of the attempt that is open or closing.
     pub fn live_opening(&self) -> Option<usize> {
         self.ledger
@@ -249,7 +249,7 @@ impl State {
     }
 }
 
-impl Hash for State {
+impl Hash for ProtocolState {
     /// Hashes the state with its workers sorted and its objects renumbered. No rule depends on
     /// which worker or object it is.
     fn hash<H: Hasher>(&self, hasher: &mut H) {
@@ -268,7 +268,7 @@ impl Hash for State {
     }
 }
 
-impl State {
+impl ProtocolState {
     /// The same state with sorted workers and renumbered objects.
     #[must_use]
     pub fn with_canonical_names(&self) -> Self {

@@ -42,10 +42,10 @@ const NAP_MAX: Duration = Duration::from_secs(1);
 
 /// The clock of one machine. It outlives the processes on the machine. Clones share it.
 #[derive(Clone, Default)]
-pub struct SimClock(Arc<Mutex<State>>);
+pub struct SimClock(Arc<Mutex<ClockState>>);
 
 #[derive(Default)]
-struct State {
+struct ClockState {
     /// How much faster the clock runs since `base_true_ns`, in parts per million.
     rate_ppm: i64,
     base_true_ns: u64,
@@ -61,7 +61,7 @@ struct State {
     seen_ns: u64,
 }
 
-impl State {
+impl ClockState {
     fn true_ns(&mut self) -> u64 {
         let now = host_elapsed().map_or(0, nanos);
         self.seen_ns = self.seen_ns.max(now);
@@ -95,7 +95,7 @@ impl SimClock {
         clock
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, ClockState> {
         self.0.lock()
     }
 

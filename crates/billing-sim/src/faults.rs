@@ -104,7 +104,7 @@ impl Kind {
 
 /// The end of a fault. The trace contains the names.
 #[derive(Debug, Clone)]
-enum Cure {
+enum Heal {
     Reach(String, String),
     Release(String, String),
     Thaw(String),
@@ -121,31 +121,31 @@ enum Cure {
 /// The current faults, with the time at which each one ends.
 #[derive(Default)]
 pub struct Faults {
-    due: Vec<(Duration, Cure)>,
+    due: Vec<(Duration, Heal)>,
 }
 
 impl Faults {
-    fn later(&mut self, world: &World, after: Duration, cure: Cure) {
-        self.due.push((world.elapsed() + after, cure));
+    fn later(&mut self, world: &World, after: Duration, heal: Heal) {
+        self.due.push((world.elapsed() + after, heal));
     }
 
     /// Ends the faults whose time is over.
-    pub fn cure_due(&mut self, world: &mut World) -> Result<()> {
+    pub fn heal_due(&mut self, world: &mut World) -> Result<()> {
         let now = world.elapsed();
-        self.cure_where(world, |at, _| at <= now)
+        self.heal_where(world, |at, _| at <= now)
     }
 
-    fn cure_where(
+    fn heal_where(
         &mut self,
         world: &mut World,
-        wanted: impl Fn(Duration, &Cure) -> bool,
+        wanted: impl Fn(Duration, &Heal) -> bool,
     ) -> Result<()> {
         let (due, later): (Vec<_>, Vec<_>) = std::mem::take(&mut self.due)
             .into_iter()
-            .partition(|(at, cure)| wanted(*at, cure));
+            .partition(|(at, heal)| wanted(*at, heal));
         self.due = later;
-        for (_, cure) in due {
-            end_fault(world, &cure)?;
+        for (_, heal) in due {
+            end_fault(world, &heal)?;
         }
         Ok(())
     }
@@ -153,8 +153,8 @@ impl Faults {
     /// Forgets repairs and restarts of nodes whose disks are lost. The new machines have the same
     /// names and the same clocks, and none of them is stopped.
     pub fn nodes_are_lost(&mut self, world: &mut World) {
-        let of_a_node = |cure: &Cure| matches!(cure, Cure::Start(_) | Cure::Repair(_));
-        self.due.retain(|(_, cure)| !of_a_node(cure));
+        let of_a_node = |heal: &Heal| matches!(heal, Heal::Start(_) | Heal::Repair(_));
+        self.due.retain(|(_, heal)| !of_a_node(heal));
         for id in world.node_ids() {
             world.hosts[&id].disk.set_fault(DiskFault::None);
             resume_if_stopped(world, &node_name(id));
@@ -163,14 +163,14 @@ impl Faults {
 
     /// Ends the faults that delay messages or stop their receivers.
     pub fn let_arrive(&mut self, world: &mut World) -> Result<()> {
-        self.cure_where(world, |_, cure| {
-            matches!(cure, Cure::Release(..) | Cure::Thaw(_) | Cure::NoDelay)
+        self.heal_where(world, |_, heal| {
+            matches!(heal, Heal::Release(..) | Heal::Thaw(_) | Heal::NoDelay)
         })
     }
 
     /// Ends all faults.
-    pub fn cure_all(&mut self, world: &mut World) -> Result<()> {
-        self.cure_where(world, |_, _| true)?;
+    pub fn heal_all(&mut self, world: &mut World) -> Result<()> {
+        self.heal_where(world, |_, _| true)?;
         let down: Vec<u64> = world
             .hosts
             .iter()
@@ -178,7 +178,7 @@ impl Faults {
             .map(|(&id, _)| id)
             .collect();
         for id in down {
-            end_fault(world, &Cure::Repair(id))?;
+            end_fault(world, &Heal::Repair(id))?;
         }
         for machine in world.machines().values() {
             machine.pauses.forget();
@@ -189,7 +189,7 @@ impl Faults {
 
     fn cut(&mut self, world: &mut World, a: &str, b: &str, lasts: Duration) {
         world.network().partition(a, b);
-        self.later(world, lasts, Cure::Reach(a.to_owned(), b.to_owned()));
+        self.later(world, lasts, Heal::Reach(a.to_owned(), b.to_owned()));
         world.note(format_args!(
             "{a} and {b} do not reach each other for {lasts:?}"
         ));
@@ -226,7 +226,7 @@ impl Faults {
                 let others = everybody.iter().filter(|other| **other != name);
                 for other in others.cloned().collect::<Vec<_>>() {
                     world.network().partition(name.as_str(), other.as_str());
-                    self.later(world, lasts, Cure::Reach(name.clone(), other));
+                    self.later(world, lasts, Heal::Reach(name.clone(), other));
                 }
                 world.note(format_args!("{name} is cut off for {lasts:?}"));
             }
@@ -239,7 +239,7 @@ impl Faults {
                     let lasts = world.random.between_ms(500, 15_000);
                     world.network().partition_oneway(from.as_str(), to.as_str());
                     world.note(format_args!("{from} does not reach {to} for {lasts:?}"));
-                    self.later(world, lasts, Cure::Reach(from, to));
+                    self.later(world, lasts, Heal::Reach(from, to));
                 }
             }
             Kind::Bridge => {
@@ -323,7 +323,7 @@ impl Faults {
                 world.note(format_args!(
                     "the disk of node {node} is {fault:?} for {lasts:?}"
                 ));
-                self.later(world, lasts, Cure::Repair(node));
+                self.later(world, lasts, Heal::Repair(node));
                 // A running node reads little, so half of them are restarted.
                 if kind == Kind::ReadsFail && world.random.below(2) == 0 {
                     return Some(self.kill(world, node));
@@ -337,7 +337,7 @@ impl Faults {
                 world.note(format_args!(
                     "a sync of node {node} takes {sync:?} for {lasts:?}"
                 ));
-                self.later(world, lasts, Cure::SyncTakes(node));
+                self.later(world, lasts, Heal::SyncTakes(node));
             }
             Kind::WallJumps => {
                 let name = world.random.one_of(&everybody);
@@ -351,7 +351,7 @@ impl Faults {
                 world.note(format_args!(
                     "the wall clock of {name} is off by {by} ms for {lasts:?}"
                 ));
-                self.later(world, lasts, Cure::Wall(name));
+                self.later(world, lasts, Heal::Wall(name));
             }
             Kind::Drift => {
                 let name = world.random.one_of(&everybody);
@@ -368,7 +368,7 @@ impl Faults {
                 world.note(format_args!(
                     "the clock of {name} runs fast by {ppm} ppm for {lasts:?}"
                 ));
-                self.later(world, lasts, Cure::Rate(name));
+                self.later(world, lasts, Heal::Rate(name));
             }
             Kind::Loss => {
                 let share = 0.001 * (1 + world.random.below(20)) as f64;
@@ -377,14 +377,14 @@ impl Faults {
                 world.note(format_args!(
                     "{share:.3} of the messages are lost for {lasts:?}"
                 ));
-                self.later(world, lasts, Cure::NoLoss);
+                self.later(world, lasts, Heal::NoLoss);
             }
             Kind::Delay => {
                 let most = world.random.between_ms(30, 900);
                 let lasts = world.random.between_ms(1_000, 10_000);
                 world.network().set_max_message_latency(most);
                 world.note(format_args!("messages take up to {most:?} for {lasts:?}"));
-                self.later(world, lasts, Cure::NoDelay);
+                self.later(world, lasts, Heal::NoDelay);
             }
             Kind::LateMessages => {
                 let client = world.random.pick(&clients)?;
@@ -394,7 +394,7 @@ impl Faults {
                 world.note(format_args!(
                     "what {client} and {node} send each other arrives {lasts:?} later"
                 ));
-                self.later(world, lasts, Cure::Release(client, node));
+                self.later(world, lasts, Heal::Release(client, node));
             }
             Kind::ProviderMisbehaves => {
                 let share = |world: &World| 0.05 * world.random.below(9) as f64;
@@ -420,7 +420,7 @@ impl Faults {
                     "the provider misbehaves for {lasts:?}: {faults:?}"
                 ));
                 world.provider.set_faults(faults);
-                self.later(world, lasts, Cure::Behave);
+                self.later(world, lasts, Heal::Behave);
             }
             Kind::ProviderRefuses => {
                 let reasons = [
@@ -439,7 +439,7 @@ impl Faults {
                     faults.refuse_all.as_str()
                 ));
                 world.provider.set_faults(faults);
-                self.later(world, lasts, Cure::Behave);
+                self.later(world, lasts, Heal::Behave);
             }
             Kind::TransferLeader => {
                 drop(
@@ -474,7 +474,7 @@ impl Faults {
         }
         let lasts = world.random.between_ms(from_ms, to_ms);
         world.stop_machine(name, suspended);
-        self.later(world, lasts, Cure::Thaw(name.to_owned()));
+        self.later(world, lasts, Heal::Thaw(name.to_owned()));
     }
 
     fn kill(&mut self, world: &mut World, node: u64) -> Result<()> {
@@ -482,7 +482,7 @@ impl Faults {
         resume_if_stopped(world, &node_name(node));
         world.crash_as(node, crash)?;
         let down = world.random.between_ms(100, 8_000);
-        self.later(world, down, Cure::Start(node));
+        self.later(world, down, Heal::Start(node));
         Ok(())
     }
 }
@@ -568,17 +568,17 @@ fn some_invoice(world: &World) -> Option<String> {
     world.random.pick(&invoices)
 }
 
-fn end_fault(world: &mut World, cure: &Cure) -> Result<()> {
-    match cure {
-        Cure::Reach(a, b) => world.network().repair(a.as_str(), b.as_str()),
-        Cure::Release(a, b) => world.network().release(a.as_str(), b.as_str()),
-        Cure::Thaw(name) => resume_if_stopped(world, name),
-        Cure::Start(id) => {
+fn end_fault(world: &mut World, heal: &Heal) -> Result<()> {
+    match heal {
+        Heal::Reach(a, b) => world.network().repair(a.as_str(), b.as_str()),
+        Heal::Release(a, b) => world.network().release(a.as_str(), b.as_str()),
+        Heal::Thaw(name) => resume_if_stopped(world, name),
+        Heal::Start(id) => {
             if world.hosts[id].node().is_none() {
                 world.restart(*id);
             }
         }
-        Cure::Repair(id) => {
+        Heal::Repair(id) => {
             // The node may have ended since the last check.
             world.check_properties()?;
             world.hosts[id].disk.set_fault(DiskFault::None);
@@ -587,19 +587,19 @@ fn end_fault(world: &mut World, cure: &Cure) -> Result<()> {
             }
             world.note_repair(*id);
         }
-        Cure::SyncTakes(id) => world.hosts[id]
+        Heal::SyncTakes(id) => world.hosts[id]
             .disk
             .set_sync_takes(crate::machines::node::SYNC_TAKES),
-        Cure::Wall(name) => world.machines()[name].clock.set_wall_offset_ms(0),
-        Cure::Rate(name) => {
+        Heal::Wall(name) => world.machines()[name].clock.set_wall_offset_ms(0),
+        Heal::Rate(name) => {
             let clock = &world.machines()[name].clock;
             clock.set_true_time(world.elapsed());
             clock.set_rate_ppm(0);
         }
-        Cure::NoLoss => world.network().set_fail_rate(0.0),
-        Cure::NoDelay => world.network().set_max_message_latency(LATENCY_MAX),
-        Cure::Behave => world.provider.behave(),
+        Heal::NoLoss => world.network().set_fail_rate(0.0),
+        Heal::NoDelay => world.network().set_max_message_latency(LATENCY_MAX),
+        Heal::Behave => world.provider.behave(),
     }
-    world.note(format_args!("put right: {cure:?}"));
+    world.note(format_args!("put right: {heal:?}"));
     Ok(())
 }

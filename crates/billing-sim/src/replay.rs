@@ -108,19 +108,19 @@ impl Replay {
         self.invoices.get(&InvoiceId::new(id).ok()?)
     }
 
-    /// Passes the record and the state before it to `look`, then applies it.
+    /// Passes the record and the state before it to `inspect`, then applies it.
     pub fn step<T>(
         &mut self,
         record: &AuditRecord,
         seen: Duration,
-        look: impl FnOnce(&RecordStep<'_>) -> T,
+        inspect: impl FnOnce(&RecordStep<'_>) -> T,
     ) -> T {
         let nothing = Invoice::default();
         let before = match &record.invoice {
             Some(id) => self.invoices.get(id).unwrap_or(&nothing),
             None => &nothing,
         };
-        let looked = look(&RecordStep {
+        let inspected = inspect(&RecordStep {
             record,
             seen,
             before,
@@ -128,7 +128,7 @@ impl Replay {
             charges_allowed: self.charges_allowed,
         });
         self.apply(record, seen);
-        looked
+        inspected
     }
 
     fn apply(&mut self, record: &AuditRecord, seen: Duration) {

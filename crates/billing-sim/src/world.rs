@@ -27,7 +27,7 @@ use crate::machines::worker::{Worker, WorkerSettings};
 use crate::machines::{Machine, OPERATOR, OTHER_LEDGER, caller_name, node_name, worker_name};
 use crate::profile::{self, Guarantees, PROVIDER, Provider};
 use crate::properties::{
-    self, FinalState, NamedProperty, NodeView, Observation, Property, Verdict, broken,
+    self, FinalState, NamedProperty, NodeView, Observation, Property, PropertyResult, broken,
 };
 use crate::random::SeededRandom;
 use crate::record::RunRecord;
@@ -235,7 +235,7 @@ impl World {
         machine
     }
 
-    /// Adds a machine with an empty disk. A node beyond the founding ones waits until it is added
+    /// Adds a machine with an empty disk. A node beyond the initial ones waits until it is added
     /// to the cluster.
     pub fn add_node(&mut self, id: u64) {
         let machine = self.machine(node_name(id));
@@ -844,7 +844,7 @@ impl World {
 
     fn check_all(
         &mut self,
-        ask: impl Fn(&mut dyn Property, &FinalState<'_>) -> Verdict,
+        ask: impl Fn(&mut dyn Property, &FinalState<'_>) -> PropertyResult,
     ) -> Result<()> {
         let books = self.provider.books();
         let end = FinalState {
@@ -861,7 +861,7 @@ impl World {
     }
 }
 
-fn name_property(property: &str, verdict: Verdict) -> Result<()> {
+fn name_property(property: &str, verdict: PropertyResult) -> Result<()> {
     verdict.map_err(|(invoice, what)| broken(property, invoice.as_deref(), what))
 }
 

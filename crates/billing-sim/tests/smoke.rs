@@ -98,8 +98,8 @@ fn every_kind_of_event_occurs_in_the_shop() -> Result<()> {
             .args(["run", scenario, "--seed", &seed.to_string(), "--trace"])
             .arg(&trace)
             .output()?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "{said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "{stderr}");
         for line in std::fs::read_to_string(&trace)?.lines() {
             if let Some((_, counted)) = line.split_once(" counted ") {
                 let (event, count) = counted.split_once(": ").context("a count")?;

@@ -6,7 +6,7 @@ use billing_proto::v1;
 use billing_sheets::Options;
 
 use crate::args::InvoiceSheet;
-use crate::invoices::{InvoiceLines, Invoices, Outcome, due_at, read_payments};
+use crate::invoices::{InvoiceLines, Invoices, LineOutcome, due_at, read_payments};
 
 /// A file of invoices: each line is an invoice or reported by its number.
 pub fn invoices(bytes: &[u8]) {
@@ -20,15 +20,15 @@ pub fn invoices(bytes: &[u8]) {
     let mut count = 0;
     for entry in lines {
         let number = match entry.expect("a slice has no I/O errors") {
-            Outcome::Invoice(line) => {
+            LineOutcome::Invoice(line) => {
                 // Only the cluster refuses a time before 1970.
                 let early = line.invoice.due_at.is_some_and(|due| due.seconds < 0);
                 let taken = SubmitInvoice::try_from(line.invoice);
                 assert!(early || taken.is_ok(), "{taken:?}");
                 line.number
             }
-            Outcome::Skipped(skipped) | Outcome::Settled(skipped, _) => skipped.line,
-            Outcome::Broken(broken) => {
+            LineOutcome::Skipped(skipped) | LineOutcome::Settled(skipped, _) => skipped.line,
+            LineOutcome::Broken(broken) => {
                 assert!(!broken.reason.is_empty());
                 broken.line
             }

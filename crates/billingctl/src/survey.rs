@@ -10,7 +10,7 @@ use futures::future::join_all;
 use crate::cluster::Cluster;
 
 /// An address that was asked.
-pub struct Asked {
+pub struct SurveyedAddress {
     pub address: String,
     /// False: it is not among --endpoints; the cluster named it as a member's.
     pub is_endpoint: bool,
@@ -26,7 +26,7 @@ pub struct NodeAnswer {
 }
 
 pub struct Survey {
-    pub asked: Vec<Asked>,
+    pub asked: Vec<SurveyedAddress>,
 }
 
 /// A member, and how asking it went.
@@ -71,7 +71,7 @@ impl Survey {
             .collect()
     }
 
-    pub fn answers(&self) -> impl Iterator<Item = (&Asked, &NodeAnswer)> {
+    pub fn answers(&self) -> impl Iterator<Item = (&SurveyedAddress, &NodeAnswer)> {
         self.asked
             .iter()
             .filter_map(|asked| Some((asked, asked.answer.as_ref().ok()?)))
@@ -157,10 +157,10 @@ async fn ask_all(
     env: &Env,
     addresses: Vec<String>,
     is_endpoint: bool,
-) -> Vec<Asked> {
+) -> Vec<SurveyedAddress> {
     let asked = addresses.into_iter().map(|address| async move {
         let answer = ask(cluster, env, &address).await;
-        Asked {
+        SurveyedAddress {
             address,
             is_endpoint,
             answer,

@@ -32,7 +32,7 @@ const BEATS_QUEUED: usize = 1_024;
 const STREAMS: usize = 8;
 
 /// Keeps sessions alive on a thread of its own until it is stopped or dropped.
-pub struct Keepers {
+pub struct KeepAliveThread {
     shared: Arc<Shared>,
     stop: watch::Sender<bool>,
     ended: oneshot::Receiver<Result<()>>,
@@ -41,26 +41,26 @@ pub struct Keepers {
 struct Shared {
     ttl: Duration,
     opened: AtomicU64,
-    kept: Mutex<Kept>,
+    kept: Mutex<KeepAliveResults>,
 }
 
 /// Results of all keep-alives.
 #[derive(Default)]
-pub struct Kept {
+pub struct KeepAliveResults {
     /// The name of each phase, which is the other load meanwhile, and the latencies in it.
     pub beats: Vec<(&'static str, Latencies)>,
     /// Keep-alives that were refused because the session had ended.
     pub lost: u64,
 }
 
-impl Keepers {
+impl KeepAliveThread {
     /// Opens `count` sessions and keeps them alive. Returns when all are open.
-    pub async fn start(endpoint: &str, count: usize, ttl: Duration) -> Result<Keepers> {
+    pub async fn start(endpoint: &str, count: usize, ttl: Duration) -> Result<KeepAliveThread> {
         let beats = vec![("while the sessions are opened", Latencies::default())];
         let shared = Arc::new(Shared {
             ttl,
             opened: AtomicU64::new(0),
-            kept: Mutex::new(Kept { beats, lost: 0 }),
+            kept: Mutex::new(KeepAliveResults { beats, lost: 0 }),
         });
         let (stop, stopped) = watch::channel(false);
         let endpoint = endpoint.to_owned();
@@ -73,7 +73,7 @@ impl Keepers {
             try_join_all(streams).await?;
             Ok(())
         })?;
-        let mut keepers = Keepers {
+        let mut keepers = KeepAliveThread {
             shared,
             stop,
             ended,
@@ -97,7 +97,7 @@ impl Keepers {
     }
 
     /// Stops the keep-alives.
-    pub async fn stop(self) -> Result<Kept> {
+    pub async fn stop(self) -> Result<KeepAliveResults> {
         self.stop.send_replace(true);
         self.ended.await.context("the keepers panicked")??;
         Ok(std::mem::take(&mut *self.shared.kept.lock()))
@@ -106,18 +106,18 @@ impl Keepers {
 
 /// A keep-alive that is not answered yet.
 #[derive(Clone, Copy)]
-struct Beat {
+struct PendingKeepAlive {
     due: Instant,
-    /// The position in [`Kept::beats`].
+    /// The position in [`KeepAliveResults::beats`].
     phase: usize,
 }
 
 /// The sessions of one stream.
 #[derive(Default)]
-struct Hearts {
+struct StreamSessions {
     ids: Vec<Vec<u8>>,
     /// By session.
-    unanswered: Vec<Option<Beat>>,
+    unanswered: Vec<Option<PendingKeepAlive>>,
     /// The next keep-alives, in the order in which they are due.
     due: VecDeque<(Instant, usize)>,
 }
@@ -135,7 +135,7 @@ async fn keep(
         .keep_alive(ReceiverStream::new(outgoing))
         .await?
         .into_inner();
-    let mut hearts = Hearts::default();
+    let mut hearts = StreamSessions::default();
     let mut opening = FuturesUnordered::new();
     let mut asked = 0;
     let every = shared.ttl / 3;
@@ -174,7 +174,7 @@ async fn keep(
     }
 }
 
-impl Hearts {
+impl StreamSessions {
     /// Returns the next keep-alive to send. `None` when the session's last one is still unanswered;
     /// that one continues to be timed.
     fn next(&mut self, every: Duration, shared: &Shared) -> Option<v1::KeepAliveRequest> {
@@ -184,7 +184,7 @@ impl Hearts {
             return None;
         }
         let phase = shared.kept.lock().beats.len() - 1;
-        self.unanswered[session] = Some(Beat { due, phase });
+        self.unanswered[session] = Some(PendingKeepAlive { due, phase });
         Some(v1::KeepAliveRequest {
             tag: session as u64,
             session_id: self.ids[session].clone(),

@@ -12,10 +12,10 @@ use billing_testkit::harness::wait_until;
 use futures::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 
-use self::keepers::{Keepers, last_beats};
+use self::keepers::{KeepAliveThread, last_beats};
 use crate::{
     cluster::{BenchCluster, Memory},
-    common::Common,
+    common::CommonArgs,
     invoices::Invoices,
     load::Size,
     report::{Report, number},
@@ -39,7 +39,7 @@ const AT_ONCE: usize = 64;
 const WAVES: usize = 10;
 const LEASES_PER_SESSION: u64 = 100;
 const STORM_CALLERS: usize = 256;
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Cluster time has a resolution of one millisecond.
 const EARLY_MAX: Duration = Duration::from_millis(2);
@@ -76,14 +76,14 @@ struct Expiry {
     delay: Percentiles,
 }
 
-pub async fn run(common: &Common, args: &Args) -> Result<Report> {
+pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     let mut cluster = BenchCluster::start(common).await?;
     let mut memory = vec![cluster.memory("fresh")?];
     let endpoint = cluster.leader_endpoint().await?;
 
     eprintln!("opening {} sessions", args.sessions);
     let sessions = usize::try_from(args.sessions)?;
-    let keepers = Keepers::start(&endpoint, sessions, TTL).await?;
+    let keepers = KeepAliveThread::start(&endpoint, sessions, TTL).await?;
     memory.push(cluster.memory("all sessions open")?);
     eprintln!("nothing else");
     keepers.enter("nothing else");
@@ -360,7 +360,7 @@ async fn expire(cluster: &mut BenchCluster, mut expiring: Expiring, leases: u64)
             "{} of {leases} leases did not expire",
             leases - gone
         );
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(Expiry {
         leases,

@@ -21,7 +21,7 @@ use crate::{
 const PROGRAM: &str = "nats-server";
 const READY_WITHIN: Duration = Duration::from_secs(30);
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The stream's leader still counts the key's last message as in flight, although it acknowledged
 /// that message.
 const STILL_IN_FLIGHT: u64 = 10164;
@@ -95,7 +95,7 @@ impl Nats {
                 Instant::now() < deadline,
                 "no NATS bucket within {READY_WITHIN:?}: {error:#}"
             );
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }

@@ -30,7 +30,7 @@ enum Holder {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct State {
+pub struct BalanceState {
     world: World,
     ledger: Ledger,
     holder: Option<Holder>,
@@ -70,7 +70,7 @@ pub struct BalanceModel {
     pub missing: MissingRules,
 }
 
-impl State {
+impl BalanceState {
     /// The recorded object and its state at the provider.
     fn object(&self) -> Option<(usize, Money)> {
         let at = usize::from(self.ledger.object?);
@@ -208,11 +208,11 @@ impl State {
 }
 
 impl Model for BalanceModel {
-    type State = State;
+    type State = BalanceState;
     type Action = Step;
 
-    fn init_states(&self) -> Vec<State> {
-        vec![State {
+    fn init_states(&self) -> Vec<BalanceState> {
+        vec![BalanceState {
             world: World::new(),
             ledger: Ledger::new(self.missing),
             holder: None,
@@ -220,7 +220,7 @@ impl Model for BalanceModel {
         }]
     }
 
-    fn actions(&self, _: &State, steps: &mut Vec<Step>) {
+    fn actions(&self, _: &BalanceState, steps: &mut Vec<Step>) {
         use Step::*;
         steps.extend([Begin, Attach, Settle, LeaseEnds, AttemptEnds]);
         steps.extend([Money::Paid, Money::Payable, Money::Moving].map(Confirm));
@@ -237,7 +237,7 @@ impl Model for BalanceModel {
         }
     }
 
-    fn next_state(&self, before: &State, step: Step) -> Option<State> {
+    fn next_state(&self, before: &BalanceState, step: Step) -> Option<BalanceState> {
         let mut after = *before;
         after.apply(step)?;
         (after != *before).then_some(after)
@@ -245,22 +245,31 @@ impl Model for BalanceModel {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(RIGHT_MONEY, |_, state: &State| state.wrong().is_none()),
-            Property::sometimes("a second object pays the rest", |_, state: &State| {
-                state.paid_by(OUTSIDE, 1) && state.paid_by(1, 1)
+            Property::always(RIGHT_MONEY, |_, state: &BalanceState| {
+                state.wrong().is_none()
             }),
-            Property::sometimes("a struck payment is charged again", |_, state: &State| {
-                state.world.payments[0].struck && state.paid_by(1, AMOUNT)
-            }),
-            Property::sometimes("a refund ends a REVIEW", |_, state: &State| {
+            Property::sometimes(
+                "a second object pays the rest",
+                |_, state: &BalanceState| state.paid_by(OUTSIDE, 1) && state.paid_by(1, 1),
+            ),
+            Property::sometimes(
+                "a struck payment is charged again",
+                |_, state: &BalanceState| {
+                    state.world.payments[0].struck && state.paid_by(1, AMOUNT)
+                },
+            ),
+            Property::sometimes("a refund ends a REVIEW", |_, state: &BalanceState| {
                 state.paid_by(OUTSIDE, AMOUNT)
                     && state.paid_by(0, AMOUNT)
                     && state.world.payments[0].refund_reported
             }),
-            Property::sometimes("a charge beats a cancellation", |_, state: &State| {
-                state.world.kept.is_some() && state.ledger.status == Status::Review
-            }),
-            Property::sometimes("WAITING is reachable", |_, state: &State| {
+            Property::sometimes(
+                "a charge beats a cancellation",
+                |_, state: &BalanceState| {
+                    state.world.kept.is_some() && state.ledger.status == Status::Review
+                },
+            ),
+            Property::sometimes("WAITING is reachable", |_, state: &BalanceState| {
                 matches!(state.ledger.attempt, Some(Attempt { waiting: true, .. }))
             }),
         ]
@@ -268,7 +277,7 @@ impl Model for BalanceModel {
 }
 
 impl Described for BalanceModel {
-    fn describe(&self, before: &State, step: Step, after: &State) -> String {
+    fn describe(&self, before: &BalanceState, step: Step, after: &BalanceState) -> String {
         let name = |at: usize| {
             let amount = after.world.payments[at].amount;
             match at {

@@ -36,7 +36,7 @@ pub struct Payment {
 
 impl Payment {
     /// What it pays of the debt, as far as billingd was told of losses.
-    fn worth(&self) -> u8 {
+    fn net_amount(&self) -> u8 {
         match (self.struck, self.dispute_reported) {
             (true, _) => 0,
             (false, true) => self.amount - self.taken_back,
@@ -71,7 +71,7 @@ impl World {
         self.payments
             .iter()
             .filter(|payment| payment.reported)
-            .map(Payment::worth)
+            .map(Payment::net_amount)
             .sum()
     }
 

@@ -8,12 +8,12 @@ use ahash::AHashSet;
 use billing_model::catalogue;
 use billing_model::config::SearchConfig;
 use billing_model::model::InvoiceModel;
-use billing_model::state::State;
+use billing_model::state::ProtocolState;
 use stateright::Model;
 
 /// The smallest of all states that differ only in names. `with_canonical_names` is faster, but
 /// keeps some of them apart.
-fn nameless(state: &State) -> State {
+fn nameless(state: &ProtocolState) -> ProtocolState {
     let orders = [
         [0, 1, 2],
         [0, 2, 1],
@@ -36,9 +36,9 @@ fn nameless(state: &State) -> State {
 }
 
 /// All reachable states.
-fn reached(model: InvoiceModel) -> Vec<State> {
-    let mut seen: AHashSet<State> = AHashSet::new();
-    let mut todo: VecDeque<State> = model.init_states().into();
+fn reached(model: InvoiceModel) -> Vec<ProtocolState> {
+    let mut seen: AHashSet<ProtocolState> = AHashSet::new();
+    let mut todo: VecDeque<ProtocolState> = model.init_states().into();
     seen.extend(todo.iter().copied());
     while let Some(state) = todo.pop_front() {
         for next in model.next_states(&state) {
@@ -55,12 +55,12 @@ fn check(config: SearchConfig) {
         config,
         normalized: true,
     };
-    let with: AHashSet<State> = reached(normalized).iter().map(nameless).collect();
+    let with: AHashSet<ProtocolState> = reached(normalized).iter().map(nameless).collect();
     let all = reached(InvoiceModel {
         config,
         normalized: false,
     });
-    let without: AHashSet<State> = all
+    let without: AHashSet<ProtocolState> = all
         .iter()
         .map(|state| {
             let mut state = *state;
@@ -83,7 +83,7 @@ fn check(config: SearchConfig) {
         "{}: states hidden, invented",
         config.name
     );
-    let broken = |state: &State| model_breaks(&normalized, state);
+    let broken = |state: &ProtocolState| model_breaks(&normalized, state);
     assert_eq!(
         all.iter().any(broken),
         with.iter().any(broken),
@@ -92,7 +92,7 @@ fn check(config: SearchConfig) {
     );
 }
 
-fn model_breaks(model: &InvoiceModel, state: &State) -> bool {
+fn model_breaks(model: &InvoiceModel, state: &ProtocolState) -> bool {
     model
         .properties()
         .iter()

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use billing_model::catalogue::{self, SEARCHES, SLOW};
-use billing_model::config::{SearchConfig, Verdict};
+use billing_model::config::{SearchConfig, SearchResult};
 use billing_model::search::search;
 
 fn check(profile: &str) {
@@ -64,7 +64,7 @@ fn every_profile_has_a_safe_search() {
         let profile = config.name.split('/').next();
         let safe = SEARCHES
             .iter()
-            .any(|base| base.expected == Verdict::Safe && profile == Some(base.name));
+            .any(|base| base.expected == SearchResult::Safe && profile == Some(base.name));
         assert!(safe, "{} has no profile that is safe", config.name);
     }
 }
@@ -72,7 +72,7 @@ fn every_profile_has_a_safe_search() {
 #[test]
 fn a_second_key_on_take_over_charges_twice_at_once() {
     let config = catalogue::named("sticky/second-key").expect("in the catalogue");
-    let Ok((Verdict::Double, steps)) = search(config).finding else {
+    let Ok((SearchResult::Double, steps)) = search(config).finding else {
         panic!("no double charge");
     };
     assert_eq!(steps.len(), 8, "{steps:#?}");

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail};
 use billing_core::rules::Rule;
 
-use super::sweep::{Ended, Job, cores, run_all};
+use super::sweep::{Job, RunResult, cores, run_all};
 use crate::scenarios;
 
 /// A change of the code can give a seed another meaning. If the recorded seed no longer breaks its
@@ -139,13 +139,13 @@ impl Line {
         [None, Some(self.rule)].map(|without| self.job(self.seed, without))
     }
 
-    fn is_caught_by(&self, end: &Ended) -> bool {
+    fn is_caught_by(&self, end: &RunResult) -> bool {
         end.broken() == Some(&self.property)
     }
 
     /// Prints the verdict. True if the recorded seed or one of the next breaks the property without
     /// the rule, and both pass with the rule in force.
-    fn check(&self, in_force: &Ended, without: &Ended) -> Result<bool> {
+    fn check(&self, in_force: &RunResult, without: &RunResult) -> Result<bool> {
         if !in_force.held {
             return Ok(self.fails_anyway(in_force));
         }
@@ -180,8 +180,8 @@ impl Line {
     }
 
     /// Reports a run that failed with every rule in force. Returns false.
-    fn fails_anyway(&self, end: &Ended) -> bool {
-        eprintln!("{}", end.said.trim_end());
+    fn fails_anyway(&self, end: &RunResult) -> bool {
+        eprintln!("{}", end.stderr.trim_end());
         let seed = end.job.seed;
         println!("MISSED {self}: seed {seed} fails with the rule in force");
         false
@@ -210,7 +210,7 @@ fn count_missed(lines: &[Line]) -> Result<usize> {
             jobs.push(job);
         }
     }
-    let mut ends = Vec::<Ended>::new();
+    let mut ends = Vec::<RunResult>::new();
     let mut unchecked = lines;
     let mut missed = 0;
     run_all(jobs, cores(), |end| {
@@ -230,8 +230,8 @@ fn count_missed(lines: &[Line]) -> Result<usize> {
 /// Runs jobs until one ends as wanted, and returns that run.
 fn first_of(
     jobs: impl IntoIterator<Item = Job>,
-    wanted: impl Fn(&Ended) -> bool,
-) -> Result<Option<Ended>> {
+    wanted: impl Fn(&RunResult) -> bool,
+) -> Result<Option<RunResult>> {
     let mut found = None;
     run_all(jobs, cores(), |end| {
         if found.is_none() && wanted(&end) {

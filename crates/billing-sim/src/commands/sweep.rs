@@ -14,13 +14,13 @@ use crate::scenarios;
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
 /// The result of one run.
-pub struct Ended {
+pub struct RunResult {
     pub job: Job,
     pub held: bool,
     /// The last line of the output: `key=value`, separated by spaces.
     pub line: String,
     /// The run's standard error.
-    pub said: String,
+    pub stderr: String,
 }
 
 /// The sums of the last lines of several runs.
@@ -54,11 +54,11 @@ pub fn exemption_pairs(counts: &BTreeMap<String, u64>) -> String {
         .collect()
 }
 
-impl Ended {
+impl RunResult {
     /// The property that was broken.
     #[cfg(feature = "sabotage")]
     pub fn broken(&self) -> Option<&str> {
-        self.said
+        self.stderr
             .lines()
             .find_map(|line| line.strip_prefix("broken: "))
     }
@@ -120,7 +120,7 @@ fn start(job: &Job) -> Result<Child> {
 pub fn run_all(
     jobs: impl IntoIterator<Item = Job>,
     at_once: usize,
-    mut each: impl FnMut(Ended) -> Result<bool>,
+    mut each: impl FnMut(RunResult) -> Result<bool>,
 ) -> Result<()> {
     let mut jobs = jobs.into_iter();
     // One thread reads the output of each process, because a full pipe would block it.
@@ -149,15 +149,15 @@ pub fn run_all(
         running -= 1;
         let output = output.context("the end of a seed's process")?;
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         if output.status.code() == Some(2) {
-            bail!("{} {}: {said}", job.scenario, job.seed);
+            bail!("{} {}: {stderr}", job.scenario, job.seed);
         }
-        let end = Ended {
+        let end = RunResult {
             job,
             held: output.status.success(),
             line: text.lines().last().unwrap_or_default().to_owned(),
-            said,
+            stderr,
         };
         if !each(end)? {
             more = false;
@@ -215,7 +215,7 @@ impl Sweep {
                     write_done(path, &end)?;
                 }
             } else {
-                eprintln!("{}", end.said.trim_end());
+                eprintln!("{}", end.stderr.trim_end());
                 failed.push(end.job.seed);
             }
             if shown.elapsed() >= PROGRESS_EVERY
@@ -280,7 +280,7 @@ fn read_done(path: &Path, scenario: &str) -> Result<BTreeMap<u64, String>> {
     Ok(done)
 }
 
-fn write_done(path: &Path, end: &Ended) -> Result<()> {
+fn write_done(path: &Path, end: &RunResult) -> Result<()> {
     let mut file = std::fs::OpenOptions::new()
         .create(true)
         .append(true)

@@ -39,7 +39,7 @@ pub fn caller_name(number: u64) -> String {
     format!("caller-{number}")
 }
 
-/// The addresses of the founding nodes, for clients.
+/// The addresses of the initial nodes, for clients.
 pub fn endpoints(nodes: u64) -> Vec<String> {
     (1..=nodes)
         .map(|id| format!("{}:{CLIENT_PORT}", node_name(id)))

@@ -51,9 +51,9 @@ pub struct NodeMachine {
     settings: NodeSettings,
     /// The name that a new data folder gets. A restored cluster has a name of its own.
     cluster: String,
-    /// The founding members; for a node that joins later, these and itself.
+    /// The initial members; for a node that joins later, these and itself.
     members: BTreeMap<u64, Peer>,
-    founds: bool,
+    bootstraps: bool,
     process: Mutex<Process>,
     preparation: Mutex<Option<Preparation>>,
     end: Notify,
@@ -79,7 +79,7 @@ pub fn members(nodes: u64) -> BTreeMap<u64, Peer> {
 }
 
 impl NodeMachine {
-    /// A founding member of a cluster of `nodes` nodes. A greater id belongs to a node that was
+    /// An initial member of a cluster of `nodes` nodes. A greater id belongs to a node that was
     /// added and waits for the log.
     pub fn new(
         id: u64,
@@ -98,7 +98,7 @@ impl NodeMachine {
             settings,
             cluster,
             members,
-            founds: id <= nodes,
+            bootstraps: id <= nodes,
             process: Mutex::default(),
             preparation: Mutex::default(),
             end: Notify::new(),
@@ -172,9 +172,9 @@ impl NodeMachine {
             }),
             opened => opened,
         }?;
-        // The log is also empty when a crash interrupted the founding.
+        // The log is also empty when a crash interrupted the bootstrap.
         let empty = disk.log.state()?.last.is_none();
-        let founding = if self.founds && empty {
+        let founding = if self.bootstraps && empty {
             Some(Founding {
                 ledger_id: LedgerId::new(LEDGER)?,
                 no_prior_charges: true,

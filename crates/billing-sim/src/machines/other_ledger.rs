@@ -28,7 +28,7 @@ const LEDGER: &str = "other";
 const LEASE_MS: u64 = 8_000;
 /// A little less than the lease, because clocks drift.
 const LEASE_BELIEVED: Duration = Duration::from_millis(LEASE_MS * 98 / 100);
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The machine with the ledger and its gate.
 pub struct OtherLedger {
@@ -40,7 +40,7 @@ pub struct OtherLedger {
 }
 
 /// A lease on an invoice, and the attempt that was open when it was granted.
-struct Held {
+struct Grant {
     bill: Bill,
     known: Option<Attempt>,
     token: FencingToken,
@@ -48,7 +48,7 @@ struct Held {
     clock: SimClock,
 }
 
-impl HeldLease for Held {
+impl HeldLease for Grant {
     fn token(&self) -> FencingToken {
         self.token
     }
@@ -71,14 +71,14 @@ impl OtherLedger {
             ledger_id: LedgerId::new(LEDGER)?,
             no_prior_charges: true,
         });
-        let told = other.apply(bootstrap);
+        let result = other.apply(bootstrap);
         let upgrade = Command::StartRelease(FinishUpgrade {
             release: billing_core::release::RELEASE,
             settled_kept: u32::MAX,
             audit_kept: u32::MAX,
         });
-        let told = told.and_then(|_| other.apply(upgrade));
-        told.map_err(|rejection| anyhow!("no second ledger: {rejection}"))?;
+        let result = result.and_then(|_| other.apply(upgrade));
+        result.map_err(|rejection| anyhow!("no second ledger: {rejection}"))?;
         Ok(other)
     }
 
@@ -96,8 +96,8 @@ impl OtherLedger {
         };
         let actor = Actor::new(LEDGER).expect("the name is within the bound");
         let applied = self.ledger().apply(stamp, &[(actor, command)]);
-        let told = applied.results.into_iter().next();
-        told.expect("one command has one result")
+        let result = applied.results.into_iter().next();
+        result.expect("one command has one result")
     }
 
     /// Submits an invoice, which is charged from now on.
@@ -123,12 +123,12 @@ impl OtherLedger {
             for held in invoices.iter().filter_map(|id| self.lease(id)) {
                 tokio::spawn(self.clone().charge(gate.clone(), held));
             }
-            self.machine.clock.sleep(LOOK_EVERY).await;
+            self.machine.clock.sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Returns `None` when the invoice is closed, not due, or leased.
-    fn lease(&self, invoice: &InvoiceId) -> Option<Held> {
+    fn lease(&self, invoice: &InvoiceId) -> Option<Grant> {
         let view = self.ledger().invoice_view(invoice)?;
         let ended = matches!(
             view.status,
@@ -154,7 +154,7 @@ impl OtherLedger {
             wait: WaitMs::new(0).ok()?,
         };
         match self.apply(Command::AcquireLease(acquire)) {
-            Ok(Reply::Leased(leased)) => Some(Held {
+            Ok(Reply::Leased(leased)) => Some(Grant {
                 bill: view.bill?,
                 known: leased.open_attempt.as_deref().map(Attempt::from),
                 token: leased.lease.token,
@@ -165,7 +165,7 @@ impl OtherLedger {
         }
     }
 
-    async fn charge(self: Arc<Self>, gate: Arc<Gate>, held: Held) {
+    async fn charge(self: Arc<Self>, gate: Arc<Gate>, held: Grant) {
         let outcome = gate
             .charge(&*self, &held, &held.bill, held.known.as_ref())
             .await;

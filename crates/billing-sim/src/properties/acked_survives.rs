@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 
 use billing_core::{AuditRecord, LeaseEventKind, What};
 
-use super::{FinalState, Property, Verdict};
+use super::{FinalState, Property, PropertyResult};
 use crate::record::Acknowledgement;
 
 #[derive(Default)]
 pub struct AckedSurvives;
 
 impl Property for AckedSurvives {
-    fn lost(&mut self, end: &FinalState<'_>) -> Verdict {
+    fn lost(&mut self, end: &FinalState<'_>) -> PropertyResult {
         self.end(end)
     }
 
-    fn end(&mut self, end: &FinalState<'_>) -> Verdict {
+    fn end(&mut self, end: &FinalState<'_>) -> PropertyResult {
         let mut records: BTreeMap<&str, Vec<&AuditRecord>> = BTreeMap::new();
         for seen in end.records {
             if let Some(invoice) = &seen.record.invoice {

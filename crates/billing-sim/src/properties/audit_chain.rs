@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use billing_core::{AuditRecord, CHAIN_START, ChainHash, ClusterTime, chain_hash};
 
-use super::{Observation, Property, Verdict, on};
+use super::{Observation, Property, PropertyResult, on};
 
 #[derive(Default)]
 pub struct AuditChain {
@@ -14,7 +14,7 @@ pub struct AuditChain {
 }
 
 impl AuditChain {
-    fn check(&mut self, node: u64, record: &AuditRecord) -> Verdict {
+    fn check(&mut self, node: u64, record: &AuditRecord) -> PropertyResult {
         if let Some((hash, first)) = self.hashes.get(&record.index) {
             if *hash != record.hash {
                 return on(
@@ -46,7 +46,7 @@ impl AuditChain {
 }
 
 impl Property for AuditChain {
-    fn observe(&mut self, observation: &Observation<'_>) -> Verdict {
+    fn observe(&mut self, observation: &Observation<'_>) -> PropertyResult {
         for (node, records) in observation.applied {
             for record in records {
                 self.check(*node, record)?;

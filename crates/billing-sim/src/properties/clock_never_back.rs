@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use billing_core::ClusterTime;
 
-use super::{Observation, Property, Verdict, on};
+use super::{Observation, Property, PropertyResult, on};
 use crate::profile::Guarantees;
 use crate::replay::RecordStep;
 
@@ -15,7 +15,7 @@ pub struct ClockNeverBack {
 }
 
 impl Property for ClockNeverBack {
-    fn observe(&mut self, observation: &Observation<'_>) -> Verdict {
+    fn observe(&mut self, observation: &Observation<'_>) -> PropertyResult {
         for (&id, node) in observation.nodes {
             let before = self.nodes.insert(id, node.cluster_time).unwrap_or_default();
             if node.cluster_time < before {
@@ -29,7 +29,7 @@ impl Property for ClockNeverBack {
         Ok(())
     }
 
-    fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> Verdict {
+    fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> PropertyResult {
         let before = std::mem::replace(&mut self.log, step.record.at);
         if step.record.at < before {
             return on(

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use billing_core::{ClusterTime, Finality, IdempotencyKey, What};
 
-use super::{Observation, Property, Verdict, on};
+use super::{Observation, Property, PropertyResult, on};
 use crate::profile::Guarantees;
 use crate::replay::RecordStep;
 
@@ -19,7 +19,7 @@ pub struct DoubtNeedsEvidence {
 }
 
 impl Property for DoubtNeedsEvidence {
-    fn observe(&mut self, observation: &Observation<'_>) -> Verdict {
+    fn observe(&mut self, observation: &Observation<'_>) -> PropertyResult {
         for send in observation.sends {
             let sends = self.sends.entry(send.key.clone()).or_default();
             *sends += 1;
@@ -37,7 +37,7 @@ impl Property for DoubtNeedsEvidence {
         Ok(())
     }
 
-    fn step(&mut self, step: &RecordStep<'_>, guarantees: &Guarantees) -> Verdict {
+    fn step(&mut self, step: &RecordStep<'_>, guarantees: &Guarantees) -> PropertyResult {
         let record = step.record;
         let before = step.before;
         let Some(attempt) = &before.attempt else {
@@ -105,7 +105,7 @@ impl Property for DoubtNeedsEvidence {
                 }
             }
             What::Resolved { verdict, .. } => {
-                let charged = matches!(verdict, billing_core::Verdict::Charged(_));
+                let charged = matches!(verdict, billing_core::PropertyResult::Charged(_));
                 let quiet = guarantees.quiet_after_ms();
                 if !charged && record.at.0 < attempt.begun_at.0 + quiet {
                     return on(record, "not charged, said too early".to_owned());

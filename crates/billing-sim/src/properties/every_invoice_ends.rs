@@ -4,14 +4,14 @@
 
 use billing_core::What;
 
-use super::{FinalState, Property, Verdict};
+use super::{FinalState, Property, PropertyResult};
 use crate::replay::{Replay, SeenRecord};
 
 #[derive(Default)]
 pub struct EveryInvoiceEnds;
 
 impl Property for EveryInvoiceEnds {
-    fn end(&mut self, end: &FinalState<'_>) -> Verdict {
+    fn end(&mut self, end: &FinalState<'_>) -> PropertyResult {
         for invoice in end.invoices.keys() {
             if is_under_way(end.replay, end.records, invoice) {
                 return Err((Some(invoice.clone()), "it has not ended".to_owned()));

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use billing_core::{AuditRecord, FencingToken, IdempotencyKey, What};
 
-use super::{Property, Verdict, on};
+use super::{Property, PropertyResult, on};
 use crate::profile::Guarantees;
 use crate::replay::RecordStep;
 
@@ -21,7 +21,7 @@ pub struct IssuedKeysOnly {
 }
 
 impl Property for IssuedKeysOnly {
-    fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> Verdict {
+    fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> PropertyResult {
         let record = step.record;
         if let Some(payment) = self.outside.take()
             && !matches!(record.what, What::EntryRecorded { .. })

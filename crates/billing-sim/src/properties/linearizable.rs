@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use billing_core::{LeaseEventKind, What};
 
-use super::order_search::{Operation, Order, find_order};
-use super::{FinalState, Property, Verdict};
+use super::order_search::{Operation, OrderSearchResult, find_order};
+use super::{FinalState, Property, PropertyResult};
 use crate::record::{Call, CallAnswer, CallRequest, Forgotten};
 use crate::replay::SeenRecord;
 
@@ -120,7 +120,7 @@ fn after(table: Table, event: &Event) -> Option<Table> {
 }
 
 /// Searches for an order in which one table gives all answers of an invoice's history.
-pub(super) fn order_of(history: Vec<Operation<Event>>) -> Order {
+pub(super) fn order_of(history: Vec<Operation<Event>>) -> OrderSearchResult {
     find_order(history, Table::default(), after)
 }
 
@@ -186,11 +186,11 @@ pub(super) fn history(
 }
 
 impl Property for Linearizable {
-    fn lost(&mut self, end: &FinalState<'_>) -> Verdict {
+    fn lost(&mut self, end: &FinalState<'_>) -> PropertyResult {
         self.end(end)
     }
 
-    fn end(&mut self, end: &FinalState<'_>) -> Verdict {
+    fn end(&mut self, end: &FinalState<'_>) -> PropertyResult {
         let calls = end.record.calls();
         let forgotten = end.record.forgotten();
         let mut by_invoice: BTreeMap<&str, Vec<&Call>> = BTreeMap::new();
@@ -203,11 +203,13 @@ impl Property for Linearizable {
             let history = history(&calls, &records, &forgotten);
             let wrong = |what: &str| Err((Some(invoice.to_owned()), what.to_owned()));
             match order_of(history) {
-                Order::Exists => {}
-                Order::Impossible => {
+                OrderSearchResult::Exists => {}
+                OrderSearchResult::Impossible => {
                     return wrong("no order of the calls explains what was answered");
                 }
-                Order::Undecided => return wrong("the search for an order took too long"),
+                OrderSearchResult::Undecided => {
+                    return wrong("the search for an order took too long");
+                }
             }
         }
         Ok(())

@@ -71,7 +71,7 @@ pub fn broken(property: &str, invoice: Option<&str>, what: String) -> anyhow::Er
 }
 
 /// The error names the invoice, if there is one, and says how the property is broken.
-pub type Verdict = Result<(), (Option<String>, String)>;
+pub type PropertyResult = Result<(), (Option<String>, String)>;
 
 /// The current state of a node.
 #[derive(Debug, Clone)]
@@ -107,12 +107,12 @@ pub struct FinalState<'a> {
 
 pub trait Property {
     /// Called every few steps.
-    fn observe(&mut self, _observation: &Observation<'_>) -> Verdict {
+    fn observe(&mut self, _observation: &Observation<'_>) -> PropertyResult {
         Ok(())
     }
 
     /// Called for each audit record once, in order, when the first node has applied it.
-    fn step(&mut self, _step: &RecordStep<'_>, _promises: &Guarantees) -> Verdict {
+    fn step(&mut self, _step: &RecordStep<'_>, _promises: &Guarantees) -> PropertyResult {
         Ok(())
     }
 
@@ -120,7 +120,7 @@ pub trait Property {
     fn crashed(&mut self, _node: u64) {}
 
     /// All nodes and their disks were lost. Every acknowledged change must be in the log as it was.
-    fn lost(&mut self, _end: &FinalState<'_>) -> Verdict {
+    fn lost(&mut self, _end: &FinalState<'_>) -> PropertyResult {
         Ok(())
     }
 
@@ -128,7 +128,7 @@ pub trait Property {
     /// the newest one.
     fn restored(&mut self, _kept: u64, _last: ClusterTime) {}
 
-    fn end(&mut self, _end: &FinalState<'_>) -> Verdict {
+    fn end(&mut self, _end: &FinalState<'_>) -> PropertyResult {
         Ok(())
     }
 }
@@ -162,7 +162,7 @@ pub fn all() -> Vec<NamedProperty> {
 }
 
 /// Reports a property as broken on the invoice of `record`.
-pub(crate) fn on(record: &AuditRecord, what: String) -> Verdict {
+pub(crate) fn on(record: &AuditRecord, what: String) -> PropertyResult {
     Err((
         record.invoice.as_ref().map(|id| id.as_str().to_owned()),
         format!("audit record {}: {what}", record.index),

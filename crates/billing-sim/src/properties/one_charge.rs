@@ -3,13 +3,13 @@
 
 use billing_core::What;
 
-use super::{FinalState, Observation, Property, Verdict};
+use super::{FinalState, Observation, Property, PropertyResult};
 
 #[derive(Default)]
 pub struct OneCharge;
 
 impl Property for OneCharge {
-    fn observe(&mut self, observation: &Observation<'_>) -> Verdict {
+    fn observe(&mut self, observation: &Observation<'_>) -> PropertyResult {
         let Some(books) = observation.books else {
             return Ok(());
         };
@@ -25,7 +25,7 @@ impl Property for OneCharge {
         Ok(())
     }
 
-    fn end(&mut self, end: &FinalState<'_>) -> Verdict {
+    fn end(&mut self, end: &FinalState<'_>) -> PropertyResult {
         for (invoice, owed) in end.invoices {
             let rows = end.books.charges_of(invoice);
             let charged: Vec<_> = rows.iter().filter(|row| row.succeeded).collect();

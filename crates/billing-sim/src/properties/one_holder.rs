@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use billing_core::What;
 
-use super::{Observation, Property, Verdict, on};
+use super::{Observation, Property, PropertyResult, on};
 use crate::profile::Guarantees;
 use crate::record::HolderAct;
 use crate::replay::RecordStep;
@@ -18,7 +18,7 @@ pub struct OneHolder {
 }
 
 impl Property for OneHolder {
-    fn observe(&mut self, observation: &Observation<'_>) -> Verdict {
+    fn observe(&mut self, observation: &Observation<'_>) -> PropertyResult {
         for act in observation.acts {
             let last = self
                 .last
@@ -38,7 +38,7 @@ impl Property for OneHolder {
         Ok(())
     }
 
-    fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> Verdict {
+    fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> PropertyResult {
         match (&step.record.what, &step.before.lease) {
             (What::Acquired { .. }, Some(lease)) => on(
                 step.record,

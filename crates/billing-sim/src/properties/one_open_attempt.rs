@@ -3,7 +3,7 @@
 
 use billing_core::What;
 
-use super::{Property, Verdict, on};
+use super::{Property, PropertyResult, on};
 use crate::profile::Guarantees;
 use crate::replay::RecordStep;
 
@@ -11,7 +11,7 @@ use crate::replay::RecordStep;
 pub struct OneOpenAttempt;
 
 impl Property for OneOpenAttempt {
-    fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> Verdict {
+    fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> PropertyResult {
         let record = step.record;
         let before = step.before;
         match (&record.what, &before.attempt) {

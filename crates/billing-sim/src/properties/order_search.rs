@@ -15,7 +15,7 @@ pub struct Operation<E> {
 
 /// The result of a search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Order {
+pub enum OrderSearchResult {
     Exists,
     Impossible,
     /// The search has reached [`POSITIONS_MAX`].
@@ -53,7 +53,7 @@ pub fn find_order<S: Copy + Eq + Hash, E>(
     mut history: Vec<Operation<E>>,
     state: S,
     apply: impl Fn(S, &E) -> Option<S>,
-) -> Order {
+) -> OrderSearchResult {
     history.sort_by_key(|operation| operation.called);
     let mut visited = HashSet::new();
     let mut stack = vec![Position {
@@ -64,13 +64,13 @@ pub fn find_order<S: Copy + Eq + Hash, E>(
     while let Some(mut position) = stack.pop() {
         position.admit_calls(&history);
         if position.pending.is_empty() {
-            return Order::Exists;
+            return OrderSearchResult::Exists;
         }
         if !visited.insert(position.clone()) {
             continue;
         }
         if visited.len() > POSITIONS_MAX {
-            return Order::Undecided;
+            return OrderSearchResult::Undecided;
         }
         // The earliest call is pushed last, so it is tried first.
         for (place, &index) in position.pending.iter().enumerate().rev() {
@@ -82,7 +82,7 @@ pub fn find_order<S: Copy + Eq + Hash, E>(
             }
         }
     }
-    Order::Impossible
+    OrderSearchResult::Impossible
 }
 
 #[cfg(test)]
@@ -125,7 +125,10 @@ mod tests {
                 })
                 .collect();
             let fits = some_permutation_fits(&history.iter().collect::<Vec<_>>(), 0);
-            assert_eq!(find_order(history, 0, swap) == Order::Exists, fits);
+            assert_eq!(
+                find_order(history, 0, swap) == OrderSearchResult::Exists,
+                fits
+            );
             linearizable += usize::from(fits);
         }
         assert!((1_000..4_000).contains(&linearizable), "{linearizable}");

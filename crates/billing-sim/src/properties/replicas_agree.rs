@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use billing_core::ClusterTime;
 
-use super::{Observation, Property, Verdict};
+use super::{Observation, Property, PropertyResult};
 
 #[derive(Default)]
 pub struct ReplicasAgree {
@@ -15,7 +15,7 @@ pub struct ReplicasAgree {
 }
 
 impl Property for ReplicasAgree {
-    fn observe(&mut self, observation: &Observation<'_>) -> Verdict {
+    fn observe(&mut self, observation: &Observation<'_>) -> PropertyResult {
         for (&id, node) in observation.nodes {
             let state = node.state;
             let (hash, first) = *self.hashes.entry(state.index).or_insert((state.hash, id));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use billing_core::{SessionId, What};
 
-use super::{FinalState, Property, Verdict};
+use super::{FinalState, Property, PropertyResult};
 use crate::record::RunRecord;
 use crate::replay::SeenRecord;
 
@@ -13,16 +13,16 @@ use crate::replay::SeenRecord;
 pub struct SameRequestSameAnswer;
 
 impl Property for SameRequestSameAnswer {
-    fn lost(&mut self, end: &FinalState<'_>) -> Verdict {
+    fn lost(&mut self, end: &FinalState<'_>) -> PropertyResult {
         self.end(end)
     }
 
-    fn end(&mut self, end: &FinalState<'_>) -> Verdict {
+    fn end(&mut self, end: &FinalState<'_>) -> PropertyResult {
         granted_once(end.records, end.record)
     }
 }
 
-pub(super) fn granted_once(records: &[SeenRecord], requests: &RunRecord) -> Verdict {
+pub(super) fn granted_once(records: &[SeenRecord], requests: &RunRecord) -> PropertyResult {
     let mut grants: BTreeMap<SessionId, u64> = BTreeMap::new();
     for seen in records {
         let record = &seen.record;

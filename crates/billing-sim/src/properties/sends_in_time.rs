@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use billing_core::{ClusterTime, IdempotencyKey, InvoiceId, LeaseEventKind, What};
 
-use super::{Observation, Property, Verdict};
+use super::{Observation, Property, PropertyResult};
 use crate::profile::Guarantees;
 use crate::replay::RecordStep;
 
@@ -25,7 +25,7 @@ pub struct SendsInTime {
 }
 
 impl Property for SendsInTime {
-    fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> Verdict {
+    fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> PropertyResult {
         let record = step.record;
         if let (What::Begun, Some(key)) = (&record.what, &record.key) {
             self.begun.insert(key.clone(), (record.index, step.seen));
@@ -47,7 +47,7 @@ impl Property for SendsInTime {
         Ok(())
     }
 
-    fn observe(&mut self, observation: &Observation<'_>) -> Verdict {
+    fn observe(&mut self, observation: &Observation<'_>) -> PropertyResult {
         if !observation.guarantees.sends_are_prompt || !observation.guarantees.clocks_keep_drift {
             return Ok(());
         }

@@ -2,7 +2,7 @@
 
 use billing_core::{FencingToken, What};
 
-use super::{Property, Verdict, on};
+use super::{Property, PropertyResult, on};
 use crate::profile::Guarantees;
 use crate::replay::RecordStep;
 
@@ -10,7 +10,7 @@ use crate::replay::RecordStep;
 pub struct StaleTokenRefused;
 
 impl Property for StaleTokenRefused {
-    fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> Verdict {
+    fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> PropertyResult {
         let may_decline_late = step
             .before
             .attempt

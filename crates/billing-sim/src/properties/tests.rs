@@ -65,7 +65,7 @@ impl Log {
     }
 
     /// Passes the records to the property one by one.
-    fn shown_to(&self, property: &mut dyn Property, guarantees: &Guarantees) -> Verdict {
+    fn shown_to(&self, property: &mut dyn Property, guarantees: &Guarantees) -> PropertyResult {
         let mut replay = Replay::default();
         for record in &self.0 {
             let seen = Duration::from_millis(record.at.0);
@@ -375,7 +375,7 @@ fn quiet_check(guarantees: &Guarantees) -> Observation<'_> {
 
 /// Runs the final check of a world with one invoice of 111. `charged` are the charges in the
 /// provider's books.
-fn at_the_end(property: &mut dyn Property, log: Log, charged: &[u64]) -> Verdict {
+fn at_the_end(property: &mut dyn Property, log: Log, charged: &[u64]) -> PropertyResult {
     let rows: Vec<_> = charged
         .iter()
         .enumerate()
@@ -496,7 +496,7 @@ fn a_release_is_found_in_the_record_of_the_end() {
 }
 
 /// The provider receives a request under the key of the log's attempt.
-fn request_arrives(property: &mut dyn Property) -> Verdict {
+fn request_arrives(property: &mut dyn Property) -> PropertyResult {
     let send = Send {
         at: Duration::ZERO,
         from: "worker-1".to_owned(),
@@ -530,7 +530,7 @@ fn looked(
     property: &mut dyn Property,
     states: [(u64, u64, u8); 2],
     applied: &[(u64, Vec<AuditRecord>)],
-) -> Verdict {
+) -> PropertyResult {
     let view = |(id, index, hash): (u64, u64, u8)| {
         let state = StateHash {
             index,

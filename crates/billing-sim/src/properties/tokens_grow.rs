@@ -2,7 +2,7 @@
 
 use billing_core::What;
 
-use super::{Property, Verdict, on};
+use super::{Property, PropertyResult, on};
 use crate::profile::Guarantees;
 use crate::replay::RecordStep;
 
@@ -10,7 +10,7 @@ use crate::replay::RecordStep;
 pub struct TokensGrow;
 
 impl Property for TokensGrow {
-    fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> Verdict {
+    fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> PropertyResult {
         if let What::Acquired { .. } = &step.record.what
             && step.record.token.0 <= step.token_last
         {

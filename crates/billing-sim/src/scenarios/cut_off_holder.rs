@@ -46,12 +46,12 @@ pub fn run(world: &mut World) -> Result<()> {
 
 /// The holder's state, as the driver sees it.
 #[derive(Default)]
-struct Belief {
+struct HolderView {
     valid_until: Mutex<Option<BootTime>>,
     over: AtomicBool,
 }
 
-impl Belief {
+impl HolderView {
     fn valid_until(&self) -> Option<BootTime> {
         *self.valid_until.lock()
     }
@@ -61,12 +61,12 @@ fn one_round(world: &mut World, round: u64) -> Result<()> {
     let leader = world.wait_for_leader(&world.node_ids())?;
     let lock = format!("cut-off-{round}");
     let cluster = pick(world, &[Cluster::Quiet, Cluster::SlowDisks])?;
-    let belief = Arc::new(Belief::default());
+    let belief = Arc::new(HolderView::default());
     let record = world.record.clone();
-    let told = belief.clone();
+    let shared_belief = belief.clone();
     let wanted = lock.clone();
     drop(world.start_as_operator(async move |client| {
-        hold(&client, &wanted, &record, &told).await;
+        hold(&client, &wanted, &record, &shared_belief).await;
     })?);
     world.wait_until("the lease is held", |_| belief.valid_until().is_some())?;
     world.run_between_ms(0, 3_000)?;
@@ -99,7 +99,7 @@ fn one_round(world: &mut World, round: u64) -> Result<()> {
 }
 
 /// Acts as the holder while the guard is valid.
-async fn hold(client: &Client, lock: &str, record: &RunRecord, belief: &Belief) {
+async fn hold(client: &Client, lock: &str, record: &RunRecord, belief: &HolderView) {
     let options = SessionOptions::new("holder", TTL);
     let Ok(session) = client.open_session(options).await else {
         return; // The driver fails with a time-out, because no lease is held.

@@ -16,7 +16,7 @@ const TTL: Duration = Duration::from_millis(1_500);
 const ROUNDS: u64 = 2;
 
 #[derive(Debug, Clone, Copy)]
-enum Away {
+enum WorkerFault {
     CutOff,
     Stopped,
 }
@@ -45,7 +45,7 @@ fn one_round(world: &mut World) -> Result<()> {
     world.stop_machine(&other, false);
     world.run_for(Duration::from_secs(1))?;
     let place = pick(world, &["after_begin", "before_send"])?;
-    let away = pick(world, &[Away::CutOff, Away::Stopped])?;
+    let away = pick(world, &[WorkerFault::CutOff, WorkerFault::Stopped])?;
     // After the end of its lease, and well before the key's time window ends.
     let stall = TTL + world.random.between_ms(5_000, 8_000);
     ensure!(
@@ -71,11 +71,11 @@ fn one_round(world: &mut World) -> Result<()> {
     let goes_on = since.with_context(|| format!("{one} did not stall at {place}"))? + stall;
     world.note(format_args!("{one} is away: {away:?}"));
     match away {
-        Away::CutOff => world.cut_off_client(&one),
-        Away::Stopped => world.stop_machine(&one, false),
+        WorkerFault::CutOff => world.cut_off_client(&one),
+        WorkerFault::Stopped => world.stop_machine(&one, false),
     }
     world.resume_machine(&other);
-    if matches!(away, Away::Stopped) {
+    if matches!(away, WorkerFault::Stopped) {
         // Resumes it just before the stall ends, so that its clock runs when it checks the lease.
         let stands = goes_on.saturating_sub(world.elapsed());
         world.run_for(stands.saturating_sub(Duration::from_millis(100)))?;

@@ -37,7 +37,7 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
 
 /// When the second copy arrives.
 #[derive(Debug, Clone, Copy)]
-enum Gap {
+enum SecondArrival {
     AtOnce,
     Later(Duration),
     /// Sent at once, and delayed by the network.
@@ -124,12 +124,12 @@ fn request(
     Ok((of_session, session))
 }
 
-fn gap(world: &World) -> Gap {
+fn gap(world: &World) -> SecondArrival {
     match world.random.below(4) {
-        0 => Gap::AtOnce,
-        1 => Gap::Later(world.random.between_ms(1, 3_000)),
-        2 => Gap::Later(world.random.between_ms(3_000, 90_000)),
-        _ => Gap::Held(world.random.between_ms(50, 6_000)),
+        0 => SecondArrival::AtOnce,
+        1 => SecondArrival::Later(world.random.between_ms(1, 3_000)),
+        2 => SecondArrival::Later(world.random.between_ms(3_000, 90_000)),
+        _ => SecondArrival::Held(world.random.between_ms(50, 6_000)),
     }
 }
 
@@ -163,9 +163,9 @@ fn twice(
         "{invoice} is asked for twice by {session}, at nodes {first} and {second}, {gap:?}"
     ));
     let (held, later) = match gap {
-        Gap::AtOnce => (None, Duration::ZERO),
-        Gap::Later(later) => (None, later),
-        Gap::Held(held) => (Some(held), Duration::ZERO),
+        SecondArrival::AtOnce => (None, Duration::ZERO),
+        SecondArrival::Later(later) => (None, later),
+        SecondArrival::Held(held) => (Some(held), Duration::ZERO),
     };
     if held.is_some() {
         world.network().hold(OPERATOR, node_name(second));

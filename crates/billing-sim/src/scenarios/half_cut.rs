@@ -108,18 +108,18 @@ pub fn run(world: &mut World) -> Result<()> {
     finish_run(world)
 }
 
-struct Now {
+struct ClusterReading {
     at: Duration,
     /// The greatest term of all nodes.
     term: u64,
     cluster_ms: u64,
 }
 
-fn now(world: &mut World) -> Result<Now> {
+fn now(world: &mut World) -> Result<ClusterReading> {
     world.wait_until("a node leads", |world| world.current_leader().is_some())?;
     let leader = world.current_leader().context("no node leads")?;
     let statuses = world.statuses();
-    Ok(Now {
+    Ok(ClusterReading {
         at: world.elapsed(),
         term: highest_term(world)?,
         cluster_ms: statuses[&leader].cluster_time.0,

@@ -28,7 +28,7 @@ const TTL_MS: u64 = 300_000;
 
 /// When the second copy arrives.
 #[derive(Debug, Clone, Copy)]
-enum Gap {
+enum SecondArrival {
     AtOnce,
     /// The first copy is answered before the second one is sent.
     Later(Duration),
@@ -66,10 +66,10 @@ fn one_claim(world: &mut World, round: u64) -> Result<()> {
     let first = pick(world, &world.node_ids())?;
     let second = pick(world, &all_but(world, &[first]))?;
     let gap = match world.random.below(4) {
-        0 => Gap::AtOnce,
-        1 => Gap::Later(world.random.between_ms(1, 3_000)),
-        2 => Gap::Later(world.random.between_ms(3_000, 90_000)),
-        _ => Gap::Overtakes(world.random.between_ms(50, 6_000)),
+        0 => SecondArrival::AtOnce,
+        1 => SecondArrival::Later(world.random.between_ms(1, 3_000)),
+        2 => SecondArrival::Later(world.random.between_ms(3_000, 90_000)),
+        _ => SecondArrival::Overtakes(world.random.between_ms(50, 6_000)),
     };
     world.note(format_args!(
         "{session} claims {max} twice, at nodes {first} and {second}, {gap:?}"
@@ -83,13 +83,13 @@ fn one_claim(world: &mut World, round: u64) -> Result<()> {
         })
     };
     let (early, late, ended) = match gap {
-        Gap::AtOnce => {
+        SecondArrival::AtOnce => {
             let early = send(world, first)?;
             let late = send(world, second)?;
             let early = world.done("answer the first copy", early)?;
             (early, world.done("answer the second copy", late)?, None)
         }
-        Gap::Later(later) => {
+        SecondArrival::Later(later) => {
             let early = send(world, first)?;
             let early = world.done("answer the first copy", early)?;
             let ended = match (&early, world.random.below(2)) {
@@ -107,7 +107,7 @@ fn one_claim(world: &mut World, round: u64) -> Result<()> {
             let late = send(world, second)?;
             (early, world.done("answer the second copy", late)?, ended)
         }
-        Gap::Overtakes(held) => {
+        SecondArrival::Overtakes(held) => {
             let name = node_name(first);
             world.network().hold(OPERATOR, name.as_str());
             let early = send(world, first)?;

@@ -66,7 +66,7 @@ pub fn run(world: &mut World) -> Result<()> {
         submit_round(world)?;
         faulty.run_for(world, ROUND, |_| Ok(()))?;
     }
-    faulty.faults.cure_all(world)?;
+    faulty.faults.heal_all(world)?;
     sender.rest();
     world.wait_for_leader(&world.node_ids())?;
     world.wait_until_within(DELIVERY_PATIENCE, "every event is accepted", |_| {

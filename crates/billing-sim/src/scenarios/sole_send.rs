@@ -25,7 +25,7 @@ const LEASE: Duration = Duration::from_secs(20);
 const BEFORE_SEND: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Clone, Copy)]
-enum Again {
+enum SecondSender {
     /// The same gate, after its request timed out.
     SameGate,
     /// A new gate under the same lease.
@@ -57,7 +57,7 @@ pub fn run(world: &mut World) -> Result<()> {
 }
 
 fn one_round(world: &mut World) -> Result<()> {
-    let again = pick(world, &[Again::SameGate, Again::NextGate])?;
+    let again = pick(world, &[SecondSender::SameGate, SecondSender::NextGate])?;
     let invoice = submit_payable(world)?;
     let pauses = &world.operator.machine.pauses;
     pauses.stall_at("before_send", BEFORE_SEND);
@@ -85,7 +85,7 @@ fn one_round(world: &mut World) -> Result<()> {
         decline_share: 1.0,
         ..world.provider.usual_faults()
     });
-    if matches!(again, Again::NextGate) {
+    if matches!(again, SecondSender::NextGate) {
         restart.notify_one();
     }
     let declined = |world: &World| {
@@ -103,8 +103,8 @@ fn one_round(world: &mut World) -> Result<()> {
         "the first request arrived before the decline: this run proves nothing"
     );
     world.provider.behave();
-    let said = world.done("charge", charge)??;
-    world.note(format_args!("{invoice}: {said}"));
+    let charge_result = world.done("charge", charge)??;
+    world.note(format_args!("{invoice}: {charge_result}"));
     let left = first_arrives.saturating_sub(world.elapsed());
     world.run_for(left + Duration::from_secs(1))?;
     let heard = format!("key={key}:confirm");

@@ -52,10 +52,10 @@ fn one_round(world: &mut World, round: u64) -> Result<()> {
         let lock = format!("stalled-{round}-{number}");
         let record = world.record.clone();
         let until = stop.clone();
-        let told = last.clone();
+        let shared_last = last.clone();
         let wanted = lock.clone();
         drop(world.start_as_operator(async move |client| {
-            hold(&client, &wanted, ttl, &record, &until, &told).await
+            hold(&client, &wanted, ttl, &record, &until, &shared_last).await
         })?);
         world.wait_until("the lease is held", |_| last.lock().is_some())?;
         holders.push(last);

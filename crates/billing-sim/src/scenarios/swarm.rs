@@ -60,7 +60,7 @@ pub fn run(world: &mut World) -> Result<()> {
     // Some seeds have many faults, others long pauses between them.
     faulty.pause_ms = 200 + world.random.below(6_000);
     faulty.run_for(world, lasts, |_| Ok(()))?;
-    faulty.faults.cure_all(world)?;
+    faulty.faults.heal_all(world)?;
     world.wait_for_leader(&world.node_ids())?;
     end(world)
 }
@@ -100,7 +100,7 @@ impl FaultyPhase {
     }
 
     /// Adds a kind of fault to half of the seeds.
-    pub fn perhaps_also(&mut self, world: &World, kind: Kind) {
+    pub fn maybe_enable(&mut self, world: &World, kind: Kind) {
         if world.random.below(2) == 0 {
             self.kinds.push(kind);
             world.note(format_args!("and {kind:?}"));
@@ -122,7 +122,7 @@ impl FaultyPhase {
         let until = world.elapsed() + lasts;
         let mut next = world.elapsed();
         while world.elapsed() < until {
-            self.faults.cure_due(world)?;
+            self.faults.heal_due(world)?;
             self.submissions.by_now(world)?;
             also(world)?;
             if world.elapsed() >= next && !self.kinds.is_empty() {

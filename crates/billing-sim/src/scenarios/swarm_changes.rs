@@ -26,7 +26,7 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
 pub fn run(world: &mut World) -> Result<()> {
     let mut faulty = FaultyPhase::begin(world)?;
     faulty.submit_due_at_once();
-    faulty.perhaps_also(world, Kind::ReadsFail);
+    faulty.maybe_enable(world, Kind::ReadsFail);
     let mut changes = Changes::default();
     run_faults(world, &mut faulty, &mut changes)?;
     run_faults(world, &mut faulty, &mut changes)?;
@@ -37,7 +37,7 @@ pub fn run(world: &mut World) -> Result<()> {
 fn run_faults(world: &mut World, faulty: &mut FaultyPhase, changes: &mut Changes) -> Result<()> {
     let lasts = world.random.between_ms(15_000, 40_000);
     faulty.run_for(world, lasts, |world| changes.advance(world))?;
-    faulty.faults.cure_all(world)?;
+    faulty.faults.heal_all(world)?;
     changes.finish(world)
 }
 
@@ -55,11 +55,11 @@ struct Changes {
 struct Change {
     what: &'static str,
     job: oneshot::Receiver<()>,
-    then: Then,
+    then: MembershipStep,
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Then {
+enum MembershipStep {
     Start { fresh: u64, replaces: Option<u64> },
     Promoted,
     Removed,
@@ -97,7 +97,7 @@ impl Changes {
             Change {
                 what: "remove a member",
                 job: begin_remove(world, victim)?,
-                then: Then::Removed,
+                then: MembershipStep::Removed,
             }
         } else {
             let fresh = world.new_node_id();
@@ -105,7 +105,7 @@ impl Changes {
             Change {
                 what: "add a learner",
                 job: begin_add(world, fresh)?,
-                then: Then::Start { fresh, replaces },
+                then: MembershipStep::Start { fresh, replaces },
             }
         };
         world.note(format_args!(
@@ -125,10 +125,10 @@ impl Changes {
             .collect()
     }
 
-    fn step_done(&mut self, world: &mut World, what: &str, then: Then) -> Result<()> {
+    fn step_done(&mut self, world: &mut World, what: &str, then: MembershipStep) -> Result<()> {
         world.note(format_args!("done: {what}"));
         match then {
-            Then::Start { fresh, replaces } => {
+            MembershipStep::Start { fresh, replaces } => {
                 world.add_node(fresh);
                 world.note(format_args!("node {fresh} joins"));
                 if let Some(victim) = replaces {
@@ -138,10 +138,10 @@ impl Changes {
                 self.under_way = Some(Change {
                     what: "promote a member",
                     job: begin_promote(world, fresh, replaces)?,
-                    then: Then::Promoted,
+                    then: MembershipStep::Promoted,
                 });
             }
-            Then::Promoted | Then::Removed => self.pause(world),
+            MembershipStep::Promoted | MembershipStep::Removed => self.pause(world),
         }
         Ok(())
     }
@@ -165,12 +165,12 @@ impl Changes {
     }
 }
 
-/// Chooses a node to remove, often the leader. One founding node always remains, because clients
-/// are configured with the addresses of the founding nodes.
+/// Chooses a node to remove, often the leader. One initial node always remains, because clients
+/// are configured with the addresses of the initial nodes.
 fn leaving(world: &World, voters: &[u64], leader: Option<u64>) -> Result<u64> {
-    let is_founder = |id: &&u64| **id <= world.settings.nodes;
-    let founders = voters.iter().filter(is_founder).count();
-    let may_go = |id: &u64| founders > 1 || !is_founder(&id);
+    let is_initial_member = |id: &&u64| **id <= world.settings.nodes;
+    let initial_members = voters.iter().filter(is_initial_member).count();
+    let may_go = |id: &u64| initial_members > 1 || !is_initial_member(&id);
     match leader.filter(|id| voters.contains(id) && may_go(id)) {
         Some(leader) if world.random.below(2) == 0 => Ok(leader),
         _ => {

@@ -34,7 +34,7 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
 pub fn run(world: &mut World) -> Result<()> {
     let mut faulty = FaultyPhase::begin(world)?;
     faulty.submit_due_at_once();
-    faulty.perhaps_also(world, Kind::ReadsFail);
+    faulty.maybe_enable(world, Kind::ReadsFail);
     run_faults(world, &mut faulty, 2_000, 20_000)?;
     let file = back_up(world, &mut faulty)?;
     let kept = backup_length(&file)?;
@@ -54,11 +54,11 @@ pub fn run(world: &mut World) -> Result<()> {
         world.run_for(ALL_ARRIVED)?;
         restore(world, &file, kept, u8::try_from(attempt)?)?;
         run_faults(world, &mut faulty, 1_000, 30_000)?;
-        faulty.faults.cure_all(world)?;
+        faulty.faults.heal_all(world)?;
         check_until_charges_allowed(world, greatest, |world| faulty.submit_again(world))?;
     }
     run_faults(world, &mut faulty, 15_000, 40_000)?;
-    faulty.faults.cure_all(world)?;
+    faulty.faults.heal_all(world)?;
     world.wait_for_leader(&world.node_ids())?;
     swarm::end(world)
 }
@@ -76,7 +76,7 @@ fn back_up(world: &mut World, faulty: &mut FaultyPhase) -> Result<Vec<u8>> {
     match job.try_recv() {
         Ok(file) => Ok(file),
         Err(oneshot::error::TryRecvError::Empty) => {
-            faulty.faults.cure_all(world)?;
+            faulty.faults.heal_all(world)?;
             world.done("take a backup", job)
         }
         Err(error) => Err(error).context("a backup"),

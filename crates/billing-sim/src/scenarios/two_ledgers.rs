@@ -42,7 +42,7 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Order {
+enum StartOrder {
     SameMoment,
     ClusterFirst,
     OtherFirst,
@@ -50,7 +50,7 @@ enum Order {
 
 /// A fault of one ledger while it charges.
 #[derive(Debug, Clone, Copy)]
-enum Trouble {
+enum LedgerFault {
     CutOff,
     Stalls,
     /// Between the list of earlier payments and the confirmation.
@@ -80,14 +80,14 @@ fn one_round(world: &mut World, other: &Arc<OtherLedger>) -> Result<()> {
         Provider::Objects => pick(
             world,
             &[
-                Order::SameMoment,
-                Order::SameMoment,
-                Order::ClusterFirst,
-                Order::OtherFirst,
+                StartOrder::SameMoment,
+                StartOrder::SameMoment,
+                StartOrder::ClusterFirst,
+                StartOrder::OtherFirst,
             ],
         )?,
         // Where only a key protects, two charges at the same moment remain possible.
-        _ => pick(world, &[Order::ClusterFirst, Order::OtherFirst])?,
+        _ => pick(world, &[StartOrder::ClusterFirst, StartOrder::OtherFirst])?,
     };
     let first = world.invoices.len() as u64 + 1;
     let mut bills = Vec::new();
@@ -100,7 +100,7 @@ fn one_round(world: &mut World, other: &Arc<OtherLedger>) -> Result<()> {
     let named: Vec<String> = bills.iter().map(|(invoice, ..)| invoice.clone()).collect();
     world.note(format_args!("{named:?}: {order:?}"));
     match order {
-        Order::SameMoment => {
+        StartOrder::SameMoment => {
             let cut_off = trouble(world, &[OTHER_LEDGER, &worker_name(1), &worker_name(2)])?;
             if world.random.below(2) == 0 {
                 to_other(other, &bills)?;
@@ -112,7 +112,7 @@ fn one_round(world: &mut World, other: &Arc<OtherLedger>) -> Result<()> {
             cut_off_for_a_while(world, &cut_off)?;
             world.run_between_ms(0, 15_000)
         }
-        Order::ClusterFirst => {
+        StartOrder::ClusterFirst => {
             to_cluster(world, &bills)?;
             world.wait_until_within(PAID_WITHIN, "the cluster has charged", |world| {
                 named.iter().all(|invoice| is_paid(world, invoice))
@@ -121,7 +121,7 @@ fn one_round(world: &mut World, other: &Arc<OtherLedger>) -> Result<()> {
             to_other(other, &bills)?;
             cut_off_for_a_while(world, &cut_off)
         }
-        Order::OtherFirst => {
+        StartOrder::OtherFirst => {
             to_other(other, &bills)?;
             world.wait_until_within(PAID_WITHIN, "the other ledger has charged", |_| {
                 named.iter().all(|invoice| is_paid_in(other, invoice))
@@ -140,20 +140,20 @@ fn trouble(world: &World, charging: &[&str]) -> Result<Vec<String>> {
         let trouble = pick(
             world,
             &[
-                Trouble::CutOff,
-                Trouble::Stalls,
-                Trouble::StallsAfterTheList,
-                Trouble::None,
+                LedgerFault::CutOff,
+                LedgerFault::Stalls,
+                LedgerFault::StallsAfterTheList,
+                LedgerFault::None,
             ],
         )?;
         let place = match trouble {
-            Trouble::None => continue,
-            Trouble::CutOff => {
+            LedgerFault::None => continue,
+            LedgerFault::CutOff => {
                 cut_off.push(who.to_owned());
                 continue;
             }
-            Trouble::Stalls => pick(world, &CHARGE_PAUSE_POINTS)?,
-            Trouble::StallsAfterTheList => pick(world, &["before_send", "checked"])?,
+            LedgerFault::Stalls => pick(world, &CHARGE_PAUSE_POINTS)?,
+            LedgerFault::StallsAfterTheList => pick(world, &["before_send", "checked"])?,
         };
         // The other ledger's leases last 8 s. With keys only, a stall between the check and the
         // request must be short.

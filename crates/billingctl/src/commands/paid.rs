@@ -176,7 +176,7 @@ async fn file(
         ..Report::default()
     };
     // A file without a good line needs no node.
-    let Known { paid_by, struck } = known_references(cluster, &read.good).await?;
+    let KnownReferences { paid_by, struck } = known_references(cluster, &read.good).await?;
     let mut payments = read.good;
     let is_struck =
         |new: &mut Payment| struck.contains(&(new.invoice_id.clone(), new.reference.clone()));
@@ -288,7 +288,7 @@ async fn dry_run(
 
 /// What the ledger knows about the references of a file.
 #[derive(Default)]
-struct Known {
+struct KnownReferences {
     /// The invoice that each reference has paid.
     paid_by: BTreeMap<String, String>,
     /// Pairs of invoice and reference.
@@ -296,12 +296,12 @@ struct Known {
 }
 
 /// Reads all invoices once, however many payments there are.
-async fn known_references(cluster: &Cluster, new: &[Payment]) -> Result<Known, Problem> {
+async fn known_references(cluster: &Cluster, new: &[Payment]) -> Result<KnownReferences, Problem> {
     let wanted: BTreeSet<&str> = new
         .iter()
         .map(|payment| payment.reference.as_str())
         .collect();
-    let mut known = Known::default();
+    let mut known = KnownReferences::default();
     if wanted.is_empty() {
         return Ok(known);
     }

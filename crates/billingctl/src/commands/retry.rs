@@ -79,7 +79,7 @@ pub async fn run(mut context: Context<'_, '_>, retry: Retry) -> Result<Exit, Pro
         return retry_all(context, invoice_ids, &reason, default_method).await;
     }
     let customer = customer.unwrap_or_default();
-    let mut found = Found::default();
+    let mut found = MatchingInvoices::default();
     let mut counts = Vec::new();
     for (status, name) in [
         (InvoiceStatus::Failed, "FAILED"),
@@ -91,7 +91,7 @@ pub async fn run(mut context: Context<'_, '_>, retry: Retry) -> Result<Exit, Pro
             counts.push(format!("{} {name}", found.invoice_ids.len() - before));
         }
     }
-    let Found {
+    let MatchingInvoices {
         invoice_ids,
         struck,
     } = found;
@@ -169,7 +169,7 @@ async fn say_methods(
 
 /// Invoices found by status and customer.
 #[derive(Default)]
-struct Found {
+struct MatchingInvoices {
     /// FAILED, or waiting for the next attempt.
     invoice_ids: Vec<String>,
     /// How many FAILED invoices were skipped because of a struck or disputed payment.
@@ -180,7 +180,7 @@ async fn find(
     client: &Client,
     status: InvoiceStatus,
     customer_id: &str,
-    found: &mut Found,
+    found: &mut MatchingInvoices,
 ) -> Result<(), Problem> {
     let mut request = list_request(status, false);
     request.customer_id = customer_id.to_owned();

@@ -48,8 +48,8 @@ pub fn run(mut context: Context<'_, '_>, setup: &Setup) -> Result<Exit, Problem>
     let dir = &setup.options.dir;
     let now = now(&context)?;
     let bundles = bundles(setup)?;
-    let founding = setup.ledger_id.as_ref().zip(setup.operator.as_ref());
-    let (authority, ca_pem, own) = match founding {
+    let bootstrap = setup.ledger_id.as_ref().zip(setup.operator.as_ref());
+    let (authority, ca_pem, own) = match bootstrap {
         Some(_) => {
             let (authority, own) = Authority::create(context.env.random.next_u64(), now)?;
             (authority, own.certificate_pem.clone(), Some(own))
@@ -68,18 +68,18 @@ pub fn run(mut context: Context<'_, '_>, setup: &Setup) -> Result<Exit, Problem>
     }
     let endpoints: Vec<String> = setup.nodes.iter().map(client_address).collect();
     let endpoints = endpoints.join(",");
-    let tokens = match founding {
+    let tokens = match bootstrap {
         Some((_, name)) => plan.add_operator(dir, name, &endpoints, &*context.env.random)?,
         None => read(dir, "tokens")?,
     };
     for (node, subject) in setup.nodes.iter().zip(node_subjects(&setup.nodes)?) {
-        let cluster = match founding {
-            Some((ledger, _)) => founder_settings(ledger, &setup.nodes),
+        let cluster = match bootstrap {
+            Some((ledger, _)) => bootstrap_settings(ledger, &setup.nodes),
             None => joiner_settings(node),
         };
         plan.add_node(node, subject, &cluster, &tokens)?;
     }
-    if let Some((ledger, _)) = founding
+    if let Some((ledger, _)) = bootstrap
         && !setup.workers.is_empty()
     {
         for (number, host) in (1..).zip(&setup.workers) {
@@ -292,7 +292,7 @@ fn raft_address(node: &NodeHosts) -> String {
     format!("{}:{RAFT_PORT}", node.address_host())
 }
 
-fn founder_settings(ledger: &LedgerId, nodes: &[NodeHosts]) -> String {
+fn bootstrap_settings(ledger: &LedgerId, nodes: &[NodeHosts]) -> String {
     let peer = |node: &NodeHosts| {
         let client = client_address(node);
         let raft = raft_address(node);

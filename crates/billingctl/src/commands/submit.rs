@@ -21,7 +21,7 @@ use crate::{
     cluster::Cluster,
     expected,
     failure::{Exit, Problem, or_rejection},
-    invoices::{Broken, InvoiceLines, Invoices, Line, Outcome, Plan},
+    invoices::{Broken, InvoiceLines, Invoices, Line, LineOutcome, Plan},
     output::{
         Card, InvoiceState, Json, Printer,
         json::{object, time},
@@ -174,9 +174,9 @@ fn preview(lines: InvoiceLines<impl Read>) -> Option<String> {
     }
     for outcome in invoices.map_while(Result::ok) {
         match outcome {
-            Outcome::Invoice(line) => return described(line),
-            Outcome::Broken(broken) => first_broken = first_broken.or(Some(broken)),
-            Outcome::Settled(..) | Outcome::Skipped(_) => {}
+            LineOutcome::Invoice(line) => return described(line),
+            LineOutcome::Broken(broken) => first_broken = first_broken.or(Some(broken)),
+            LineOutcome::Settled(..) | LineOutcome::Skipped(_) => {}
         }
     }
     first_broken.map(|Broken { line, reason }| format!("line {line} is then broken: {reason}"))
@@ -206,7 +206,7 @@ fn compare(
     }
     let [mut all, mut due, mut later] = <[Totals; 3]>::default();
     for outcome in invoices.by_ref() {
-        if let Outcome::Invoice(Line { invoice, .. }) = outcome? {
+        if let LineOutcome::Invoice(Line { invoice, .. }) = outcome? {
             let is_later = invoice
                 .due_at
                 .is_some_and(|at| at.seconds > now.timestamp().as_second());
@@ -283,10 +283,10 @@ pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Pr
     submission.has_open_amounts = has_open_amounts;
     for outcome in invoices {
         match outcome {
-            Ok(Outcome::Invoice(line)) => submission.add(line).await?,
-            Ok(Outcome::Broken(broken)) => submission.broken(broken),
-            Ok(Outcome::Skipped(skipped)) => submission.skipped(skipped, format),
-            Ok(Outcome::Settled(skipped, invoice_id)) => {
+            Ok(LineOutcome::Invoice(line)) => submission.add(line).await?,
+            Ok(LineOutcome::Broken(broken)) => submission.broken(broken),
+            Ok(LineOutcome::Skipped(skipped)) => submission.skipped(skipped, format),
+            Ok(LineOutcome::Settled(skipped, invoice_id)) => {
                 submission.add_settled(skipped.line, invoice_id).await;
                 submission.skipped(skipped, format);
             }

@@ -159,7 +159,7 @@ fn log(survey: &Survey) -> Check {
 fn lag(survey: &Survey) -> Check {
     let mut found = Findings::default();
     let mut copying = Vec::new();
-    let look = "see whether it shrinks: billingctl cluster members; if not, the node or its network is too slow";
+    let advice = "see whether it shrinks: billingctl cluster members; if not, the node or its network is too slow";
     if let Some(leader) = survey.leader() {
         for asked in survey.members_asked() {
             let behind = leader
@@ -170,7 +170,7 @@ fn lag(survey: &Survey) -> Check {
             if behind > LAG_ENTRIES_WARN && asked.answer.is_ok() {
                 let said = format!("node {} lacks {behind} entries", asked.member.node_id);
                 if asked.member.voter {
-                    found.warn(said, look);
+                    found.warn(said, advice);
                 } else {
                     copying.push(format!("{said}, as a learner may"));
                 }
@@ -184,7 +184,7 @@ fn lag(survey: &Survey) -> Check {
         if behind > LAG_ENTRIES_WARN {
             let id = status.node_id;
             let said = format!("node {id} has not applied {behind} committed entries");
-            found.warn(said, look);
+            found.warn(said, advice);
         }
     }
     let ok = if copying.is_empty() {
@@ -203,11 +203,11 @@ fn load(status: &v1::GetStatusResponse) -> Check {
     let queue_max = WAITERS_PER_INVOICE_MAX as u64;
     let near = |count: u64, max: u64| count.saturating_mul(100) >= max.saturating_mul(NEAR_PERCENT);
     let open = format!("{sessions} sessions of {open_max}");
-    let look = "one session a process is enough; see who opens so many: billingctl lease list";
+    let advice = "one session a process is enough; see who opens so many: billingctl lease list";
     if sessions >= open_max {
-        found.fail(format!("{open}: new ones are refused"), look);
+        found.fail(format!("{open}: new ones are refused"), advice);
     } else if near(sessions, open_max) {
-        found.warn(open, look);
+        found.warn(open, advice);
     }
     if near(waiters, queue_max) {
         found.warn(

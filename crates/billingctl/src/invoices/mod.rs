@@ -22,7 +22,7 @@ pub use notation::due_at;
 pub use notation::wire_time;
 pub use payments::{Payment, read_payments};
 pub use reader::InvoiceLines;
-pub use whole_file::{Invoices, Line, Outcome};
+pub use whole_file::{Invoices, Line, LineOutcome};
 
 /// The header of a generated file of invoices.
 pub const COLUMNS: [&str; 6] = [

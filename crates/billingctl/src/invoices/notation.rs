@@ -19,7 +19,7 @@ const NO_ZONE: &str = "has no time zone: pass --time-zone, or add an offset \
     (2026-12-01T09:00:00+01:00), or (UTC) to the heading";
 
 /// Flags that seem to fit the file. The operator must confirm them.
-pub struct Proposal {
+pub struct SuggestedFlags {
     pub sheet: InvoiceSheet,
     /// The new flags, as the operator would type them.
     pub flags: String,
@@ -56,7 +56,7 @@ impl Notation {
         sample: &[&Cells],
         sheet: &InvoiceSheet,
         is_workbook: bool,
-    ) -> Result<(Notation, Option<Proposal>), String> {
+    ) -> Result<(Notation, Option<SuggestedFlags>), String> {
         let column = |nth: usize| sample.iter().map(move |cells| cells[nth].as_str());
         let heading = header.heading(AMOUNT).unwrap_or_default();
         let says_minor = names_minor_units(heading);
@@ -134,7 +134,7 @@ impl Notation {
         }
         let flags = (!flags.is_empty()).then(|| flags.join(" "));
         if questions.is_empty() {
-            return Ok((notation, flags.map(|flags| Proposal { sheet, flags })));
+            return Ok((notation, flags.map(|flags| SuggestedFlags { sheet, flags })));
         }
         questions.extend(flags.map(|flags| format!("if this is right, also pass {flags}")));
         Err(format!("line {}: {}", header.line, questions.join("; ")))

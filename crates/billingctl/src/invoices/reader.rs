@@ -17,7 +17,7 @@ use super::{
     columns::{AMOUNT, COLUMNS, CURRENCY, CUSTOMER, Cells, DUE_AT},
     headings::Kind,
     items::{Rule, Terms},
-    notation::{Notation, Proposal},
+    notation::{Notation, SuggestedFlags},
     settlement::{NotOwed, Settlement, not_ignored},
     statuses::{CREDITS, OTHER_DOCUMENTS, OWED, PARTLY_PAID, SETTLED, is_mark, mark_pairs},
     total_rows::TotalRows,
@@ -110,7 +110,10 @@ pub struct InvoiceLines<R> {
 
 impl<R: Read> InvoiceLines<R> {
     /// If there is a proposal, the invoices follow it and are only a preview.
-    pub fn open(input: R, sheet: &InvoiceSheet) -> Result<(Self, Option<Proposal>), Unreadable> {
+    pub fn open(
+        input: R,
+        sheet: &InvoiceSheet,
+    ) -> Result<(Self, Option<SuggestedFlags>), Unreadable> {
         let mut table = Table::open_with_proposal(input, COLUMNS, &sheet.sheet.options())?;
         table.numbers_after_amount = sheet.numbers_after_amount;
         table.may_be_incomplete = |cells| other_document(cells).is_some();

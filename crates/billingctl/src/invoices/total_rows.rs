@@ -35,12 +35,12 @@ impl TotalRows {
         let may_be_label = is_text || is_word || id.parse() == Ok(self.rows.len());
         let mut series = self.series.iter().position(|known| *known == letters);
         // Random ids such as `in_1Mt7` must leave room for the labels.
-        let room = if may_be_label {
+        let series_max = if may_be_label {
             SERIES_MAX
         } else {
             SERIES_MAX / 2
         };
-        if series.is_none() && self.series.len() < room.into() {
+        if series.is_none() && self.series.len() < series_max.into() {
             series = Some(self.series.len());
             self.series.push(letters);
             if may_be_label && is_owed {

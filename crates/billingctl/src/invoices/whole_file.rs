@@ -29,7 +29,7 @@ pub struct Line {
 }
 
 /// What becomes of a line. The further items of a good invoice have no outcome of their own.
-pub enum Outcome {
+pub enum LineOutcome {
     Invoice(Line),
     /// With the id of an invoice that is no longer owed.
     Settled(Skipped, String),
@@ -133,8 +133,8 @@ impl Invoices {
             number: line,
             content,
         }: ParsedLine,
-    ) -> Option<Outcome> {
-        let broken = |reason| Some(Outcome::Broken(Broken { line, reason }));
+    ) -> Option<LineOutcome> {
+        let broken = |reason| Some(LineOutcome::Broken(Broken { line, reason }));
         let nothing = |id: &str, cause: &str| Skipped {
             line,
             reason: match id {
@@ -145,12 +145,14 @@ impl Invoices {
         let (id, alone) = match content {
             Content::Item { id, terms, amount } => (id, Items::new(line, terms, amount)),
             Content::Settled { id, cause } => {
-                return Some(Outcome::Settled(nothing(&id, &cause), id));
+                return Some(LineOutcome::Settled(nothing(&id, &cause), id));
             }
             Content::OtherDocument { id, cause, .. } => {
-                return Some(Outcome::Skipped(nothing(&id, &cause)));
+                return Some(LineOutcome::Skipped(nothing(&id, &cause)));
             }
-            Content::Skipped { reason } => return Some(Outcome::Skipped(Skipped { line, reason })),
+            Content::Skipped { reason } => {
+                return Some(LineOutcome::Skipped(Skipped { line, reason }));
+            }
             Content::Broken { reason, .. } => return broken(reason),
         };
         let group = self.groups.get(&id_hash(&id));
@@ -165,13 +167,14 @@ impl Invoices {
         let first = items.first_line;
         match items.invoice(&id, self.rule) {
             Err(fault) => broken(format!("invoice {id} {fault}")),
-            Ok(Some(invoice)) if line == first => Some(Outcome::Invoice(Line {
+            Ok(Some(invoice)) if line == first => Some(LineOutcome::Invoice(Line {
                 number: line,
                 invoice,
             })),
-            Ok(None) if line == first => {
-                Some(Outcome::Settled(nothing(&id, "its items add up to 0"), id))
-            }
+            Ok(None) if line == first => Some(LineOutcome::Settled(
+                nothing(&id, "its items add up to 0"),
+                id,
+            )),
             Ok(_) if self.rule == Rule::Copies => broken(format!(
                 "duplicate invoice_id {id}, first used in line {first}"
             )),
@@ -181,7 +184,7 @@ impl Invoices {
 }
 
 impl Iterator for Invoices {
-    type Item = io::Result<Outcome>;
+    type Item = io::Result<LineOutcome>;
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {

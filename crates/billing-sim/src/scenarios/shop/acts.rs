@@ -5,7 +5,7 @@ use billing_client::v1::EntryKind;
 use billing_core::{AttemptNumber, What};
 use tokio::sync::oneshot;
 
-use super::advice::Sitting;
+use super::advice::OperatorSession;
 use super::books::{Payment, text};
 use super::debt::{Share, Statement, Way, is_stated};
 use super::operator::Request;
@@ -121,7 +121,7 @@ acts! {
 pub const OF_APPLICATION: &[Act] = &[Act::CallAgain, Act::PayNow, Act::PayNow, Act::PayInForm];
 
 /// What follows an act, hours or days later.
-enum Chore {
+enum FollowUp {
     /// The shop notices a payment on its page, or a change of it.
     BookPayment {
         debt: usize,
@@ -151,12 +151,12 @@ struct Backup<T> {
     requests: usize,
 }
 
-/// Everyone but billingd.
+/// The shop, its customers, their banks and the operator: every actor but billingd.
 #[derive(Default)]
-pub struct People {
+pub struct OutsideActors {
     /// What is due on an invoice may change to a part of it.
     amounts_change: bool,
-    chores: Vec<Chore>,
+    chores: Vec<FollowUp>,
     backup: Option<Backup<Vec<u8>>>,
     next_backup: Option<Backup<oneshot::Receiver<Vec<u8>>>>,
     restores: u8,
@@ -166,9 +166,9 @@ pub struct People {
     for_both: Vec<String>,
 }
 
-impl People {
-    /// People who may do these things.
-    pub fn new(acts: &[Act]) -> People {
+impl OutsideActors {
+    /// Actors who may do these things.
+    pub fn new(acts: &[Act]) -> OutsideActors {
         let in_part = [
             Act::PayPartOnPage,
             Act::TransferPart,
@@ -177,15 +177,15 @@ impl People {
             Act::AddFee,
             Act::Discount,
         ];
-        People {
+        OutsideActors {
             amounts_change: acts.iter().any(|act| in_part.contains(act)),
-            ..People::default()
+            ..OutsideActors::default()
         }
     }
 
     /// The application makes its first call only later, so money can come before it.
     pub fn call_later(&mut self, debt: usize) {
-        self.chores.push(Chore::FirstCall { debt });
+        self.chores.push(FollowUp::FirstCall { debt });
     }
 
     /// Returns false if the act is impossible now.
@@ -257,7 +257,7 @@ impl People {
                     _ => part_of(shop, unpaid?)?,
                 };
                 let reference = self.transfer(shop, debt, amount);
-                self.chores.push(Chore::BookTransfer { debt, reference });
+                self.chores.push(FollowUp::BookTransfer { debt, reference });
                 Ok(())
             }
             Act::MarkPaid => {
@@ -339,7 +339,7 @@ impl People {
                 call(shop, debt, 1, None)
             }
             Act::PayNow => {
-                self.chores.push(Chore::UseForm { debt });
+                self.chores.push(FollowUp::UseForm { debt });
                 shop.application
                     .pay_now(shop.world, debt, &shop.debts[debt])
             }
@@ -423,7 +423,8 @@ impl People {
                 };
                 let form = format!("status=under_review&amount={amount}");
                 let opened = post(shop, &format!("/_config/return/{id}"), &form);
-                self.chores.push(Chore::DecideDispute { debt, id, status });
+                self.chores
+                    .push(FollowUp::DecideDispute { debt, id, status });
                 opened
             }
             Act::Cancel | Act::Retry | Act::ForceRelease => {
@@ -442,12 +443,12 @@ impl People {
                     .records()
                     .iter()
                     .find(|seen| seen.record.what == What::Begun)?;
-                self.chores.push(Chore::MendSecondWorker);
+                self.chores.push(FollowUp::MendSecondWorker);
                 shop.start_second_worker(SecondWorker::WithTestKey)
             }
             Act::StartWithoutSource => {
                 shop.table.as_ref()?;
-                self.chores.push(Chore::MendSecondWorker);
+                self.chores.push(FollowUp::MendSecondWorker);
                 shop.start_second_worker(SecondWorker::WithoutSource)
             }
             Act::RestoreBackup | Act::RestoreInHaste => {
@@ -476,7 +477,7 @@ impl People {
     fn pay_on_page(&mut self, shop: &Shop, debt: usize, amount: u64) -> Result<()> {
         let method = shop.random.one_of(&["pm_card_amex", "pm_card_amex", DEBIT]);
         let id = pay(shop, debt, &shop.debts[debt].id, amount, method)?;
-        self.chores.push(Chore::BookPayment { debt, id });
+        self.chores.push(FollowUp::BookPayment { debt, id });
         Ok(())
     }
 
@@ -532,7 +533,7 @@ impl People {
             "the dispute about {id} of {invoice} is {status}"
         ));
         if shop.debts[debt].booked.contains(&id) {
-            self.chores.push(Chore::BookPayment { debt, id });
+            self.chores.push(FollowUp::BookPayment { debt, id });
         }
         Ok(())
     }
@@ -548,7 +549,7 @@ impl People {
             self.do_chores(&mut shop, true)?;
         }
         shop.end_faults()?;
-        let mut sitting = Sitting::default();
+        let mut sitting = OperatorSession::default();
         loop {
             let findings = shop.settle()?;
             for ending in shop.endings(&findings)? {
@@ -568,9 +569,9 @@ impl People {
                 continue;
             }
             match chore {
-                Chore::BookPayment { debt, id } => match shop.payments.find(&id).cloned() {
+                FollowUp::BookPayment { debt, id } => match shop.payments.find(&id).cloned() {
                     Some(payment) if payment.is_running() => {
-                        self.chores.push(Chore::BookPayment { debt, id });
+                        self.chores.push(FollowUp::BookPayment { debt, id });
                     }
                     payment => drop(book(
                         shop,
@@ -579,21 +580,23 @@ impl People {
                         payment.map_or(0, |payment| payment.paid()),
                     )?),
                 },
-                Chore::BookTransfer { debt, reference } => {
+                FollowUp::BookTransfer { debt, reference } => {
                     let amount = shop.debts[debt].transfers[&reference];
                     if !book(shop, debt, &reference, amount)? {
                         let request = Request::transfer(reference, amount);
                         shop.operator.ask(&shop.debts[debt].id, request);
                     }
                 }
-                Chore::DecideDispute { debt, id, status } => {
+                FollowUp::DecideDispute { debt, id, status } => {
                     self.decide_dispute(shop, debt, id, status)?;
                 }
-                Chore::UseForm { debt } => {
+                FollowUp::UseForm { debt } => {
                     pay_in_form(shop, debt, shop.random.one_of(&IN_FORM)).transpose()?;
                 }
-                Chore::FirstCall { debt } => shop.state(debt)?,
-                Chore::MendSecondWorker => shop.start_second_worker(SecondWorker::LikeTheFirst)?,
+                FollowUp::FirstCall { debt } => shop.state(debt)?,
+                FollowUp::MendSecondWorker => {
+                    shop.start_second_worker(SecondWorker::LikeTheFirst)?
+                }
             }
             shop.read_books()?;
         }
@@ -634,7 +637,7 @@ fn follow_advice(shop: &mut Shop) -> Result<()> {
     shop.reconcile()?;
     shop.run_for(2 * VISIT)?;
     let findings = shop.reconcile()?;
-    Sitting::default().follow(shop, &findings)?;
+    OperatorSession::default().follow(shop, &findings)?;
     shop.fault_kinds = fault_kinds;
     Ok(())
 }

@@ -15,13 +15,13 @@ use super::table::Table;
 use crate::machines::node::LEDGER;
 use crate::properties::broken;
 
-/// One sitting of the operator, who takes no step twice in it.
+/// One session of the operator, who takes no step twice in it.
 #[derive(Default)]
-pub struct Sitting {
+pub struct OperatorSession {
     taken: BTreeSet<String>,
 }
 
-impl Sitting {
+impl OperatorSession {
     /// Takes steps until no new one comes. Returns whether there was any.
     pub fn follow(&mut self, shop: &mut Shop, findings: &[Finding]) -> Result<bool> {
         let had_steps = self.take_one_each(shop, findings)?;
@@ -43,12 +43,12 @@ impl Sitting {
         let mut invoices = Vec::new();
         for ending in shop.endings(findings)? {
             ending.check_advice()?;
-            invoices.push(ending.said.unwrap_or_default());
+            invoices.push(ending.in_ledger.unwrap_or_default());
         }
-        for (debt, said) in invoices.iter().enumerate() {
+        for (debt, in_ledger) in invoices.iter().enumerate() {
             let id = shop.debts[debt].id.clone();
             let mut is_new = |step: String| {
-                let line = format!("advice on {id}, {}: {step}", situation(said));
+                let line = format!("advice on {id}, {}: {step}", situation(in_ledger));
                 let is_new = self.taken.insert(line.clone());
                 if is_new {
                     shop.world.note(format_args!("{line}"));
@@ -68,15 +68,25 @@ impl Sitting {
                 continue;
             }
             let mut steps = steps.filter(|step| !matches!(step, NextStep::Ledger { .. }));
-            if let Some(step) = said
+            if let Some(step) = in_ledger
                 .next_step
                 .iter()
                 .find(|step| is_new(format!("{step:?}")))
             {
                 shop.count(&format!("step {:?}", step.kind()), 1);
-                Desk { shop, debt, said }.answer(step)?;
+                InvoiceReview {
+                    shop,
+                    debt,
+                    in_ledger,
+                }
+                .answer(step)?;
             } else if let Some(step) = steps.find(|step| is_new(format!("{step:?}"))) {
-                Desk { shop, debt, said }.repair(step)?;
+                InvoiceReview {
+                    shop,
+                    debt,
+                    in_ledger,
+                }
+                .repair(step)?;
             }
             shop.read_books()?;
         }
@@ -85,10 +95,10 @@ impl Sitting {
 }
 
 /// The operator takes a step again only after one of these has changed.
-fn situation(said: &v1::InvoiceBalance) -> String {
-    let is_closed = said.row_closed;
-    let open = said.row_open_minor;
-    let refunded = said
+fn situation(in_ledger: &v1::InvoiceBalance) -> String {
+    let is_closed = in_ledger.row_closed;
+    let open = in_ledger.row_open_minor;
+    let refunded = in_ledger
         .balance
         .as_ref()
         .map_or(0, |balance| balance.refunded_minor);
@@ -96,13 +106,13 @@ fn situation(said: &v1::InvoiceBalance) -> String {
 }
 
 /// The operator with one invoice on the screen.
-struct Desk<'a, 'w> {
+struct InvoiceReview<'a, 'w> {
     shop: &'a mut Shop<'w>,
     debt: usize,
-    said: &'a v1::InvoiceBalance,
+    in_ledger: &'a v1::InvoiceBalance,
 }
 
-impl Desk<'_, '_> {
+impl InvoiceReview<'_, '_> {
     fn answer(&mut self, step: &v1::NextStep) -> Result<()> {
         let debt = self.debt;
         let entry = &step.entry_id;
@@ -117,7 +127,7 @@ impl Desk<'_, '_> {
                 self.ask(Request::Strike(entry.clone()));
                 self.refund(entry, amount)?;
             }
-            NextStepKind::ListPayment if !self.said.row_closed => {
+            NextStepKind::ListPayment if !self.in_ledger.row_closed => {
                 self.shop.book(debt, entry)?;
                 if truth.unpaid() > 0 && self.shop.row_open(debt)? == Some(0) {
                     self.book_losses()?;
@@ -128,7 +138,7 @@ impl Desk<'_, '_> {
                 }
             }
             NextStepKind::StateDebt if entry.is_empty() => self.state_debt()?,
-            NextStepKind::StateDebt => self.shop.restate(debt, self.said.revision)?,
+            NextStepKind::StateDebt => self.shop.restate(debt, self.in_ledger.revision)?,
             NextStepKind::ListPayment => {
                 self.refund(entry, excess)?;
                 self.confirm(entry)?;
@@ -152,7 +162,7 @@ impl Desk<'_, '_> {
         let excess = truth.excess_over(truth.price);
         match step {
             NextStep::Strike { entry_id } => self.ask(Request::Strike(entry_id.clone())),
-            NextStep::RepeatCorrection => self.shop.restate(debt, self.said.revision)?,
+            NextStep::RepeatCorrection => self.shop.restate(debt, self.in_ledger.revision)?,
             NextStep::RestoreRow => self.shop.publish(debt)?,
             NextStep::CheckVoidRow if excess > 0 => self.refund("", excess)?,
             NextStep::BookPayment | NextStep::CheckVoidRow => {
@@ -219,7 +229,7 @@ impl Desk<'_, '_> {
     }
 
     fn entries(&self) -> Vec<v1::Entry> {
-        self.said.balance.clone().unwrap_or_default().entries
+        self.in_ledger.balance.clone().unwrap_or_default().entries
     }
 
     /// Gives `amount` back, from the payment `first` as far as it reaches.

@@ -28,27 +28,27 @@ const FORM_TRIES_MAX: usize = 3;
 
 /// The amount of a charge call.
 #[derive(Debug)]
-struct Asked {
+struct RequestedAmount {
     amount: u64,
     /// The caller takes a success for one payment of this amount.
     is_exact: bool,
 }
 
-/// What a call has brought in the end.
+/// The final result of a call to the HTTP API.
 #[derive(Debug)]
-enum Answer {
-    Charge(Asked, Result<InvoiceStatus, ApiError>),
+enum CallResult {
+    Charge(RequestedAmount, Result<InvoiceStatus, ApiError>),
     Stated(Result<(), ApiError>),
     /// With the number of its attempt, or of a later one.
     Form(Result<(PaymentForm, u32), ApiError>),
 }
 
-impl Answer {
+impl CallResult {
     fn error(&self) -> Option<&ApiError> {
         match self {
-            Answer::Charge(_, result) => result.as_ref().err(),
-            Answer::Stated(result) => result.as_ref().err(),
-            Answer::Form(result) => result.as_ref().err(),
+            CallResult::Charge(_, result) => result.as_ref().err(),
+            CallResult::Stated(result) => result.as_ref().err(),
+            CallResult::Form(result) => result.as_ref().err(),
         }
     }
 }
@@ -65,7 +65,7 @@ struct RunningCall {
     debt: usize,
     is_statement: bool,
     abort: AbortHandle,
-    answer: oneshot::Receiver<Result<Answer, Aborted>>,
+    answer: oneshot::Receiver<Result<CallResult, Aborted>>,
 }
 
 #[derive(Default)]
@@ -115,7 +115,7 @@ impl Application {
             let debt = debt.clone();
             async move { api.state_debt(debt, revision).await.map(drop) }
         };
-        self.start(world, nth, usize::MAX, state, Answer::Stated)?;
+        self.start(world, nth, usize::MAX, state, CallResult::Stated)?;
         if let Some(call) = self.running.last_mut() {
             call.is_statement = true;
         }
@@ -153,7 +153,7 @@ impl Application {
             }
         };
         self.start(world, nth, usize::MAX, charge, move |answer| {
-            Answer::Charge(Asked { amount, is_exact }, answer)
+            CallResult::Charge(RequestedAmount { amount, is_exact }, answer)
         })
     }
 
@@ -166,7 +166,7 @@ impl Application {
                 Ok((form, state.invoice.unwrap_or_default().attempts))
             }
         };
-        self.start(world, nth, FORM_TRIES_MAX, pay_now, Answer::Form)
+        self.start(world, nth, FORM_TRIES_MAX, pay_now, CallResult::Form)
     }
 
     fn start<T: Send, F: Future<Output = Result<T, ApiError>> + Send>(
@@ -175,7 +175,7 @@ impl Application {
         debt: usize,
         tries: usize,
         call: impl Fn(Api) -> F + Send + Sync + 'static,
-        answer: impl FnOnce(Result<T, ApiError>) -> Answer + Send + 'static,
+        answer: impl FnOnce(Result<T, ApiError>) -> CallResult + Send + 'static,
     ) -> Result<()> {
         self.calls += 1;
         let random = SeededRandom::new(world.seed, &format!("call {}", self.calls));
@@ -190,7 +190,7 @@ impl Application {
                     && let Ok(answered) = tokio::time::timeout(patience, call(api)).await
                 {
                     match answered {
-                        Err(error) if is_worth_a_repeat(&error) => last = error,
+                        Err(error) if is_retryable(&error) => last = error,
                         answered => return answer(answered),
                     }
                 }
@@ -248,17 +248,17 @@ impl Application {
             let debt = &mut debts[nth];
             let payments = Payments::read(&world.provider)?;
             let (name, is_true) = judge(&answer, debt, &payments);
-            let said = answer.error().map_or_else(
+            let answer_text = answer.error().map_or_else(
                 || format!("{answer:?}"),
                 |error| format!("{error}: {:?}", error.next_step),
             );
-            world.note(format_args!("{name} about {}: {said}", debt.id));
+            world.note(format_args!("{name} about {}: {answer_text}", debt.id));
             if !is_true {
-                let what = format!("the provider's books contradict this {name}: {said}");
+                let what = format!("the provider's books contradict this {name}: {answer_text}");
                 return Err(broken("answers_are_true", Some(&debt.id), what));
             }
             self.take_next_step(world, nth, debt, &answer)?;
-            if let Answer::Form(Ok((secret, attempt))) = answer {
+            if let CallResult::Form(Ok((secret, attempt))) = answer {
                 let debt = nth;
                 self.forms.push(Form {
                     debt,
@@ -277,13 +277,13 @@ impl Application {
         world: &World,
         nth: usize,
         debt: &mut Debt,
-        answer: &Answer,
+        answer: &CallResult,
     ) -> Result<()> {
         match (answer, answer.error().map(|error| error.next_step)) {
-            (Answer::Form(_), _) | (_, Some(NextStep::CallLater | NextStep::LeaveToTable)) => {}
+            (CallResult::Form(_), _) | (_, Some(NextStep::CallLater | NextStep::LeaveToTable)) => {}
             // The running payment may be for an older amount. Then a job is told to call later.
-            (Answer::Charge(asked, Ok(InvoiceStatus::Waiting)), _) if asked.is_exact => {}
-            (Answer::Stated(_), None) => {
+            (CallResult::Charge(asked, Ok(InvoiceStatus::Waiting)), _) if asked.is_exact => {}
+            (CallResult::Stated(_), None) => {
                 debt.needs_call = true;
                 self.charge(world, nth, debt, 0, None)?;
             }
@@ -314,7 +314,7 @@ impl Application {
     }
 }
 
-fn is_worth_a_repeat(error: &ApiError) -> bool {
+fn is_retryable(error: &ApiError) -> bool {
     [NextStep::RepeatCall, NextStep::CallOtherWorker].contains(&error.next_step)
 }
 
@@ -327,7 +327,7 @@ fn is_unresolved(error: &ApiError) -> bool {
 }
 
 /// The kind of the answer, and whether it has been true. Money may have gone back since.
-fn judge(answer: &Answer, debt: &Debt, payments: &Payments) -> (&'static str, bool) {
+fn judge(answer: &CallResult, debt: &Debt, payments: &Payments) -> (&'static str, bool) {
     let ours = || payments.of(&debt.id).filter(|payment| payment.ours);
     let taken = payments
         .of(&debt.id)
@@ -338,7 +338,7 @@ fn judge(answer: &Answer, debt: &Debt, payments: &Payments) -> (&'static str, bo
         .chain(papers.copied())
         .sum::<u64>();
     // The amount of a payment that still runs is compared by the HTTP route, which is not simulated.
-    let is_right = |asked: &Asked, status| {
+    let is_right = |asked: &RequestedAmount, status| {
         let is_booked = asked.is_exact && status == InvoiceStatus::Paid;
         let mut confirmed = payments
             .of(&debt.id)
@@ -349,28 +349,28 @@ fn judge(answer: &Answer, debt: &Debt, payments: &Payments) -> (&'static str, bo
             && (!is_booked || confirmed.any(|payment| payment.amount == asked.amount))
     };
     match answer {
-        Answer::Charge(asked, Ok(status)) if !is_right(asked, *status) => {
+        CallResult::Charge(asked, Ok(status)) if !is_right(asked, *status) => {
             ("answer to a wrong amount", false)
         }
-        Answer::Charge(_, Ok(InvoiceStatus::Paid)) => ("answer paid", covered >= debt.total),
-        Answer::Charge(_, Ok(_)) => (
+        CallResult::Charge(_, Ok(InvoiceStatus::Paid)) => ("answer paid", covered >= debt.total),
+        CallResult::Charge(_, Ok(_)) => (
             "answer processing",
             ours().any(|payment| payment.was_confirmed),
         ),
-        Answer::Charge(_, Err(error)) if error.reason == Reason::Declined => (
+        CallResult::Charge(_, Err(error)) if error.reason == Reason::Declined => (
             "answer declined",
             ours().any(|payment| payment.was_declined) && !is_unresolved(error),
         ),
-        Answer::Form(Ok((form, _))) => (
+        CallResult::Form(Ok((form, _))) => (
             "answer with a form",
             ours().any(|payment| payment.id == form.object.as_str()),
         ),
         // Any other refusal must not hide an attempt for this call.
-        Answer::Charge(_, Err(error)) => {
+        CallResult::Charge(_, Err(error)) => {
             let is_exempt = matches!(error.reason, Reason::InvoiceDiffers | Reason::InReview);
             ("answer refused", is_exempt || !is_unresolved(error))
         }
-        Answer::Stated(Ok(())) => ("answer stated", true),
-        Answer::Form(Err(_)) | Answer::Stated(Err(_)) => ("answer refused", true),
+        CallResult::Stated(Ok(())) => ("answer stated", true),
+        CallResult::Form(Err(_)) | CallResult::Stated(Err(_)) => ("answer refused", true),
     }
 }

@@ -79,13 +79,13 @@ pub struct Debt {
     pub overpaid_most: u64,
     /// The refunds for which there was no overpayment. A later one may be set off against them or not.
     pub gifts: u64,
-    /// Each change of [`Standing::chargeable`], with its time.
+    /// Each change of [`DebtSums::chargeable`], with its time.
     pub history: Vec<(Duration, u64)>,
 }
 
 /// The sums of a debt, as far as table, ledger or provider show them.
 #[derive(Debug)]
-pub struct Standing {
+pub struct DebtSums {
     /// What the shop may keep.
     pub price: u64,
     /// Less than `price` if the shop and the operator knew of different payments when they closed
@@ -103,7 +103,7 @@ pub struct Standing {
     pub cancelled: bool,
 }
 
-impl Standing {
+impl DebtSums {
     pub fn unpaid(&self) -> u64 {
         self.price.saturating_sub(self.paid)
     }
@@ -180,7 +180,7 @@ impl Debt {
     }
 
     /// What this payment or transfer has brought for this invoice.
-    pub fn worth_of(&self, id: &str, payments: &Payments) -> u64 {
+    pub fn net_amount_of(&self, id: &str, payments: &Payments) -> u64 {
         let paid = self
             .transfers
             .get(id)
@@ -189,7 +189,7 @@ impl Debt {
         paid.unwrap_or(0) - self.moved.get(id).unwrap_or(&0)
     }
 
-    pub fn standing(&self, payments: &Payments, records: &[SeenRecord]) -> Standing {
+    pub fn standing(&self, payments: &Payments, records: &[SeenRecord]) -> DebtSums {
         let (recorded, cancelled_with) = self.requests_in(records);
         let mut money: BTreeMap<_, _> = (self.transfers.iter())
             .filter(|(id, _)| {
@@ -202,23 +202,26 @@ impl Debt {
         money.extend(
             payments
                 .of(&self.id)
-                .map(|payment| (&payment.id, self.worth_of(&payment.id, payments))),
+                .map(|payment| (&payment.id, self.net_amount_of(&payment.id, payments))),
         );
         let credited = self
             .credit_notes
             .iter()
             .filter_map(|(id, sum)| recorded.contains(id).then_some(sum));
         let total = self.total.saturating_sub(credited.sum());
-        let worth = |kept: &BTreeSet<String>| -> u64 {
+        let net_amount = |kept: &BTreeSet<String>| -> u64 {
             total.min(kept.iter().filter_map(|id| money.get(id)).sum())
         };
         let (price, price_least) = match (&self.closed_with, &cancelled_with) {
             (None, None) => (total, total),
-            (Some(by_shop), None) => (worth(by_shop), worth(by_shop)),
-            (None, Some(by_operator)) => (worth(&(by_operator | &self.booked)), worth(by_operator)),
+            (Some(by_shop), None) => (net_amount(by_shop), net_amount(by_shop)),
+            (None, Some(by_operator)) => (
+                net_amount(&(by_operator | &self.booked)),
+                net_amount(by_operator),
+            ),
             (Some(by_shop), Some(by_operator)) => (
-                worth(&(by_shop | by_operator)),
-                worth(&(by_shop & by_operator)),
+                net_amount(&(by_shop | by_operator)),
+                net_amount(&(by_shop & by_operator)),
             ),
         };
         let running = payments.of(&self.id).filter(|payment| payment.is_running());
@@ -228,7 +231,7 @@ impl Debt {
             .share
             .iter()
             .filter(|share| share.is_visible(&self.id, records));
-        Standing {
+        DebtSums {
             price,
             price_least,
             paid: money.values().sum(),

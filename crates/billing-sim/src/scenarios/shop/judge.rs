@@ -9,7 +9,7 @@ use billing_core::{IdempotencyKey, ObjectId, What};
 
 use super::application::Form;
 use super::books::{Payments, text};
-use super::debt::{Debt, Standing, Way, statement_in};
+use super::debt::{Debt, DebtSums, Way, statement_in};
 use super::table::Table;
 use crate::properties::broken;
 use crate::world::World;
@@ -147,10 +147,10 @@ impl Exemption {
 /// A debt of which billingd has heard all that it can.
 pub struct Ending<'a> {
     pub debt: &'a Debt,
-    pub truth: Standing,
+    pub truth: DebtSums,
     pub payments: &'a Payments,
     /// What billingd tells the operator. `None`: the ledger does not have the invoice.
-    pub said: Option<v1::InvoiceBalance>,
+    pub in_ledger: Option<v1::InvoiceBalance>,
     /// The open amount of its row. `None`: it is not from a table.
     pub row_open: Option<u64>,
     pub table: Option<&'a Table>,
@@ -231,7 +231,7 @@ impl Ending<'_> {
     }
 
     fn step(&self) -> Option<&v1::NextStep> {
-        self.said.as_ref()?.next_step.as_ref()
+        self.in_ledger.as_ref()?.next_step.as_ref()
     }
 
     fn lists_payments(&self) -> bool {
@@ -239,16 +239,19 @@ impl Ending<'_> {
     }
 
     fn invoice(&self) -> Option<&v1::GetInvoiceResponse> {
-        self.said.as_ref()?.invoice.as_ref()
+        self.in_ledger.as_ref()?.invoice.as_ref()
     }
 
     fn balance(&self) -> v1::Balance {
-        let balance = self.said.as_ref().and_then(|said| said.balance.clone());
+        let balance = self
+            .in_ledger
+            .as_ref()
+            .and_then(|in_ledger| in_ledger.balance.clone());
         balance.unwrap_or_default()
     }
 
     pub fn status(&self) -> InvoiceStatus {
-        (self.invoice()).map_or(InvoiceStatus::Unspecified, |said| said.status())
+        (self.invoice()).map_or(InvoiceStatus::Unspecified, |in_ledger| in_ledger.status())
     }
 
     /// A program that asked about everything would never take wrong money.
@@ -265,7 +268,7 @@ impl Ending<'_> {
                 let is_outside = has_loss || payment.is_none_or(|payment| !payment.ours);
                 let is_listed = self.lists_payments() && self.in_row.contains(id);
                 let is_unclear = (is_outside && !is_listed) || self.was_lost;
-                debt.way == Way::Row && debt.worth_of(id, self.payments) > 0 && is_unclear
+                debt.way == Way::Row && debt.net_amount_of(id, self.payments) > 0 && is_unclear
             }
             NextStepKind::CheckDispute => debt.way == Way::Row && has_loss,
             NextStepKind::SplitPayment | NextStepKind::TakeShare => debt.sibling.is_some(),
@@ -320,7 +323,8 @@ impl Ending<'_> {
     /// A row that was closed before it was due has never been billingd's invoice.
     fn excess_is_refunded(&self, hidden: u64) -> Option<String> {
         let excess = self.truth.excess_over(self.truth.price + hidden);
-        (self.said.is_some() && excess > 0).then(|| format!("the customer must get {excess} back"))
+        (self.in_ledger.is_some() && excess > 0)
+            .then(|| format!("the customer must get {excess} back"))
     }
 
     fn paid_means_paid(&self) -> Option<String> {

@@ -18,9 +18,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use self::acts::{Act, DOLLAR, METHODS, People};
+use self::acts::{Act, DOLLAR, METHODS, OutsideActors};
 use self::debt::Way;
-use self::state::{Keeping, Shop, VISIT, Webhooks};
+use self::state::{InvoiceStorage, Shop, VISIT, Webhooks};
 use crate::faults::Kind;
 use crate::profile::DAY;
 use crate::random::SeededRandom;
@@ -63,14 +63,14 @@ pub fn settings(_: &SeededRandom) -> WorldSettings {
 pub fn run(world: &mut World) -> Result<()> {
     let random = SeededRandom::new(world.seed, "swarm of the shop");
     let keeping = [
-        Keeping::Files,
-        Keeping::Table,
-        Keeping::TableWithPayments,
-        Keeping::Api,
-        Keeping::ApiWithOwnRetries,
-        Keeping::Columns,
-        Keeping::TableAndApi,
-        Keeping::TwoSellers,
+        InvoiceStorage::Files,
+        InvoiceStorage::Table,
+        InvoiceStorage::TableWithPayments,
+        InvoiceStorage::Api,
+        InvoiceStorage::ApiWithOwnRetries,
+        InvoiceStorage::Columns,
+        InvoiceStorage::TableAndApi,
+        InvoiceStorage::TwoSellers,
     ];
     let webhooks = [Webhooks::Prompt, Webhooks::Unreliable, Webhooks::Absent];
     let mut shop = Shop::open(world, random.one_of(&keeping), random.one_of(&webhooks))?;
@@ -89,7 +89,7 @@ pub fn run(world: &mut World) -> Result<()> {
     for event in COUNTED {
         shop.count(event, 0);
     }
-    let mut people = People::new(&acts);
+    let mut people = OutsideActors::new(&acts);
     for _ in 0..VISITS {
         for _ in 0..random.below(3) {
             bill_someone(&mut shop, &mut people)?;
@@ -115,7 +115,7 @@ fn some_of<T: Copy>(random: &SeededRandom, all: &[T], sixths: &[u64]) -> Vec<T> 
         .collect()
 }
 
-fn bill_someone(shop: &mut Shop, people: &mut People) -> Result<()> {
+fn bill_someone(shop: &mut Shop, people: &mut OutsideActors) -> Result<()> {
     if shop.debts.len() >= DEBTS_MAX {
         return Ok(());
     }
@@ -135,7 +135,7 @@ fn bill_someone(shop: &mut Shop, people: &mut People) -> Result<()> {
 }
 
 /// People act at random moments, and often just when a worker has leased their invoice.
-fn visit(shop: &mut Shop, people: &mut People, acts: &[Act]) -> Result<()> {
+fn visit(shop: &mut Shop, people: &mut OutsideActors, acts: &[Act]) -> Result<()> {
     let until = shop.world.elapsed() + VISIT;
     while shop.world.elapsed() < until {
         shop.step()?;

@@ -91,11 +91,11 @@ pub fn restore_cluster(
 
 /// States the debts that were corrected, and those that a split needs. The others can wait.
 fn repeat_corrections(shop: &mut Shop) -> Result<()> {
-    for (nth, said) in shop.read_invoices()?.into_iter().enumerate() {
+    for (nth, in_ledger) in shop.read_invoices()?.into_iter().enumerate() {
         let debt = &mut shop.debts[nth];
         debt.wanted = debt.accepted;
         if debt.accepted > 0 || debt.sibling.is_some() {
-            shop.restate(nth, said.map_or(0, |state| state.revision))?;
+            shop.restate(nth, in_ledger.map_or(0, |state| state.revision))?;
         }
     }
     shop.wait_for_operator()?;

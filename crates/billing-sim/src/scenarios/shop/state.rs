@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 
 use super::application::Application;
 use super::books::{Payments, text};
-use super::debt::{Debt, Standing, Statement, Way, statement_in};
+use super::debt::{Debt, DebtSums, Statement, Way, statement_in};
 use super::judge::{ChargesWhatIsOwed, Ending, Exemption};
 use super::operator::{self, Operator, Request};
 use super::table::{Mapping, Table};
@@ -35,7 +35,7 @@ use crate::world::World;
 
 /// After a skip, the workers need this long to open new sessions, to scan and to charge.
 pub const VISIT: Duration = Duration::from_millis(2_500);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const PATIENCE: Duration = Duration::from_secs(120);
 /// The events that the manual tells the operator to subscribe to.
 const EVENTS: [&str; 6] = [
@@ -49,7 +49,7 @@ const EVENTS: [&str; 6] = [
 
 /// Where the shop keeps its invoices.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Keeping {
+pub enum InvoiceStorage {
     /// The operator submits them.
     Files,
     Table,
@@ -91,7 +91,7 @@ pub struct Shop<'w> {
     pub table: Option<Table>,
     pub operator: Operator,
     pub application: Application,
-    keeping: Keeping,
+    keeping: InvoiceStorage,
     /// The amount of each act that concerns a part. `None`: it is drawn.
     pub part: Option<u64>,
     pub faults: Faults,
@@ -117,18 +117,22 @@ pub struct Shop<'w> {
 }
 
 impl<'w> Shop<'w> {
-    pub fn open(world: &'w mut World, keeping: Keeping, webhooks: Webhooks) -> Result<Shop<'w>> {
+    pub fn open(
+        world: &'w mut World,
+        keeping: InvoiceStorage,
+        webhooks: Webhooks,
+    ) -> Result<Shop<'w>> {
         // Several payments of an invoice are normal here. The shop's properties judge their sum.
         world.guarantees.one_charge = false;
         world.note(format_args!("the shop: {keeping:?}, {webhooks:?}"));
         let folder = TempDir::new()?;
         let mapping = match keeping {
-            Keeping::Files | Keeping::Api | Keeping::ApiWithOwnRetries => None,
-            Keeping::Columns => Some(Mapping::Columns),
-            Keeping::Table => Some(Mapping::Queries),
-            Keeping::TableWithPayments | Keeping::TableAndApi | Keeping::TwoSellers => {
-                Some(Mapping::QueriesWithPayments)
-            }
+            InvoiceStorage::Files | InvoiceStorage::Api | InvoiceStorage::ApiWithOwnRetries => None,
+            InvoiceStorage::Columns => Some(Mapping::Columns),
+            InvoiceStorage::Table => Some(Mapping::Queries),
+            InvoiceStorage::TableWithPayments
+            | InvoiceStorage::TableAndApi
+            | InvoiceStorage::TwoSellers => Some(Mapping::QueriesWithPayments),
         };
         let table = mapping.map(|mapping| Table::create(folder.path(), mapping));
         let mut shop = Shop {
@@ -158,9 +162,9 @@ impl<'w> Shop<'w> {
             _folder: folder,
             world,
         };
-        shop.application.caller_retries = keeping == Keeping::ApiWithOwnRetries;
+        shop.application.caller_retries = keeping == InvoiceStorage::ApiWithOwnRetries;
         shop.restart_workers()?;
-        if keeping == Keeping::TwoSellers {
+        if keeping == InvoiceStorage::TwoSellers {
             shop.name_refused_seller()?;
         }
         Ok(shop)
@@ -187,7 +191,7 @@ impl<'w> Shop<'w> {
     }
 
     pub fn sellers(&self) -> RangeInclusive<u64> {
-        1..=1 + u64::from(self.keeping == Keeping::TwoSellers)
+        1..=1 + u64::from(self.keeping == InvoiceStorage::TwoSellers)
     }
 
     /// The table, if the debt is one of its rows.
@@ -209,7 +213,7 @@ impl<'w> Shop<'w> {
     pub fn book(&mut self, debt: usize, reference: &str) -> Result<bool> {
         let debt = &mut self.debts[debt];
         let id = &debt.id;
-        let amount = debt.worth_of(reference, &self.payments);
+        let amount = debt.net_amount_of(reference, &self.payments);
         (self.world).note(format_args!("the shop books {reference} on {id}: {amount}"));
         debt.booked.insert(reference.to_owned());
         let table = self.table.as_mut().context("no table")?;
@@ -228,7 +232,7 @@ impl<'w> Shop<'w> {
         *self.counts.entry(event.to_owned()).or_default() += times;
     }
 
-    pub fn standing(&self, debt: usize) -> Standing {
+    pub fn standing(&self, debt: usize) -> DebtSums {
         self.debts[debt].standing(&self.payments, self.world.records())
     }
 
@@ -248,9 +252,9 @@ impl<'w> Shop<'w> {
         };
         let person = sibling.unwrap_or(new) as u64;
         let way = match self.keeping {
-            Keeping::Files => Way::File,
-            Keeping::Api | Keeping::ApiWithOwnRetries => Way::Api,
-            Keeping::TableAndApi if person % 2 == 1 => Way::Api,
+            InvoiceStorage::Files => Way::File,
+            InvoiceStorage::Api | InvoiceStorage::ApiWithOwnRetries => Way::Api,
+            InvoiceStorage::TableAndApi if person % 2 == 1 => Way::Api,
             _ => Way::Row,
         };
         let name = format!("buyer-{}", person + 1);
@@ -386,7 +390,7 @@ impl<'w> Shop<'w> {
 
     /// Advances the simulation a little, and judges what has happened.
     pub fn step(&mut self) -> Result<()> {
-        self.faults.cure_due(self.world)?;
+        self.faults.heal_due(self.world)?;
         if self.world.elapsed() >= self.next_fault
             && let Some(kind) = self.random.pick(&self.fault_kinds)
         {
@@ -396,7 +400,7 @@ impl<'w> Shop<'w> {
         }
         let was_busy = !self.operator.is_idle();
         self.operator.work(self.world, &mut self.debts)?;
-        self.world.run_for(LOOK_EVERY)?;
+        self.world.run_for(POLL_INTERVAL)?;
         self.first_property.listen(self.world, &self.payments)?;
         let has_records = self.read_records()?;
         if self.send_events()? {
@@ -539,7 +543,7 @@ impl<'w> Shop<'w> {
     }
 
     pub fn end_faults(&mut self) -> Result<()> {
-        self.faults.cure_all(self.world)?;
+        self.faults.heal_all(self.world)?;
         let has_leader = |shop: &Shop| shop.world.current_leader().is_some();
         self.wait_until("a node leads", has_leader)?;
         self.wait_for_operator()
@@ -560,7 +564,7 @@ impl<'w> Shop<'w> {
     /// What billingd says about each debt, beside the truth.
     pub fn endings(&mut self, findings: &[Finding]) -> Result<Vec<Ending<'_>>> {
         let mut endings = Vec::new();
-        for (nth, said) in self.read_invoices()?.into_iter().enumerate() {
+        for (nth, in_ledger) in self.read_invoices()?.into_iter().enumerate() {
             let debt = &self.debts[nth];
             let table = self.table_of(nth);
             let mut named = findings
@@ -580,7 +584,7 @@ impl<'w> Shop<'w> {
                 debt,
                 truth: self.standing(nth),
                 payments: &self.payments,
-                said,
+                in_ledger,
                 table,
                 row_open: self.row_open(nth)?,
                 in_row: table
@@ -649,15 +653,15 @@ impl<'w> Shop<'w> {
             self.run_for(VISIT)?;
             let has_changed = self.has_changed_after(known);
             let mut has_ended = true;
-            for (debt, said) in self.read_invoices()?.into_iter().enumerate() {
-                let said = said.unwrap_or_default();
-                let is_final = said
+            for (debt, in_ledger) in self.read_invoices()?.into_iter().enumerate() {
+                let in_ledger = in_ledger.unwrap_or_default();
+                let is_final = in_ledger
                     .invoice
                     .map(|invoice| ended.contains(&invoice.status()));
                 if self.debts[debt].needs_call && is_final != Some(true) {
                     self.state(debt)?;
                 }
-                has_ended &= is_final != Some(false) || said.next_step.is_some();
+                has_ended &= is_final != Some(false) || in_ledger.next_step.is_some();
             }
             quiet_visits = u32::from(has_ended && !has_changed && self.application.is_idle())
                 * (quiet_visits + 1);

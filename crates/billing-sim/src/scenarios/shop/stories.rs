@@ -12,8 +12,8 @@ use self::Step::{
     Backup, Bill, BillAgain, BillDueIn, BillSilently, Charged, Chores, Days, Declines, Do, Expect,
     Part, Resume, Stall, Stop, TestKey, UseForm, Work,
 };
-use super::acts::{Act, DEBIT, DOLLAR, POOR, People, pay_in_form};
-use super::state::Keeping::{
+use super::acts::{Act, DEBIT, DOLLAR, OutsideActors, POOR, pay_in_form};
+use super::state::InvoiceStorage::{
     self, Api, ApiWithOwnRetries, Columns, Files, Table, TableAndApi, TableWithPayments, TwoSellers,
 };
 use super::state::Webhooks::{self, Absent, Prompt};
@@ -63,7 +63,7 @@ enum Step {
 
 /// Add new stories at the end: tests/canaries.txt names them by number.
 #[rustfmt::skip]
-const STORIES: &[(Keeping, Webhooks, &[Step])] = &[
+const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
     // 1. A credit note arrives between the claim and the begin.
     (Files, Absent, &[Bill(VISA), Stall("before_begin"), Do(Act::Lower), Work, Work, Expect(Paid)]),
     // 2. A credit note arrives while the customer can still complete the whole payment.
@@ -273,7 +273,7 @@ pub fn run(world: &mut World) -> Result<()> {
     let number = usize::try_from(world.seed.wrapping_sub(1) % STORIES.len() as u64)?;
     let (keeping, webhooks, steps) = STORIES[number];
     let mut shop = Shop::open(world, keeping, webhooks)?;
-    let mut people = People::default();
+    let mut people = OutsideActors::default();
     for step in steps {
         shop.world.note(format_args!("story: {step:?}"));
         take(&mut shop, &mut people, *step)?;
@@ -282,7 +282,7 @@ pub fn run(world: &mut World) -> Result<()> {
     people.close(shop)
 }
 
-fn take(shop: &mut Shop, people: &mut People, step: Step) -> Result<()> {
+fn take(shop: &mut Shop, people: &mut OutsideActors, step: Step) -> Result<()> {
     let debt = shop.debts.len().saturating_sub(1);
     let failed = |shop: &Shop, what| broken("story_holds", Some(&shop.debts[debt].id), what);
     let mut bill = |method, dollars: u64, days: u32, sibling| {
@@ -350,13 +350,13 @@ fn take(shop: &mut Shop, people: &mut People, step: Step) -> Result<()> {
             }
         }
         Expect(status) => {
-            let said = shop
+            let in_ledger = shop
                 .read_invoices()?
                 .swap_remove(debt)
                 .and_then(|state| state.invoice)
                 .map(|invoice| invoice.status());
-            if said != Some(status) {
-                return Err(failed(shop, format!("it is {said:?}, not {status:?}")));
+            if in_ledger != Some(status) {
+                return Err(failed(shop, format!("it is {in_ledger:?}, not {status:?}")));
             }
         }
     }

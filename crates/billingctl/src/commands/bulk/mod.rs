@@ -45,11 +45,11 @@ pub struct Change {
     open_minor: i64,
     /// The newest status that billingctl has seen. None: the invoice is unknown.
     status: Option<InvoiceStatus>,
-    outcome: Outcome,
+    outcome: ChangeOutcome,
 }
 
 #[derive(PartialEq, Eq)]
-enum Outcome {
+enum ChangeOutcome {
     Planned,
     Changed,
     /// The invoice is already as the operator wants it.
@@ -102,7 +102,7 @@ impl Change {
             },
             open_minor: 0,
             status: None,
-            outcome: Outcome::Refused(reason),
+            outcome: ChangeOutcome::Refused(reason),
         }
     }
 
@@ -112,13 +112,13 @@ impl Change {
         self.outcome = match (action, status) {
             (Action::Requeue(_), _)
             | (Action::MarkPaid(_), InvoiceStatus::Paid)
-            | (Action::Cancel(_), InvoiceStatus::Cancelled) => Outcome::Changed,
-            (_, InvoiceStatus::Paid) => Outcome::Refused(MOVED_FIRST.into()),
+            | (Action::Cancel(_), InvoiceStatus::Cancelled) => ChangeOutcome::Changed,
+            (_, InvoiceStatus::Paid) => ChangeOutcome::Refused(MOVED_FIRST.into()),
             (_, open) if cancellation::has_open_payment(open) || open == InvoiceStatus::Review => {
-                Outcome::Withdrawn
+                ChangeOutcome::Withdrawn
             }
-            (Action::MarkPaid(_), _) => Outcome::Refused(PAYS_A_PART.into()),
-            _ => Outcome::Refused("a worker or another operator changed it".into()),
+            (Action::MarkPaid(_), _) => ChangeOutcome::Refused(PAYS_A_PART.into()),
+            _ => ChangeOutcome::Refused("a worker or another operator changed it".into()),
         };
     }
 }
@@ -136,12 +136,12 @@ pub async fn run(
         // An operator who names one invoice may charge it again after a refund.
         if let [
             Change {
-                outcome: outcome @ Outcome::Refunded,
+                outcome: outcome @ ChangeOutcome::Refunded,
                 ..
             },
         ] = &mut changes[..]
         {
-            *outcome = Outcome::Planned;
+            *outcome = ChangeOutcome::Planned;
         }
         (changes, Vec::new())
     } else if let Some(path) = &selection.file {
@@ -181,7 +181,7 @@ fn confirm(
     action: Action<'_>,
     changes: &[Change],
 ) -> Result<(), Problem> {
-    let (count, total) = report::total(changes, &Outcome::Planned);
+    let (count, total) = report::total(changes, &ChangeOutcome::Planned);
     let what = match action {
         Action::Cancel(_) => format!("this cancels {total}"),
         Action::Requeue(_) => format!("this lets workers charge {total}"),
@@ -218,9 +218,9 @@ async fn apply(
     let mut planned = Vec::new();
     for change in changes
         .iter_mut()
-        .filter(|change| change.outcome == Outcome::Planned)
+        .filter(|change| change.outcome == ChangeOutcome::Planned)
     {
-        change.outcome = Outcome::Unanswered;
+        change.outcome = ChangeOutcome::Unanswered;
         planned.push(change);
     }
     let count = planned.len() as u64;
@@ -242,21 +242,22 @@ async fn apply(
     let began = clock.monotonic();
     // A cancelled invoice may still have a declined payment that the customer can complete.
     let is_watched = |change: &&mut Change| match change.outcome {
-        Outcome::Changed => !wait.is_zero(),
-        _ => change.outcome == Outcome::Withdrawn,
+        ChangeOutcome::Changed => !wait.is_zero(),
+        _ => change.outcome == ChangeOutcome::Withdrawn,
     };
     for change in changes.iter_mut().filter(is_watched) {
         let left = wait.saturating_sub(clock.monotonic().since(began));
         let state =
             cancellation::outcome(context.cluster, clock, &change.invoice.invoice_id, left).await?;
-        if change.outcome == Outcome::Withdrawn || state.status() == InvoiceStatus::Review {
+        if change.outcome == ChangeOutcome::Withdrawn || state.status() == InvoiceStatus::Review {
             change.accepted(action, state.status());
         }
 
         if state.sum(|balance| balance.to_refund_minor) > 0 && state.open_attempt.is_none() {
-            change.outcome = Outcome::Refused(format!("{MOVED_FIRST}: {}", advice_for(&state)));
+            change.outcome =
+                ChangeOutcome::Refused(format!("{MOVED_FIRST}: {}", advice_for(&state)));
         } else if state.closing_object && !wait.is_zero() {
-            change.outcome = Outcome::Withdrawn;
+            change.outcome = ChangeOutcome::Withdrawn;
         }
     }
     Ok(())
@@ -269,7 +270,7 @@ async fn apply_one(
 ) -> Result<(), Problem> {
     match or_rejection(action.send(client, &change.invoice.invoice_id).await)? {
         Ok(status) => change.accepted(action, status),
-        Err(rejection) => change.outcome = Outcome::Refused(explained(&rejection).what),
+        Err(rejection) => change.outcome = ChangeOutcome::Refused(explained(&rejection).what),
     }
     Ok(())
 }

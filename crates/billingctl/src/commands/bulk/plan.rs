@@ -4,7 +4,7 @@
 use billing_proto::v1::{self, InvoiceStatus};
 use futures::TryStreamExt;
 
-use super::{Action, Change, INVOICES_MAX, Outcome, PAYS_A_PART};
+use super::{Action, Change, ChangeOutcome, INVOICES_MAX, PAYS_A_PART};
 use crate::{
     args::{Filter, Zone},
     commands::{
@@ -99,9 +99,9 @@ fn is_selected_by_default(action: Action<'_>, status: InvoiceStatus) -> bool {
 fn named_change(action: Action<'_>, state: InvoiceState) -> Change {
     let outcome = match (action, state.awaits_debt) {
         (Action::MarkPaid(payment), true) if is_early_part(&state, payment) => {
-            Outcome::Refused(PAYS_A_PART.to_owned())
+            ChangeOutcome::Refused(PAYS_A_PART.to_owned())
         }
-        (Action::MarkPaid(_), true) => Outcome::Planned,
+        (Action::MarkPaid(_), true) => ChangeOutcome::Planned,
         _ => return change(action, state),
     };
     Change {
@@ -119,9 +119,9 @@ fn change(action: Action<'_>, state: InvoiceState) -> Change {
     }
 }
 
-fn predict(action: Action<'_>, state: &InvoiceState) -> Outcome {
+fn predict(action: Action<'_>, state: &InvoiceState) -> ChangeOutcome {
     use InvoiceStatus::{Cancelled, Charging, InDoubt, Paid, Pending, Processing, Review, Waiting};
-    let refused = |reason: &str| Outcome::Refused(reason.to_owned());
+    let refused = |reason: &str| ChangeOutcome::Refused(reason.to_owned());
     if !state.is_submitted() {
         return refused("it was never submitted");
     }
@@ -130,11 +130,11 @@ fn predict(action: Action<'_>, state: &InvoiceState) -> Outcome {
     match (action, state.status(), payments(state), &state.open_attempt) {
         (Action::Cancel(_), Cancelled, ..)
         | (Action::Requeue(_), Pending | Processing | Charging | InDoubt | Waiting, ..) => {
-            Outcome::Unchanged
+            ChangeOutcome::Unchanged
         }
         (Action::MarkPaid(reference), status, recorded, _) if has(recorded, reference) => {
             if status == Paid || is_settled {
-                Outcome::Unchanged
+                ChangeOutcome::Unchanged
             } else {
                 refused(PAYS_A_PART)
             }
@@ -146,17 +146,17 @@ fn predict(action: Action<'_>, state: &InvoiceState) -> Outcome {
             refused(&format!("payment {recorded} is recorded"))
         }
         (Action::MarkPaid(_), ..) if is_settled => refused("nothing is open"),
-        (Action::MarkPaid(_), ..) if state.balance.is_some() => Outcome::Planned,
+        (Action::MarkPaid(_), ..) if state.balance.is_some() => ChangeOutcome::Planned,
         (_, Review, [recorded, ..], _) => refused(&format!("payment {recorded} is in doubt")),
         (Action::Cancel(_), status, _, Some(attempt))
             if status != Review
                 && (attempt.withdrawn || attempt.state() == v1::AttemptState::Open) =>
         {
-            Outcome::Planned
+            ChangeOutcome::Planned
         }
         (.., Some(_)) => refused("a charge attempt is open, and its outcome must be known first"),
-        (Action::Requeue(_), ..) if state.lost_a_payment() => Outcome::Refunded,
-        (.., None) => Outcome::Planned,
+        (Action::Requeue(_), ..) if state.lost_a_payment() => ChangeOutcome::Refunded,
+        (.., None) => ChangeOutcome::Planned,
     }
 }
 

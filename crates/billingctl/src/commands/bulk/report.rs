@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Change, Outcome};
+use super::{Change, ChangeOutcome};
 use crate::{
     commands::{cancellation::has_open_payment, context::Context, lines::broken_json},
     failure::{Exit, Problem},
@@ -21,19 +21,19 @@ impl Change {
     /// The result as one word for programs, and a note for people.
     fn result(&self) -> (&'static str, &str) {
         match &self.outcome {
-            Outcome::Planned if self.status.is_some_and(has_open_payment) => {
+            ChangeOutcome::Planned if self.status.is_some_and(has_open_payment) => {
                 ("would_change", OPEN_PAYMENT)
             }
-            Outcome::Planned => ("would_change", ""),
-            Outcome::Changed => ("changed", ""),
-            Outcome::Unchanged => ("unchanged", ""),
-            Outcome::Refused(reason) => ("refused", reason),
-            Outcome::Refunded => (
+            ChangeOutcome::Planned => ("would_change", ""),
+            ChangeOutcome::Changed => ("changed", ""),
+            ChangeOutcome::Unchanged => ("unchanged", ""),
+            ChangeOutcome::Refused(reason) => ("refused", reason),
+            ChangeOutcome::Refunded => (
                 "refused",
                 "a payment was struck or disputed; to charge it anyway, pass its id",
             ),
-            Outcome::Withdrawn => ("unknown", OPEN_PAYMENT),
-            Outcome::Unanswered => ("unknown", "the command ended early"),
+            ChangeOutcome::Withdrawn => ("unknown", OPEN_PAYMENT),
+            ChangeOutcome::Unanswered => ("unknown", "the command ended early"),
         }
     }
 }
@@ -83,7 +83,7 @@ impl Row for &Change {
 
 /// The number of invoices with this outcome, and with their open amounts in words:
 /// `3 invoices, 37.50 EUR`.
-pub(super) fn total(changes: &[Change], outcome: &Outcome) -> (u64, String) {
+pub(super) fn total(changes: &[Change], outcome: &ChangeOutcome) -> (u64, String) {
     let mut count = 0;
     let mut sums = BTreeMap::<&str, u128>::new();
     for Change {
@@ -117,9 +117,9 @@ pub fn print(
         ["would_change", "changed", "unchanged", "refused", "unknown"].map(count);
     let broken = broken_lines.len() as u64;
     let mut lines = vec![if dry_run {
-        ("would change", total(changes, &Outcome::Planned).1)
+        ("would change", total(changes, &ChangeOutcome::Planned).1)
     } else {
-        ("changed", total(changes, &Outcome::Changed).1)
+        ("changed", total(changes, &ChangeOutcome::Changed).1)
     }];
     let counts = [
         ("unchanged", unchanged),

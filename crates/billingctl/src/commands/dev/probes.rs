@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::ports::{Port, Ports};
 
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The start of an HTTP response, up to its status code.
 type StatusLine = [u8; 12];
@@ -33,7 +33,7 @@ pub async fn nodes_have_ledger(client: &Client, ledger_id: &str) {
     for endpoint in client.endpoints() {
         let has_ledger = |status: v1::GetStatusResponse| status.ledger_id == ledger_id;
         while !client.status_of(&endpoint).await.is_ok_and(has_ledger) {
-            client.env().clock.sleep(LOOK_AGAIN).await;
+            client.env().clock.sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -61,6 +61,6 @@ async fn answers_with(env: &Env, port: Port, path: &str, wanted: &[StatusLine]) 
         Ok(wanted.contains(&start))
     };
     while !ask().await.unwrap_or(false) {
-        env.clock.sleep(LOOK_AGAIN).await;
+        env.clock.sleep(POLL_INTERVAL).await;
     }
 }

@@ -50,14 +50,14 @@ pub enum Logs {
 }
 
 /// A process that has ended.
-pub struct Ended {
+pub struct ExitedProcess {
     pub role: Role,
     pub status: ExitStatus,
     /// None: it wrote to stderr.
     log: Option<PathBuf>,
 }
 
-impl Ended {
+impl ExitedProcess {
     /// Whether somebody ended it with a signal. Otherwise it would probably fail again.
     pub fn was_stopped(&self) -> bool {
         let signals = [Signal::KILL, Signal::TERM].map(|signal| Some(signal.as_raw()));
@@ -65,8 +65,8 @@ impl Ended {
     }
 }
 
-impl From<Ended> for Problem {
-    fn from(Ended { role, status, log }: Ended) -> Problem {
+impl From<ExitedProcess> for Problem {
+    fn from(ExitedProcess { role, status, log }: ExitedProcess) -> Problem {
         let what = format!("{} ended ({status})", role.name());
         match log {
             Some(log) => Problem::failed(what + &last_lines(&log).unwrap_or_default(), ""),
@@ -119,7 +119,7 @@ impl Processes {
     }
 
     /// Waits until any process ends. Cancel safe.
-    pub async fn next_end(&mut self) -> Result<Ended, Problem> {
+    pub async fn next_end(&mut self) -> Result<ExitedProcess, Problem> {
         if self.running.is_empty() {
             return std::future::pending().await;
         }
@@ -129,7 +129,7 @@ impl Processes {
         let (role, _) = self.running.remove(position);
         self.remove_pid_file(role);
         let failed = |error| Problem::failed(format!("lost {}: {error}", role.name()), "");
-        Ok(Ended {
+        Ok(ExitedProcess {
             role,
             status: status.map_err(failed)?,
             log: self.log(role),

@@ -14,7 +14,7 @@ use crate::{
     text::counted,
 };
 
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A database that fits its file.
 pub struct Rehearsal {
@@ -69,7 +69,7 @@ impl Rehearsal {
 pub async fn outcome(client: &Client) -> String {
     use InvoiceStatus::{Charging, InDoubt, Paid, Pending, Processing};
     loop {
-        client.env().clock.sleep(LOOK_AGAIN).await;
+        client.env().clock.sleep(POLL_INTERVAL).await;
         let Some(status) = leader_status(client).await else {
             continue;
         };

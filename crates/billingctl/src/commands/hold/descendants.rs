@@ -10,7 +10,7 @@ use rustix::{
     },
 };
 
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// A search can miss a process that forks and exits meanwhile. After this many searches in a row
 /// with nothing to kill, the remaining descendants count as out of reach.
 const IDLE_SEARCHES_MAX: u32 = 20;
@@ -21,7 +21,7 @@ pub struct Descendants {
     spared: Vec<Pid>,
 }
 
-struct Found {
+struct Descendant {
     id: Pid,
     is_zombie: bool,
 }
@@ -45,7 +45,7 @@ impl Descendants {
         let mut next = children.remove(&getpid().as_raw_pid()).unwrap_or_default();
         next.retain(|child| !self.spared.contains(&child.id));
         let mut reached = false;
-        while let Some(Found { id, is_zombie }) = next.pop() {
+        while let Some(Descendant { id, is_zombie }) = next.pop() {
             // A process whose first thread has exited looks like a zombie, so those get it too.
             reached |= kill_process(id, signal).is_ok() && !is_zombie;
             next.extend(children.remove(&id.as_raw_pid()).unwrap_or_default());
@@ -88,7 +88,7 @@ impl Descendants {
             } else {
                 idle_searches += 1;
             }
-            clock.sleep(LOOK_AGAIN).await;
+            clock.sleep(POLL_INTERVAL).await;
         }
         true
     }
@@ -104,7 +104,7 @@ fn own_children() -> Vec<Pid> {
 }
 
 /// Leaves out a process that exits during the search, or that `/proc` hides.
-fn children_by_parent() -> BTreeMap<i32, Vec<Found>> {
+fn children_by_parent() -> BTreeMap<i32, Vec<Descendant>> {
     let mut children = BTreeMap::<_, Vec<_>>::new();
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     for (parent, child) in entries.filter_map(|entry| read_process(&entry)) {
@@ -114,12 +114,12 @@ fn children_by_parent() -> BTreeMap<i32, Vec<Found>> {
 }
 
 /// The id of the parent, and the process. `None` for other entries of `/proc`.
-fn read_process(entry: &fs::DirEntry) -> Option<(i32, Found)> {
+fn read_process(entry: &fs::DirEntry) -> Option<(i32, Descendant)> {
     let id = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
     // `ID (NAME) STATE PARENT ...`. The name may have any bytes, also brackets.
     let stat = fs::read(entry.path().join("stat")).ok()?;
     let stat = String::from_utf8_lossy(&stat);
     let mut fields = stat.rsplit_once(") ")?.1.split(' ');
     let is_zombie = fields.next()? == "Z";
-    Some((fields.next()?.parse().ok()?, Found { id, is_zombie }))
+    Some((fields.next()?.parse().ok()?, Descendant { id, is_zombie }))
 }

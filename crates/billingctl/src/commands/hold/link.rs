@@ -20,13 +20,13 @@ pub struct Job {
     /// The name of a variable that only this command and its descendants have.
     pub marker: String,
     pub ttl: Duration,
-    /// As in [`Order::ValidUntil`].
+    /// As in [`WatchdogCommand::ValidUntil`].
     pub valid_until_ns: u64,
 }
 
 /// The later messages to the watchdog. The end of the stream orders it to stop all descendants.
 #[derive(Serialize, Deserialize)]
-pub enum Order {
+pub enum WatchdogCommand {
     /// The lease was extended to this time of `CLOCK_BOOTTIME`, in nanoseconds.
     ValidUntil(u64),
     /// Sends the signal with this number to all descendants.

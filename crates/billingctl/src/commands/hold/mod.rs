@@ -15,7 +15,7 @@ use std::time::Duration;
 use billing_client::{AcquireOptions, LeaseGuard, Loss, Session, SessionOptions};
 use billing_env::within;
 
-use self::supervise::{BY_SIGNAL, End, Processes, Supervised};
+use self::supervise::{BY_SIGNAL, Processes, StopReason, Supervised};
 use super::{
     context::Context,
     lease_wait::{refused, wait_in_turns},
@@ -115,7 +115,7 @@ async fn hold(
         ));
     }
     match end {
-        End::ByItself(code) | End::Killed(code) => {
+        StopReason::ByItself(code) | StopReason::Killed(code) => {
             tokio::select! {
                 biased;
                 () = clock.sleep(release_from.since(clock.monotonic())) => {}
@@ -127,25 +127,25 @@ async fn hold(
             }
             Ok(exit(code))
         }
-        End::Interrupted(code) => Ok(exit(code)),
-        End::NotStarted { code, error } => {
+        StopReason::Interrupted(code) => Ok(exit(code)),
+        StopReason::NotStarted { code, error } => {
             context.say(&format!("failed: cannot run {name}: {error}"));
             Err(Problem::Reported(Exit::Command(code)))
         }
-        End::Stopped(loss) if processes == Processes::NeverStarted => Err(Problem::failed(
+        StopReason::Stopped(loss) if processes == Processes::NeverStarted => Err(Problem::failed(
             format!(
                 "the lease on {} was lost ({loss}); {name} was not run",
                 guard.invoice_id()
             ),
             "repeat, perhaps with a longer --ttl",
         )),
-        End::WatchdogGone if processes == Processes::NeverStarted => Err(Problem::failed(
+        StopReason::WatchdogGone if processes == Processes::NeverStarted => Err(Problem::failed(
             format!("the watchdog ended, so {name} was not run"),
             "repeat",
         )),
-        End::Stopped(loss) => Err(lost(guard, &name, &loss, "was stopped")),
-        End::ExitedTooLate(loss) => Err(lost(guard, &name, &loss, "exited after that")),
-        End::WatchdogGone => Err(Problem::failed(
+        StopReason::Stopped(loss) => Err(lost(guard, &name, &loss, "was stopped")),
+        StopReason::ExitedTooLate(loss) => Err(lost(guard, &name, &loss, "exited after that")),
+        StopReason::WatchdogGone => Err(Problem::failed(
             format!("the watchdog ended or hung, so {name} was killed"),
             "check how far it got",
         )),

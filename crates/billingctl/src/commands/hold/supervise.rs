@@ -13,7 +13,7 @@ use tokio::process::{Child, Command};
 
 use super::{
     descendants::Descendants,
-    link::{Job, Link, Message, Order, Report},
+    link::{Job, Link, Message, Report, WatchdogCommand},
     watchdog::{NAME, OUT_OF_REACH, PROGRAM, Schedule},
 };
 use crate::{args::Acquire, commands::signals::Signals};
@@ -26,7 +26,7 @@ const UPDATES_PER_TTL: u32 = 50;
 const START_MAX: Duration = Duration::from_secs(60);
 
 /// Why the command no longer runs.
-pub enum End {
+pub enum StopReason {
     /// With this exit code. What the command has left running stays.
     ByItself(i32),
     /// With this exit code, after billingctl got a signal.
@@ -139,7 +139,7 @@ impl Supervised {
         clock: &dyn Clock,
         guard: &LeaseGuard,
         signals: &mut Signals,
-    ) -> End {
+    ) -> StopReason {
         let mut interrupted = false;
         let ttl = self.schedule.ttl;
         let report = loop {
@@ -147,7 +147,7 @@ impl Supervised {
                 biased;
                 signal = signals.next() => Some(signal),
                 report = self.next_report() => break report,
-                loss = guard.lost() => return End::Stopped(loss),
+                loss = guard.lost() => return StopReason::Stopped(loss),
                 () = clock.sleep(ttl / UPDATES_PER_TTL) => None,
             };
             interrupted |= signal.is_some();
@@ -159,16 +159,17 @@ impl Supervised {
             let schedule = &self.schedule;
             let sending = async {
                 if let Some(signal) = signal {
-                    link.send(&Order::Signal(signal.as_raw())).await;
+                    link.send(&WatchdogCommand::Signal(signal.as_raw())).await;
                 }
-                link.send(&Order::ValidUntil(schedule.valid_until_ns)).await;
+                link.send(&WatchdogCommand::ValidUntil(schedule.valid_until_ns))
+                    .await;
             };
             // The socket fills up while the watchdog is stopped.
             tokio::select! {
                 biased;
                 () = sending => {}
-                loss = guard.lost() => return End::Stopped(loss),
-                () = clock.sleep(ttl) => return End::WatchdogGone,
+                loss = guard.lost() => return StopReason::Stopped(loss),
+                () = clock.sleep(ttl) => return StopReason::WatchdogGone,
             }
         };
         // Ctrl-C reaches the command at the same moment, and its exit can be read first. tokio
@@ -176,16 +177,18 @@ impl Supervised {
         tokio::task::yield_now().await;
         interrupted |= signals.next().now_or_never().is_some();
         match (report, guard.loss()) {
-            (None, _) => End::WatchdogGone,
-            (Some(Report::NotStarted { code, error }), _) => End::NotStarted { code, error },
-            (Some(Report::Overdue), loss) => End::Stopped(loss.unwrap_or(Loss::Expired)),
-            (Some(Report::Exited(_) | Report::Killed(_)), Some(loss)) => End::ExitedTooLate(loss),
-            (Some(Report::Killed(signal)), None) if interrupted => {
-                End::Interrupted(BY_SIGNAL + signal)
+            (None, _) => StopReason::WatchdogGone,
+            (Some(Report::NotStarted { code, error }), _) => StopReason::NotStarted { code, error },
+            (Some(Report::Overdue), loss) => StopReason::Stopped(loss.unwrap_or(Loss::Expired)),
+            (Some(Report::Exited(_) | Report::Killed(_)), Some(loss)) => {
+                StopReason::ExitedTooLate(loss)
             }
-            (Some(Report::Exited(code)), None) if interrupted => End::Interrupted(code),
-            (Some(Report::Killed(signal)), None) => End::Killed(BY_SIGNAL + signal),
-            (Some(Report::Exited(code)), None) => End::ByItself(code),
+            (Some(Report::Killed(signal)), None) if interrupted => {
+                StopReason::Interrupted(BY_SIGNAL + signal)
+            }
+            (Some(Report::Exited(code)), None) if interrupted => StopReason::Interrupted(code),
+            (Some(Report::Killed(signal)), None) => StopReason::Killed(BY_SIGNAL + signal),
+            (Some(Report::Exited(code)), None) => StopReason::ByItself(code),
         }
     }
 
@@ -201,13 +204,13 @@ impl Supervised {
 
     /// Ends all descendants, unless the command ended by itself. If the watchdog has not done that
     /// when SIGKILL is due, billingctl kills it with them.
-    pub async fn finish(mut self, clock: &dyn Clock, end: &End) -> Processes {
-        let may_stay = matches!(end, End::ByItself(_));
+    pub async fn finish(mut self, clock: &dyn Clock, end: &StopReason) -> Processes {
+        let may_stay = matches!(end, StopReason::ByItself(_));
         let now = clock.boottime();
         let limit = self.schedule.kill_at(now).since(now);
         let exit = async {
             if may_stay {
-                self.link.send(&Order::Leave).await;
+                self.link.send(&WatchdogCommand::Leave).await;
             }
             self.link.close().await;
             self.watchdog.wait().await.ok()?.code()

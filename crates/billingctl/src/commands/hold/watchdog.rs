@@ -16,7 +16,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::{
     backstop::Backstop,
     descendants::Descendants,
-    link::{Job, Link, Message, Order, Report},
+    link::{Job, Link, Message, Report, WatchdogCommand},
 };
 use crate::commands::signals::ignores_hang_up;
 
@@ -139,13 +139,13 @@ async fn run(
         tokio::select! {
             biased;
             order = link.receive() => match order {
-                Some(Order::ValidUntil(ns)) => schedule.valid_until_ns = ns,
-                Some(Order::Signal(number)) => {
+                Some(WatchdogCommand::ValidUntil(ns)) => schedule.valid_until_ns = ns,
+                Some(WatchdogCommand::Signal(number)) => {
                     if let Some(signal) = Signal::from_named_raw(number) {
                         descendants.signal(signal);
                     }
                 }
-                Some(Order::Leave) => return Ok(ExitCode::SUCCESS),
+                Some(WatchdogCommand::Leave) => return Ok(ExitCode::SUCCESS),
                 None => break,
             },
             () = std::future::ready(()), if left.is_zero() => {

@@ -69,7 +69,7 @@ fn a_time_needs_a_zone_in_its_cell_or_its_heading() {
     ] {
         let file = file(heading, due);
         let (lines, _) = InvoiceLines::open(file.as_bytes(), &InvoiceSheet::default()).expect(due);
-        let Some(Ok(Outcome::Invoice(line))) = Invoices::read(lines, |_| {}).expect(due).next()
+        let Some(Ok(LineOutcome::Invoice(line))) = Invoices::read(lines, |_| {}).expect(due).next()
         else {
             panic!("{:?}", read(file, ""));
         };

@@ -6,7 +6,7 @@ mod workbooks;
 use billing_proto::v1;
 use clap::Parser;
 
-use super::{InvoiceLines, Invoices, Line, Outcome};
+use super::{InvoiceLines, Invoices, Line, LineOutcome};
 use crate::{args::InvoiceSheet, output::json::time, text::date};
 
 const HEADER: &str = "invoice_id,customer_id,amount_minor,currency,due_at,priority\n";
@@ -26,9 +26,11 @@ pub fn invoices(file: &[u8]) -> Vec<v1::Invoice> {
     let lines = Invoices::read(lines, |_| {}).expect("a file within the limits");
     lines
         .filter_map(|entry| match entry.expect("a slice has no I/O errors") {
-            Outcome::Invoice(line) => Some(line.invoice),
-            Outcome::Skipped(_) | Outcome::Settled(..) => None,
-            Outcome::Broken(broken) => panic!("{broken:?} in {}", String::from_utf8_lossy(file)),
+            LineOutcome::Invoice(line) => Some(line.invoice),
+            LineOutcome::Skipped(_) | LineOutcome::Settled(..) => None,
+            LineOutcome::Broken(broken) => {
+                panic!("{broken:?} in {}", String::from_utf8_lossy(file))
+            }
         })
         .collect()
 }
@@ -48,7 +50,7 @@ fn read(file: impl AsRef<[u8]>, flags: &str) -> Vec<String> {
         return vec![question];
     }
     let texts = lines.filter_map(|entry| match entry.expect("a slice has no I/O errors") {
-        Outcome::Invoice(Line { number, invoice }) => {
+        LineOutcome::Invoice(Line { number, invoice }) => {
             let v1::Invoice {
                 invoice_id,
                 customer_id,
@@ -62,8 +64,8 @@ fn read(file: impl AsRef<[u8]>, flags: &str) -> Vec<String> {
                 "{number}: {invoice_id} {customer_id} {amount_minor} {currency} {due} {priority}"
             ))
         }
-        Outcome::Skipped(_) | Outcome::Settled(..) => None,
-        Outcome::Broken(broken) => Some(format!("{}! {}", broken.line, broken.reason)),
+        LineOutcome::Skipped(_) | LineOutcome::Settled(..) => None,
+        LineOutcome::Broken(broken) => Some(format!("{}! {}", broken.line, broken.reason)),
     });
     proposal
         .map(|proposal| proposal.flags)
