@@ -37,7 +37,8 @@ crate::unary::unary! {
 /// A request with rows or statements ends once it has this size. A node reads at most 512 KiB.
 const PART_BYTES_MAX: usize = 256 << 10;
 
-/// None: the node has a release without this method, and did nothing.
+/// Turns the failure `UNIMPLEMENTED` into `None`: the node runs a release without this method, and
+/// did nothing.
 pub(crate) fn if_known<T>(result: Result<T, Failure>) -> Result<Option<T>, Failure> {
     match result {
         Err(Failure::NotApplied(status)) if status.code() == Code::Unimplemented => Ok(None),

@@ -87,7 +87,7 @@ impl Deadline {
         Deadline::until(clock, margin, sent_at + margin.usable(ttl))
     }
 
-    /// Never expires; only [`Deadline::end`] ends it.
+    /// Creates a deadline that never expires. Only [`Deadline::end`] ends it.
     pub fn unbounded(clock: Arc<dyn Clock>, margin: SafetyMargin) -> Deadline {
         Deadline::until(clock, margin, NEVER)
     }
@@ -150,7 +150,7 @@ impl Deadline {
         self.state.lock().valid_until
     }
 
-    /// `None`: not lost. A loss never changes afterwards.
+    /// Returns why the session or lease is lost, or `None` while it is valid. A loss is final.
     pub fn loss(&self) -> Option<Loss> {
         self.loss_in(&mut self.state.lock())
     }

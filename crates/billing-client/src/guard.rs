@@ -202,8 +202,8 @@ fn was_given_back(released: Result<bool, Failure>) -> bool {
 }
 
 impl LeaseGuard {
-    /// `sent_at`: before the first copy of the request was sent, since that one may have been
-    /// granted.
+    /// Creates the guard for a lease that the cluster has granted. `sent_at` is the time before the
+    /// first copy of the request was sent, because that copy may have been granted.
     pub(crate) fn granted(
         owner: Owner,
         granted: v1::AcquireLeaseResponse,

@@ -81,7 +81,8 @@ impl SessionHandle {
         Arc::new(SessionHandle { state, give_backs })
     }
 
-    /// Leaves it to the background task.
+    /// Queues the item for the background task that gives leases back. If the queue is full, the
+    /// lease is held until its session ends.
     pub fn give_back(&self, item: GiveBack) {
         if self.state.deadline.loss().is_some() {
             return; // Its leases end with the session.
@@ -93,8 +94,8 @@ impl SessionHandle {
 }
 
 impl SessionState {
-    /// The session is lost if the cluster says that it has ended. Other refusals are about a lease
-    /// or an invoice.
+    /// Marks the session as lost if the rejection says that it has ended or is unknown. Other
+    /// rejections are about a lease or an invoice, and change nothing.
     pub fn check_refusal(&self, rejection: &Rejection) {
         if let Rejection::SessionEnded { session } | Rejection::SessionNotFound { session } =
             rejection

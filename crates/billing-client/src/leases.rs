@@ -28,7 +28,8 @@ crate::unary::unary! {
     }
 }
 
-/// Milliseconds for a message. What is too long for 64 bits is refused by the cluster anyway.
+/// Converts a duration to milliseconds for a request. It saturates at `u64::MAX`, which the cluster
+/// refuses.
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
@@ -209,7 +210,8 @@ impl Client {
     }
 }
 
-/// A response with another number of results cannot be matched with the items.
+/// Returns the results if there are exactly `count`. Any other number cannot be matched with the
+/// request's items, and fails as `Unknown`.
 pub(crate) fn one_for_each<T>(count: usize, results: Vec<T>) -> Result<Vec<T>, Failure> {
     if results.len() == count {
         Ok(results)

@@ -295,8 +295,8 @@ impl Nodes {
         }
     }
 
-    /// The node has no Pipeline, or does not take this request over it: from now on all requests go
-    /// there as calls of their own.
+    /// Records that the node has no Pipeline, or does not take this request over it. From now on
+    /// each request goes there as a unary call.
     pub fn has_no_pipe(&self, node: &Node) {
         let mut state = self.state.lock();
         if let Some(connections) = state.connected.get_mut(&node.address)
@@ -379,8 +379,8 @@ impl Nodes {
         true
     }
 
-    /// The node did not respond: the next attempts go to others, and later ones use a new
-    /// connection.
+    /// Records that the node did not respond. The next attempts go to other nodes, and later ones
+    /// use a new connection.
     pub fn failed(&self, node: &Node) {
         let now = self.env.clock.monotonic();
         let mut state = self.state.lock();
@@ -399,8 +399,8 @@ impl Nodes {
         }
     }
 
-    /// The node responded that it cannot serve now (it knows no leader, or its queue is full): the
-    /// next attempt goes to another node.
+    /// Records that the node cannot serve now: it knows no leader, or its queue is full. The next
+    /// attempt goes to another node.
     pub fn cannot_serve(&self, node: &Node) {
         self.state.lock().pass_over(&node.address);
     }

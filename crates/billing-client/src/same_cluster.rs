@@ -30,7 +30,8 @@ pub(crate) enum Target {
 }
 
 impl ClusterFolder {
-    /// False before the first response, and with nodes before version 0.4.
+    /// Whether a response has named the cluster's folder. False before the first response, and with
+    /// nodes before version 0.4.
     pub fn is_known(&self) -> bool {
         self.0.lock().is_some()
     }
@@ -81,7 +82,8 @@ fn is_turned_away(headers: &HeaderMap) -> bool {
     )
 }
 
-/// Like a node that is down: nothing was applied, and the client returns to its endpoints.
+/// The error for a node that may belong to another cluster. It counts like a node that is down:
+/// nothing was applied, and the client returns to its endpoints.
 pub(crate) fn not_of_cluster() -> Status {
     let why = "the node at this address is not known to be of the endpoints' cluster";
     Status::from_error(Box::new(tonic::ConnectError(why.into())))

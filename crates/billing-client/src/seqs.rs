@@ -81,7 +81,7 @@ impl Seqs {
         })
     }
 
-    /// The response has arrived, or the request is withdrawn.
+    /// Closes a sequence number, because its response has arrived or its request is withdrawn.
     pub fn done(&self, seq: u64) {
         let was_open = self.state.lock().open.remove(&seq);
         debug_assert!(was_open, "seq {seq} was done before");

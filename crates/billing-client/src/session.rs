@@ -40,7 +40,7 @@ pub struct SessionOptions {
 }
 
 impl SessionOptions {
-    /// Both options.
+    /// Creates the options for a session with this holder's name and this TTL.
     pub fn new(holder: impl Into<String>, ttl: Duration) -> SessionOptions {
         SessionOptions {
             holder: holder.into(),

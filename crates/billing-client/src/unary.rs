@@ -32,8 +32,8 @@ pub(crate) trait Unary: Send + Sync + 'static {
     fn decoded(response: Bytes) -> Result<Self::Response, Status>;
 }
 
-/// The response lacks a part that every response of its kind has. The request may have been
-/// applied.
+/// The failure for a response that lacks a required part. It is `Unknown`, because the request may
+/// have been applied.
 pub(crate) fn missing(part: &str) -> Failure {
     Failure::Unknown(Status::data_loss(format!("the response has no {part}")))
 }

@@ -36,7 +36,8 @@ impl Subject {
         }
     }
 
-    /// Also names `hosts`. No client takes its holder for a node, because it lacks that role.
+    /// Sets the hosts that the certificate is valid for. No client takes its holder for a node,
+    /// because it lacks that role.
     pub fn serving(self, hosts: Vec<String>) -> Subject {
         Subject { hosts, ..self }
     }
@@ -68,7 +69,7 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// `id` goes into the name, so that two authorities can be told apart.
+    /// Creates a CA with a new key. `id` goes into its name, so that two CAs can be told apart.
     pub fn create(id: u64, now: OffsetDateTime) -> Result<(Authority, Issued), rcgen::Error> {
         let expires = now + AUTHORITY_VALID_FOR;
         let mut params = params(&format!("billingd authority {id:016x}"), &[], now, expires)?;

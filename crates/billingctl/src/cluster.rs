@@ -35,8 +35,9 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Opens no connection yet. `unary_only`: each request is a call of its own, which suits
-    /// commands that make one or two; otherwise all requests share a stream.
+    /// Builds the client from the global flags, without connecting. With `unary_only` each request
+    /// is a call of its own, which suits commands that make one or two. Otherwise all requests
+    /// share a stream.
     pub fn new(global: &Global, env: Env, unary_only: bool) -> Result<Cluster, Problem> {
         let endpoints = global.endpoints.clone();
         if endpoints.len() > ENDPOINTS_MAX {
@@ -261,7 +262,7 @@ mod tests {
     }
 
     impl Cluster {
-        /// For tests: no node answers.
+        /// Creates a cluster in which no node answers, for tests.
         pub fn unreachable() -> Cluster {
             let cli = Cli::parse_from(["billingctl", "doctor"]);
             let env = Env {

@@ -8,7 +8,8 @@ use billing_sheets::Options;
 use crate::args::InvoiceSheet;
 use crate::invoices::{InvoiceLines, Invoices, LineOutcome, due_at, read_payments};
 
-/// A file of invoices: each line is an invoice or reported by its number.
+/// Reads the bytes as a file of invoices. Panics unless each line is an invoice or is reported by
+/// its number.
 pub fn invoices(bytes: &[u8]) {
     let Ok((lines, _)) = InvoiceLines::open(bytes, &InvoiceSheet::default()) else {
         return;
@@ -40,8 +41,8 @@ pub fn invoices(bytes: &[u8]) {
     assert!(count <= bytes.split(|byte| b"\r\n".contains(byte)).count());
 }
 
-/// A file of payments: each good line has two fields within their bounds, and the others are
-/// reported by their numbers.
+/// Reads the bytes as a file of payments. Panics unless each good line has two fields within their
+/// bounds, and the others are reported by their numbers.
 pub fn payments(bytes: &[u8]) {
     let Ok(read) = read_payments(bytes, &Options::default()) else {
         return;
@@ -58,7 +59,7 @@ pub fn payments(bytes: &[u8]) {
     assert!(count <= bytes.split(|byte| b"\r\n".contains(byte)).count());
 }
 
-/// A due date.
+/// Parses the bytes as a due date. Panics if an accepted date is out of range.
 pub fn due(bytes: &[u8]) {
     if let Ok(text) = std::str::from_utf8(bytes)
         && let Ok(time) = due_at(text, &jiff::tz::TimeZone::UTC)

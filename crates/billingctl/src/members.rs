@@ -104,7 +104,7 @@ pub fn tolerated(voters: u64) -> u64 {
     voters.saturating_sub(majority(voters))
 }
 
-/// `3 voters, 1 may fail`
+/// Says how many voters there are and how many may fail: `3 voters, 1 may fail`.
 pub fn strength(voters: u64) -> String {
     let counted = counted(voters, "voter");
     match tolerated(voters) {

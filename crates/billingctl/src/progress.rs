@@ -16,7 +16,8 @@ pub struct Progress<'a> {
 }
 
 impl<'a> Progress<'a> {
-    /// `total`: the position at the end. None: it is not known, because the input is a pipe.
+    /// Shows a bar on a terminal, and otherwise prints a line now and then. `total` is the position
+    /// at the end, or `None` if the input is a pipe.
     pub fn new(
         stderr: &'a mut dyn Write,
         terminal: bool,
@@ -46,7 +47,7 @@ impl<'a> Progress<'a> {
         }
     }
 
-    /// `text` is the position in words.
+    /// Moves the display to `position`. `text` is that position in words.
     pub fn update(&mut self, position: u64, text: &str) {
         if let Some(bar) = &self.bar {
             bar.set_position(position);

@@ -110,7 +110,7 @@ impl Survey {
         })
     }
 
-    /// In order of id.
+    /// The cluster's members, from [`Survey::best`], in order of id.
     pub fn members(&self) -> Vec<&v1::Member> {
         let mut members: Vec<_> = self
             .best()

@@ -72,7 +72,7 @@ pub struct NodeHosts {
 }
 
 impl NodeHosts {
-    /// Of the first host.
+    /// The first host, written as it stands before the port in an address.
     pub fn address_host(&self) -> String {
         address_host(&self.hosts[0])
     }

@@ -46,7 +46,7 @@ pub fn customer(text: String) -> String {
     billing_sheets::customer_id(&text).map_or(text, |id| id.to_string())
 }
 
-/// A time-out: a span above zero.
+/// Parses a time-out: a duration above zero.
 pub fn timeout(text: &str) -> Result<Duration, String> {
     match span(text)? {
         Duration::ZERO => Err("must be longer than 0s".to_owned()),
@@ -54,7 +54,7 @@ pub fn timeout(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// `30s`, `5m`, `1m30s`, `500ms`. A number without a unit is refused.
+/// Parses a duration such as `30s`, `5m`, `1m30s` or `500ms`. A number without a unit is refused.
 pub fn span(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text)
         .map_err(|error| format!("{error}; write a number and its unit: 500ms, 30s, 5m"))

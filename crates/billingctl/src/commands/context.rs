@@ -48,7 +48,7 @@ impl Context<'_, '_> {
         )
     }
 
-    /// `total`: the position at the end. None: it is not known.
+    /// Starts a progress display on stderr. `total` is the position at the end, if it is known.
     pub fn progress(&mut self, total: Option<u64>) -> Progress<'_> {
         Progress::new(
             self.streams.stderr,

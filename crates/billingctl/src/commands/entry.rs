@@ -59,8 +59,8 @@ pub async fn read_invoice(
     Ok(state)
 }
 
-/// Does not advise to submit the invoice first: a worker could charge all 80 before the transfer
-/// of 30 is recorded.
+/// Converts a failure, and adds advice if the invoice is unknown or not submitted. It never advises
+/// to submit the invoice first: a worker could charge all 80 before the transfer of 30 is recorded.
 pub fn with_advice_for_unknown(failure: Failure) -> Problem {
     match failure {
         Failure::Rejected(
@@ -145,7 +145,8 @@ pub async fn refunded(context: Context<'_, '_>, refunded: Refunded) -> Result<Ex
     record(context, &state, typed, &refunded.entry.zone).await
 }
 
-/// `before` is the invoice as it was just read.
+/// Records the entry that the operator typed, and prints the result. `before` is the invoice as it
+/// was just read.
 pub async fn record(
     mut context: Context<'_, '_>,
     before: &InvoiceState,

@@ -27,7 +27,7 @@ pub struct Input<'a> {
 }
 
 impl<'a> Input<'a> {
-    /// `-` is stdin.
+    /// Opens a file for reading. The path `-` means stdin.
     pub fn open(path: &Path, stdin: &'a mut dyn Read) -> Result<Input<'a>, Problem> {
         if path == Path::new("-") {
             return Ok(Input {

@@ -16,7 +16,7 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Under `nohup`, SIGHUP stays ignored.
+    /// Starts to listen for signals. Under `nohup`, SIGHUP stays ignored.
     pub fn listen() -> Result<Signals, Problem> {
         Signals::listen_with(!ignores_hang_up())
     }

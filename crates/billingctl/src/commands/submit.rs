@@ -228,7 +228,7 @@ fn add_to(totals: &mut Totals, invoice: &v1::Invoice) {
     }
 }
 
-/// `invoice submit FILE`
+/// Runs `invoice submit FILE`.
 pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Problem> {
     let now = context.now_in(&args.sheet.zone);
     let streams = &mut *context.streams;
@@ -321,7 +321,7 @@ pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Pr
     verdict
 }
 
-/// `invoice generate N --submit`
+/// Runs `invoice generate N --submit`.
 pub async fn generated(mut context: Context<'_, '_>, plan: &Plan) -> Result<Exit, Problem> {
     let cluster = context.cluster;
     let format = context.options.output;

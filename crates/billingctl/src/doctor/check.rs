@@ -154,7 +154,7 @@ pub fn listed(names: impl Iterator<Item = String>, count: u64) -> String {
     names.join(", ")
 }
 
-/// `node 4`, `nodes 1, 2 and 4`
+/// Names nodes for a message: `node 4`, or `nodes 1, 2 and 4`.
 pub fn nodes_listed(ids: &[u64]) -> String {
     match ids {
         [] => "no node".to_owned(),

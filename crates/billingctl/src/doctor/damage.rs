@@ -4,7 +4,8 @@ use billing_proto::v1::GetDamageResponse;
 
 use super::check::{Check, Findings};
 
-/// `None`: no node has answered, as nodes of earlier releases do not.
+/// Checks whether a node has found a damaged file. Returns `None` if no node has answered, as nodes
+/// of earlier releases do not.
 pub fn damage_check(answers: &[(u64, GetDamageResponse)]) -> Option<Check> {
     let mut found = Findings::default();
     for (node, answer) in answers {

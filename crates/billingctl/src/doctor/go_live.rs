@@ -79,7 +79,7 @@ pub fn no_trial() -> Check {
     )
 }
 
-/// `books`: the operator's totals.
+/// Checks that paid plus due in the ledger equals `books`, the operator's own totals.
 pub fn total(report: &v1::GetReportResponse, books: &[Money]) -> Check {
     let ledger = sums(report, &PAID_OR_DUE);
     let mut books: Vec<_> = books

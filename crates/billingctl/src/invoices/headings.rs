@@ -149,8 +149,8 @@ pub fn names_company_currency(heading: &str) -> bool {
     WORDS.split(' ').any(|word| heading.contains(word)) && !heading.contains("incurrency")
 }
 
-/// None: the column is known to say nothing about the invoice. An unknown one may be a status, as
-/// with "paid" in a column of notes.
+/// Returns what a column with this heading says about an invoice, or `None` if it is known to say
+/// nothing. An unknown column may be a status, as with "paid" in a column of notes.
 pub fn meaning(heading: &str) -> Option<Meaning> {
     let heading = folded(heading);
     let stems = PREFIXES

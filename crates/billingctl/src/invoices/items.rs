@@ -84,7 +84,8 @@ impl Items {
         self.count += 1;
     }
 
-    /// None: the items add up to zero. The error continues the words "invoice ID".
+    /// Combines the items into one invoice, or returns `None` if they add up to zero. The error is
+    /// the rest of a sentence that begins with "invoice ID".
     pub fn invoice(&self, invoice_id: &str, rule: Rule) -> Result<Option<v1::Invoice>, String> {
         let terms = &self.terms;
         let money = |minor| signed_money(minor, terms.currency);

@@ -50,6 +50,7 @@ enum Unit {
 }
 
 impl Notation {
+    /// Works out how the file writes its values, from the flags, the header and a sample of rows.
     /// The error names all flags that are missing.
     pub fn of(
         header: &Header,
@@ -170,7 +171,7 @@ impl Notation {
         Currency::new(code).map_err(|bound| wrong(text, &bound))
     }
 
-    /// None: the amount is 0.00, which exports show for a paid invoice.
+    /// Parses an invoice's amount. Returns `None` for 0.00, which exports show for a paid invoice.
     pub fn amount(&self, text: &str, currency: Currency) -> Result<Option<AmountMinor>, String> {
         match (self.minor_units(text, currency)?, self.unit) {
             (0, Unit::Major(_)) => Ok(None),
@@ -180,7 +181,8 @@ impl Notation {
         }
     }
 
-    /// Also reads zero, and a discount such as `-5.00`, `5,00-` or `($5.00)`.
+    /// Parses an amount to minor units. It may be zero, or a discount such as `-5.00`, `5,00-` or
+    /// `($5.00)`.
     pub fn signed_amount(&self, text: &str, currency: Currency) -> Result<i64, String> {
         let negated = text
             .strip_prefix(['-', '−'])

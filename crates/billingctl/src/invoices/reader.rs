@@ -109,7 +109,8 @@ pub struct InvoiceLines<R> {
 }
 
 impl<R: Read> InvoiceLines<R> {
-    /// If there is a proposal, the invoices follow it and are only a preview.
+    /// Reads the header and a sample of rows. If it also returns suggested flags, the invoices are
+    /// read with them and are only a preview.
     pub fn open(
         input: R,
         sheet: &InvoiceSheet,
@@ -184,7 +185,8 @@ impl<R: Read> InvoiceLines<R> {
         (id.contains(' ') || !id.is_ascii()) && (has_total || lacks_number)
     }
 
-    /// `amounts_differ`: some invoice of the file has lines with different amounts.
+    /// Chooses how several lines of one invoice make its amount. `amounts_differ` says that some
+    /// invoice of the file has lines with different amounts.
     pub(super) fn rule(&self, amounts_differ: bool) -> Rule {
         let kind = self.settlement.amount_kind;
         let names_invoice = matches!(kind, Some(Kind::Total | Kind::Open | Kind::Due));
@@ -220,7 +222,7 @@ impl<R: Read> InvoiceLines<R> {
         })
     }
 
-    /// None: the file has ended.
+    /// Parses the next line. Returns `None` at the end of the file.
     pub(super) fn read(&mut self) -> Result<Option<ParsedLine>, Unreadable> {
         let Some(entry) = self
             .sample

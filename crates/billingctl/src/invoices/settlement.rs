@@ -154,7 +154,8 @@ pub fn not_ignored<'a>(
 }
 
 impl Settlement {
-    /// `ignored` are the values of `--ignore-column`.
+    /// Finds the columns that can change what a line owes. `ignored` are the values of
+    /// `--ignore-column`.
     pub fn of(header: &Header, ignored: &[String], sums_items: bool) -> Result<Settlement, String> {
         let is_unused = |name: &str| {
             header
@@ -265,7 +266,8 @@ impl Settlement {
                 || (is_total && (self.has(Kind::Open) || self.has(Kind::Due))))
     }
 
-    /// `row` has all cells of the line. `parse` reads an amount as the file writes it.
+    /// Returns what the line still owes, or why it must not be charged. `row` has all cells of the
+    /// line. `parse` reads an amount as the file writes it.
     pub fn owed(
         &self,
         amount: i64,

@@ -44,7 +44,7 @@ pub fn is_mark(mark: &str, cell: &str) -> bool {
     cell == mark || is_one_of(mark, cell)
 }
 
-/// Such as `$0.00` or `0000-00-00`.
+/// Whether the cell has digits and all of them are 0, as in `$0.00` or `0000-00-00`.
 pub fn is_zero(cell: &str) -> bool {
     cell.contains('0') && !cell.contains(|c| matches!(c, '1'..='9'))
 }

@@ -62,7 +62,9 @@ impl TotalRows {
         });
     }
 
-    /// `is_export`: the file is not in billingd's own format, and may total a single invoice.
+    /// Returns a question for the operator if a line may be the total of the lines above or below
+    /// it, and not an invoice. `is_export` says that the file is not in billingd's own format, and
+    /// may total a single invoice.
     pub fn question(&self, is_export: bool) -> Option<String> {
         self.suspects.iter().rev().find_map(|(nth, line, id)| {
             let above = &self.rows[..*nth];

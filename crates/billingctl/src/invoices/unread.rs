@@ -60,7 +60,8 @@ impl UnreadColumns {
         }
     }
 
-    /// An invoice of 80 has `S`, and a credit of 30 has `H`. Without that column, billingd would
+    /// Returns a question for the operator if an unread column seems to mark credits. For example,
+    /// an invoice of 80 has `S`, and a credit of 30 has `H`. Without that column, billingd would
     /// take 110.
     pub fn question(&self) -> Option<String> {
         let column = self.0.iter().find(|column| column.marks_credits())?;

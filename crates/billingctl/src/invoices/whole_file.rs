@@ -66,6 +66,7 @@ pub struct Invoices {
 }
 
 impl Invoices {
+    /// Reads the whole file before any invoice is returned, to find the lines that share an id.
     /// `progress` receives the number of a line now and then.
     pub fn read(
         mut lines: InvoiceLines<impl Read>,

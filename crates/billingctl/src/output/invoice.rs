@@ -109,7 +109,7 @@ pub fn invoice(
     }
 }
 
-/// `2 PAID, 1 REVIEW`
+/// Formats the numbers of invoices by status: `2 PAID, 1 REVIEW`.
 pub fn counts(invoices: &[(String, u64)]) -> String {
     invoices
         .iter()

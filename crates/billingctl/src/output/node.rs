@@ -41,7 +41,7 @@ pub fn member_json(member: v1::Member) -> Json {
     }
 }
 
-/// `LEADER` for NODE_ROLE_LEADER.
+/// The name of a node's role without its prefix: `LEADER` for `NODE_ROLE_LEADER`.
 pub fn role(number: i32) -> String {
     enum_name(number, v1::NodeRole::as_str_name, "NODE_ROLE_")
 }

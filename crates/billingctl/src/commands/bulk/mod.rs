@@ -123,7 +123,8 @@ impl Change {
     }
 }
 
-/// `wait`: how long workers may take to cancel all open payments.
+/// Applies the action to the selected invoices, and prints the results. `wait` is how long workers
+/// may take to cancel all open payments.
 pub async fn run(
     mut context: Context<'_, '_>,
     selection: &Selection,

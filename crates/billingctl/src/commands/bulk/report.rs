@@ -100,7 +100,8 @@ pub(super) fn total(changes: &[Change], outcome: &ChangeOutcome) -> (u64, String
     (count, words.join(", "))
 }
 
-/// `broken_lines`: the lines of a file that led to no change.
+/// Prints the result of a bulk change, and returns the exit code. `broken_lines` are the lines of a
+/// file that led to no change.
 pub fn print(
     context: &mut Context<'_, '_>,
     changes: &[Change],

@@ -91,7 +91,7 @@ impl Ports {
         self.all().filter_map(choose).collect()
     }
 
-    /// `next` is the advice for a port that is in use.
+    /// Reserves all ports, or fails if one is in use. `next` is the advice in that error.
     pub fn reserve(&self, next: &str) -> Result<Vec<Reservation>, Problem> {
         let reserve = |port: &mut Port| {
             Reservation::new(*port, Requirement::NoListener)

@@ -32,7 +32,7 @@ pub enum Role {
 }
 
 impl Role {
-    /// Also the name of its log and of its file with the process id.
+    /// The name of the process, which is also that of its log and of its file with the process id.
     pub fn name(self) -> String {
         match self {
             Role::Node(id) => format!("node-{id}"),

@@ -77,7 +77,8 @@ impl Programs {
         command
     }
 
-    /// The sandbox keeps its objects, because the ledger refers to them.
+    /// The command that starts the sandbox. It keeps its objects in a file, because the ledger
+    /// refers to them.
     pub fn sandbox(&self, folder: &Folder, port: Port) -> Command {
         let mut command = isolated(&self.sandbox);
         command

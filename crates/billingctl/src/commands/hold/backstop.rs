@@ -38,8 +38,9 @@ pub struct Backstop {
 }
 
 impl Backstop {
-    /// Call this before the process becomes a subreaper, so that the shell is no descendant of it.
-    /// `None`: the system has no shell.
+    /// Starts the backstop's shell. Returns `None` if it cannot be started, as on a system without
+    /// one. Call this before the process becomes a subreaper, so that the shell is no descendant of
+    /// it.
     pub fn start(variable: &str) -> Option<Backstop> {
         let mut leader = Command::new("/bin/sh")
             .args(["-c", SCRIPT, "sh", variable])
@@ -56,12 +57,13 @@ impl Backstop {
         orders.map(|orders| Backstop { group, orders })
     }
 
-    /// `None`: the command has exited, so another process may get its id.
+    /// Tells the shell the process id of the command. Pass `None` when the command has exited,
+    /// because another process may get its id.
     pub fn set_command(&self, id: Option<Pid>) {
         self.order(&id.map_or(String::new(), |id| id.as_raw_pid().to_string()));
     }
 
-    /// The shell exits, and kills nothing.
+    /// Tells the shell to exit without killing anything.
     pub fn dismiss(self) {
         self.order("leave");
     }

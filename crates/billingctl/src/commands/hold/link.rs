@@ -61,7 +61,8 @@ pub enum Report {
 pub struct Link(Lines<BufReader<UnixStream>>);
 
 impl Link {
-    /// The name is in the abstract namespace, so it needs no folder and leaves no file.
+    /// Listens on a Unix socket in the abstract namespace, which needs no folder and leaves no
+    /// file.
     pub fn listen(name: &str) -> io::Result<UnixListener> {
         UnixListener::bind(format!("\0{name}"))
     }
@@ -75,7 +76,7 @@ impl Link {
         }
     }
 
-    /// Fails unless process `peer` listens at `name`.
+    /// Connects to the socket `name`. Fails unless process `peer` listens there.
     pub async fn connect(name: &str, peer: Pid) -> io::Result<Link> {
         Link::only_to(peer, UnixStream::connect(format!("\0{name}")).await?)
     }
@@ -100,7 +101,8 @@ impl Link {
         let _ = self.0.get_mut().shutdown().await;
     }
 
-    /// `None`: the other process has closed its end, or is gone. Cancel safe.
+    /// Waits for the next message. Returns `None` if the other process has closed its end or is
+    /// gone, or if the message is malformed. Cancel safe.
     pub async fn receive<T: DeserializeOwned>(&mut self) -> Option<T> {
         serde_json::from_str(&self.0.next_line().await.ok()??).ok()
     }

@@ -169,7 +169,7 @@ fn exit(code: i32) -> Exit {
     Exit::Command(u8::try_from(code).unwrap_or(u8::MAX))
 }
 
-/// `ana@host`
+/// The default name of a lease's holder: user and host, such as `ana@host`.
 pub fn default_holder() -> String {
     let names = ["USER", "LOGNAME"];
     let user = names

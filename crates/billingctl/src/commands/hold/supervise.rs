@@ -67,8 +67,9 @@ pub struct Supervised {
 }
 
 impl Supervised {
-    /// In a terminal the command joins billingctl's process group, because only the foreground
-    /// group may read from it. Otherwise it gets a group of its own.
+    /// Starts the user's command under a watchdog. In a terminal the command joins billingctl's
+    /// process group, because only the foreground group may read from it. Otherwise it gets a group
+    /// of its own.
     pub async fn start(
         env: &Env,
         acquire: &Acquire,
