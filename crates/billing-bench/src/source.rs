@@ -190,7 +190,7 @@ async fn count_charges(
     figures: &mut Figures,
 ) -> Result<String> {
     let ready = Instant::now();
-    worker.wait_for_output(CHARGED).await?;
+    worker.wait_for_words(CHARGED).await?;
     let first_after = ready.elapsed();
     tokio::time::sleep(WARM_UP.saturating_sub(first_after)).await;
     let counting = Instant::now();

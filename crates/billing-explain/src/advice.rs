@@ -208,16 +208,16 @@ mod tests {
     #[test]
     fn a_confirmation_names_the_excess_that_it_would_keep() {
         let charged = [receipt("pi_1", v1::EntryKind::Payment, 90)];
-        let advice_for = |owed| advice_about(NextStepKind::ConfirmOrStrike, owed, &charged);
+        let advice_if_owed = |owed| advice_about(NextStepKind::ConfirmOrStrike, owed, &charged);
         assert!(
-            advice_for(2).contains("refund up to 88.00 USD"),
+            advice_if_owed(2).contains("refund up to 88.00 USD"),
             "{}",
-            advice_for(2)
+            advice_if_owed(2)
         );
         assert!(
-            !advice_for(90).contains("refund up to"),
+            !advice_if_owed(90).contains("refund up to"),
             "{}",
-            advice_for(90)
+            advice_if_owed(90)
         );
     }
 

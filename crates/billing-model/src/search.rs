@@ -96,7 +96,7 @@ where
 /// Checks all other properties of a search that found no wrong money.
 fn judge<M>(model: &M, checker: &impl Checker<M>) -> Finding
 where
-    M: Described<ProtocolState: Clone + PartialEq, Action: Copy + PartialEq>,
+    M: Described<State: Clone + PartialEq, Action: Copy + PartialEq>,
 {
     let found = checker.discoveries();
     if let Some(path) = found.get(ONE_OPEN_ATTEMPT) {

@@ -86,11 +86,11 @@ impl Cluster {
     /// itself would retry until its deadline.
     pub async fn client(&self) -> Result<Client, Problem> {
         let client = self.configured_client()?;
-        if self
+        let is_reachable = *self
             .reachable
             .get_or_init(|| self.accepts_connections())
-            .await
-        {
+            .await;
+        if is_reachable {
             Ok(client.clone())
         } else {
             Err(self.no_node_answers().await)

@@ -36,7 +36,7 @@ pub fn invoices(bytes: &[u8]) {
         };
         assert!(number > last, "lines are counted up");
         last = number;
-        count = count + 1;
+        count += 1;
     }
     assert!(count <= bytes.split(|byte| b"\r\n".contains(byte)).count());
 }

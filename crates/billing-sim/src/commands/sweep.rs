@@ -219,7 +219,7 @@ impl Sweep {
                 failed.push(end.job.seed);
             }
             if shown.elapsed() >= PROGRESS_EVERY
-                || (std::io::stderr().is_terminal() && ran % 4 == 0)
+                || (std::io::stderr().is_terminal() && ran.is_multiple_of(4))
             {
                 shown = Instant::now();
                 progress(ran, seeds.len() - done.len(), failed.len(), began.elapsed());

@@ -63,7 +63,7 @@ pub(super) fn is_evidence_of(record: &AuditRecord, acknowledgement: &Acknowledge
         }
         // Releasing a lease that has ended is answered with OK.
         Acknowledgement::Released { token, was_current } => {
-            let ended = if was_current {
+            let ended = if *was_current {
                 matches!(record.what, What::Released { .. })
             } else {
                 matches!(record.what.lease(), Some((LeaseEventKind::Ended, _)))

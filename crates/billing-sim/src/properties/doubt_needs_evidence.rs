@@ -105,7 +105,7 @@ impl Property for DoubtNeedsEvidence {
                 }
             }
             What::Resolved { verdict, .. } => {
-                let charged = matches!(verdict, billing_core::PropertyResult::Charged(_));
+                let charged = matches!(verdict, billing_core::Verdict::Charged(_));
                 let quiet = guarantees.quiet_after_ms();
                 if !charged && record.at.0 < attempt.begun_at.0 + quiet {
                     return on(record, "not charged, said too early".to_owned());

@@ -10,7 +10,7 @@ use billing_core::{
 use billing_server::raft::StateHash;
 
 use super::acked_survives::is_evidence_of;
-use super::order_search::Order;
+use super::order_search::OrderSearchResult;
 use super::same_request_same_answer::granted_once;
 use super::*;
 use crate::profile::{Provider, guarantees};
@@ -244,8 +244,8 @@ fn in_some_order(calls: &[Call], log: Log, forgotten: &Forgotten) -> bool {
     let seen = log.seen();
     let history = linearizable::history(&calls, &seen.iter().collect::<Vec<_>>(), forgotten);
     let order = linearizable::order_of(history);
-    assert_ne!(order, Order::Undecided);
-    order == Order::Exists
+    assert_ne!(order, OrderSearchResult::Undecided);
+    order == OrderSearchResult::Exists
 }
 
 fn linearizable(calls: &[Call]) -> bool {

@@ -108,11 +108,8 @@ fn one_round(world: &mut World) -> Result<()> {
     let left = first_arrives.saturating_sub(world.elapsed());
     world.run_for(left + Duration::from_secs(1))?;
     let heard = format!("key={key}:confirm");
-    let heard = world
-        .record
-        .lines()
-        .iter()
-        .filter(|(_, line)| line.contains(&heard));
+    let lines = world.record.lines();
+    let heard = lines.iter().filter(|(_, line)| line.contains(&heard));
     ensure!(
         heard.count() >= 2,
         "only one send arrived: this run proves nothing"

@@ -45,14 +45,12 @@ fn write_from_help(program: &Path, words: &[&str], folder: &Path) -> io::Result<
     }
     let name = words.join("-");
     let help = String::from_utf8_lossy(&output.stdout);
-    let summary = help
+    let first_paragraph = help
         .lines()
         .take_while(|line| !line.is_empty())
         .collect::<Vec<_>>()
-        .join(" ")
-        .split(". ")
-        .next()
-        .unwrap_or_default();
+        .join(" ");
+    let summary = first_paragraph.split(". ").next().unwrap_or_default();
     let source = format!("billingd {}", billing_env::VERSION);
     let mut page = Roff::new();
     page.control("TH", [&name, "1", "\"\"", &source])

@@ -211,7 +211,7 @@ impl<R: Read> InvoiceLines<R> {
         if let Some(question) = self.unread.question().or_else(total) {
             return Err(Unreadable::Refused(question));
         }
-        Ok(self.unread.notes().into_iter().collect())
+        Ok(self.unread.notes().collect())
     }
 
     /// Says why the amounts of the good lines may be in another currency than their invoices.

@@ -97,7 +97,7 @@ impl Row {
             let counts = [has_currency && row.is_owed, has_currency, row.is_owed, true];
             for ((sum, rows), _) in sums.iter_mut().zip(counts).filter(|(_, counts)| *counts) {
                 *sum = sum.saturating_add(row.amount_minor);
-                *rows = *rows + 1;
+                *rows += 1;
                 if *sum == self.amount_minor && *rows >= rows_min {
                     return true;
                 }

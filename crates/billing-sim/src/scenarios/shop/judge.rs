@@ -246,12 +246,12 @@ impl Ending<'_> {
         let balance = self
             .in_ledger
             .as_ref()
-            .and_then(|in_ledger| in_ledger.balance.clone());
+            .and_then(|state| state.balance.clone());
         balance.unwrap_or_default()
     }
 
     pub fn status(&self) -> InvoiceStatus {
-        (self.invoice()).map_or(InvoiceStatus::Unspecified, |in_ledger| in_ledger.status())
+        (self.invoice()).map_or(InvoiceStatus::Unspecified, |invoice| invoice.status())
     }
 
     /// A program that asked about everything would never take wrong money.

@@ -145,9 +145,7 @@ fn visit(shop: &mut Shop, people: &mut OutsideActors, acts: &[Act]) -> Result<()
             _ if shop.random.below(50) == 0 => 0..shop.debts.len(),
             _ => 0..0,
         };
-        if let Some(first) = shop
-            .random
-            .pick(&debts.clone().into_iter().collect::<Vec<_>>())
+        if let Some(first) = shop.random.pick(&debts.clone().collect::<Vec<_>>())
             && let Some(act) = shop.random.pick(acts)
         {
             for debt in (first..debts.end).chain(debts.start..first) {

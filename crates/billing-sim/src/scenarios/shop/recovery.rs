@@ -71,7 +71,6 @@ pub fn restore_cluster(
             };
             in_haste && is_collected(id) && is_of_transfer
         })
-        .into_iter()
         .collect();
     repeat(shop, requests)?;
     let allow = async |client: Client| client.allow_charges("recovered").await;

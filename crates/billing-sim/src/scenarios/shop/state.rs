@@ -174,12 +174,8 @@ impl<'w> Shop<'w> {
     fn name_refused_seller(&mut self) -> Result<()> {
         let mut refused = None;
         self.wait_until("one seller's worker is refused", |shop| {
-            let line = shop
-                .world
-                .record
-                .lines()
-                .iter()
-                .find(|(_, line)| line.contains("Set `name`"));
+            let lines = shop.world.record.lines();
+            let line = lines.iter().find(|(_, line)| line.contains("Set `name`"));
             refused = line.and_then(|(_, line)| {
                 shop.sellers()
                     .find(|seller| line.starts_with(&worker_name(*seller)))
