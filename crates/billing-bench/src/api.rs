@@ -21,7 +21,7 @@ use tokio::net::TcpStream;
 
 use crate::{
     cluster::BenchCluster,
-    common::Common,
+    common::CommonArgs,
     direct::Connection,
     pace,
     provider::Shop,
@@ -78,7 +78,7 @@ struct Caller<'a> {
     token: String,
 }
 
-pub async fn run(common: &Common, args: &Args) -> Result<Report> {
+pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     let mut cluster = BenchCluster::start(common).await?;
     let shop = Shop::open(cluster.folder(), &SANDBOX_FLAGS).await?;
     let (caller, mut worker) = Caller::start(&cluster, &shop, 0).await?;
@@ -89,9 +89,11 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     let due =
         (0..args.queued).map(|n| invoice(format!("queued-{n}"), &customer("queued", n), 1_999));
     cluster.nodes.submit(due).await?;
-    let (before, began) = (caller.charged_of_queue().await?, Instant::now());
+    let before = caller.charged_of_queue().await?;
+    let began = Instant::now();
     let busy = caller.measure("busy", args.busy_calls).await?;
-    let (after, took) = (caller.charged_of_queue().await?, began.elapsed());
+    let after = caller.charged_of_queue().await?;
+    let took = began.elapsed();
     ensure!(
         before < after && after < args.queued as usize,
         "the worker was not busy all the time: it has charged {after} of --queued {}",
@@ -105,26 +107,28 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     report(args, &idle, &busy, queue_per_second)
 }
 
-pub async fn run_burst(common: &Common, args: &BurstArgs) -> Result<Report> {
+pub async fn run_burst(common: &CommonArgs, args: &BurstArgs) -> Result<Report> {
     let cluster = BenchCluster::start(common).await?;
     let shop = Shop::open(cluster.folder(), &pace::SANDBOX_FLAGS).await?;
     let workers = (0..BURST_WORKERS).map(|nth| Caller::start(&cluster, &shop, nth));
     let workers = try_join_all(workers).await?;
     let began = Instant::now();
     let first_failure = std::sync::Once::new();
-    let calls = (0..args.calls).zip(workers.iter().cycle());
-    let calls = calls.map(async |(call, (caller, _))| {
-        let mut repeats = 0;
-        while let Err(error) = caller.charge(Way::Api, "burst", call).await {
-            repeats += 1;
-            first_failure.call_once(|| eprintln!("after {:.1?}: {error:#}", began.elapsed()));
-            ensure!(repeats <= REPEATS_MAX, "call {call}: {error:#}");
-            tokio::time::sleep(INTERVAL).await;
-        }
-        anyhow::Ok((began.elapsed(), repeats))
-    });
+    let calls = (0..args.calls)
+        .zip(workers.iter().cycle())
+        .map(async |(call, (caller, _))| {
+            let mut repeats = 0;
+            while let Err(error) = caller.charge(Way::Api, "burst", call).await {
+                repeats += 1;
+                first_failure.call_once(|| eprintln!("after {:.1?}: {error:#}", began.elapsed()));
+                ensure!(repeats <= REPEATS_MAX, "call {call}: {error:#}");
+                tokio::time::sleep(INTERVAL).await;
+            }
+            anyhow::Ok((began.elapsed(), repeats))
+        });
     let (ends, repeats): (Vec<_>, Vec<u32>) = try_join_all(calls).await?.into_iter().unzip();
-    let (took, repeats) = (began.elapsed(), repeats.iter().sum::<u32>());
+    let took = began.elapsed();
+    let repeats = repeats.iter().sum::<u32>();
     let figure = pace::Figure::new(&shop, BURST_WORKERS, args.calls, &ends).await?;
     drop(workers);
     cluster.stop().await?;
@@ -181,7 +185,7 @@ impl<'a> Caller<'a> {
                 self.charge(way, group, call).await
             }));
             let counted = timed.await?.into_iter().skip(WARM_UP_CALLS as usize);
-            anyhow::Ok(Latencies::from_iter(counted).figures())
+            anyhow::Ok(counted.collect::<Latencies>().figures())
         };
         let (api, one_request) = tokio::try_join!(measure(Way::Api), measure(Way::OneRequest))?;
         Ok(Figure { api, one_request })
@@ -220,8 +224,12 @@ impl<'a> Caller<'a> {
     async fn charged_of_queue(&self) -> Result<usize> {
         let books = self.shop.direct.get("/_config/books").await?;
         ensure!(books["totals"]["charged_twice"] == 0, "{}", books["totals"]);
-        let invoices = books["invoices"].as_object().context("no books")?.keys();
-        Ok(invoices.filter(|id| id.starts_with("queued-")).count())
+        Ok(books["invoices"]
+            .as_object()
+            .context("no books")?
+            .keys()
+            .filter(|id| id.starts_with("queued-"))
+            .count())
     }
 }
 
@@ -240,9 +248,13 @@ fn report(args: &Args, idle: &Figure, busy: &Figure, queue_per_second: f64) -> R
     };
     let queued = number(args.queued.into());
     let rows = [
-        row("idle, median".to_owned(), idle, |it| it.p50_ms),
-        row(format!("{queued} queued, median"), busy, |it| it.p50_ms),
-        row(format!("{queued} queued, p99"), busy, |it| it.p99_ms),
+        row("idle, median".to_owned(), idle, |latency| latency.p50_ms),
+        row(format!("{queued} queued, median"), busy, |latency| {
+            latency.p50_ms
+        }),
+        row(format!("{queued} queued, p99"), busy, |latency| {
+            latency.p99_ms
+        }),
     ];
     let head = ["worker", "calls", "API ms", "one request ms", "ratio"];
     report.table(&head, &rows);

@@ -20,7 +20,7 @@ use serde::Serialize;
 
 use crate::{
     cluster::{self, NODES},
-    common::Common,
+    common::CommonArgs,
     load::Size,
     peers::etcd,
     report::Report,
@@ -136,7 +136,7 @@ struct Figure {
     slow_syncs: usize,
 }
 
-pub async fn run(common: &Common, args: &Args) -> Result<Report> {
+pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     let mut report = Report::default();
     let with_etcd = |kind: &Fault| args.peers == Peers::Etcd && *kind != Fault::Busy;
     if args.kind.iter().any(with_etcd) {
@@ -149,8 +149,9 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     kinds.sort_by_key(|kind| *kind == Fault::Link);
     let mut figures = Vec::new();
     for kind in kinds {
-        let lan = (kind == Fault::Link).then(|| VirtualNetwork::create(NODES));
-        let lan = lan.transpose()?;
+        let lan = (kind == Fault::Link)
+            .then(|| VirtualNetwork::create(NODES))
+            .transpose()?;
         figures.push(measure(common, args, Subject::Billingd, kind, lan.as_ref()).await?);
         if args.python.is_some() && kind != Fault::Busy {
             figures.push(measure(common, args, Subject::Python, kind, lan.as_ref()).await?);
@@ -237,7 +238,7 @@ impl Figure {
 
 /// Repeats one kind of fault on one cluster under load.
 async fn measure(
-    common: &Common,
+    common: &CommonArgs,
     args: &Args,
     who: Subject,
     kind: Fault,

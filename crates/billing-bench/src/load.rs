@@ -154,7 +154,8 @@ impl Window {
     fn end_pause(&mut self, at: Instant) {
         let pause = at.saturating_duration_since(self.last_ended);
         if pause > self.longest_pause {
-            (self.longest_pause, self.pause_ended) = (pause, at);
+            self.longest_pause = pause;
+            self.pause_ended = at;
         }
         self.last_ended = self.last_ended.max(at);
     }
@@ -253,8 +254,9 @@ pub fn spawn_thread<F: Future<Output = Result<()>>>(
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build();
-            let result = runtime.map_err(anyhow::Error::from);
-            let result = result.and_then(|runtime| runtime.block_on(work()));
+            let result = runtime
+                .map_err(anyhow::Error::from)
+                .and_then(|runtime| runtime.block_on(work()));
             // The receiver is gone when the measurement has failed already.
             let _ = ends.send(result);
         })?;

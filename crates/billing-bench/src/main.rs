@@ -36,7 +36,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
 
-use common::Common;
+use common::CommonArgs;
 use report::Report;
 
 /// The same allocator as billingd: the load generator shares the cores with the nodes.
@@ -52,7 +52,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[command(name = "billing-bench", version = billing_env::VERSION)]
 struct Args {
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
     #[command(subcommand)]
     command: Bench,
 }
@@ -117,9 +117,11 @@ async fn run(args: &Args) -> Result<()> {
     let common = &args.common;
     std::fs::create_dir_all(&common.folder)
         .with_context(|| format!("cannot make {}", common.folder.display()))?;
-    let (machine, before) = (machine::Machine::now()?, machine::load_averages()?);
+    let machine = machine::Machine::now()?;
+    let before = machine::load_averages()?;
     println!("{machine}; load average {}", machine::show_load(&before));
-    let (mut figures, mut failed) = (serde_json::Map::new(), Vec::new());
+    let mut figures = serde_json::Map::new();
+    let mut failed = Vec::new();
     if let Bench::All = args.command {
         // A missing tool or a busy moment must not cost the other figures.
         for line in ALL {
@@ -162,7 +164,7 @@ fn parse(line: &str) -> Result<Bench, clap::Error> {
     Bench::try_parse_from(["billing-bench"].into_iter().chain(line.split(' ')))
 }
 
-async fn measure(common: &Common, bench: &Bench) -> Result<Report> {
+async fn measure(common: &CommonArgs, bench: &Bench) -> Result<Report> {
     match bench {
         Bench::All => bail!("`all` is no single measurement"),
         Bench::Pairs(args) => pairs::run(common, args, &[]).await,

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::{
     cluster::{self, BenchCluster},
-    common::Common,
+    common::CommonArgs,
     disk,
     invoices::Invoices,
     load::{Measurement, Size},
@@ -103,7 +103,7 @@ struct Figure {
     fairness: f64,
 }
 
-pub async fn run(common: &Common, args: &Args, peers: &[Peer]) -> Result<Report> {
+pub async fn run(common: &CommonArgs, args: &Args, peers: &[Peer]) -> Result<Report> {
     let folder = cluster::folder(common)?;
     let mut running = Running::start(folder.path(), peers).await?;
     let mut billingd = BenchCluster::start(common).await?;
@@ -119,7 +119,9 @@ pub async fn run(common: &Common, args: &Args, peers: &[Peer]) -> Result<Report>
     } else {
         (Invoices::Own, "separate invoices")
     };
-    let (mut cells, mut syncs, length) = (cells(args, peers), Vec::new(), common.length());
+    let mut cells = cells(args, peers);
+    let mut syncs = Vec::new();
+    let length = common.length();
     for round in common.each_round() {
         syncs.push(disk::measure(billingd.folder(), length)?);
         for cell in &mut cells {
@@ -160,9 +162,13 @@ pub async fn run(common: &Common, args: &Args, peers: &[Peer]) -> Result<Report>
 }
 
 fn cells(args: &Args, peers: &[Peer]) -> Vec<Cell> {
-    let ways = args.ways.iter().copied().map(Subject::Billingd);
-    let subjects = ways.chain(peers.iter().copied().map(Subject::Peer));
-    let subjects = subjects.filter(|who| !args.shared || who.can_wait());
+    let subjects = args
+        .ways
+        .iter()
+        .copied()
+        .map(Subject::Billingd)
+        .chain(peers.iter().copied().map(Subject::Peer))
+        .filter(|who| !args.shared || who.can_wait());
     let mut cells = Vec::new();
     for &callers in &args.callers {
         for who in subjects.clone() {

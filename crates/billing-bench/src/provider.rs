@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use crate::{
     cluster::BenchCluster,
-    common::Common,
+    common::CommonArgs,
     direct::{Direct, KEY},
     disk,
     load::{self, WARM_UP},
@@ -62,14 +62,14 @@ impl Charges {
 }
 
 #[derive(Debug, Serialize)]
-struct Side {
+struct ChargeFigures {
     per_second: Median,
     latency: Percentiles,
 }
 
-impl Side {
-    fn of(rounds: &[Charges]) -> Side {
-        Side {
+impl ChargeFigures {
+    fn of(rounds: &[Charges]) -> ChargeFigures {
+        ChargeFigures {
             per_second: median_of(rounds, |round| round.per_second),
             latency: Latencies::merged(rounds.iter().map(|round| &round.latencies)).figures(),
         }
@@ -79,8 +79,8 @@ impl Side {
 #[derive(Debug, Serialize)]
 struct Figure {
     in_flight: u16,
-    direct: Side,
-    through: Side,
+    direct: ChargeFigures,
+    through: ChargeFigures,
     /// Charges a second through billingd, as a share of the direct ones.
     ratio: f64,
     added_p50_ms: f64,
@@ -108,12 +108,14 @@ impl Shop {
     /// `flags`: further flags of the sandbox.
     pub async fn open(folder: &Path, flags: &[&str]) -> Result<Shop> {
         let key = rcgen::KeyPair::generate()?;
-        let certificate = rcgen::CertificateParams::new(["localhost".to_owned()])?;
-        let certificate = certificate.self_signed(&key)?;
-        let (cert_file, key_file) = (folder.join("cert.pem"), folder.join("key.pem"));
+        let params = rcgen::CertificateParams::new(["localhost".to_owned()])?;
+        let certificate = params.self_signed(&key)?;
+        let cert_file = folder.join("cert.pem");
+        let key_file = folder.join("key.pem");
         fs::write(&cert_file, certificate.pem())?;
         fs::write(&key_file, key.serialize_pem())?;
-        let (cert_file, key_file) = (cert_file.to_string_lossy(), key_file.to_string_lossy());
+        let cert_file = cert_file.to_string_lossy();
+        let key_file = key_file.to_string_lossy();
         let tls = ["--tls-cert", &cert_file, "--tls-key", &key_file];
         let flags = [&tls[..], &["--log", "warn"], flags].concat();
         let provider = Provider::start(folder, &flags).await?;
@@ -217,8 +219,8 @@ pub fn charged(line: &str) -> Option<(Duration, Duration)> {
     let (date, clock) = line.split_once('T')?;
     let (_, day) = date.rsplit_once('-')?;
     let (clock, _) = clock.split_once('Z')?;
-    let parts = std::iter::once(day).chain(clock.split(':'));
-    let seconds = parts
+    let seconds = std::iter::once(day)
+        .chain(clock.split(':'))
         .zip([86_400.0, 3_600.0, 60.0, 1.0])
         .try_fold(0.0, |sum, (part, each)| {
             Some(sum + part.parse::<f64>().ok()? * each)
@@ -229,7 +231,7 @@ pub fn charged(line: &str) -> Option<(Duration, Duration)> {
     ))
 }
 
-pub async fn run(common: &Common, args: &Args) -> Result<Report> {
+pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     let mut cluster = BenchCluster::start(common).await?;
     let mut shop = Shop::open(cluster.folder(), &[]).await?;
     let length = common.length() + WARM_UP;
@@ -253,7 +255,8 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
         syncs.push(disk::measure(cluster.folder(), common.length())?);
         for level in &mut levels {
             let customers = shop.direct.customers(wanted(&level.direct)).await?;
-            let (direct, in_flight) = (shop.direct.clone(), usize::from(level.in_flight));
+            let direct = shop.direct.clone();
+            let in_flight = usize::from(level.in_flight);
             let open = move || direct.callers(customers, in_flight);
             let measured = load::measure(open, common.length(), &[]).await?;
             level.direct.push(Charges {
@@ -271,7 +274,7 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     report(common, &levels, &syncs)
 }
 
-fn report(common: &Common, levels: &[Level], syncs: &[disk::Syncs]) -> Result<Report> {
+fn report(common: &CommonArgs, levels: &[Level], syncs: &[disk::Syncs]) -> Result<Report> {
     let mut report = Report::default();
     disk::show(syncs, &mut report);
     report.line(format!(
@@ -281,7 +284,8 @@ fn report(common: &Common, levels: &[Level], syncs: &[disk::Syncs]) -> Result<Re
     let mut rows = Vec::new();
     let mut figures = Vec::new();
     for level in levels {
-        let (direct, through) = (Side::of(&level.direct), Side::of(&level.through));
+        let direct = ChargeFigures::of(&level.direct);
+        let through = ChargeFigures::of(&level.through);
         let figure = Figure {
             in_flight: level.in_flight,
             ratio: through.per_second.middle / direct.per_second.middle,
@@ -290,7 +294,9 @@ fn report(common: &Common, levels: &[Level], syncs: &[disk::Syncs]) -> Result<Re
             direct,
             through,
         };
-        let both = |side: &Side| format!("{:.2}, {:.2}", side.latency.p50_ms, side.latency.p99_ms);
+        let both = |side: &ChargeFigures| {
+            format!("{:.2}, {:.2}", side.latency.p50_ms, side.latency.p99_ms)
+        };
         rows.push(vec![
             figure.in_flight.to_string(),
             figure.direct.per_second.to_string(),

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::{
     cluster::{BenchCluster, bytes_on_disk},
-    common::Common,
+    common::CommonArgs,
     cpu,
     report::{Report, megabytes, number},
     restart,
@@ -38,24 +38,25 @@ struct Sample {
     archive_bytes: u64,
 }
 
-pub async fn run(common: &Common, args: &Args) -> Result<Report> {
+pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     let mut cluster = BenchCluster::with_nodes(common, 1).await?;
     let mut samples = Vec::new();
     for run in 0..RUNS {
-        let (from, to) = (args.leases * run / RUNS, args.leases * (run + 1) / RUNS);
+        let from = args.leases * run / RUNS;
+        let to = args.leases * (run + 1) / RUNS;
         acquire_and_release(&cluster.nodes.client, from..to).await?;
         samples.push(sample(&mut cluster, to)?);
         eprintln!("{} leases have ended", number(to as f64));
     }
 
-    let row = |it: &Sample| {
+    let row = |sample: &Sample| {
         let bytes = [
-            it.resident_bytes,
-            it.log_bytes,
-            it.snapshots_bytes,
-            it.archive_bytes,
+            sample.resident_bytes,
+            sample.log_bytes,
+            sample.snapshots_bytes,
+            sample.archive_bytes,
         ];
-        let leases = std::iter::once(number(it.leases as f64));
+        let leases = std::iter::once(number(sample.leases as f64));
         leases.chain(bytes.map(megabytes)).collect()
     };
     let mut report = Report::default();

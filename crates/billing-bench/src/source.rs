@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use crate::{
     cluster::BenchCluster,
-    common::Common,
+    common::CommonArgs,
     cpu,
     pace::SANDBOX_FLAGS,
     provider::{LOG_CHARGES, Shop, charged, stop_worker},
@@ -69,7 +69,10 @@ impl Figures {
     }
 
     fn get(&self, title: &str) -> Option<f64> {
-        self.0.iter().find(|it| it.0 == title).map(|it| it.1)
+        self.0
+            .iter()
+            .find(|figure| figure.0 == title)
+            .map(|figure| figure.1)
     }
 
     fn add_ratio(&mut self, title: &'static str, of: &str, base: Option<f64>) {
@@ -84,7 +87,7 @@ impl Figures {
 const PACE: &str = "charges/s";
 const MEMORY: &str = "worker's peak MB";
 
-pub async fn run(common: &Common, args: &Args) -> Result<Report> {
+pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     let mut runs = vec![from_file(common, args).await?];
     let mut head = vec![String::new(), "file".to_owned()];
     for &rows in &args.invoices {
@@ -100,13 +103,16 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
         let cells = runs
             .iter()
             .map(|run| run.get(title).map_or("-".to_owned(), number));
-        Vec::from_iter([(*title).to_owned()].into_iter().chain(cells))
+        [(*title).to_owned()]
+            .into_iter()
+            .chain(cells)
+            .collect::<Vec<_>>()
     };
     let mut report = Report::default();
     report.line("one worker at Stripe's live limits; pace and pauses count from the start of the first rescan; one run each");
     report.table(
-        &Vec::from_iter(head.iter().map(String::as_str)),
-        &Vec::from_iter(runs[1].0.iter().map(line)),
+        &head.iter().map(String::as_str).collect::<Vec<_>>(),
+        &runs[1].0.iter().map(line).collect::<Vec<_>>(),
     );
     for (name, figures) in head[1..].iter().zip(&runs) {
         report.fact(name, serde_json::to_value(figures)?);
@@ -114,7 +120,7 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
     Ok(report)
 }
 
-async fn from_file(common: &Common, args: &Args) -> Result<Figures> {
+async fn from_file(common: &CommonArgs, args: &Args) -> Result<Figures> {
     let cluster = BenchCluster::start(common).await?;
     let shop = Shop::open(cluster.folder(), &SANDBOX_FLAGS).await?;
     let due =
@@ -127,9 +133,10 @@ async fn from_file(common: &Common, args: &Args) -> Result<Figures> {
     Ok(figures)
 }
 
-async fn from_table(common: &Common, args: &Args, rows: u32) -> Result<Figures> {
-    let postgres = Postgres::start_with_defaults().await?;
-    let postgres = postgres.context("PostgreSQL is not installed")?;
+async fn from_table(common: &CommonArgs, args: &Args, rows: u32) -> Result<Figures> {
+    let postgres = Postgres::start_with_defaults()
+        .await?
+        .context("PostgreSQL is not installed")?;
     postgres.psql(&TABLES.replace("{rows}", &rows.to_string()))?;
     let cluster = BenchCluster::start(common).await?;
     let shop = Shop::open(cluster.folder(), &SANDBOX_FLAGS).await?;
@@ -193,10 +200,14 @@ async fn count_charges(
     {
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
-    let (length, peak_bytes) = (counting.elapsed(), cpu::resident_peak(worker.pid())?);
+    let length = counting.elapsed();
+    let peak_bytes = cpu::resident_peak(worker.pid())?;
     let log = stop_worker(worker).await?;
 
-    let mut ends = Vec::from_iter(lines(&log, CHARGED).filter_map(charged).map(|(end, _)| end));
+    let mut ends: Vec<_> = lines(&log, CHARGED)
+        .filter_map(charged)
+        .map(|(end, _)| end)
+        .collect();
     let from = *ends.first().context("no charge was logged")? + WARM_UP.saturating_sub(first_after);
     ends.retain(|end| (from..from + length).contains(end));
     let marks = [&[from], &ends[..], &[from + length]].concat();
@@ -219,11 +230,15 @@ async fn count_charges(
 
 /// The longest time from a charge's end to its `on_paid`. Fails if a charge is not booked.
 fn slowest_booking_s(log: &str, postgres: &Postgres) -> Result<f64> {
-    let booked = postgres.psql(BOOKED_AT)?;
-    let mut booked = BTreeMap::from_iter(booked.lines().filter_map(|row| row.split_once('|')));
+    let listing = postgres.psql(BOOKED_AT)?;
+    let mut booked: BTreeMap<_, _> = listing
+        .lines()
+        .filter_map(|row| row.split_once('|'))
+        .collect();
     let mut slowest_s = 0.0_f64;
     for line in lines(log, CHARGED) {
-        let (id, (end, _)) = (field(line, " invoice=")?, charged(line).context("no time")?);
+        let id = field(line, " invoice=")?;
+        let (end, _) = charged(line).context("no time")?;
         let at = booked
             .remove(id)
             .with_context(|| format!("{id} is not booked"))?;

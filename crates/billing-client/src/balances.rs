@@ -37,7 +37,8 @@ crate::unary::unary! {
 /// A request with rows or statements ends once it has this size. A node reads at most 512 KiB.
 const PART_BYTES_MAX: usize = 256 << 10;
 
-/// None: the node has a release without this method, and did nothing.
+/// Turns the failure `UNIMPLEMENTED` into `None`: the node runs a release without this method, and
+/// did nothing.
 pub(crate) fn if_known<T>(result: Result<T, Failure>) -> Result<Option<T>, Failure> {
     match result {
         Err(Failure::NotApplied(status)) if status.code() == Code::Unimplemented => Ok(None),
@@ -58,7 +59,8 @@ pub(crate) fn out_of_bounds(out: OutOfBounds) -> Failure {
 fn without_balance(invoice: v1::GetInvoiceResponse) -> v1::InvoiceBalance {
     let mut shown = v1::InvoiceBalance::default();
     let attempt = invoice.open_attempt.as_ref();
-    shown.provider_object = attempt.map_or_else(String::new, |it| it.provider_object.clone());
+    shown.provider_object =
+        attempt.map_or_else(String::new, |attempt| attempt.provider_object.clone());
     shown.invoice = Some(invoice);
     derive_owner(&mut shown);
     shown
@@ -66,8 +68,11 @@ fn without_balance(invoice: v1::GetInvoiceResponse) -> v1::InvoiceBalance {
 
 /// A node older than 0.4 sends neither the owner nor the revision of a stated debt.
 pub(crate) fn derive_owner(shown: &mut v1::InvoiceBalance) {
-    let bill = shown.invoice.as_ref().and_then(|it| it.invoice.as_ref());
-    if shown.revision > 0 || bill.is_none_or(|it| it.customer_id.is_empty()) {
+    let bill = shown
+        .invoice
+        .as_ref()
+        .and_then(|state| state.invoice.as_ref());
+    if shown.revision > 0 || bill.is_none_or(|invoice| invoice.customer_id.is_empty()) {
         return;
     }
     shown.revision = 1;
@@ -103,12 +108,15 @@ impl Client {
         }
         let entry = Box::new(RecordEntry::try_from(&entry).map_err(out_of_bounds)?);
         match Command::RecordEntry(entry).in_release(BALANCES - 1) {
-            Some(Command::SettleCharge(it)) => {
-                let (id, key) = (it.invoice.as_str(), it.key.to_string());
-                self.settle_charge(id, it.token, &key, &it.outcome).await
+            Some(Command::SettleCharge(settle)) => {
+                let id = settle.invoice.as_str();
+                let key = settle.key.to_string();
+                self.settle_charge(id, settle.token, &key, &settle.outcome)
+                    .await
             }
-            Some(Command::MarkInvoicePaid(it)) => {
-                let (id, reference) = (it.invoice.as_str(), it.reference.as_str());
+            Some(Command::MarkInvoicePaid(mark_paid)) => {
+                let id = mark_paid.invoice.as_str();
+                let reference = mark_paid.reference.as_str();
                 self.mark_invoice_paid(id, reference).await
             }
             _ => Err(needs_upgrade("RecordEntry")),
@@ -125,7 +133,8 @@ impl Client {
     ) -> Result<v1::SubmitInvoicesResponse, Failure> {
         let request_of = |rows| {
             let mut request = v1::ReportRowsRequest::default();
-            (request.source, request.rows) = (source.to_owned(), rows);
+            request.source = source.to_owned();
+            request.rows = rows;
             request
         };
         self.send_in_parts(rows, request_of).await
@@ -141,9 +150,11 @@ impl Client {
         request_of: impl Fn(Vec<T>) -> R,
     ) -> Result<v1::SubmitInvoicesResponse, Failure> {
         let mut sum = v1::SubmitInvoicesResponse::default();
-        let (mut items, mut position) = (items.into_iter(), 0);
+        let mut items = items.into_iter();
+        let mut position = 0;
         loop {
-            let (mut part, mut bytes) = (Vec::new(), 0);
+            let mut part = Vec::new();
+            let mut bytes = 0;
             while bytes < PART_BYTES_MAX
                 && part.len() < ITEMS_MAX
                 && let Some(item) = items.next()
@@ -194,7 +205,8 @@ impl Client {
         let payment = BeginPayment::try_from(request).map_err(out_of_bounds)?;
         let invoice = self.get_invoice(invoice_id, false).await?.invoice;
         // An id that was never submitted has no amount, and BeginCharge refuses it.
-        if let Some(Ok(invoiced @ 1..)) = invoice.map(|it| u64::try_from(it.amount_minor)) {
+        if let Some(Ok(invoiced @ 1..)) = invoice.map(|invoice| u64::try_from(invoice.amount_minor))
+        {
             balance::check_whole_amount(&payment, invoiced).map_err(Failure::Rejected)?;
         }
         self.begin_charge(invoice_id, token, terms).await
@@ -215,7 +227,8 @@ impl Client {
         terms: v1::ChargeTerms,
     ) -> Result<(), Failure> {
         let mut request = v1::OpenCustomerAttemptRequest::default();
-        (request.invoice_id, request.terms) = (invoice_id.to_owned(), Some(terms));
+        request.invoice_id = invoice_id.to_owned();
+        request.terms = Some(terms);
         self.call_upgraded(Repeat::Freely, request).await.map(drop)
     }
 
@@ -256,8 +269,11 @@ impl Client {
             response.invoices.iter_mut().for_each(derive_owner);
             let mut found = BTreeMap::new();
             for shown in &response.invoices {
-                let invoice = shown.invoice.as_ref().and_then(|it| it.invoice.as_ref());
-                let invoice = invoice.ok_or_else(|| missing("invoice").of_read())?;
+                let invoice = shown
+                    .invoice
+                    .as_ref()
+                    .and_then(|state| state.invoice.as_ref())
+                    .ok_or_else(|| missing("invoice").of_read())?;
                 found.insert(invoice.invoice_id.as_str(), shown);
             }
             all.extend(ids.iter().map(|id| found.get(id).copied().cloned()));
@@ -299,7 +315,7 @@ impl Client {
             };
             let mut page = self.read(find).await?;
             page.invoices.retain(|shown| {
-                let customer = shown.invoice.as_ref().map(|it| &it.customer_id);
+                let customer = shown.invoice.as_ref().map(|state| &state.customer_id);
                 [0, shown.status].contains(&list.status)
                     && (list.customer_id.is_empty() || customer == Some(&list.customer_id))
             });

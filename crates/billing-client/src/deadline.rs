@@ -67,11 +67,11 @@ impl SafetyMargin {
 pub(crate) struct Deadline {
     clock: Arc<dyn Clock>,
     margin: SafetyMargin,
-    state: Mutex<State>,
+    state: Mutex<DeadlineState>,
     changed: Notify,
 }
 
-struct State {
+struct DeadlineState {
     valid_until: BootTime,
     loss: Option<Loss>,
 }
@@ -87,13 +87,13 @@ impl Deadline {
         Deadline::until(clock, margin, sent_at + margin.usable(ttl))
     }
 
-    /// Never expires; only [`Deadline::end`] ends it.
+    /// Creates a deadline that never expires. Only [`Deadline::end`] ends it.
     pub fn unbounded(clock: Arc<dyn Clock>, margin: SafetyMargin) -> Deadline {
         Deadline::until(clock, margin, NEVER)
     }
 
     fn until(clock: Arc<dyn Clock>, margin: SafetyMargin, valid_until: BootTime) -> Deadline {
-        let state = Mutex::new(State {
+        let state = Mutex::new(DeadlineState {
             valid_until,
             loss: None,
         });
@@ -150,12 +150,12 @@ impl Deadline {
         self.state.lock().valid_until
     }
 
-    /// `None`: not lost. A loss never changes afterwards.
+    /// Returns why the session or lease is lost, or `None` while it is valid. A loss is final.
     pub fn loss(&self) -> Option<Loss> {
         self.loss_in(&mut self.state.lock())
     }
 
-    fn loss_in(&self, state: &mut State) -> Option<Loss> {
+    fn loss_in(&self, state: &mut DeadlineState) -> Option<Loss> {
         if state.loss.is_none()
             && state.valid_until != NEVER
             && self.clock.boottime() >= state.valid_until

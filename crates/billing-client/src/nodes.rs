@@ -43,7 +43,7 @@ pub(crate) struct Nodes {
     connect_timeout: Duration,
     options: ConnectionOptions,
     pub folder: ClusterFolder,
-    state: Mutex<State>,
+    state: Mutex<RoutingState>,
 }
 
 impl std::fmt::Debug for Nodes {
@@ -54,7 +54,7 @@ impl std::fmt::Debug for Nodes {
     }
 }
 
-struct State {
+struct RoutingState {
     configured: Vec<Arc<str>>,
     leader: Option<Arc<str>>,
     /// Index of the configured endpoint to try next.
@@ -129,15 +129,18 @@ struct Connection {
 
 impl Connection {
     fn pipelined(&mut self) -> Arc<Node> {
-        let open = self.pipelined.take().filter(|node| node.has_open_pipe());
-        let node = open.unwrap_or_else(|| {
-            Arc::new(Node {
-                address: self.plain.address.clone(),
-                channel: self.plain.channel.clone(),
-                pipe: Some(Pipe::open(self.plain.channel.clone())),
-                generation: self.plain.generation,
-            })
-        });
+        let node = self
+            .pipelined
+            .take()
+            .filter(|node| node.has_open_pipe())
+            .unwrap_or_else(|| {
+                Arc::new(Node {
+                    address: self.plain.address.clone(),
+                    channel: self.plain.channel.clone(),
+                    pipe: Some(Pipe::open(self.plain.channel.clone())),
+                    generation: self.plain.generation,
+                })
+            });
         self.pipelined = Some(node.clone());
         node
     }
@@ -169,7 +172,7 @@ impl Nodes {
         // Random, so that many clients with the same list of endpoints do not all begin at one
         // node.
         let first = env.random.next_u64() % configured.len() as u64;
-        let state = State {
+        let state = RoutingState {
             configured,
             leader: None,
             endpoint_index: usize::try_from(first).unwrap_or(0),
@@ -242,9 +245,14 @@ impl Nodes {
         channel
     }
 
-    fn connection(&self, state: &mut State, address: Arc<str>, pipelined: bool) -> Arc<Node> {
+    fn connection(
+        &self,
+        state: &mut RoutingState,
+        address: Arc<str>,
+        pipelined: bool,
+    ) -> Arc<Node> {
         if state.connected.len() >= ADDRESSES_MAX && !state.connected.contains_key(&address) {
-            let State {
+            let RoutingState {
                 connected,
                 configured,
                 ..
@@ -257,9 +265,10 @@ impl Nodes {
             .entry(address)
             .or_insert_with_key(|address| {
                 *generations += 1;
-                let target = match state.configured.contains(address) {
-                    true => Target::Endpoint,
-                    false => Target::Leader,
+                let target = if state.configured.contains(address) {
+                    Target::Endpoint
+                } else {
+                    Target::Leader
                 };
                 let connection = || Connection {
                     plain: Arc::new(Node {
@@ -286,8 +295,8 @@ impl Nodes {
         }
     }
 
-    /// The node has no Pipeline, or does not take this request over it: from now on all requests go
-    /// there as calls of their own.
+    /// Records that the node has no Pipeline, or does not take this request over it. From now on
+    /// each request goes there as a unary call.
     pub fn has_no_pipe(&self, node: &Node) {
         let mut state = self.state.lock();
         if let Some(connections) = state.connected.get_mut(&node.address)
@@ -304,7 +313,8 @@ impl Nodes {
     /// Connects with the first call. Must be called inside a tokio runtime, on which the connection
     /// then runs.
     fn channel(&self, address: &str, target: Target) -> Channel {
-        let (env, credentials) = (self.env.clone(), self.credentials.clone());
+        let env = self.env.clone();
+        let credentials = self.credentials.clone();
         let timeout = self.connect_timeout;
         let host_port: Arc<str> = Arc::from(address);
         let connector = tower::service_fn(move |_: Uri| {
@@ -350,7 +360,12 @@ impl Nodes {
         let mut state = self.state.lock();
         let known = state.leader.as_deref() == Some(address);
         let avoided = state.is_avoided(address, now);
-        let is_endpoint = || state.configured.iter().any(|it| **it == *address);
+        let is_endpoint = || {
+            state
+                .configured
+                .iter()
+                .any(|configured| **configured == *address)
+        };
         // With an invalid address every call would first fail to connect.
         if known
             || avoided
@@ -364,8 +379,8 @@ impl Nodes {
         true
     }
 
-    /// The node did not respond: the next attempts go to others, and later ones use a new
-    /// connection.
+    /// Records that the node did not respond. The next attempts go to other nodes, and later ones
+    /// use a new connection.
     pub fn failed(&self, node: &Node) {
         let now = self.env.clock.monotonic();
         let mut state = self.state.lock();
@@ -384,14 +399,14 @@ impl Nodes {
         }
     }
 
-    /// The node responded that it cannot serve now (it knows no leader, or its queue is full): the
-    /// next attempt goes to another node.
+    /// Records that the node cannot serve now: it knows no leader, or its queue is full. The next
+    /// attempt goes to another node.
     pub fn cannot_serve(&self, node: &Node) {
         self.state.lock().pass_over(&node.address);
     }
 }
 
-impl State {
+impl RoutingState {
     /// The first configured endpoint, from `endpoint_index` on, that is not avoided. It stays the
     /// same until it fails, so that a client does not connect to every node.
     fn next_endpoint(&self, now: MonoTime) -> Arc<str> {

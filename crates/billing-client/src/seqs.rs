@@ -13,16 +13,16 @@ use parking_lot::Mutex;
 const SPAN_MAX: u64 = ANSWERS_KEPT_MAX as u64;
 
 pub(crate) struct Seqs {
-    state: Mutex<State>,
+    state: Mutex<SeqWindow>,
     freed: Notify,
 }
 
-struct State {
+struct SeqWindow {
     next: u64,
     open: BTreeSet<u64>,
 }
 
-impl State {
+impl SeqWindow {
     fn done_below(&self) -> u64 {
         self.open.first().copied().unwrap_or(self.next)
     }
@@ -38,7 +38,7 @@ pub(crate) struct Issued {
 impl Seqs {
     pub fn new() -> Seqs {
         Seqs {
-            state: Mutex::new(State {
+            state: Mutex::new(SeqWindow {
                 next: 1,
                 open: BTreeSet::new(),
             }),
@@ -81,7 +81,7 @@ impl Seqs {
         })
     }
 
-    /// The response has arrived, or the request is withdrawn.
+    /// Closes a sequence number, because its response has arrived or its request is withdrawn.
     pub fn done(&self, seq: u64) {
         let was_open = self.state.lock().open.remove(&seq);
         debug_assert!(was_open, "seq {seq} was done before");

@@ -38,7 +38,7 @@ const KILL_AT: f64 = 0.30;
 const RESTART_AT: f64 = 0.55;
 /// A worker is stalled when this share of the invoices is paid.
 const STALL_AT: f64 = 0.10;
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const LEADER_WITHIN: Duration = Duration::from_secs(30);
 /// The run fails when no further invoice is paid for this long.
 const STUCK_AFTER: Duration = Duration::from_secs(120);
@@ -304,11 +304,13 @@ async fn break_things(stage: &mut Stage, pace: &Pace) -> Result<Faults> {
         bar.set_style(style);
     }
     let mut faults = Faults::default();
-    let (mut paid_before, mut progressed) = (0, Instant::now());
+    let mut paid_before = 0;
+    let mut progressed = Instant::now();
     loop {
         let paid = paid(stage).await.unwrap_or(paid_before);
         if paid > paid_before {
-            (paid_before, progressed) = (paid, Instant::now());
+            paid_before = paid;
+            progressed = Instant::now();
         }
         bar.set_position(paid as u64);
         let share = paid as f64 / pace.total as f64;
@@ -363,7 +365,7 @@ async fn break_things(stage: &mut Stage, pace: &Pace) -> Result<Faults> {
                 pace.total
             );
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     bar.finish_and_clear();
     Ok(faults)

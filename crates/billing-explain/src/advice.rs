@@ -11,7 +11,8 @@ use crate::text::{decimal, quoted};
 pub fn advice(invoice_id: &str, currency: &str, step: &v1::NextStep) -> String {
     let mut state = InvoiceState::default();
     let bill = state.response.invoice.get_or_insert_default();
-    (bill.invoice_id, bill.currency) = (invoice_id.to_owned(), currency.to_owned());
+    bill.invoice_id = invoice_id.to_owned();
+    bill.currency = currency.to_owned();
     sentence(&state, step)
 }
 
@@ -23,8 +24,10 @@ pub fn advice_for(state: &InvoiceState) -> String {
 }
 
 fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
-    let (invoice_id, entry) = (id(state), &step.entry_id);
-    let (id, reference) = (quoted(&invoice_id), quoted(entry));
+    let invoice_id = id(state);
+    let entry = &step.entry_id;
+    let id = quoted(&invoice_id);
+    let reference = quoted(entry);
     let sum = state.money(step.amount_minor);
     let strike_of = |entry: &str| {
         let reference = quoted(entry);
@@ -43,7 +46,7 @@ fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
             format!(
                 "look for this key at the provider, then: billingctl charge resolve {id} --key {} \
                  --not-charged --evidence TEXT, or --charged REFERENCE if money moved",
-                quoted(attempt.map_or("KEY", |it| &it.idempotency_key))
+                quoted(attempt.map_or("KEY", |attempt| &attempt.idempotency_key))
             )
         }
         // A node without balances knows no amounts and no refunds.
@@ -55,8 +58,11 @@ fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
         NextStepKind::Refund => refund(state, step),
         NextStepKind::ConfirmOrStrike => {
             // An early transfer of 30 then counts as 30. A charge of another sum closes the invoice.
-            let is_early = |it: &v1::Entry| !it.own && it.currency == state.currency();
-            let asked = state.entries().iter().find(|it| it.entry_id == *entry);
+            let is_early = |entry: &v1::Entry| !entry.own && entry.currency == state.currency();
+            let asked = state
+                .entries()
+                .iter()
+                .find(|known| known.entry_id == *entry);
             let does = match (asked, state.partial_excess(step)) {
                 (Some(entry), _) if is_early(entry) => "belongs to this invoice".to_owned(),
                 (_, Some(excess)) => format!(
@@ -113,8 +119,12 @@ fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
         ),
         NextStepKind::StateDebt => {
             let typed = state.last_typed_entry();
-            let mistake =
-                typed.map(|it| format!("; if the id is a mistake: {}", strike_of(&it.entry_id)));
+            let mistake = typed.map(|typed_entry| {
+                format!(
+                    "; if the id is a mistake: {}",
+                    strike_of(&typed_entry.entry_id)
+                )
+            });
             format!(
                 "state the debt under this id: repeat the application's call, submit the invoice \
                  with its whole amount, or let a worker read its row{}",
@@ -143,13 +153,15 @@ fn refund(state: &InvoiceState, step: &v1::NextStep) -> String {
             decimal(minor, state.currency())
         )
     };
-    let check = match state.may_be_rest() {
-        true => "if the application has stated only a rest, let it PUT the whole debt; otherwise ",
-        false => "",
+    let check = if state.may_be_rest() {
+        "if the application has stated only a rest, let it PUT the whole debt; otherwise "
+    } else {
+        ""
     };
-    let wait = match !state.is_at_stripe(payment) && state.may_lose_payment() {
-        true => "unless Stripe shows an open dispute, ",
-        false => "",
+    let wait = if !state.is_at_stripe(payment) && state.may_lose_payment() {
+        "unless Stripe shows an open dispute, "
+    } else {
+        ""
     };
     format!(
         "{check}{wait}refund {} of {payment} {how}",
@@ -173,8 +185,10 @@ mod tests {
 
     fn receipt(id: &str, kind: v1::EntryKind, dollars: i64) -> v1::Entry {
         let mut entry = v1::Entry::default();
-        (entry.entry_id, entry.currency) = (id.to_owned(), "USD".to_owned());
-        (entry.amount_minor, entry.own) = (dollars * 100, kind == v1::EntryKind::Payment);
+        entry.entry_id = id.to_owned();
+        entry.currency = "USD".to_owned();
+        entry.amount_minor = dollars * 100;
+        entry.own = kind == v1::EntryKind::Payment;
         entry.set_kind(kind);
         entry
     }
@@ -184,7 +198,7 @@ mod tests {
         let mut state = InvoiceState::default();
         let balance = state.balance.get_or_insert_default();
         balance.owed_minor = owed * 100;
-        balance.paid_minor = receipts.iter().map(|it| it.amount_minor).sum();
+        balance.paid_minor = receipts.iter().map(|receipt| receipt.amount_minor).sum();
         balance.entries = receipts.to_vec();
         let last = &receipts[receipts.len() - 1];
         let step = v1::NextStep::new(kind, &last.entry_id, last.amount_minor);
@@ -194,9 +208,17 @@ mod tests {
     #[test]
     fn a_confirmation_names_the_excess_that_it_would_keep() {
         let charged = [receipt("pi_1", v1::EntryKind::Payment, 90)];
-        let said = |owed| advice_about(NextStepKind::ConfirmOrStrike, owed, &charged);
-        assert!(said(2).contains("refund up to 88.00 USD"), "{}", said(2));
-        assert!(!said(90).contains("refund up to"), "{}", said(90));
+        let advice_if_owed = |owed| advice_about(NextStepKind::ConfirmOrStrike, owed, &charged);
+        assert!(
+            advice_if_owed(2).contains("refund up to 88.00 USD"),
+            "{}",
+            advice_if_owed(2)
+        );
+        assert!(
+            !advice_if_owed(90).contains("refund up to"),
+            "{}",
+            advice_if_owed(90)
+        );
     }
 
     #[test]

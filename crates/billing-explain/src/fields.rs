@@ -98,21 +98,30 @@ fn owner(state: &InvoiceState) -> Option<String> {
 
 /// `API, revision 2`
 fn owner_line(state: &InvoiceState) -> String {
-    let line = owner(state).map(|owner| format!("{owner}, revision {}", state.revision));
-    line.unwrap_or_default()
+    owner(state)
+        .map(|owner| format!("{owner}, revision {}", state.revision))
+        .unwrap_or_default()
 }
 
 /// A sum of a balance: its name for programs, its label for people, and its value.
 type Sum = (&'static str, &'static str, fn(&v1::Balance) -> i64);
 
 const SUMS: [Sum; 7] = [
-    ("owed_minor", "owed", |it| it.owed_minor),
-    ("credited_minor", "credited", |it| it.credited_minor),
-    ("paid_minor", "paid", |it| it.paid_minor),
-    ("refunded_minor", "refunded", |it| it.refunded_minor),
-    ("disputed_minor", "disputed", |it| it.disputed_minor),
-    ("due_minor", "open", |it| it.due_minor),
-    ("to_refund_minor", "to refund", |it| it.to_refund_minor),
+    ("owed_minor", "owed", |balance| balance.owed_minor),
+    ("credited_minor", "credited", |balance| {
+        balance.credited_minor
+    }),
+    ("paid_minor", "paid", |balance| balance.paid_minor),
+    ("refunded_minor", "refunded", |balance| {
+        balance.refunded_minor
+    }),
+    ("disputed_minor", "disputed", |balance| {
+        balance.disputed_minor
+    }),
+    ("due_minor", "open", |balance| balance.due_minor),
+    ("to_refund_minor", "to refund", |balance| {
+        balance.to_refund_minor
+    }),
 ];
 
 impl From<InvoiceRow> for Json {
@@ -230,10 +239,10 @@ impl InvoiceRow {
             status(state.status),
             state.currency().to_owned(),
             major(state.amount_minor()),
-            major(state.sum(|it| it.paid_minor)),
-            major(state.sum(|it| it.refunded_minor)),
+            major(state.sum(|balance| balance.paid_minor)),
+            major(state.sum(|balance| balance.refunded_minor)),
             major(state.open_minor()),
-            major(state.sum(|it| it.to_refund_minor)),
+            major(state.sum(|balance| balance.to_refund_minor)),
             due_at.as_ref().map(time).unwrap_or_default(),
             self.payment_date().as_ref().map(time).unwrap_or_default(),
             mode_name(state).to_owned(),
@@ -354,13 +363,16 @@ pub fn sums(state: &InvoiceState) -> Vec<(&'static str, String)> {
     let is_untouched = state.entries().is_empty();
     let says_more = |&(label, minor): &(&str, i64)| match label {
         "owed" => {
-            minor != amount - state.sum(|it| it.credited_minor) && minor != state.open_minor()
+            minor != amount - state.sum(|balance| balance.credited_minor)
+                && minor != state.open_minor()
         }
         "open" => minor != amount || !is_untouched,
         _ => true,
     };
-    let all = [("amount", amount)].into_iter().chain(all_sums(state));
-    all.filter(|sum| sum.1 > 0 && says_more(sum))
+    [("amount", amount)]
+        .into_iter()
+        .chain(all_sums(state))
+        .filter(|sum| sum.1 > 0 && says_more(sum))
         .map(|(label, minor)| (label, state.money(minor)))
         .collect()
 }
@@ -368,7 +380,7 @@ pub fn sums(state: &InvoiceState) -> Vec<(&'static str, String)> {
 /// Each sum of the balance with its label, in minor units. The order is always the same.
 pub fn all_sums(state: &InvoiceState) -> Vec<(&'static str, i64)> {
     let sums = SUMS.map(|(_, label, sum)| (label, state.sum(sum)));
-    let gap = ("gap", state.sum(|it| it.gap_minor));
+    let gap = ("gap", state.sum(|balance| balance.gap_minor));
     sums.into_iter().chain([gap]).collect()
 }
 
@@ -383,13 +395,14 @@ pub fn balance_cells(
         let open = (name == "due_minor").then(|| state.open_minor());
         (name, balance.map(sum).or(open).map(|sum| sum.to_string()))
     });
-    let entries = state.entries().iter();
-    let entries: Vec<_> = entries
-        .map(|it| {
+    let entries: Vec<_> = state
+        .entries()
+        .iter()
+        .map(|entry| {
             format!(
                 "{} {}",
-                kind_name(it.kind()),
-                entry_line(it, &TimeZone::UTC)
+                kind_name(entry.kind()),
+                entry_line(entry, &TimeZone::UTC)
             )
         })
         .collect();
@@ -397,8 +410,9 @@ pub fn balance_cells(
         ("payment_date", payment_date.as_ref().map(time)),
         ("entries", Some(entries.join(" | "))),
     ];
-    let cells = sums.into_iter().chain(more);
-    cells.map(|(name, cell)| (name, cell.unwrap_or_default()))
+    sums.into_iter()
+        .chain(more)
+        .map(|(name, cell)| (name, cell.unwrap_or_default()))
 }
 
 /// `re_1, 10.00 EUR, 2026-12-01 10:00 CET, of pi_1`

@@ -111,10 +111,11 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
             counted,
             ..
         } => {
-            let what = match counted && is_by_bank(code.as_str()) {
+            let what = if counted && is_by_bank(code.as_str()) {
                 // The provider's message addresses the cardholder.
-                true => format!("The provider declined the charge ({code})."),
-                false => citing(&format!("The charge was not made ({code})"), reason),
+                format!("The provider declined the charge ({code}).")
+            } else {
+                citing(&format!("The charge was not made ({code})"), reason)
             };
             let next = match (proven, retry_in) {
                 (false, _) => UNPROVEN.into(),
@@ -271,7 +272,7 @@ pub fn summary(state: &InvoiceState) -> Vec<String> {
 fn status_sentence(state: &InvoiceState) -> String {
     match state.status() {
         InvoiceStatus::Pending | InvoiceStatus::Processing | InvoiceStatus::Failed => {
-            let unpaid = match state.sum(|it| it.paid_minor) {
+            let unpaid = match state.sum(|balance| balance.paid_minor) {
                 ..=0 => "It is not paid",
                 _ => "It is paid in part",
             };
@@ -306,12 +307,13 @@ fn status_sentence(state: &InvoiceState) -> String {
 /// Why an invoice is in REVIEW, beginning in lower case.
 pub fn question(state: &InvoiceState) -> String {
     let step = state.step().unwrap_or_default();
-    let (entry, other) = (&step.entry_id, &step.other_invoice_id);
+    let entry = &step.entry_id;
+    let other = &step.other_invoice_id;
     let is_counted = "it is not known whether the table's open amount counts";
     match step.kind() {
         NextStepKind::Refund if step.amount_minor > 0 => format!(
             "the customer has paid {} too much.",
-            state.money(state.sum(|it| it.to_refund_minor))
+            state.money(state.sum(|balance| balance.to_refund_minor))
         ),
         NextStepKind::ListPayment => format!("{is_counted} payment {entry}."),
         NextStepKind::CheckDispute => format!("{is_counted} dispute {entry}."),
@@ -327,14 +329,18 @@ fn balance_sentences(state: &InvoiceState) -> Vec<String> {
     let Some(balance) = &state.balance else {
         return Vec::new();
     };
-    let unless_all = |minor| match minor == state.amount_minor() {
-        true => 0,
-        false => minor,
+    let unless_all = |minor| {
+        if minor == state.amount_minor() {
+            0
+        } else {
+            minor
+        }
     };
     let is_plain = state.status() == InvoiceStatus::Paid && balance.refunded_minor == 0;
-    let paid = match is_plain {
-        true => unless_all(balance.paid_minor),
-        false => balance.paid_minor,
+    let paid = if is_plain {
+        unless_all(balance.paid_minor)
+    } else {
+        balance.paid_minor
     };
     let open = match state.entries() {
         [] => unless_all(balance.due_minor),
@@ -348,8 +354,9 @@ fn balance_sentences(state: &InvoiceState) -> Vec<String> {
         ("The open amount is", open),
         ("No entry covers", balance.gap_minor),
     ];
-    let parts = parts.into_iter().filter(|(_, minor)| *minor > 0);
     parts
+        .into_iter()
+        .filter(|(_, minor)| *minor > 0)
         .map(|(words, minor)| format!("{words} {}.", state.money(minor)))
         .collect()
 }
@@ -429,7 +436,7 @@ pub fn next_step(state: &InvoiceState, now_ms: u64, zone: &TimeZone, remedy: &st
                 .into()
         }
         InvoiceStatus::Paid => "billingd does not charge the customer again.".into(),
-        InvoiceStatus::Failed if state.sum(|it| it.disputed_minor) > 0 => format!(
+        InvoiceStatus::Failed if state.sum(|balance| balance.disputed_minor) > 0 => format!(
             "No attempt follows. Ask the customer why the money went back. To charge {} again: {remedy}",
             state.money(state.open_minor())
         ),

@@ -4,7 +4,7 @@ use stateright::Model;
 
 use crate::model::{InvoiceModel, ModelStep, WorkerStep};
 use crate::state::{
-    Attempt, InvoicePhase, KeyMemory, NONE, NUMBERS, Object, State, number_of, stage,
+    Attempt, InvoicePhase, KeyMemory, NONE, NUMBERS, Object, ProtocolState, number_of, stage,
 };
 
 /// A model whose steps can be put into words.
@@ -13,7 +13,7 @@ pub trait Described: Model {
 }
 
 impl Described for InvoiceModel {
-    fn describe(&self, before: &State, step: ModelStep, after: &State) -> String {
+    fn describe(&self, before: &ProtocolState, step: ModelStep, after: &ProtocolState) -> String {
         let key = |opening: u8| self.key_name(opening);
         let live = before.live_opening().map(|opening| opening as u8);
         let name = live.map_or_else(|| "nothing".to_owned(), key);
@@ -75,16 +75,18 @@ impl Described for InvoiceModel {
 impl InvoiceModel {
     fn describe_worker(
         &self,
-        before: &State,
+        before: &ProtocolState,
         worker: usize,
         step: WorkerStep,
-        after: &State,
+        after: &ProtocolState,
     ) -> String {
-        let (was, is) = (before.workers[worker], after.workers[worker]);
+        let was = before.workers[worker];
+        let is = after.workers[worker];
         let who = format!("w{}", worker + 1);
-        let stale = match was.current {
-            true => "",
-            false => ", with a stale token",
+        let stale = if was.current {
+            ""
+        } else {
+            ", with a stale token"
         };
         let verdict = |otherwise| match after.ledger.attempts[number_of(was.opening)] {
             Attempt::Dead => "the attempt is over",
@@ -98,13 +100,15 @@ impl InvoiceModel {
                 old + 1
             ),
             WorkerStep::Begin => {
-                let verb = match live == Some(is.opening) {
-                    true => "continues",
-                    false => "begins",
+                let verb = if live == Some(is.opening) {
+                    "continues"
+                } else {
+                    "begins"
                 };
-                let window = match is.window_wrong {
-                    true => ", with a send window that is too long",
-                    false => "",
+                let window = if is.window_wrong {
+                    ", with a send window that is too long"
+                } else {
+                    ""
                 };
                 format!("{who} {verb} {}{stale}{window}", self.key_name(is.opening))
             }
@@ -161,8 +165,8 @@ impl InvoiceModel {
     /// The outcome of a request that has arrived.
     fn describe_answer(
         &self,
-        before: &State,
-        after: &State,
+        before: &ProtocolState,
+        after: &ProtocolState,
         (opening, object): (u8, u8),
         approves: bool,
     ) -> &'static str {

@@ -133,7 +133,8 @@ impl Action {
     /// Whether the web UI offers this action for the invoice.
     pub fn fits(self, state: &InvoiceState) -> bool {
         use InvoiceStatus::{Cancelled, Failed, Review, Waiting};
-        let (status, attempt) = (state.status(), state.open_attempt.as_ref());
+        let status = state.status();
+        let attempt = state.open_attempt.as_ref();
         let is_open = state.is_submitted() && state.uncancelled_minor() > 0;
         let step = state.step().unwrap_or_default();
         let asks_about_money = !payments(state).is_empty() || !step.entry_id.is_empty();
@@ -161,7 +162,7 @@ impl Action {
                 is_next
                     && !state
                         .receipts()
-                        .any(|it| it.own && it.entry_id == step.entry_id)
+                        .any(|receipt| receipt.own && receipt.entry_id == step.entry_id)
             }
             Action::StateDebt => is_next,
             Action::MarkPaid => owed,

@@ -93,7 +93,8 @@ impl Api {
     /// The sums and the largest declined invoices, from the node's own copy.
     pub async fn report(&self, declined_max: u32) -> Result<v1::GetReportResponse, Status> {
         let mut request = v1::GetReportRequest::default();
-        (request.stale_ok, request.declined_max) = (true, declined_max);
+        request.stale_ok = true;
+        request.declined_max = declined_max;
         Ok(self.reports().get_report(request).await?.into_inner())
     }
 
@@ -123,7 +124,8 @@ impl Api {
 
     pub async fn balance(&self, id: &str, stale_ok: bool) -> Result<v1::InvoiceBalance, Status> {
         let mut request = v1::GetBalancesRequest::default();
-        (request.invoice_ids, request.stale_ok) = (vec![id.to_owned()], stale_ok);
+        request.invoice_ids = vec![id.to_owned()];
+        request.stale_ok = stale_ok;
         let mut found = self.balances().get_balances(request).await?.into_inner();
         let unknown = || Status::not_found(format!("invoice {id} is not known"));
         found.invoices.pop().ok_or_else(unknown)
@@ -136,30 +138,38 @@ impl Api {
         change: Change,
     ) -> Result<v1::PreviewChangeResponse, Status> {
         let mut read = v1::GetBalancesRequest::default();
-        (read.invoice_ids, read.stale_ok) = (invoice_ids, true);
+        read.invoice_ids = invoice_ids;
+        read.stale_ok = true;
         let mut request = v1::PreviewChangeRequest::default();
-        (request.read, request.change) = (Some(read), Some(change));
+        request.read = Some(read);
+        request.change = Some(change);
         Ok(self.debts().preview_change(request).await?.into_inner())
     }
 
     pub async fn send(&self, change: Change) -> Result<(), Status> {
-        let (mut invoices, mut charges) = (self.invoices(), self.charges());
-        let (mut balances, mut debts) = (self.balances(), self.debts());
+        let mut invoices = self.invoices();
+        let mut charges = self.charges();
+        let mut balances = self.balances();
+        let mut debts = self.debts();
         match change {
-            Change::RecordEntry(it) => balances.record_entry(it).await.map(drop),
-            Change::ResolveCharge(it) => charges.resolve_charge(it).await.map(drop),
-            Change::StrikePayment(it) => charges.strike_payment(it).await.map(drop),
-            Change::SplitPayment(it) => debts.split_payment(it).await.map(drop),
-            Change::CancelInvoice(it) => invoices.cancel_invoice(it).await.map(drop),
-            Change::WithdrawInvoice(it) => invoices.withdraw_invoice(it).await.map(drop),
-            Change::RequeueInvoice(it) => invoices.requeue_invoice(it).await.map(drop),
-            Change::RetryInvoice(it) => invoices.retry_invoice(it).await.map(drop),
-            Change::RetryWithDefaultMethod(it) => {
-                debts.retry_with_default_method(it).await.map(drop)
+            Change::RecordEntry(request) => balances.record_entry(request).await.map(drop),
+            Change::ResolveCharge(request) => charges.resolve_charge(request).await.map(drop),
+            Change::StrikePayment(request) => charges.strike_payment(request).await.map(drop),
+            Change::SplitPayment(request) => debts.split_payment(request).await.map(drop),
+            Change::CancelInvoice(request) => invoices.cancel_invoice(request).await.map(drop),
+            Change::WithdrawInvoice(request) => invoices.withdraw_invoice(request).await.map(drop),
+            Change::RequeueInvoice(request) => invoices.requeue_invoice(request).await.map(drop),
+            Change::RetryInvoice(request) => invoices.retry_invoice(request).await.map(drop),
+            Change::RetryWithDefaultMethod(request) => {
+                debts.retry_with_default_method(request).await.map(drop)
             }
-            Change::ForceRelease(it) => self.cluster().force_release(it).await.map(drop),
-            Change::StateDebts(it) => none_refused(debts.state_debts(it).await?.into_inner()),
-            Change::ReportRows(it) => none_refused(balances.report_rows(it).await?.into_inner()),
+            Change::ForceRelease(request) => self.cluster().force_release(request).await.map(drop),
+            Change::StateDebts(request) => {
+                none_refused(debts.state_debts(request).await?.into_inner())
+            }
+            Change::ReportRows(request) => {
+                none_refused(balances.report_rows(request).await?.into_inner())
+            }
             _ => Err(Status::unimplemented("the web UI does not make this call")),
         }
     }

@@ -106,7 +106,8 @@ impl Form {
         match (action, step.kind()) {
             (Action::Refund, NextStepKind::Refund) => {
                 let (payment, minor) = state.refund_for(&step);
-                (form.entry, form.amount) = (payment.into(), decimal(minor, state.currency()));
+                form.entry = payment.into();
+                form.amount = decimal(minor, state.currency());
             }
             (Action::Strike, NextStepKind::ConfirmOrStrike) => form.entry = step.entry_id,
             (Action::Charged, _) => form.reference.clone_from(&state.provider_object),
@@ -142,7 +143,7 @@ impl Form {
     ) -> Result<Change, ActionError> {
         let state = &InvoiceState::from(found.clone());
         let choices = action.choices(state);
-        let picked = choices.iter().find(|it| it.entry_id == self.entry);
+        let picked = choices.iter().find(|choice| choice.entry_id == self.entry);
         if !choices.is_empty() && picked.is_none() {
             return Err(invalid("Pick one of the recorded entries"));
         }
@@ -150,9 +151,10 @@ impl Form {
             return Err(invalid("Give an amount"));
         }
         let invoice_id = id(state);
-        let reason = match action.has_reason() {
-            true => self.checked_reason()?,
-            false => String::new(),
+        let reason = if action.has_reason() {
+            self.checked_reason()?
+        } else {
+            String::new()
         };
         let resolve = |word| {
             Change::ResolveCharge(v1::ResolveChargeRequest {
@@ -184,14 +186,17 @@ impl Form {
             // If the entry is struck meanwhile, the ledger records it again with these values.
             Action::Keep | Action::Confirm => resolve(Word::Charged(Charged {
                 reference: self.entry.clone(),
-                amount_minor: picked.map_or(0, |it| it.amount_minor),
-                currency: picked.map(|it| it.currency.clone()).unwrap_or_default(),
+                amount_minor: picked.map_or(0, |choice| choice.amount_minor),
+                currency: picked
+                    .map(|choice| choice.currency.clone())
+                    .unwrap_or_default(),
             })),
             Action::Counted => {
-                let row = row_counting(found, &self.entry);
-                let row = row.map_err(|_| invalid("Only the table can answer for this payment"))?;
+                let row = row_counting(found, &self.entry)
+                    .map_err(|_| invalid("Only the table can answer for this payment"))?;
                 let mut request = v1::ReportRowsRequest::default();
-                (request.source, request.rows) = (state.source.clone(), vec![row]);
+                request.source = state.source.clone();
+                request.rows = vec![row];
                 Change::ReportRows(request)
             }
             Action::Split => Change::SplitPayment(self.split(state)?),
@@ -224,8 +229,10 @@ impl Form {
         now: &Zoned,
     ) -> Result<Change, ActionError> {
         // An entry of today gets the present time. Midnight would put it before today's charges.
-        let date = Some(&self.date).filter(|it| !it.is_empty() && **it != now.date().to_string());
-        let date = date.map(|text| text.parse()).transpose();
+        let date = Some(&self.date)
+            .filter(|date| !date.is_empty() && **date != now.date().to_string())
+            .map(|text| text.parse())
+            .transpose();
         let entry = TypedEntry {
             kind,
             reference: &self.reference,
@@ -269,7 +276,8 @@ impl Form {
         let mut invoice = state.invoice.clone().unwrap_or_default();
         if !state.is_submitted() {
             let customer = customer_id(&self.customer).map_err(ActionError::Invalid)?;
-            (invoice.invoice_id, invoice.customer_id) = (id(state), customer.to_string());
+            invoice.invoice_id = id(state);
+            invoice.customer_id = customer.to_string();
             invoice.currency = currency_of(&self.amount, state.currency()).to_owned();
         }
         invoice.amount_minor = minor_units(&self.amount, &invoice.currency)?;
@@ -283,7 +291,8 @@ impl Form {
 
     /// Why the `new` entry may count money a second time, as sentences.
     pub fn suspicions(&self, action: Action, state: &InvoiceState, new: &v1::Entry) -> Vec<String> {
-        let (typed, object) = (&self.reference, &state.provider_object);
+        let typed = &self.reference;
+        let object = &state.provider_object;
         let step = state.step().unwrap_or_default();
         let mut found = Vec::new();
         if step.kind() == NextStepKind::TakeShare && is_receipt(new) {
@@ -304,13 +313,14 @@ impl Form {
                 self.entry
             ));
         }
-        for known in state.entries().iter().filter(|it| !it.struck) {
+        for known in state.entries().iter().filter(|entry| !entry.struck) {
             let is_same_kind = known.kind == new.kind || (is_receipt(known) && is_receipt(new));
             // Two clerks name one transfer differently, but not its amount.
             let is_alike =
                 known.amount_minor == new.amount_minor || resembles(&known.entry_id, typed);
             if is_same_kind && is_alike {
-                let (id, amount) = (&known.entry_id, entry_amount(known));
+                let id = &known.entry_id;
+                let amount = entry_amount(known);
                 found.push(format!("\"{id}\" is recorded already, with {amount}."));
             }
         }
@@ -330,7 +340,8 @@ pub fn split_invoices(state: &InvoiceState) -> (String, String) {
 
 /// `4715` resembles `Transfer 4715`.
 fn resembles(one: &str, other: &str) -> bool {
-    let (one, other) = (folded(one), folded(other));
+    let one = folded(one);
+    let other = folded(other);
     one.contains(&other) || other.contains(&one)
 }
 

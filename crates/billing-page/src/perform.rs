@@ -28,11 +28,15 @@ pub type Preview = Vec<(InvoiceState, InvoiceState)>;
 pub fn new_entry(preview: &Preview) -> Option<&v1::Entry> {
     preview.iter().find_map(|(before, after)| {
         let counted_before = |id: &str| {
-            let mut known = before.entries().iter();
-            known.any(|it| it.entry_id == id && !it.struck)
+            before
+                .entries()
+                .iter()
+                .any(|entry| entry.entry_id == id && !entry.struck)
         };
-        let mut entries = after.entries().iter();
-        entries.find(|it| !it.struck && !counted_before(&it.entry_id))
+        after
+            .entries()
+            .iter()
+            .find(|entry| !entry.struck && !counted_before(&entry.entry_id))
     })
 }
 
@@ -40,10 +44,15 @@ pub fn new_entry(preview: &Preview) -> Option<&v1::Entry> {
 /// stayed open.
 fn is_as_previewed(now: &InvoiceState, previewed: &InvoiceState) -> bool {
     let money = |state: &InvoiceState| {
-        let entries = state.entries().iter();
-        let entries = entries.filter(|it| !(it.own && previewed.open_minor() > 0));
-        let entries = entries.map(|it| (it.entry_id.clone(), it.amount_minor, it.struck));
-        (state.sum(|it| it.owed_minor), Vec::from_iter(entries))
+        let entries = state
+            .entries()
+            .iter()
+            .filter(|entry| !(entry.own && previewed.open_minor() > 0))
+            .map(|entry| (entry.entry_id.clone(), entry.amount_minor, entry.struck));
+        (
+            state.sum(|balance| balance.owed_minor),
+            entries.collect::<Vec<_>>(),
+        )
     };
     money(now) == money(previewed)
 }
@@ -65,8 +74,10 @@ pub fn form_version(
 ) -> String {
     let figures = |state: &InvoiceState| (state.status, all_sums(state));
     let shown = preview.map(|invoices| {
-        let pairs = invoices.iter();
-        Vec::from_iter(pairs.map(|(before, after)| (figures(before), figures(after))))
+        invoices
+            .iter()
+            .map(|(before, after)| (figures(before), figures(after)))
+            .collect::<Vec<_>>()
     });
     let entry = (!action.choices(state).is_empty()).then_some(&form.entry);
     // No sum shows money in another currency, or money that waits for its invoice.
@@ -97,14 +108,19 @@ pub async fn preview(
         }
         response => response?,
     };
-    let pairs = response.before.into_iter().zip(response.after);
-    let preview: Preview = pairs.map(|(old, new)| (old.into(), new.into())).collect();
+    let preview: Preview = response
+        .before
+        .into_iter()
+        .zip(response.after)
+        .map(|(old, new)| (old.into(), new.into()))
+        .collect();
     // A retry may change only the time of the next attempt.
     let is_retry = matches!(action, Action::Retry | Action::RetryWithDefault);
     let is_same = |(old, new): &(_, _)| invoice_version(old) == invoice_version(new);
-    match !is_retry && preview.iter().all(is_same) {
-        true => Err(ActionError::NoEffect),
-        false => Ok(preview),
+    if !is_retry && preview.iter().all(is_same) {
+        Err(ActionError::NoEffect)
+    } else {
+        Ok(preview)
     }
 }
 
@@ -116,9 +132,10 @@ pub async fn perform(
 ) -> Result<(), ActionError> {
     let form = Form::read(action, fields);
     let work = async {
-        match action.has_invoice() {
-            true => change_invoice(visit, action, &form, fields).await,
-            false => change_cluster(visit, action, form.checked_reason()?).await,
+        if action.has_invoice() {
+            change_invoice(visit, action, &form, fields).await
+        } else {
+            change_cluster(visit, action, form.checked_reason()?).await
         }
     };
     let result = within(&*visit.site.env.clock, ACTION_TIME_MAX, work).await;
@@ -145,8 +162,11 @@ async fn change_invoice(
     }
     // The second request of a double click waits here, and then finds the invoice changed.
     let lock = visit.site.action_lock.clone().lock_owned().await;
-    let found = visit.api.balance(visit.query.get("id"), false).await;
-    let found = found.map_err(read_failed)?;
+    let found = visit
+        .api
+        .balance(visit.query.get("id"), false)
+        .await
+        .map_err(read_failed)?;
     let state = InvoiceState::from(found.clone());
     if is_stale(&state, fields) || !action.fits(&state) {
         return Err(ActionError::Stale);
@@ -163,13 +183,16 @@ async fn change_invoice(
         return Err(ActionError::NotPreviewed);
     }
     // A browser closes the first request of a double click. The task keeps the lock all the same.
-    let (api, clock) = (visit.api.clone(), visit.site.env.clock.clone());
+    let api = visit.api.clone();
+    let clock = visit.site.env.clock.clone();
     let task = tokio::spawn(async move {
         let _lock = lock;
         within(&*clock, ACTION_TIME_MAX, api.send(change)).await
     });
-    let sent = task.await.ok().flatten();
-    sent.unwrap_or_else(|| Err(no_answer()))?;
+    task.await
+        .ok()
+        .flatten()
+        .unwrap_or_else(|| Err(no_answer()))?;
     // The lock does not stop another node's form, billingctl or a webhook. Of two changes in the
     // same instant, the later one sees both here.
     for (_, previewed) in &preview {
@@ -198,8 +221,12 @@ async fn other_invoice_paid_by(
         return Ok(None);
     }
     loop {
-        let page = visit.api.invoices().find_invoices(request.clone()).await?;
-        let page = page.into_inner();
+        let page = visit
+            .api
+            .invoices()
+            .find_invoices(request.clone())
+            .await?
+            .into_inner();
         if let Some(other) = page.invoices.iter().map(id).find(|id| id != own_id) {
             let why = format!("The reference {reference} is the payment of invoice {other}.");
             return Ok(Some(why));
@@ -242,10 +269,12 @@ mod tests {
     /// The ids of our own payments begin with `pi`.
     fn invoice(owed_minor: i64, due_minor: i64, ids: &[&str]) -> InvoiceState {
         let mut balance = v1::Balance::default();
-        (balance.owed_minor, balance.due_minor) = (owed_minor, due_minor);
+        balance.owed_minor = owed_minor;
+        balance.due_minor = due_minor;
         for id in ids {
             let mut entry = v1::Entry::default();
-            (entry.entry_id, entry.own) = ((*id).to_owned(), id.starts_with("pi"));
+            entry.entry_id = (*id).to_owned();
+            entry.own = id.starts_with("pi");
             balance.entries.push(entry);
         }
         let mut state = InvoiceState::default();

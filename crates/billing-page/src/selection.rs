@@ -65,9 +65,10 @@ impl Period {
     fn parse(visit: &Visit<'_>) -> Result<Option<Period>, Status> {
         let by_payment = visit.query.get("date") == "paid";
         // Lists show due dates in UTC.
-        let now = match by_payment {
-            true => visit.now(),
-            false => visit.now().with_time_zone(TimeZone::UTC),
+        let now = if by_payment {
+            visit.now()
+        } else {
+            visit.now().with_time_zone(TimeZone::UTC)
         };
         let bound = |name: &str| {
             let text = visit.query.get(name);
@@ -78,17 +79,19 @@ impl Period {
             let wrong = |why| Status::invalid_argument(format!("{text} is no date: {why}"));
             time.transpose().map_err(wrong)
         };
-        let (from, to) = (bound("from")?, bound("to")?);
-        let start = from.map_or(i64::MIN, |it| it.as_second());
-        let unix_s = start..to.map_or(i64::MAX, |it| it.as_second());
+        let from = bound("from")?;
+        let to = bound("to")?;
+        let start = from.map_or(i64::MIN, |time| time.as_second());
+        let unix_s = start..to.map_or(i64::MAX, |time| time.as_second());
         Ok(from.or(to).map(|_| Period { by_payment, unix_s }))
     }
 
     fn has(&self, state: &InvoiceState) -> bool {
         let mut times = Vec::new();
-        match self.by_payment {
-            true => times.extend(state.receipts().filter_map(|entry| entry.at)),
-            false => times.extend(state.invoice.as_ref().and_then(|it| it.due_at)),
+        if self.by_payment {
+            times.extend(state.receipts().filter_map(|entry| entry.at))
+        } else {
+            times.extend(state.invoice.as_ref().and_then(|invoice| invoice.due_at))
         }
         times.iter().any(|at| self.unix_s.contains(&at.seconds))
     }
@@ -131,10 +134,11 @@ impl Selection {
     /// A word is a part of the id, the customer's name or an entry's id, or it is the whole amount.
     fn has_words(&self, state: &InvoiceState) -> bool {
         let mut texts = vec![id(state), customer_name(state.customer_id())];
-        texts.extend(state.entries().iter().map(|it| it.entry_id.clone()));
-        let texts = Vec::from_iter(texts.iter().map(|text| folded(text)));
+        texts.extend(state.entries().iter().map(|entry| entry.entry_id.clone()));
+        let texts: Vec<_> = texts.iter().map(|text| folded(text)).collect();
         let amount = folded(&decimal(state.amount_minor(), state.currency()));
-        let is_found = |word: &String| *word == amount || texts.iter().any(|it| it.contains(word));
+        let is_found =
+            |word: &String| *word == amount || texts.iter().any(|text| text.contains(word));
         // Punctuation alone would be a part of every text.
         self.words.iter().any(|word| !word.is_empty()) && self.words.iter().all(is_found)
     }
@@ -151,18 +155,24 @@ impl Selection {
         if !self.filters() {
             return self.list(api, page_size, page_token, stale_ok).await;
         }
-        let (mut found, mut token, mut size) = (Vec::new(), page_token.to_owned(), PAGE_MAX);
+        let mut found = Vec::new();
+        let mut token = page_token.to_owned();
+        let mut size = PAGE_MAX;
         for _ in 0..SCAN_CALLS_MAX {
             let (invoices, next) = self.list(api, size as u32, &token, stale_ok).await?;
-            let matching = invoices.into_iter().enumerate();
-            let matching = Vec::from_iter(matching.filter(|(_, state)| self.matches(state)));
+            let matching: Vec<_> = invoices
+                .into_iter()
+                .enumerate()
+                .filter(|(_, state)| self.matches(state))
+                .collect();
             if let Some((first_beyond, _)) = matching.get(page_size as usize - found.len()) {
                 // Only the node makes tokens. A shorter list ends where this page must.
                 size = *first_beyond;
                 continue;
             }
             found.extend(matching.into_iter().map(|(_, state)| state));
-            (token, size) = (next, PAGE_MAX);
+            token = next;
+            size = PAGE_MAX;
             if token.is_empty() || found.len() == page_size as usize {
                 break;
             }
@@ -193,7 +203,8 @@ impl Selection {
             let mut request = v1::ListGroupRequest::default();
             request.set_group(self.group);
             request.currency.clone_from(&self.currency);
-            (request.page_size, request.page_token) = (page_size, page_token);
+            request.page_size = page_size;
+            request.page_token = page_token;
             request.stale_ok = stale_ok;
             api.reports().list_group(request).await?
         };

@@ -36,8 +36,10 @@ impl Header {
 
     /// The headings that no column uses, each with its index in [`Row::all`](crate::Row::all).
     pub fn unused(&self) -> impl Iterator<Item = (usize, &String)> {
-        let headings = self.headings.iter().enumerate();
-        headings.filter(|(place, _)| !self.places.contains(&Some(*place)))
+        self.headings
+            .iter()
+            .enumerate()
+            .filter(|(place, _)| !self.places.contains(&Some(*place)))
     }
 
     /// Whether a heading belongs to a column that the user has switched off.
@@ -66,8 +68,10 @@ impl Header {
         let Some(first) = records.skip_blanks(',')? else {
             return Err(Unreadable::Refused("the file is empty".to_owned()));
         };
-        let text = records.peek_line(0)?.map(|line| line.text.as_str());
-        let declared = text.and_then(declared_separator);
+        let declared = records
+            .peek_line(0)?
+            .map(|line| line.text.as_str())
+            .and_then(declared_separator);
         let mut best: Option<Candidate> = None;
         for offset in usize::from(declared.is_some())..TOP_LINES_MAX {
             for separator in declared.into_iter().chain(SEPARATORS) {
@@ -123,29 +127,33 @@ impl Candidate {
         let names: Vec<_> = headings.iter().map(|heading| folded(heading)).collect();
         let places = || (0..names.len()).filter(|place| !names[*place].is_empty());
         let chosen = |column| options.columns.heading(column);
-        let wanted = columns
+        let wanted: Vec<_> = columns
             .iter()
-            .map(|column| folded(chosen(column).unwrap_or(column.name)));
-        let wanted: Vec<_> = wanted.collect();
+            .map(|column| folded(chosen(column).unwrap_or(column.name)))
+            .collect();
         let named = |name: &String| places().filter(|place| names[*place] == *name).collect();
         let exact: Vec<Vec<usize>> = wanted.iter().map(named).collect();
-        let similar = columns.iter().zip(&exact).map(|(column, exact)| {
-            let is_open = exact.is_empty() && chosen(column).is_none();
-            let unused = places().filter(|place| is_open && !wanted.contains(&names[*place]));
-            let similar: Vec<_> = unused
-                .clone()
-                .filter(|place| column.resembles(&names[*place]))
-                .collect();
-            let mut preferred = column.preferred.split_whitespace();
-            let best =
-                preferred.find_map(|name| unused.clone().find(|place| names[*place] == name));
-            match (&similar[..], best) {
-                ([place], _) if headings[*place] == column.key => similar,
-                (_, Some(best)) => vec![best],
-                (_, None) => similar,
-            }
-        });
-        let similar = similar.collect();
+        let similar = columns
+            .iter()
+            .zip(&exact)
+            .map(|(column, exact)| {
+                let is_open = exact.is_empty() && chosen(column).is_none();
+                let unused = places().filter(|place| is_open && !wanted.contains(&names[*place]));
+                let similar: Vec<_> = unused
+                    .clone()
+                    .filter(|place| column.resembles(&names[*place]))
+                    .collect();
+                let best = column
+                    .preferred
+                    .split_whitespace()
+                    .find_map(|name| unused.clone().find(|place| names[*place] == name));
+                match (&similar[..], best) {
+                    ([place], _) if headings[*place] == column.key => similar,
+                    (_, Some(best)) => vec![best],
+                    (_, None) => similar,
+                }
+            })
+            .collect();
         Candidate {
             line,
             separator,
@@ -171,17 +179,22 @@ impl Candidate {
     }
 
     fn is_certain(&self, columns: &[Column]) -> bool {
-        let mut columns = columns.iter().zip(&self.exact);
-        columns.all(|(column, exact)| !column.needs_heading || !exact.is_empty())
+        columns
+            .iter()
+            .zip(&self.exact)
+            .all(|(column, exact)| !column.needs_heading || !exact.is_empty())
     }
 
     fn into_header(self, columns: &[Column], options: &Options) -> Result<Header, String> {
         let flag = options.flag("columns");
         let all = listed(self.headings.iter());
         let mut mapping = options.columns.clone();
-        let (mut places, mut missing, mut ambiguous) = (Vec::new(), Vec::new(), None);
+        let mut places = Vec::new();
+        let mut missing = Vec::new();
+        let mut ambiguous = None;
         for (nth, column) in columns.iter().enumerate() {
-            let (exact, similar) = (&self.exact[nth][..], &self.similar[nth][..]);
+            let exact = &self.exact[nth][..];
+            let similar = &self.similar[nth][..];
             match (exact, similar, options.columns.heading(column)) {
                 ([place], ..) if places.contains(&Some(*place)) => {
                     let heading = quoted(&self.headings[*place]);
@@ -196,7 +209,8 @@ impl Candidate {
                 }
                 ([], _, Some("")) if !column.needs_value => {}
                 ([], _, Some(heading)) => {
-                    let (key, heading) = (column.key, quoted(heading));
+                    let key = column.key;
+                    let heading = quoted(heading);
                     return Err(format!(
                         "{flag} names {heading} for {key}, but the header has {all}"
                     ));
@@ -235,7 +249,9 @@ impl Candidate {
                 .take(CHOICES_SHOWN_MAX)
                 .map(choice)
                 .collect();
-            let (key, headings, choices) = (column.key, listed(headings), choices.join(" or "));
+            let key = column.key;
+            let headings = listed(headings);
+            let choices = choices.join(" or ");
             return Err(format!("{key} can be any of {headings}: pass {choices}"));
         }
         let is_declined = |column: &Column| options.columns.heading(column) == Some("");

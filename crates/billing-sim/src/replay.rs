@@ -73,7 +73,8 @@ pub struct Invoice {
 impl Invoice {
     /// The recorded object, unless it has been paid. The rest of an invoice needs a new one.
     pub fn unpaid_object(&self) -> Option<&ObjectId> {
-        let is_paid = |object: &ObjectId| self.charges.iter().any(|it| it == object.as_str());
+        let is_paid =
+            |object: &ObjectId| self.charges.iter().any(|charge| charge == object.as_str());
         self.object.as_ref().filter(|object| !is_paid(object))
     }
 }
@@ -107,19 +108,19 @@ impl Replay {
         self.invoices.get(&InvoiceId::new(id).ok()?)
     }
 
-    /// Passes the record and the state before it to `look`, then applies it.
+    /// Passes the record and the state before it to `inspect`, then applies it.
     pub fn step<T>(
         &mut self,
         record: &AuditRecord,
         seen: Duration,
-        look: impl FnOnce(&RecordStep<'_>) -> T,
+        inspect: impl FnOnce(&RecordStep<'_>) -> T,
     ) -> T {
         let nothing = Invoice::default();
         let before = match &record.invoice {
             Some(id) => self.invoices.get(id).unwrap_or(&nothing),
             None => &nothing,
         };
-        let looked = look(&RecordStep {
+        let inspected = inspect(&RecordStep {
             record,
             seen,
             before,
@@ -127,7 +128,7 @@ impl Replay {
             charges_allowed: self.charges_allowed,
         });
         self.apply(record, seen);
-        looked
+        inspected
     }
 
     fn apply(&mut self, record: &AuditRecord, seen: Duration) {
@@ -244,7 +245,10 @@ impl Replay {
             What::Requeued { .. } | What::ChargeRequested | What::DebtTakenBack => {
                 invoice.closed = false;
             }
-            What::CustomerAttemptOpened => (invoice.attempt, invoice.closed) = (begun, false),
+            What::CustomerAttemptOpened => {
+                invoice.attempt = begun;
+                invoice.closed = false;
+            }
             What::Declined { proven: false, .. }
             | What::NotCharged { proven: false, .. }
             | What::LookedUpNone { counts: false }

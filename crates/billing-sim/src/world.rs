@@ -27,7 +27,7 @@ use crate::machines::worker::{Worker, WorkerSettings};
 use crate::machines::{Machine, OPERATOR, OTHER_LEDGER, caller_name, node_name, worker_name};
 use crate::profile::{self, Guarantees, PROVIDER, Provider};
 use crate::properties::{
-    self, FinalState, NamedProperty, NodeView, Observation, Property, Verdict, broken,
+    self, FinalState, NamedProperty, NodeView, Observation, Property, PropertyResult, broken,
 };
 use crate::random::SeededRandom;
 use crate::record::RunRecord;
@@ -169,9 +169,10 @@ impl World {
             .enable_random_order()
             .build();
         let machine = |name: String| Machine::new(name, seed, drift(&random), record.clone());
-        let sandbox = match settings.live {
-            true => profile::live_sandbox(seed),
-            false => profile::sandbox(settings.provider, seed),
+        let sandbox = if settings.live {
+            profile::live_sandbox(seed)
+        } else {
+            profile::sandbox(settings.provider, seed)
         };
         let provider = Arc::new(ProviderMachine::new(machine(PROVIDER.to_owned()), sandbox)?);
         let operator = Arc::new(OperatorMachine::new(
@@ -234,7 +235,7 @@ impl World {
         machine
     }
 
-    /// Adds a machine with an empty disk. A node beyond the founding ones waits until it is added
+    /// Adds a machine with an empty disk. A node beyond the initial ones waits until it is added
     /// to the cluster.
     pub fn add_node(&mut self, id: u64) {
         let machine = self.machine(node_name(id));
@@ -320,7 +321,9 @@ impl World {
     pub fn skip(&mut self, time: Duration) -> Result<()> {
         self.check_properties()?;
         self.skipped += time;
-        self.machines.values().for_each(|it| it.clock.skip(time));
+        self.machines
+            .values()
+            .for_each(|machine| machine.clock.skip(time));
         self.note(format_args!("{} minutes pass", time.as_secs() / 60));
         Ok(())
     }
@@ -427,7 +430,8 @@ impl World {
             if record.index != self.records.len() as u64 + 1 {
                 continue;
             }
-            let (properties, guarantees) = (&mut self.properties, &self.guarantees);
+            let properties = &mut self.properties;
+            let guarantees = &self.guarantees;
             self.replay.step(&record, now + self.skipped, |step| {
                 for (name, property) in properties.iter_mut() {
                     name_property(name, property.step(step, guarantees))?;
@@ -840,7 +844,7 @@ impl World {
 
     fn check_all(
         &mut self,
-        ask: impl Fn(&mut dyn Property, &FinalState<'_>) -> Verdict,
+        ask: impl Fn(&mut dyn Property, &FinalState<'_>) -> PropertyResult,
     ) -> Result<()> {
         let books = self.provider.books();
         let end = FinalState {
@@ -857,7 +861,7 @@ impl World {
     }
 }
 
-fn name_property(property: &str, verdict: Verdict) -> Result<()> {
+fn name_property(property: &str, verdict: PropertyResult) -> Result<()> {
     verdict.map_err(|(invoice, what)| broken(property, invoice.as_deref(), what))
 }
 

@@ -40,8 +40,11 @@ fn run(scenario: &str, seeds: &[u64]) -> Result<Vec<String>> {
 #[test]
 fn three_nodes_survive_a_partition_and_a_crash() -> Result<()> {
     let lines = run("smoke", &SEEDS)?;
-    let hashes = lines.iter().filter_map(|line| line.split_once(" trace="));
-    let hashes = BTreeSet::from_iter(hashes.map(|(_, hash)| hash));
+    let hashes: BTreeSet<_> = lines
+        .iter()
+        .filter_map(|line| line.split_once(" trace="))
+        .map(|(_, hash)| hash)
+        .collect();
     ensure!(
         hashes.len() == SEEDS.len(),
         "every seed gives another trace: {lines:#?}"
@@ -80,10 +83,14 @@ fn every_kind_of_event_occurs_in_the_shop() -> Result<()> {
     const SEEDS: [u64; 8] = [18, 10, 3023, 1, 3019, 12, 3008, 5];
     /// Few seeds leave an invoice undisturbed.
     const UNDISTURBED: (&str, u64) = ("shop_stories", 45);
-    let (folder, mut counts) = (tempfile::tempdir()?, BTreeMap::<String, u64>::new());
+    let folder = tempfile::tempdir()?;
+    let mut counts = BTreeMap::<String, u64>::new();
     let trace = folder.path().join("trace");
-    let seeds = SEEDS.into_iter().chain(101..=125);
-    let mut runs = Vec::from_iter(seeds.map(|seed| ("shop", seed)));
+    let mut runs: Vec<_> = SEEDS
+        .into_iter()
+        .chain(101..=125)
+        .map(|seed| ("shop", seed))
+        .collect();
     // After the first seed, which names all kinds.
     runs.insert(1, UNDISTURBED);
     for (scenario, seed) in runs {
@@ -91,8 +98,8 @@ fn every_kind_of_event_occurs_in_the_shop() -> Result<()> {
             .args(["run", scenario, "--seed", &seed.to_string(), "--trace"])
             .arg(&trace)
             .output()?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "{said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "{stderr}");
         for line in std::fs::read_to_string(&trace)?.lines() {
             if let Some((_, counted)) = line.split_once(" counted ") {
                 let (event, count) = counted.split_once(": ").context("a count")?;

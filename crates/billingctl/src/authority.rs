@@ -36,14 +36,17 @@ impl Subject {
         }
     }
 
-    /// Also names `hosts`. No client takes its holder for a node, because it lacks that role.
+    /// Sets the hosts that the certificate is valid for. No client takes its holder for a node,
+    /// because it lacks that role.
     pub fn serving(self, hosts: Vec<String>) -> Subject {
         Subject { hosts, ..self }
     }
 
     pub fn node(node: &NodeHosts) -> Subject {
-        let loopback = LOOPBACK_HOSTS.map(String::from).into_iter();
-        let loopback = loopback.filter(|host| !node.hosts.contains(host));
+        let loopback = LOOPBACK_HOSTS
+            .map(String::from)
+            .into_iter()
+            .filter(|host| !node.hosts.contains(host));
         Subject {
             name: format!("node-{}", node.id),
             roles: vec![Role::Node.as_str()],
@@ -66,7 +69,7 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// `id` goes into the name, so that two authorities can be told apart.
+    /// Creates a CA with a new key. `id` goes into its name, so that two CAs can be told apart.
     pub fn create(id: u64, now: OffsetDateTime) -> Result<(Authority, Issued), rcgen::Error> {
         let expires = now + AUTHORITY_VALID_FOR;
         let mut params = params(&format!("billingd authority {id:016x}"), &[], now, expires)?;
@@ -140,6 +143,7 @@ fn params(
     let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
-    (params.not_before, params.not_after) = (now - BACKDATED_BY, expires);
+    params.not_before = now - BACKDATED_BY;
+    params.not_after = expires;
     Ok(params)
 }

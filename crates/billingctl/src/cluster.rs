@@ -35,8 +35,9 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Opens no connection yet. `unary_only`: each request is a call of its own, which suits
-    /// commands that make one or two; otherwise all requests share a stream.
+    /// Builds the client from the global flags, without connecting. With `unary_only` each request
+    /// is a call of its own, which suits commands that make one or two. Otherwise all requests
+    /// share a stream.
     pub fn new(global: &Global, env: Env, unary_only: bool) -> Result<Cluster, Problem> {
         let endpoints = global.endpoints.clone();
         if endpoints.len() > ENDPOINTS_MAX {
@@ -85,22 +86,23 @@ impl Cluster {
     /// itself would retry until its deadline.
     pub async fn client(&self) -> Result<Client, Problem> {
         let client = self.configured_client()?;
-        match self
+        let is_reachable = *self
             .reachable
             .get_or_init(|| self.accepts_connections())
-            .await
-        {
-            true => Ok(client.clone()),
-            false => Err(self.no_node_answers().await),
+            .await;
+        if is_reachable {
+            Ok(client.clone())
+        } else {
+            Err(self.no_node_answers().await)
         }
     }
 
     async fn accepts_connections(&self) -> bool {
-        let connects = self
+        let errors: FuturesUnordered<_> = self
             .endpoints
             .iter()
-            .map(|endpoint| self.connect_error(endpoint));
-        let errors: FuturesUnordered<_> = connects.collect();
+            .map(|endpoint| self.connect_error(endpoint))
+            .collect();
         errors.any(|error| ready(error.is_none())).await
     }
 
@@ -115,13 +117,15 @@ impl Cluster {
             .map(|endpoint| self.connect_error(endpoint));
         let errors = join_all(connects).await;
         let width = self.endpoints.iter().map(String::len).max().unwrap_or(0);
-        let (mut what, next) = match self.was_denied() {
-            true => ("no node can be used".to_owned(), ""),
-            false => ("no node answers".to_owned(), IS_IT_RUNNING),
+        let (mut what, next) = if self.was_denied() {
+            ("no node can be used".to_owned(), "")
+        } else {
+            ("no node answers".to_owned(), IS_IT_RUNNING)
         };
         for (endpoint, error) in self.endpoints.iter().zip(errors) {
-            let error = error.or_else(|| self.denials.lock().get(endpoint).cloned());
-            let error = error.unwrap_or_else(|| "answers again".to_owned());
+            let error = error
+                .or_else(|| self.denials.lock().get(endpoint).cloned())
+                .unwrap_or_else(|| "answers again".to_owned());
             what.push_str(&format!("\n  {endpoint:width$}  {error}"));
         }
         Problem::failed(what, next)
@@ -258,7 +262,7 @@ mod tests {
     }
 
     impl Cluster {
-        /// For tests: no node answers.
+        /// Creates a cluster in which no node answers, for tests.
         pub fn unreachable() -> Cluster {
             let cli = Cli::parse_from(["billingctl", "doctor"]);
             let env = Env {

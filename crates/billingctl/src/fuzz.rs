@@ -6,9 +6,10 @@ use billing_proto::v1;
 use billing_sheets::Options;
 
 use crate::args::InvoiceSheet;
-use crate::invoices::{InvoiceLines, Invoices, Outcome, due_at, read_payments};
+use crate::invoices::{InvoiceLines, Invoices, LineOutcome, due_at, read_payments};
 
-/// A file of invoices: each line is an invoice or reported by its number.
+/// Reads the bytes as a file of invoices. Panics unless each line is an invoice or is reported by
+/// its number.
 pub fn invoices(bytes: &[u8]) {
     let Ok((lines, _)) = InvoiceLines::open(bytes, &InvoiceSheet::default()) else {
         return;
@@ -16,30 +17,32 @@ pub fn invoices(bytes: &[u8]) {
     let Ok(lines) = Invoices::read(lines, |_| {}) else {
         return;
     };
-    let (mut last, mut count) = (0, 0);
+    let mut last = 0;
+    let mut count = 0;
     for entry in lines {
         let number = match entry.expect("a slice has no I/O errors") {
-            Outcome::Invoice(line) => {
+            LineOutcome::Invoice(line) => {
                 // Only the cluster refuses a time before 1970.
                 let early = line.invoice.due_at.is_some_and(|due| due.seconds < 0);
                 let taken = SubmitInvoice::try_from(line.invoice);
                 assert!(early || taken.is_ok(), "{taken:?}");
                 line.number
             }
-            Outcome::Skipped(skipped) | Outcome::Settled(skipped, _) => skipped.line,
-            Outcome::Broken(broken) => {
+            LineOutcome::Skipped(skipped) | LineOutcome::Settled(skipped, _) => skipped.line,
+            LineOutcome::Broken(broken) => {
                 assert!(!broken.reason.is_empty());
                 broken.line
             }
         };
         assert!(number > last, "lines are counted up");
-        (last, count) = (number, count + 1);
+        last = number;
+        count += 1;
     }
     assert!(count <= bytes.split(|byte| b"\r\n".contains(byte)).count());
 }
 
-/// A file of payments: each good line has two fields within their bounds, and the others are
-/// reported by their numbers.
+/// Reads the bytes as a file of payments. Panics unless each good line has two fields within their
+/// bounds, and the others are reported by their numbers.
 pub fn payments(bytes: &[u8]) {
     let Ok(read) = read_payments(bytes, &Options::default()) else {
         return;
@@ -56,7 +59,7 @@ pub fn payments(bytes: &[u8]) {
     assert!(count <= bytes.split(|byte| b"\r\n".contains(byte)).count());
 }
 
-/// A due date.
+/// Parses the bytes as a due date. Panics if an accepted date is out of range.
 pub fn due(bytes: &[u8]) {
     if let Ok(text) = std::str::from_utf8(bytes)
         && let Ok(time) = due_at(text, &jiff::tz::TimeZone::UTC)

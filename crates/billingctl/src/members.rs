@@ -78,7 +78,7 @@ pub fn print_members(printer: &mut Printer<'_>, survey: &Survey) -> io::Result<(
     };
     printer.report(
         "members",
-        Vec::from_iter(rows),
+        rows.collect::<Vec<_>>(),
         "no member.",
         &lines,
         summary,
@@ -87,8 +87,10 @@ pub fn print_members(printer: &mut Printer<'_>, survey: &Survey) -> io::Result<(
 
 /// How many voters are left when `node_id` has left the cluster. None: it is no member.
 pub fn voters_without(survey: &Survey, node_id: u64) -> Option<u64> {
-    let mut members = survey.members().into_iter();
-    let leaving = members.find(|member| member.node_id == node_id)?;
+    let leaving = survey
+        .members()
+        .into_iter()
+        .find(|member| member.node_id == node_id)?;
     Some(survey.voters().len() as u64 - u64::from(leaving.voter))
 }
 
@@ -102,7 +104,7 @@ pub fn tolerated(voters: u64) -> u64 {
     voters.saturating_sub(majority(voters))
 }
 
-/// `3 voters, 1 may fail`
+/// Says how many voters there are and how many may fail: `3 voters, 1 may fail`.
 pub fn strength(voters: u64) -> String {
     let counted = counted(voters, "voter");
     match tolerated(voters) {
@@ -115,9 +117,12 @@ pub fn strength(voters: u64) -> String {
 pub fn changed(mut members: Vec<v1::Member>) -> Card {
     members.sort_by_key(|member| member.node_id);
     let ids = |wanted: fn(&v1::Member) -> bool, separator| {
-        let ids = members.iter().filter(|member| wanted(member));
-        let ids = ids.map(|member| member.node_id.to_string());
-        ids.collect::<Vec<_>>().join(separator)
+        members
+            .iter()
+            .filter(|member| wanted(member))
+            .map(|member| member.node_id.to_string())
+            .collect::<Vec<_>>()
+            .join(separator)
     };
     let voters = members.iter().filter(|member| member.voter).count() as u64;
     Card {

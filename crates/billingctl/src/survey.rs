@@ -10,7 +10,7 @@ use futures::future::join_all;
 use crate::cluster::Cluster;
 
 /// An address that was asked.
-pub struct Asked {
+pub struct SurveyedAddress {
     pub address: String,
     /// False: it is not among --endpoints; the cluster named it as a member's.
     pub is_endpoint: bool,
@@ -26,7 +26,7 @@ pub struct NodeAnswer {
 }
 
 pub struct Survey {
-    pub asked: Vec<Asked>,
+    pub asked: Vec<SurveyedAddress>,
 }
 
 /// A member, and how asking it went.
@@ -61,15 +61,17 @@ impl Survey {
             .iter()
             .map(|asked| asked.address.as_str())
             .collect();
-        let addresses = self.members().into_iter().filter_map(|member| {
-            let address = member.client_address.as_str();
-            let known = answered.contains(&member.node_id) || asked.contains(address);
-            (!known && !address.is_empty()).then(|| address.to_owned())
-        });
-        addresses.collect()
+        self.members()
+            .into_iter()
+            .filter_map(|member| {
+                let address = member.client_address.as_str();
+                let known = answered.contains(&member.node_id) || asked.contains(address);
+                (!known && !address.is_empty()).then(|| address.to_owned())
+            })
+            .collect()
     }
 
-    pub fn answers(&self) -> impl Iterator<Item = (&Asked, &NodeAnswer)> {
+    pub fn answers(&self) -> impl Iterator<Item = (&SurveyedAddress, &NodeAnswer)> {
         self.asked
             .iter()
             .filter_map(|asked| Some((asked, asked.answer.as_ref().ok()?)))
@@ -85,8 +87,10 @@ impl Survey {
     }
 
     pub fn statuses(&self) -> Vec<&v1::GetStatusResponse> {
-        let nodes = self.nodes().into_iter();
-        nodes.map(|answer| &answer.status).collect()
+        self.nodes()
+            .into_iter()
+            .map(|answer| &answer.status)
+            .collect()
     }
 
     /// The node that leads in the newest term. An old leader may not know yet that it lost.
@@ -106,7 +110,7 @@ impl Survey {
         })
     }
 
-    /// In order of id.
+    /// The cluster's members, from [`Survey::best`], in order of id.
     pub fn members(&self) -> Vec<&v1::Member> {
         let mut members: Vec<_> = self
             .best()
@@ -117,25 +121,32 @@ impl Survey {
     }
 
     pub fn members_asked(&self) -> Vec<MemberAnswer<'_>> {
-        let asked = self.members().into_iter().map(|member| MemberAnswer {
-            member,
-            answer: self.answer_of(member),
-        });
-        asked.collect()
+        self.members()
+            .into_iter()
+            .map(|member| MemberAnswer {
+                member,
+                answer: self.answer_of(member),
+            })
+            .collect()
     }
 
     pub fn voters(&self) -> Vec<MemberAnswer<'_>> {
-        let members = self.members_asked().into_iter();
-        members.filter(|asked| asked.member.voter).collect()
+        self.members_asked()
+            .into_iter()
+            .filter(|asked| asked.member.voter)
+            .collect()
     }
 
     fn answer_of(&self, member: &v1::Member) -> Result<&NodeAnswer, &str> {
-        let mut answers = self.answers().map(|(_, answer)| answer);
-        let answer = answers.find(|answer| answer.status.node_id == member.node_id);
+        let answer = self
+            .answers()
+            .map(|(_, answer)| answer)
+            .find(|answer| answer.status.node_id == member.node_id);
         answer.ok_or_else(|| {
             let asked = self.asked.iter();
-            let mut at_address = asked.filter(|asked| asked.address == member.client_address);
-            let error = at_address.find_map(|asked| asked.answer.as_ref().err());
+            let error = asked
+                .filter(|asked| asked.address == member.client_address)
+                .find_map(|asked| asked.answer.as_ref().err());
             error.map_or("it has no address", String::as_str)
         })
     }
@@ -146,10 +157,10 @@ async fn ask_all(
     env: &Env,
     addresses: Vec<String>,
     is_endpoint: bool,
-) -> Vec<Asked> {
+) -> Vec<SurveyedAddress> {
     let asked = addresses.into_iter().map(|address| async move {
         let answer = ask(cluster, env, &address).await;
-        Asked {
+        SurveyedAddress {
             address,
             is_endpoint,
             answer,

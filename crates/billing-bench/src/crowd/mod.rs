@@ -12,10 +12,10 @@ use billing_testkit::harness::wait_until;
 use futures::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 
-use self::keepers::{Keepers, last_beats};
+use self::keepers::{KeepAliveThread, last_beats};
 use crate::{
     cluster::{BenchCluster, Memory},
-    common::Common,
+    common::CommonArgs,
     invoices::Invoices,
     load::Size,
     report::{Report, number},
@@ -39,7 +39,7 @@ const AT_ONCE: usize = 64;
 const WAVES: usize = 10;
 const LEASES_PER_SESSION: u64 = 100;
 const STORM_CALLERS: usize = 256;
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Cluster time has a resolution of one millisecond.
 const EARLY_MAX: Duration = Duration::from_millis(2);
@@ -76,14 +76,14 @@ struct Expiry {
     delay: Percentiles,
 }
 
-pub async fn run(common: &Common, args: &Args) -> Result<Report> {
+pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     let mut cluster = BenchCluster::start(common).await?;
     let mut memory = vec![cluster.memory("fresh")?];
     let endpoint = cluster.leader_endpoint().await?;
 
     eprintln!("opening {} sessions", args.sessions);
     let sessions = usize::try_from(args.sessions)?;
-    let keepers = Keepers::start(&endpoint, sessions, TTL).await?;
+    let keepers = KeepAliveThread::start(&endpoint, sessions, TTL).await?;
     memory.push(cluster.memory("all sessions open")?);
     eprintln!("nothing else");
     keepers.enter("nothing else");
@@ -159,13 +159,22 @@ pub async fn run(common: &Common, args: &Args) -> Result<Report> {
 }
 
 fn show_beats(report: &mut Report, beats: &[(&str, Latencies)]) {
-    let (mut rows, mut facts) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut facts = Vec::new();
     for (phase, latencies) in beats {
-        let it = latencies.figures();
-        let mut row = vec![(*phase).to_owned(), number(it.count as f64)];
-        row.extend([it.p50_ms, it.p99_ms, it.p999_ms, it.most_ms].map(|ms| format!("{ms:.1}")));
+        let percentiles = latencies.figures();
+        let mut row = vec![(*phase).to_owned(), number(percentiles.count as f64)];
+        row.extend(
+            [
+                percentiles.p50_ms,
+                percentiles.p99_ms,
+                percentiles.p999_ms,
+                percentiles.most_ms,
+            ]
+            .map(|ms| format!("{ms:.1}")),
+        );
         rows.push(row);
-        facts.push(serde_json::json!({"phase": phase, "latency": it}));
+        facts.push(serde_json::json!({"phase": phase, "latency": percentiles}));
     }
     let title = "keep-alives, from when they were due";
     let head = [title, "beats", "p50 ms", "p99 ms", "p99.9 ms", "worst ms"];
@@ -269,7 +278,7 @@ async fn queue(
     served.sort_unstable_by_key(|served| served.token);
     let waits = served
         .iter()
-        .map(|it| it.at.saturating_duration_since(freed));
+        .map(|waiter| waiter.at.saturating_duration_since(freed));
     let last = waits.clone().max().unwrap_or_default();
     // Tokens grow with every grant, so in the order of tokens the waves must not decrease.
     let mut latest = 0;
@@ -283,7 +292,7 @@ async fn queue(
         served: served.len(),
         out_of_order,
         handoffs_per_second: served.len() as f64 / last.as_secs_f64(),
-        wait: Latencies::from_iter(waits).figures(),
+        wait: waits.collect::<Latencies>().figures(),
     })
 }
 
@@ -351,7 +360,7 @@ async fn expire(cluster: &mut BenchCluster, mut expiring: Expiring, leases: u64)
             "{} of {leases} leases did not expire",
             leases - gone
         );
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(Expiry {
         leases,

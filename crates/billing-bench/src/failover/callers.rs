@@ -90,9 +90,12 @@ impl Callers {
     pub fn of_python(python: &Path, endpoints: &[String], size: Size) -> Result<Callers> {
         let log = SharedLog::default();
         let shared = log.clone();
-        let note = move |granted| match granted {
-            true => shared.lock().note_grant(Instant::now()),
-            false => shared.lock().failed += 1,
+        let note = move |granted| {
+            if granted {
+                shared.lock().note_grant(Instant::now())
+            } else {
+                shared.lock().failed += 1
+            }
         };
         let source = Source::Python(PythonCallers::start(python, endpoints, size.callers, note)?);
         Ok(Callers { source, log })
@@ -179,8 +182,10 @@ async fn billingd_callers(
     }
     let mut callers = Vec::new();
     for number in 0..size.callers {
-        let (session, log) = (sessions[number % sessions.len()].clone(), log.clone());
-        let (mut acquires, mut last_token) = (0_u64, None::<FencingToken>);
+        let session = sessions[number % sessions.len()].clone();
+        let log = log.clone();
+        let mut acquires = 0_u64;
+        let mut last_token = None::<FencingToken>;
         callers.push(async move || {
             let invoice = format!("failover-{number}-{acquires}");
             acquires += 1;
@@ -200,9 +205,10 @@ async fn billingd_callers(
                 "caller {number} was granted token {token} after {last:?}"
             );
             log.lock().note_grant(Instant::now());
-            let to_release = match acquires.is_multiple_of(KEEP_EVERY) {
-                true => log.lock().keep(number, lease),
-                false => Some(lease),
+            let to_release = if acquires.is_multiple_of(KEEP_EVERY) {
+                log.lock().keep(number, lease)
+            } else {
+                Some(lease)
             };
             if let Some(lease) = to_release
                 && lease.release().await.is_err()
@@ -232,7 +238,8 @@ async fn etcd_callers(
         // The first one gets the next call.
         let mut members: Vec<_> = channels.iter().cloned().map(etcd::Keys::new).collect();
         members.rotate_left(number % channels.len());
-        let (mut acquires, log) = (0_u64, log.clone());
+        let mut acquires = 0_u64;
+        let log = log.clone();
         callers.push(async move || {
             let key = format!("failover-{number}-{acquires}");
             acquires += 1;
@@ -260,7 +267,8 @@ mod tests {
 
     #[test]
     fn the_log_drops_dense_grants_and_keeps_both_ends_of_a_pause() {
-        let (mut log, began) = (Log::default(), Instant::now());
+        let mut log = Log::default();
+        let began = Instant::now();
         let at = |ms| began + Duration::from_millis(ms);
         for ms in [0, 1, 2, 3, 40, 41, 42] {
             log.note_grant(at(ms));

@@ -42,8 +42,9 @@ fn contend_in_threads(unary_only: bool) -> anyhow::Result<()> {
     let inside: Arc<[AtomicUsize; INVOICES]> = Arc::default();
     let threads: Vec<_> = (0..THREADS)
         .map(|thread| {
-            let (session, inside, handle) =
-                (session.clone(), inside.clone(), runtime.handle().clone());
+            let session = session.clone();
+            let inside = inside.clone();
+            let handle = runtime.handle().clone();
             std::thread::spawn(move || -> anyhow::Result<Vec<u64>> {
                 let mut tokens = Vec::new();
                 for round in 0..ROUNDS {
@@ -382,9 +383,10 @@ fn a_holder_learns_of_a_forced_release_within_a_third_of_the_ttl() -> anyhow::Re
         let kept = session.acquire("inv-6", AcquireOptions::default()).await?;
         for has_session in [true, false] {
             let options = AcquireOptions::default();
-            let guard = match has_session {
-                true => session.acquire("inv-7", options).await?,
-                false => client.acquire("inv-7", "ana", options.ttl(TTL)).await?,
+            let guard = if has_session {
+                session.acquire("inv-7", options).await?
+            } else {
+                client.acquire("inv-7", "ana", options.ttl(TTL)).await?
             };
             let early = tokio::time::timeout(TTL / 2, guard.lost()).await;
             assert!(early.is_err(), "{early:?}");

@@ -66,8 +66,11 @@ impl Ledger {
     }
 
     fn sum(&self, part: impl Fn(&Entry) -> u8) -> u8 {
-        let counted = self.entries.iter().filter(|entry| !entry.struck);
-        counted.map(part).sum()
+        self.entries
+            .iter()
+            .filter(|entry| !entry.struck)
+            .map(part)
+            .sum()
     }
 
     fn paid(&self) -> u8 {
@@ -84,9 +87,10 @@ impl Ledger {
     }
 
     fn due(&self) -> u8 {
-        let again = match self.has(Rule::RefundRaisesNothing) {
-            true => 0,
-            false => self.sum(|entry| entry.refunded - entry.excess),
+        let again = if self.has(Rule::RefundRaisesNothing) {
+            0
+        } else {
+            self.sum(|entry| entry.refunded - entry.excess)
         };
         match self.kept {
             Some(_) => 0,
@@ -95,9 +99,10 @@ impl Ledger {
     }
 
     pub fn overpaid(&self) -> u8 {
-        let refunded = match self.has(Rule::StrikeTakesRefunds) {
-            true => self.sum(|entry| entry.refunded),
-            false => self.entries.iter().map(|entry| entry.refunded).sum(),
+        let refunded = if self.has(Rule::StrikeTakesRefunds) {
+            self.sum(|entry| entry.refunded)
+        } else {
+            self.entries.iter().map(|entry| entry.refunded).sum()
         };
         self.paid().saturating_sub(self.owed() + refunded)
     }
@@ -124,7 +129,8 @@ impl Ledger {
                 _ => self.has(Rule::LoweringClosesObject),
             };
             if let Some(attempt) = self.attempt.as_mut().filter(|_| withdraws) {
-                (attempt.withdrawn, attempt.waiting) = (true, false);
+                attempt.withdrawn = true;
+                attempt.waiting = false;
             }
             self.closing_object |= closes && self.object.is_some();
         }
@@ -157,9 +163,10 @@ impl Ledger {
         if self.closing_object && self.has(Rule::NoBeginWhileClosing) {
             return None;
         }
-        let amount = match self.has(Rule::AttemptIsForDue) {
-            true => self.due(),
-            false => AMOUNT,
+        let amount = if self.has(Rule::AttemptIsForDue) {
+            self.due()
+        } else {
+            AMOUNT
         };
         self.attempt = Some(Attempt {
             amount,
@@ -179,7 +186,8 @@ impl Ledger {
     }
 
     fn drop_object(&mut self) {
-        (self.object, self.closing_object) = (None, false);
+        self.object = None;
+        self.closing_object = false;
     }
 
     fn end_attempt(&mut self) {
@@ -222,7 +230,8 @@ impl Ledger {
             return;
         }
         self.change(|ledger| {
-            (ledger.entries[at].amount, ledger.entries[at].struck) = (amount, false);
+            ledger.entries[at].amount = amount;
+            ledger.entries[at].struck = false;
             if ledger.object == Some(at as u8) {
                 ledger.drop_object();
                 ledger.attempt = None;
@@ -259,7 +268,10 @@ impl Ledger {
 
     pub fn requeue(&mut self) -> Option<()> {
         matches!(self.status, Status::Failed | Status::Cancelled).then(|| {
-            self.change(|ledger| (ledger.kept, ledger.status) = (None, Status::Pending));
+            self.change(|ledger| {
+                ledger.kept = None;
+                ledger.status = Status::Pending;
+            });
         })
     }
 }

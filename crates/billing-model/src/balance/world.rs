@@ -36,7 +36,7 @@ pub struct Payment {
 
 impl Payment {
     /// What it pays of the debt, as far as billingd was told of losses.
-    fn worth(&self) -> u8 {
+    fn net_amount(&self) -> u8 {
         match (self.struck, self.dispute_reported) {
             (true, _) => 0,
             (false, true) => self.amount - self.taken_back,
@@ -68,8 +68,11 @@ impl World {
     }
 
     fn reported(&self) -> u8 {
-        let reported = self.payments.iter().filter(|payment| payment.reported);
-        reported.map(Payment::worth).sum()
+        self.payments
+            .iter()
+            .filter(|payment| payment.reported)
+            .map(Payment::net_amount)
+            .sum()
     }
 
     /// What has paid the debt.
@@ -84,7 +87,7 @@ impl World {
         for payment in self
             .payments
             .iter_mut()
-            .filter(|it| it.refund_reported && !it.struck)
+            .filter(|payment| payment.refund_reported && !payment.struck)
         {
             payment.returned = payment.refunded.min(payment.returned + too_much);
         }
@@ -112,9 +115,12 @@ impl World {
 
     /// What the customer must get back, by all that was reported.
     pub fn excess(&self) -> u8 {
-        let payments = self.payments.iter();
-        let refunds = payments.filter(|payment| payment.refund_reported && !payment.struck);
-        let refunded: u8 = refunds.map(|payment| payment.refunded).sum();
+        let refunded: u8 = self
+            .payments
+            .iter()
+            .filter(|payment| payment.refund_reported && !payment.struck)
+            .map(|payment| payment.refunded)
+            .sum();
         self.reported().saturating_sub(self.owed() + refunded)
     }
 
@@ -125,7 +131,8 @@ impl World {
     pub fn pay_outside(&mut self, amount: u8) -> Option<()> {
         let payment = &mut self.payments[OUTSIDE];
         (payment.money == Money::Absent).then_some(())?;
-        (payment.money, payment.amount) = (Money::Paid, amount);
+        payment.money = Money::Paid;
+        payment.amount = amount;
         Some(())
     }
 

@@ -27,8 +27,10 @@ const SHOW_PREVIEW: &str = "Show the new balance";
 /// the action.
 pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Response, Status> {
     let is_named = |action: &Action| action.name() == visit.query.get("do");
-    let named = Action::ALL.into_iter().find(is_named);
-    let named = named.ok_or_else(|| Status::not_found("there is no such action"))?;
+    let named = Action::ALL
+        .into_iter()
+        .find(is_named)
+        .ok_or_else(|| Status::not_found("there is no such action"))?;
     if !visit.is_operator() {
         return Err(Status::permission_denied(
             "this action needs the role operator",
@@ -42,7 +44,7 @@ pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Re
     let state = InvoiceState::from(found.clone());
     let fitting = Action::ALL
         .into_iter()
-        .find(|it| is_named(it) && it.fits(&state));
+        .find(|action| is_named(action) && action.fits(&state));
     let Some(action) = fitting.filter(|_| !(posted && is_stale(&state, fields))) else {
         let error = Some(ActionError::Stale);
         return Ok(dialog(visit, named, error, &back, html! {}));
@@ -54,9 +56,10 @@ pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Re
             Err(why) => error = Some(why),
         }
     }
-    let form = match posted {
-        true => Form::read(action, fields),
-        false => Form::suggested(action, &state, &visit.now()),
+    let form = if posted {
+        Form::read(action, fields)
+    } else {
+        Form::suggested(action, &state, &visit.now())
     };
     let previewed = match form.completed_for_preview().change(visit, action, &found) {
         Ok(change) => preview(visit, action, &state, change).await,
@@ -142,9 +145,10 @@ fn dialog(
         Some(ActionError::Stale | ActionError::Overlapped | ActionError::Call(Failure::Unknown(_)))
     );
     let (code, alert) = error.map_or((StatusCode::OK, html! {}), explain);
-    let (title, effect) = match must_look_again {
-        true => ("Look again", ""),
-        false => wording(action),
+    let (title, effect) = if must_look_again {
+        ("Look again", "")
+    } else {
+        wording(action)
     };
     let main = html! {
         form.card.dialog method="post" action=(visit.url) {
@@ -165,7 +169,7 @@ fn dialog(
 fn amount(action: Action, preview: &Preview) -> String {
     use Action::{Cancel, Counted, Keep, Requeue, Retry, RetryWithDefault};
     match (action, preview.first()) {
-        (Keep, Some((before, _))) => before.money(before.sum(|it| it.to_refund_minor)),
+        (Keep, Some((before, _))) => before.money(before.sum(|balance| balance.to_refund_minor)),
         (Cancel, Some((before, _))) => before.money(before.uncancelled_minor()),
         (Counted | Requeue | Retry | RetryWithDefault, Some((_, after))) => {
             after.money(after.open_minor())
@@ -276,7 +280,8 @@ fn inputs(visit: &Visit<'_>, action: Action, state: &InvoiceState, form: &Form) 
 }
 
 fn amount_label(action: Action, state: &InvoiceState) -> Markup {
-    let (currency, to) = (state.currency(), split_invoices(state).1);
+    let currency = state.currency();
+    let to = split_invoices(state).1;
     let lacking = state.money(state.step().unwrap_or_default().amount_minor);
     let share_label = format!("Amount for {to}");
     let share_hint = format!("That invoice lacks {lacking}. Type 0 if nothing is for it.");
@@ -308,7 +313,7 @@ fn reason_input(action: Action, reason: &str) -> Markup {
 }
 
 fn balances(action: Action, state: &InvoiceState, preview: Option<&Preview>) -> Markup {
-    let owed = |state: &InvoiceState| state.sum(|it| it.owed_minor);
+    let owed = |state: &InvoiceState| state.sum(|balance| balance.owed_minor);
     let own = preview.and_then(|invoices| invoices.first());
     let given_up = own.map_or(0, |(before, after)| owed(before) - owed(after));
     html! {
@@ -330,8 +335,10 @@ fn balances(action: Action, state: &InvoiceState, preview: Option<&Preview>) -> 
 fn balance(before: &InvoiceState, after: Option<&InvoiceState>) -> Markup {
     let newest = after.unwrap_or(before);
     let text = |minor: i64| money(minor.unsigned_abs().into(), newest.currency());
-    let sums = all_sums(before).into_iter().zip(all_sums(newest));
-    let sums = sums.filter(|(old, new)| old.1 > 0 || new.1 > 0);
+    let sums = all_sums(before)
+        .into_iter()
+        .zip(all_sums(newest))
+        .filter(|(old, new)| old.1 > 0 || new.1 > 0);
     html! {
         table.preview {
             thead { tr {
@@ -365,10 +372,8 @@ fn explain(error: ActionError) -> (StatusCode, Markup) {
                 .into(),
         ),
         ActionError::NotPreviewed => {
-            let (title, text) = (
-                "Nothing was changed yet.",
-                "Check the new balance, and confirm.",
-            );
+            let title = "Nothing was changed yet.";
+            let text = "Check the new balance, and confirm.";
             return (StatusCode::CONFLICT, banner("warn", title, text, html! {}));
         }
         ActionError::Invalid(why) => (StatusCode::BAD_REQUEST, REFUSED, sentence(&why)),

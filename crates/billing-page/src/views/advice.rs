@@ -27,7 +27,7 @@ pub fn advice(visit: &Visit<'_>, state: &InvoiceState) -> Markup {
     };
     let other_invoice = state.step().unwrap_or_default().other_invoice_id;
     let fits = |action: &Action| visit.is_operator() && action.fits(state);
-    let next = Vec::from_iter(next_actions(state).iter().copied().filter(fits));
+    let next: Vec<_> = next_actions(state).iter().copied().filter(fits).collect();
     let others = Action::ALL.into_iter().filter(fits);
     let id = id(state);
     html! {
@@ -98,8 +98,9 @@ fn step_in_words(state: &InvoiceState, step: &v1::NextStep) -> String {
         ),
         NextStepKind::StateDebt if step.entry_id.is_empty() => {
             let typed = state.last_typed_entry();
-            let strike =
-                typed.map(|it| format!(" If the id is wrong, strike \"{}\".", it.entry_id));
+            let strike = typed.map(|typed_entry| {
+                format!(" If the id is wrong, strike \"{}\".", typed_entry.entry_id)
+            });
             format!(
                 "If the invoice comes from an application or from an open row of a table, wait for \
                  it. Otherwise state the whole debt here.{}",
@@ -108,11 +109,11 @@ fn step_in_words(state: &InvoiceState, step: &v1::NextStep) -> String {
         }
         NextStepKind::StateDebt => format!(
             "{entry} took more than the debt, so a restore may have lost a correction. {}",
-            match offers(Action::StateDebt) {
-                true => "State the debt as your books have it, even if it is the same.",
-                false =>
-                    "If your books ask for more, the application must correct the debt. If they \
-                     ask for less, refund the excess. If they agree with the payments, confirm it.",
+            if offers(Action::StateDebt) {
+                "State the debt as your books have it, even if it is the same."
+            } else {
+                "If your books ask for more, the application must correct the debt. If they \
+                     ask for less, refund the excess. If they agree with the payments, confirm it."
             }
         ),
         NextStepKind::SplitPayment | NextStepKind::TakeShare => format!(
@@ -135,15 +136,14 @@ fn refund(state: &InvoiceState, step: &v1::NextStep) -> String {
     if !state.is_at_stripe(payment) && state.may_lose_payment() {
         sentences.push("If Stripe shows an open dispute, wait for its end.".to_owned());
     }
-    sentences.push(match state.is_at_stripe(payment) {
-        true => format!(
+    sentences.push(if state.is_at_stripe(payment) {
+        format!(
             "Refund {sum} of \"{payment}\" at Stripe, unless Stripe shows that refund already. It \
              appears here after Stripe's webhook or a reconciliation with --fix. Without these, \
              record it here, with Stripe's id of the refund."
-        ),
-        false => {
-            format!("Pay {sum} of \"{payment}\" back to the customer, then record the refund.")
-        }
+        )
+    } else {
+        format!("Pay {sum} of \"{payment}\" back to the customer, then record the refund.")
     });
     if Action::Keep.fits(state) {
         sentences.push("Or keep the excess.".to_owned());

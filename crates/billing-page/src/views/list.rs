@@ -17,7 +17,8 @@ const DATE_FIELDS: [&str; 3] = ["date", "from", "to"];
 pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     use InvoiceStatus::{Cancelled, Paid, Pending, Unspecified};
     let selection = Selection::parse(visit)?;
-    let (customer, reference) = (&selection.customer_id, &selection.reference);
+    let customer = &selection.customer_id;
+    let reference = &selection.reference;
     let text = visit.query.get("q");
     let is_group = selection.group != ReportGroup::Unspecified;
     let is_all = customer.is_empty() && reference.is_empty() && !selection.filters();
@@ -40,11 +41,15 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
             }
         }
     };
-    let download = url("/invoices.csv", &FIELDS.map(|it| (it, visit.query.get(it))));
+    let download = url(
+        "/invoices.csv",
+        &FIELDS.map(|field| (field, visit.query.get(field))),
+    );
     let customers = customer::beginning_with(visit, text).await;
-    let totals = match customer.is_empty() {
-        true => html! {},
-        false => customer::totals(visit, &selection).await?,
+    let totals = if customer.is_empty() {
+        html! {}
+    } else {
+        customer::totals(visit, &selection).await?
     };
     let rows = rows(visit, &selection).await?;
     let content = html! {
@@ -64,15 +69,18 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     };
     // The node has an index in memory only for the other statuses.
     let scans = !is_all || matches!(selection.status, Unspecified | Pending | Paid | Cancelled);
-    Ok(match scans {
-        true => layout::still(visit, &title, content),
-        false => layout::live(visit, &title, content),
+    Ok(if scans {
+        layout::still(visit, &title, content)
+    } else {
+        layout::live(visit, &title, content)
     })
 }
 
 fn date_filter(visit: &Visit<'_>) -> Markup {
     let value = |name| visit.query.get(name);
-    let kept = FIELDS.into_iter().filter(|it| !DATE_FIELDS.contains(it));
+    let kept = FIELDS
+        .into_iter()
+        .filter(|field| !DATE_FIELDS.contains(field));
     html! {
         form.filter action="/invoices" {
             @for name in kept {

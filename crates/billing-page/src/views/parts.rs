@@ -42,8 +42,12 @@ pub fn badge(status: InvoiceStatus) -> Markup {
 pub fn capitalized(text: &str) -> String {
     let text = clean(text);
     let mut chars = text.chars();
-    let first = chars.next().into_iter().flat_map(char::to_uppercase);
-    first.chain(chars).collect()
+    chars
+        .next()
+        .into_iter()
+        .flat_map(char::to_uppercase)
+        .chain(chars)
+        .collect()
 }
 
 /// A message of the node as a sentence.
@@ -75,13 +79,14 @@ pub async fn costly(
     read: impl Future<Output = Result<Markup, Status>>,
 ) -> Result<Markup, Status> {
     let version = version_of((version, visit.zone.iana_name(), visit.local_time(0)));
-    let content = match visit
+    let content = if visit
         .shown_versions
         .split(' ')
         .any(|shown| shown == version)
     {
-        true => html! {},
-        false => read.await?,
+        html! {}
+    } else {
+        read.await?
     };
     Ok(html! { div.costly data-version=(version) { (content) } })
 }
@@ -92,7 +97,8 @@ pub fn pager(visit: &Visit<'_>, path: &str, kept: &[&str], next_token: &str) -> 
         let fields = kept.iter().map(|name| (*name, visit.query.get(name)));
         url(path, &fields.chain([("page", token)]).collect::<Vec<_>>())
     };
-    let (has_first, has_next) = (!visit.query.get("page").is_empty(), !next_token.is_empty());
+    let has_first = !visit.query.get("page").is_empty();
+    let has_next = !next_token.is_empty();
     html! {
         @if has_first || has_next {
             nav.buttons aria-label="Pages" {

@@ -23,7 +23,8 @@ pub fn invoice_table(visit: &Visit<'_>, invoices: &[InvoiceState], causes: &[Mar
             } }
             tbody {
                 @for (row, state) in invoices.iter().enumerate() {
-                    @let (id, customer) = (id(state), state.customer_id());
+                    @let id = id(state);
+                    @let customer = state.customer_id();
                     tr data-key=(id) {
                         th scope="row" { a href=(invoice_url(&id)) { (id) } }
                         td {
@@ -50,7 +51,8 @@ pub fn invoice_table(visit: &Visit<'_>, invoices: &[InvoiceState], causes: &[Mar
 
 /// The open amount if it is a part of the invoice's amount, and otherwise that amount.
 fn amount(state: &InvoiceState) -> Markup {
-    let (open, whole) = (state.open_minor(), state.money(state.amount_minor()));
+    let open = state.open_minor();
+    let whole = state.money(state.amount_minor());
     html! {
         @if open > 0 && open != state.amount_minor() {
             (state.money(open)) small { "open of " (whole) }
@@ -86,14 +88,16 @@ pub fn cause(text: &str) -> Markup {
 
 /// Why the invoice has its status, as far as its state tells.
 pub fn why(state: &InvoiceState) -> String {
-    let disputed = state.money(state.sum(|it| it.disputed_minor));
+    let disputed = state.money(state.sum(|balance| balance.disputed_minor));
     match state.status() {
         InvoiceStatus::Review => capitalized(&question(state)),
         InvoiceStatus::InDoubt if state.is_withdrawn() => "A worker cancels the payment.".into(),
         // `reason` may belong to an earlier attempt.
         InvoiceStatus::InDoubt => "The charge has no clear outcome yet.".into(),
         InvoiceStatus::Waiting if state.awaits_debt => "Waits for its invoice.".into(),
-        InvoiceStatus::Paid if state.sum(|it| it.gap_minor) > 0 => capitalized(&state.note),
+        InvoiceStatus::Paid if state.sum(|balance| balance.gap_minor) > 0 => {
+            capitalized(&state.note)
+        }
         InvoiceStatus::Waiting => "The provider is processing the payment.".into(),
         // The newest decline may be older than that payment.
         InvoiceStatus::Failed if !disputed.is_empty() => format!("The bank took back {disputed}."),
@@ -110,7 +114,7 @@ pub fn why(state: &InvoiceState) -> String {
 }
 
 fn why_unpaid(state: &InvoiceState) -> String {
-    let mut sentences = Vec::from_iter(decline::sentence(state));
+    let mut sentences: Vec<_> = decline::sentence(state).into_iter().collect();
     sentences.extend(
         match (decline::other_reason(state), decline::remedy(state)) {
             (Some(code), _) if state.reason.is_empty() => Some(format!("Not charged: {code}")),
@@ -148,11 +152,15 @@ fn stripe_url(state: &InvoiceState, payment: &str) -> Option<String> {
     if !state.is_at_stripe(payment) || !is_id(payment) {
         return None;
     }
-    let entry = state.entries().iter().find(|it| it.entry_id == payment);
+    let entry = state
+        .entries()
+        .iter()
+        .find(|entry| entry.entry_id == payment);
     let is_test = entry.map_or_else(|| state.is_test(), |entry| entry.test);
     // Without the account, the dashboard opens the one that the viewer used last.
-    let account = terms(state).map(|terms| terms.account.as_str());
-    let account = account.filter(|account| account.starts_with("acct_") && is_id(account));
+    let account = terms(state)
+        .map(|terms| terms.account.as_str())
+        .filter(|account| account.starts_with("acct_") && is_id(account));
     let mut parts = vec!["https://dashboard.stripe.com"];
     parts.extend(account);
     parts.extend(is_test.then_some("test"));

@@ -14,13 +14,13 @@ use crate::scenarios;
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
 /// The result of one run.
-pub struct Ended {
+pub struct RunResult {
     pub job: Job,
     pub held: bool,
     /// The last line of the output: `key=value`, separated by spaces.
     pub line: String,
     /// The run's standard error.
-    pub said: String,
+    pub stderr: String,
 }
 
 /// The sums of the last lines of several runs.
@@ -32,7 +32,10 @@ struct Totals {
 
 impl Totals {
     fn add(&mut self, line: &str) {
-        for (key, number) in line.split_whitespace().filter_map(|it| it.split_once('=')) {
+        for (key, number) in line
+            .split_whitespace()
+            .filter_map(|word| word.split_once('='))
+        {
             let number = number.parse().unwrap_or(0);
             if let Some(name) = key.strip_prefix("exempt.") {
                 *self.exemptions.entry(name.to_owned()).or_default() += number;
@@ -45,18 +48,17 @@ impl Totals {
 
 /// Each pair begins with a space.
 pub fn exemption_pairs(counts: &BTreeMap<String, u64>) -> String {
-    String::from_iter(
-        counts
-            .iter()
-            .map(|(name, count)| format!(" exempt.{name}={count}")),
-    )
+    counts
+        .iter()
+        .map(|(name, count)| format!(" exempt.{name}={count}"))
+        .collect()
 }
 
-impl Ended {
+impl RunResult {
     /// The property that was broken.
     #[cfg(feature = "sabotage")]
     pub fn broken(&self) -> Option<&str> {
-        self.said
+        self.stderr
             .lines()
             .find_map(|line| line.strip_prefix("broken: "))
     }
@@ -118,7 +120,7 @@ fn start(job: &Job) -> Result<Child> {
 pub fn run_all(
     jobs: impl IntoIterator<Item = Job>,
     at_once: usize,
-    mut each: impl FnMut(Ended) -> Result<bool>,
+    mut each: impl FnMut(RunResult) -> Result<bool>,
 ) -> Result<()> {
     let mut jobs = jobs.into_iter();
     // One thread reads the output of each process, because a full pipe would block it.
@@ -147,15 +149,15 @@ pub fn run_all(
         running -= 1;
         let output = output.context("the end of a seed's process")?;
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         if output.status.code() == Some(2) {
-            bail!("{} {}: {said}", job.scenario, job.seed);
+            bail!("{} {}: {stderr}", job.scenario, job.seed);
         }
-        let end = Ended {
+        let end = RunResult {
             job,
             held: output.status.success(),
             line: text.lines().last().unwrap_or_default().to_owned(),
-            said,
+            stderr,
         };
         if !each(end)? {
             more = false;
@@ -195,13 +197,16 @@ impl Sweep {
         let range = self.first_seed..self.first_seed.saturating_add(self.seeds);
         done.retain(|seed, _| range.contains(seed));
         let seeds: Vec<u64> = range.collect();
-        let left = seeds
+        let jobs = seeds
             .iter()
             .copied()
-            .filter(|seed| !done.contains_key(seed));
-        let jobs = left.map(|seed| Job::new(&self.scenario, seed));
-        let (began, mut shown) = (Instant::now(), Instant::now());
-        let (mut ran, mut totals, mut failed) = (0_u64, Totals::default(), Vec::new());
+            .filter(|seed| !done.contains_key(seed))
+            .map(|seed| Job::new(&self.scenario, seed));
+        let began = Instant::now();
+        let mut shown = Instant::now();
+        let mut ran = 0_u64;
+        let mut totals = Totals::default();
+        let mut failed = Vec::new();
         run_all(jobs, self.at_once, |end| {
             ran += 1;
             totals.add(&end.line);
@@ -210,11 +215,11 @@ impl Sweep {
                     write_done(path, &end)?;
                 }
             } else {
-                eprintln!("{}", end.said.trim_end());
+                eprintln!("{}", end.stderr.trim_end());
                 failed.push(end.job.seed);
             }
             if shown.elapsed() >= PROGRESS_EVERY
-                || (std::io::stderr().is_terminal() && ran % 4 == 0)
+                || (std::io::stderr().is_terminal() && ran.is_multiple_of(4))
             {
                 shown = Instant::now();
                 progress(ran, seeds.len() - done.len(), failed.len(), began.elapsed());
@@ -275,7 +280,7 @@ fn read_done(path: &Path, scenario: &str) -> Result<BTreeMap<u64, String>> {
     Ok(done)
 }
 
-fn write_done(path: &Path, end: &Ended) -> Result<()> {
+fn write_done(path: &Path, end: &RunResult) -> Result<()> {
     let mut file = std::fs::OpenOptions::new()
         .create(true)
         .append(true)
@@ -307,7 +312,8 @@ impl Twice {
             });
             run_all(jobs, cores(), |_| Ok(true))?;
             let [first, other] = [1, 2].map(|time| std::fs::read(path(time)));
-            let (first, other) = (first.context("a trace")?, other.context("a trace")?);
+            let first = first.context("a trace")?;
+            let other = other.context("a trace")?;
             ensure!(!first.is_empty(), "seed {seed} left an empty trace");
             if first == other {
                 println!(
@@ -318,10 +324,8 @@ impl Twice {
                 continue;
             }
             same = false;
-            let (first, other) = (
-                String::from_utf8_lossy(&first),
-                String::from_utf8_lossy(&other),
-            );
+            let first = String::from_utf8_lossy(&first);
+            let other = String::from_utf8_lossy(&other);
             let differing = first.lines().zip(other.lines()).find(|(a, b)| a != b);
             println!(
                 "scenario={} seed={seed} same=false\n  {}\n  {}",

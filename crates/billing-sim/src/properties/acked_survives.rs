@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 
 use billing_core::{AuditRecord, LeaseEventKind, What};
 
-use super::{FinalState, Property, Verdict};
+use super::{FinalState, Property, PropertyResult};
 use crate::record::Acknowledgement;
 
 #[derive(Default)]
 pub struct AckedSurvives;
 
 impl Property for AckedSurvives {
-    fn lost(&mut self, end: &FinalState<'_>) -> Verdict {
+    fn lost(&mut self, end: &FinalState<'_>) -> PropertyResult {
         self.end(end)
     }
 
-    fn end(&mut self, end: &FinalState<'_>) -> Verdict {
+    fn end(&mut self, end: &FinalState<'_>) -> PropertyResult {
         let mut records: BTreeMap<&str, Vec<&AuditRecord>> = BTreeMap::new();
         for seen in end.records {
             if let Some(invoice) = &seen.record.invoice {
@@ -63,9 +63,10 @@ pub(super) fn is_evidence_of(record: &AuditRecord, acknowledgement: &Acknowledge
         }
         // Releasing a lease that has ended is answered with OK.
         Acknowledgement::Released { token, was_current } => {
-            let ended = match was_current {
-                true => matches!(record.what, What::Released { .. }),
-                false => matches!(record.what.lease(), Some((LeaseEventKind::Ended, _))),
+            let ended = if *was_current {
+                matches!(record.what, What::Released { .. })
+            } else {
+                matches!(record.what.lease(), Some((LeaseEventKind::Ended, _)))
             };
             ended && record.token.0 == *token
         }

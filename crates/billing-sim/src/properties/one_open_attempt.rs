@@ -3,7 +3,7 @@
 
 use billing_core::What;
 
-use super::{Property, Verdict, on};
+use super::{Property, PropertyResult, on};
 use crate::profile::Guarantees;
 use crate::replay::RecordStep;
 
@@ -11,8 +11,9 @@ use crate::replay::RecordStep;
 pub struct OneOpenAttempt;
 
 impl Property for OneOpenAttempt {
-    fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> Verdict {
-        let (record, before) = (step.record, step.before);
+    fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> PropertyResult {
+        let record = step.record;
+        let before = step.before;
         match (&record.what, &before.attempt) {
             (What::Begun | What::CustomerAttemptOpened, Some(open)) => {
                 on(record, format!("begun while {} is open", open.key))

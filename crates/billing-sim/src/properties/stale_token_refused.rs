@@ -2,7 +2,7 @@
 
 use billing_core::{FencingToken, What};
 
-use super::{Property, Verdict, on};
+use super::{Property, PropertyResult, on};
 use crate::profile::Guarantees;
 use crate::replay::RecordStep;
 
@@ -10,9 +10,12 @@ use crate::replay::RecordStep;
 pub struct StaleTokenRefused;
 
 impl Property for StaleTokenRefused {
-    fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> Verdict {
-        let mut attempt = step.before.attempt.iter();
-        let may_decline_late = attempt.any(|it| it.withdrawn || it.was_pending);
+    fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> PropertyResult {
+        let may_decline_late = step
+            .before
+            .attempt
+            .iter()
+            .any(|attempt| attempt.withdrawn || attempt.was_pending);
         let holders_only = match &step.record.what {
             // This decline ends no attempt, and can only delay the next one.
             What::NotCharged { proven: false, .. }

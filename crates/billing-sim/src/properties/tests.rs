@@ -10,7 +10,7 @@ use billing_core::{
 use billing_server::raft::StateHash;
 
 use super::acked_survives::is_evidence_of;
-use super::order_search::Order;
+use super::order_search::OrderSearchResult;
 use super::same_request_same_answer::granted_once;
 use super::*;
 use crate::profile::{Provider, guarantees};
@@ -54,16 +54,18 @@ impl Log {
 
     /// Each record was seen 1 ms after its time.
     fn seen(self) -> Vec<SeenRecord> {
-        let seen = self.0.into_iter().map(|record| SeenRecord {
-            not_before: Duration::from_millis(record.at.0),
-            at: Duration::from_millis(record.at.0 + 1),
-            record,
-        });
-        seen.collect()
+        self.0
+            .into_iter()
+            .map(|record| SeenRecord {
+                not_before: Duration::from_millis(record.at.0),
+                at: Duration::from_millis(record.at.0 + 1),
+                record,
+            })
+            .collect()
     }
 
     /// Passes the records to the property one by one.
-    fn shown_to(&self, property: &mut dyn Property, guarantees: &Guarantees) -> Verdict {
+    fn shown_to(&self, property: &mut dyn Property, guarantees: &Guarantees) -> PropertyResult {
         let mut replay = Replay::default();
         for record in &self.0 {
             let seen = Duration::from_millis(record.at.0);
@@ -238,11 +240,12 @@ fn free(called_ms: u64, returned_ms: u64) -> Call {
 }
 
 fn in_some_order(calls: &[Call], log: Log, forgotten: &Forgotten) -> bool {
-    let (calls, seen) = (calls.iter().collect::<Vec<_>>(), log.seen());
+    let calls = calls.iter().collect::<Vec<_>>();
+    let seen = log.seen();
     let history = linearizable::history(&calls, &seen.iter().collect::<Vec<_>>(), forgotten);
     let order = linearizable::order_of(history);
-    assert_ne!(order, Order::Undecided);
-    order == Order::Exists
+    assert_ne!(order, OrderSearchResult::Undecided);
+    order == OrderSearchResult::Exists
 }
 
 fn linearizable(calls: &[Call]) -> bool {
@@ -337,7 +340,8 @@ fn a_restore_excuses_only_calls_of_the_lost_time() {
     };
     let record = RunRecord::default();
     restore(&record);
-    let (nothing, forgotten) = (Forgotten::default(), record.forgotten());
+    let nothing = Forgotten::default();
+    let forgotten = record.forgotten();
     let fits = |calls: &[Call], forgotten| in_some_order(calls, log(), forgotten);
     // Granted and answered in the lost time.
     assert!(!fits(&[granted(4, 6, 5)], &nothing));
@@ -371,7 +375,7 @@ fn quiet_check(guarantees: &Guarantees) -> Observation<'_> {
 
 /// Runs the final check of a world with one invoice of 111. `charged` are the charges in the
 /// provider's books.
-fn at_the_end(property: &mut dyn Property, log: Log, charged: &[u64]) -> Verdict {
+fn at_the_end(property: &mut dyn Property, log: Log, charged: &[u64]) -> PropertyResult {
     let rows: Vec<_> = charged
         .iter()
         .enumerate()
@@ -492,7 +496,7 @@ fn a_release_is_found_in_the_record_of_the_end() {
 }
 
 /// The provider receives a request under the key of the log's attempt.
-fn request_arrives(property: &mut dyn Property) -> Verdict {
+fn request_arrives(property: &mut dyn Property) -> PropertyResult {
     let send = Send {
         at: Duration::ZERO,
         from: "worker-1".to_owned(),
@@ -526,7 +530,7 @@ fn looked(
     property: &mut dyn Property,
     states: [(u64, u64, u8); 2],
     applied: &[(u64, Vec<AuditRecord>)],
-) -> Verdict {
+) -> PropertyResult {
     let view = |(id, index, hash): (u64, u64, u8)| {
         let state = StateHash {
             index,

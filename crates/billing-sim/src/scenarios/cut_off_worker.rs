@@ -16,7 +16,7 @@ const TTL: Duration = Duration::from_millis(1_500);
 const ROUNDS: u64 = 2;
 
 #[derive(Debug, Clone, Copy)]
-enum Away {
+enum WorkerFault {
     CutOff,
     Stopped,
 }
@@ -39,12 +39,13 @@ pub fn run(world: &mut World) -> Result<()> {
 }
 
 fn one_round(world: &mut World) -> Result<()> {
-    let (one, other) = (worker_name(1), worker_name(2));
+    let one = worker_name(1);
+    let other = worker_name(2);
     world.run_for(Duration::from_secs(1))?;
     world.stop_machine(&other, false);
     world.run_for(Duration::from_secs(1))?;
     let place = pick(world, &["after_begin", "before_send"])?;
-    let away = pick(world, &[Away::CutOff, Away::Stopped])?;
+    let away = pick(world, &[WorkerFault::CutOff, WorkerFault::Stopped])?;
     // After the end of its lease, and well before the key's time window ends.
     let stall = TTL + world.random.between_ms(5_000, 8_000);
     ensure!(
@@ -60,17 +61,21 @@ fn one_round(world: &mut World) -> Result<()> {
     // The answer arrives, and the worker stalls.
     world.run_for(Duration::from_millis(100))?;
     let stalled = format!("{one} stalls at {place} for {stall:?}");
-    let lines = world.record.lines();
-    let since = lines.iter().rev().find(|(_, line)| *line == stalled);
-    let since = since.map(|(at, _)| *at);
+    let since = world
+        .record
+        .lines()
+        .iter()
+        .rev()
+        .find(|(_, line)| *line == stalled)
+        .map(|(at, _)| *at);
     let goes_on = since.with_context(|| format!("{one} did not stall at {place}"))? + stall;
     world.note(format_args!("{one} is away: {away:?}"));
     match away {
-        Away::CutOff => world.cut_off_client(&one),
-        Away::Stopped => world.stop_machine(&one, false),
+        WorkerFault::CutOff => world.cut_off_client(&one),
+        WorkerFault::Stopped => world.stop_machine(&one, false),
     }
     world.resume_machine(&other);
-    if matches!(away, Away::Stopped) {
+    if matches!(away, WorkerFault::Stopped) {
         // Resumes it just before the stall ends, so that its clock runs when it checks the lease.
         let stands = goes_on.saturating_sub(world.elapsed());
         world.run_for(stands.saturating_sub(Duration::from_millis(100)))?;

@@ -37,7 +37,7 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
 
 /// When the second copy arrives.
 #[derive(Debug, Clone, Copy)]
-enum Gap {
+enum SecondArrival {
     AtOnce,
     Later(Duration),
     /// Sent at once, and delayed by the network.
@@ -124,12 +124,12 @@ fn request(
     Ok((of_session, session))
 }
 
-fn gap(world: &World) -> Gap {
+fn gap(world: &World) -> SecondArrival {
     match world.random.below(4) {
-        0 => Gap::AtOnce,
-        1 => Gap::Later(world.random.between_ms(1, 3_000)),
-        2 => Gap::Later(world.random.between_ms(3_000, 90_000)),
-        _ => Gap::Held(world.random.between_ms(50, 6_000)),
+        0 => SecondArrival::AtOnce,
+        1 => SecondArrival::Later(world.random.between_ms(1, 3_000)),
+        2 => SecondArrival::Later(world.random.between_ms(3_000, 90_000)),
+        _ => SecondArrival::Held(world.random.between_ms(50, 6_000)),
     }
 }
 
@@ -140,7 +140,8 @@ async fn answered(
     nodes: u64,
     request: v1::AcquireLeaseRequest,
 ) -> Answer {
-    let (env, copy) = (client.env(), request.clone());
+    let env = client.env();
+    let copy = request.clone();
     let send = async |channel| raw::acquire(channel, copy).await;
     match raw::once(env, node, COPY_PATIENCE, send).await {
         Some(answer) => answer.into(),
@@ -155,15 +156,16 @@ fn twice(
     request: v1::AcquireLeaseRequest,
     session: SessionId,
 ) -> Result<Option<String>> {
-    let (gap, count) = (gap(world), world.settings.nodes);
+    let gap = gap(world);
+    let count = world.settings.nodes;
     let invoice = request.invoice_id.clone();
     world.note(format_args!(
         "{invoice} is asked for twice by {session}, at nodes {first} and {second}, {gap:?}"
     ));
     let (held, later) = match gap {
-        Gap::AtOnce => (None, Duration::ZERO),
-        Gap::Later(later) => (None, later),
-        Gap::Held(held) => (Some(held), Duration::ZERO),
+        SecondArrival::AtOnce => (None, Duration::ZERO),
+        SecondArrival::Later(later) => (None, later),
+        SecondArrival::Held(held) => (Some(held), Duration::ZERO),
     };
     if held.is_some() {
         world.network().hold(OPERATOR, node_name(second));
@@ -214,7 +216,8 @@ fn withdraw_then_copy(
 ) -> Result<Option<String>> {
     let held = world.random.below(2) == 0;
     let gap = world.random.between_ms(0, 4_000);
-    let (count, invoice) = (world.settings.nodes, request.invoice_id.clone());
+    let count = world.settings.nodes;
+    let invoice = request.invoice_id.clone();
     world.note(format_args!(
         "{invoice} is asked for by {session} at node {first}, withdrawn at node {second}; copy held: {held}"
     ));

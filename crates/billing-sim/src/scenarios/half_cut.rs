@@ -60,7 +60,8 @@ pub fn run(world: &mut World) -> Result<()> {
     ));
     let name = node_name(node);
     for other in others.iter().map(|&other| node_name(other)) {
-        let (name, other) = (name.as_str(), other.as_str());
+        let name = name.as_str();
+        let other = other.as_str();
         match cut {
             Cut::Deaf => world.network().partition_oneway(other, name),
             Cut::Mute => world.network().partition_oneway(name, other),
@@ -96,7 +97,8 @@ pub fn run(world: &mut World) -> Result<()> {
         before.term,
         after.term
     );
-    let (passed, truly) = (after.cluster_ms - before.cluster_ms, after.at - before.at);
+    let passed = after.cluster_ms - before.cluster_ms;
+    let truly = after.at - before.at;
     let pace = passed as f64 / truly.as_millis() as f64;
     ensure!(
         pace > PACE_MIN,
@@ -106,18 +108,18 @@ pub fn run(world: &mut World) -> Result<()> {
     finish_run(world)
 }
 
-struct Now {
+struct ClusterReading {
     at: Duration,
     /// The greatest term of all nodes.
     term: u64,
     cluster_ms: u64,
 }
 
-fn now(world: &mut World) -> Result<Now> {
+fn now(world: &mut World) -> Result<ClusterReading> {
     world.wait_until("a node leads", |world| world.current_leader().is_some())?;
     let leader = world.current_leader().context("no node leads")?;
     let statuses = world.statuses();
-    Ok(Now {
+    Ok(ClusterReading {
         at: world.elapsed(),
         term: highest_term(world)?,
         cluster_ms: statuses[&leader].cluster_time.0,

@@ -35,14 +35,16 @@ pub fn settings(_: &SeededRandom) -> WorldSettings {
 }
 
 pub fn run(world: &mut World) -> Result<()> {
-    let (is_idle, is_restored) = (world.seed & 1 == 0, world.seed & 2 == 0);
+    let is_idle = world.seed & 1 == 0;
+    let is_restored = world.seed & 2 == 0;
     world.note(format_args!("idle: {is_idle}, restored: {is_restored}"));
     if is_idle {
         rest_callers(world);
     }
-    match is_restored {
-        true => restore_all(world)?,
-        false => purge_all(world)?,
+    if is_restored {
+        restore_all(world)?
+    } else {
+        purge_all(world)?
     }
     world.retire(DEAD_VOTER);
 
@@ -102,7 +104,11 @@ fn join(world: &mut World, syncs: u64) -> Result<(u64, bool)> {
     let fresh = world.new_node_id();
     let job = begin_add(world, fresh)?;
     world.done("add a learner", job)?;
-    let added_at = world.statuses().values().map(|it| it.last_log).max();
+    let added_at = world
+        .statuses()
+        .values()
+        .map(|status| status.last_log)
+        .max();
     let caught_up = |world: &World| {
         let status = world.status(fresh);
         status.is_some_and(|status| Some(status.applied) >= added_at && status.snapshot.is_some())

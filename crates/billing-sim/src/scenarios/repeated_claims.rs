@@ -28,7 +28,7 @@ const TTL_MS: u64 = 300_000;
 
 /// When the second copy arrives.
 #[derive(Debug, Clone, Copy)]
-enum Gap {
+enum SecondArrival {
     AtOnce,
     /// The first copy is answered before the second one is sent.
     Later(Duration),
@@ -66,28 +66,30 @@ fn one_claim(world: &mut World, round: u64) -> Result<()> {
     let first = pick(world, &world.node_ids())?;
     let second = pick(world, &all_but(world, &[first]))?;
     let gap = match world.random.below(4) {
-        0 => Gap::AtOnce,
-        1 => Gap::Later(world.random.between_ms(1, 3_000)),
-        2 => Gap::Later(world.random.between_ms(3_000, 90_000)),
-        _ => Gap::Overtakes(world.random.between_ms(50, 6_000)),
+        0 => SecondArrival::AtOnce,
+        1 => SecondArrival::Later(world.random.between_ms(1, 3_000)),
+        2 => SecondArrival::Later(world.random.between_ms(3_000, 90_000)),
+        _ => SecondArrival::Overtakes(world.random.between_ms(50, 6_000)),
     };
     world.note(format_args!(
         "{session} claims {max} twice, at nodes {first} and {second}, {gap:?}"
     ));
     let send = |world: &World, node: u64| {
-        let (request, nodes) = (request.clone(), world.settings.nodes);
+        let request = request.clone();
+        let nodes = world.settings.nodes;
         world.start_as_operator(async move |client| {
             let send = async |channel| claim(channel, request.clone()).await;
             raw::insist(client.env(), nodes, node, send).await
         })
     };
     let (early, late, ended) = match gap {
-        Gap::AtOnce => {
-            let (early, late) = (send(world, first)?, send(world, second)?);
+        SecondArrival::AtOnce => {
+            let early = send(world, first)?;
+            let late = send(world, second)?;
             let early = world.done("answer the first copy", early)?;
             (early, world.done("answer the second copy", late)?, None)
         }
-        Gap::Later(later) => {
+        SecondArrival::Later(later) => {
             let early = send(world, first)?;
             let early = world.done("answer the first copy", early)?;
             let ended = match (&early, world.random.below(2)) {
@@ -105,10 +107,11 @@ fn one_claim(world: &mut World, round: u64) -> Result<()> {
             let late = send(world, second)?;
             (early, world.done("answer the second copy", late)?, ended)
         }
-        Gap::Overtakes(held) => {
+        SecondArrival::Overtakes(held) => {
             let name = node_name(first);
             world.network().hold(OPERATOR, name.as_str());
-            let (early, late) = (send(world, first)?, send(world, second)?);
+            let early = send(world, first)?;
+            let late = send(world, second)?;
             world.run_for(held)?;
             world.network().release(OPERATOR, name.as_str());
             let early = world.done("answer the first copy", early)?;
@@ -137,8 +140,8 @@ async fn claim(
         .claim_invoices(request)
         .await?;
     let claimed = answer.into_inner().claimed.into_iter();
-    let leases = claimed.filter_map(|claimed| claimed.lease);
-    Ok(leases
+    Ok(claimed
+        .filter_map(|claimed| claimed.lease)
         .map(|lease| (lease.invoice_id, lease.token))
         .collect())
 }

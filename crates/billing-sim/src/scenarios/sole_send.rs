@@ -25,7 +25,7 @@ const LEASE: Duration = Duration::from_secs(20);
 const BEFORE_SEND: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Clone, Copy)]
-enum Again {
+enum SecondSender {
     /// The same gate, after its request timed out.
     SameGate,
     /// A new gate under the same lease.
@@ -57,12 +57,13 @@ pub fn run(world: &mut World) -> Result<()> {
 }
 
 fn one_round(world: &mut World) -> Result<()> {
-    let again = pick(world, &[Again::SameGate, Again::NextGate])?;
+    let again = pick(world, &[SecondSender::SameGate, SecondSender::NextGate])?;
     let invoice = submit_payable(world)?;
     let pauses = &world.operator.machine.pauses;
     pauses.stall_at("before_send", BEFORE_SEND);
     let restart = Arc::new(Notify::new());
-    let (wanted, at_restart) = (invoice.clone(), restart.clone());
+    let wanted = invoice.clone();
+    let at_restart = restart.clone();
     let charge =
         world.start_as_operator(async move |client| charge(&client, &wanted, &at_restart).await)?;
     world.wait_until("the attempt is begun", |world| {
@@ -84,7 +85,7 @@ fn one_round(world: &mut World) -> Result<()> {
         decline_share: 1.0,
         ..world.provider.usual_faults()
     });
-    if matches!(again, Again::NextGate) {
+    if matches!(again, SecondSender::NextGate) {
         restart.notify_one();
     }
     let declined = |world: &World| {
@@ -102,8 +103,8 @@ fn one_round(world: &mut World) -> Result<()> {
         "the first request arrived before the decline: this run proves nothing"
     );
     world.provider.behave();
-    let said = world.done("charge", charge)??;
-    world.note(format_args!("{invoice}: {said}"));
+    let charge_result = world.done("charge", charge)??;
+    world.note(format_args!("{invoice}: {charge_result}"));
     let left = first_arrives.saturating_sub(world.elapsed());
     world.run_for(left + Duration::from_secs(1))?;
     let heard = format!("key={key}:confirm");
@@ -118,8 +119,9 @@ fn one_round(world: &mut World) -> Result<()> {
 
 /// The key of the open attempt.
 fn key(world: &World, invoice: &InvoiceId) -> Option<IdempotencyKey> {
-    let mut open = open_keys(world).into_iter();
-    open.find(|key| key.invoice == *invoice)
+    open_keys(world)
+        .into_iter()
+        .find(|key| key.invoice == *invoice)
 }
 
 /// Charges one invoice as a worker does. `restart` drops the gate in the middle, and a new one

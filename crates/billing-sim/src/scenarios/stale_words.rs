@@ -95,7 +95,8 @@ fn ask<T: Send + 'static>(
 
 /// Waits for the lease, and never renews or releases it.
 fn hold(world: &mut World, invoice: &str, holder: &str, ttl: Duration) -> Result<FencingToken> {
-    let (id, holder) = (invoice.to_owned(), holder.to_owned());
+    let id = invoice.to_owned();
+    let holder = holder.to_owned();
     let token = insist(world, "hold a lease", async move |client| {
         let options = AcquireOptions::wait(PATIENCE / 2).ttl(ttl);
         let guard = client.acquire(&id, &holder, options).await?;
@@ -324,8 +325,9 @@ fn send_stale_request(
     };
     let (request, answer) = match stale {
         StaleRequest::Begin => {
-            let begun = begin(world, invoice, old, true)?.map(|attempt| attempt.number);
-            let answer = begun.map(|attempt| CallAnswer::Begun { attempt });
+            let answer = begin(world, invoice, old, true)?
+                .map(|attempt| attempt.number)
+                .map(|attempt| CallAnswer::Begun { attempt });
             (Some(CallRequest::Begin { token }), answer)
         }
         StaleRequest::Attach => {
@@ -472,8 +474,11 @@ fn a_hasty_operator(world: &mut World, invoice: &str) -> Result<()> {
     }
     expect_both_refused(world, invoice)?;
     world.wait_until_within(PATIENCE, "the invoice is in REVIEW", |world| {
-        let mut own = world.records().iter().filter(|seen| seen.is_of(invoice));
-        own.any(|seen| matches!(seen.record.what, What::PutInReview { .. }))
+        world
+            .records()
+            .iter()
+            .filter(|seen| seen.is_of(invoice))
+            .any(|seen| matches!(seen.record.what, What::PutInReview { .. }))
     })?;
     expect_both_refused(world, invoice)?;
     if world.random.below(2) == 0 {

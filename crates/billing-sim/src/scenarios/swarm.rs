@@ -60,7 +60,7 @@ pub fn run(world: &mut World) -> Result<()> {
     // Some seeds have many faults, others long pauses between them.
     faulty.pause_ms = 200 + world.random.below(6_000);
     faulty.run_for(world, lasts, |_| Ok(()))?;
-    faulty.faults.cure_all(world)?;
+    faulty.faults.heal_all(world)?;
     world.wait_for_leader(&world.node_ids())?;
     end(world)
 }
@@ -100,7 +100,7 @@ impl FaultyPhase {
     }
 
     /// Adds a kind of fault to half of the seeds.
-    pub fn perhaps_also(&mut self, world: &World, kind: Kind) {
+    pub fn maybe_enable(&mut self, world: &World, kind: Kind) {
         if world.random.below(2) == 0 {
             self.kinds.push(kind);
             world.note(format_args!("and {kind:?}"));
@@ -122,7 +122,7 @@ impl FaultyPhase {
         let until = world.elapsed() + lasts;
         let mut next = world.elapsed();
         while world.elapsed() < until {
-            self.faults.cure_due(world)?;
+            self.faults.heal_due(world)?;
             self.submissions.by_now(world)?;
             also(world)?;
             if world.elapsed() >= next && !self.kinds.is_empty() {
@@ -138,7 +138,8 @@ impl FaultyPhase {
 
     /// Submits every invoice again. Known invoices do not change.
     pub fn submit_again(&self, world: &mut World) -> Result<()> {
-        let (record, all) = (world.record.clone(), self.submissions.all.clone());
+        let record = world.record.clone();
+        let all = self.submissions.all.clone();
         let wanted = all.len() as u64;
         let job = world.start_as_operator(move |client| submit_until_done(client, record, all))?;
         let known = world.done("submit all invoices again", job)?;
@@ -189,7 +190,8 @@ impl Submissions {
             for _ in 0..1 + world.random.below(3) {
                 self.number += 1;
                 let customer = draw_customer(&world.random);
-                let (invoice, amount) = (format!("inv-{}", self.number), 100 + self.number);
+                let invoice = format!("inv-{}", self.number);
+                let amount = 100 + self.number;
                 bills.push(bill(&invoice, customer, amount));
                 world.invoices.insert(invoice, amount);
             }
@@ -212,9 +214,10 @@ impl Submissions {
 /// Checks that a lease without keep-alives ends in time, and that its waiters are granted in order.
 fn waiters_are_served(world: &mut World) -> Result<()> {
     // The time limit applies only while clocks keep the declared drift.
-    let patience = match world.guarantees.clocks_keep_drift {
-        true => GRANT_PATIENCE,
-        false => Duration::MAX,
+    let patience = if world.guarantees.clocks_keep_drift {
+        GRANT_PATIENCE
+    } else {
+        Duration::MAX
     };
     Queue::form(world, "order-1", Duration::from_secs(2), 3)?.served(world, patience)
 }

@@ -42,7 +42,7 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Order {
+enum StartOrder {
     SameMoment,
     ClusterFirst,
     OtherFirst,
@@ -50,7 +50,7 @@ enum Order {
 
 /// A fault of one ledger while it charges.
 #[derive(Debug, Clone, Copy)]
-enum Trouble {
+enum LedgerFault {
     CutOff,
     Stalls,
     /// Between the list of earlier payments and the confirmation.
@@ -80,26 +80,27 @@ fn one_round(world: &mut World, other: &Arc<OtherLedger>) -> Result<()> {
         Provider::Objects => pick(
             world,
             &[
-                Order::SameMoment,
-                Order::SameMoment,
-                Order::ClusterFirst,
-                Order::OtherFirst,
+                StartOrder::SameMoment,
+                StartOrder::SameMoment,
+                StartOrder::ClusterFirst,
+                StartOrder::OtherFirst,
             ],
         )?,
         // Where only a key protects, two charges at the same moment remain possible.
-        _ => pick(world, &[Order::ClusterFirst, Order::OtherFirst])?,
+        _ => pick(world, &[StartOrder::ClusterFirst, StartOrder::OtherFirst])?,
     };
     let first = world.invoices.len() as u64 + 1;
     let mut bills = Vec::new();
     for number in first..first + BILLS_A_ROUND {
-        let (invoice, amount) = (format!("inv-{number}"), 100 + number);
+        let invoice = format!("inv-{number}");
+        let amount = 100 + number;
         world.invoices.insert(invoice.clone(), amount);
         bills.push((invoice, pick(world, &PAYERS)?, amount));
     }
     let named: Vec<String> = bills.iter().map(|(invoice, ..)| invoice.clone()).collect();
     world.note(format_args!("{named:?}: {order:?}"));
     match order {
-        Order::SameMoment => {
+        StartOrder::SameMoment => {
             let cut_off = trouble(world, &[OTHER_LEDGER, &worker_name(1), &worker_name(2)])?;
             if world.random.below(2) == 0 {
                 to_other(other, &bills)?;
@@ -111,7 +112,7 @@ fn one_round(world: &mut World, other: &Arc<OtherLedger>) -> Result<()> {
             cut_off_for_a_while(world, &cut_off)?;
             world.run_between_ms(0, 15_000)
         }
-        Order::ClusterFirst => {
+        StartOrder::ClusterFirst => {
             to_cluster(world, &bills)?;
             world.wait_until_within(PAID_WITHIN, "the cluster has charged", |world| {
                 named.iter().all(|invoice| is_paid(world, invoice))
@@ -120,7 +121,7 @@ fn one_round(world: &mut World, other: &Arc<OtherLedger>) -> Result<()> {
             to_other(other, &bills)?;
             cut_off_for_a_while(world, &cut_off)
         }
-        Order::OtherFirst => {
+        StartOrder::OtherFirst => {
             to_other(other, &bills)?;
             world.wait_until_within(PAID_WITHIN, "the other ledger has charged", |_| {
                 named.iter().all(|invoice| is_paid_in(other, invoice))
@@ -139,26 +140,27 @@ fn trouble(world: &World, charging: &[&str]) -> Result<Vec<String>> {
         let trouble = pick(
             world,
             &[
-                Trouble::CutOff,
-                Trouble::Stalls,
-                Trouble::StallsAfterTheList,
-                Trouble::None,
+                LedgerFault::CutOff,
+                LedgerFault::Stalls,
+                LedgerFault::StallsAfterTheList,
+                LedgerFault::None,
             ],
         )?;
         let place = match trouble {
-            Trouble::None => continue,
-            Trouble::CutOff => {
+            LedgerFault::None => continue,
+            LedgerFault::CutOff => {
                 cut_off.push(who.to_owned());
                 continue;
             }
-            Trouble::Stalls => pick(world, &CHARGE_PAUSE_POINTS)?,
-            Trouble::StallsAfterTheList => pick(world, &["before_send", "checked"])?,
+            LedgerFault::Stalls => pick(world, &CHARGE_PAUSE_POINTS)?,
+            LedgerFault::StallsAfterTheList => pick(world, &["before_send", "checked"])?,
         };
         // The other ledger's leases last 8 s. With keys only, a stall between the check and the
         // request must be short.
-        let lasts = match place == "checked" && world.settings.provider != Provider::Objects {
-            true => Duration::from_millis(500),
-            false => world.random.between_ms(500, 15_000),
+        let lasts = if place == "checked" && world.settings.provider != Provider::Objects {
+            Duration::from_millis(500)
+        } else {
+            world.random.between_ms(500, 15_000)
         };
         world.machines()[who].pauses.stall_at(place, lasts);
     }
@@ -183,8 +185,9 @@ fn cut_off_for_a_while(world: &mut World, cut_off: &[String]) -> Result<()> {
 type Bill = (String, &'static str, u64);
 
 fn to_cluster(world: &mut World, bills: &[Bill]) -> Result<()> {
-    let bills = bills.iter();
-    let bills = bills.map(|(invoice, customer, amount)| bill(invoice, customer, *amount));
+    let bills = bills
+        .iter()
+        .map(|(invoice, customer, amount)| bill(invoice, customer, *amount));
     submit_bills(world, bills.collect())
 }
 
@@ -197,8 +200,10 @@ fn to_other(other: &OtherLedger, bills: &[Bill]) -> Result<()> {
 }
 
 fn is_paid(world: &World, invoice: &str) -> bool {
-    let mut records = world.records().iter();
-    records.any(|seen| matches!(seen.record.what, What::Paid) && seen.is_of(invoice))
+    world
+        .records()
+        .iter()
+        .any(|seen| matches!(seen.record.what, What::Paid) && seen.is_of(invoice))
 }
 
 fn is_paid_in(other: &OtherLedger, invoice: &str) -> bool {

@@ -72,7 +72,7 @@ pub struct NodeHosts {
 }
 
 impl NodeHosts {
-    /// Of the first host.
+    /// The first host, written as it stands before the port in an address.
     pub fn address_host(&self) -> String {
         address_host(&self.hosts[0])
     }
@@ -80,9 +80,10 @@ impl NodeHosts {
 
 /// A host as an address has it before the port.
 pub fn address_host(host: &str) -> String {
-    match host.contains(':') {
-        true => format!("[{host}]"),
-        false => host.to_owned(),
+    if host.contains(':') {
+        format!("[{host}]")
+    } else {
+        host.to_owned()
     }
 }
 
@@ -124,6 +125,8 @@ pub(super) fn client_name(name: &str) -> Result<String, String> {
 }
 
 fn client_role(text: &str) -> Result<Role, &'static str> {
-    let role = text.parse().ok().filter(|role| *role != Role::Node);
-    role.ok_or("write reader, backup, worker, gate or operator; for a node, use --node ID=HOST")
+    text.parse()
+        .ok()
+        .filter(|role| *role != Role::Node)
+        .ok_or("write reader, backup, worker, gate or operator; for a node, use --node ID=HOST")
 }

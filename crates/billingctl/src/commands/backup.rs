@@ -44,17 +44,18 @@ pub async fn snapshot(
     nodes: Vec<String>,
     patience: Duration,
 ) -> Result<Exit, Problem> {
-    let nodes = match nodes.is_empty() {
-        true => context.cluster.endpoints().to_vec(),
-        false => nodes,
+    let nodes = if nodes.is_empty() {
+        context.cluster.endpoints().to_vec()
+    } else {
+        nodes
     };
     let cluster = context.cluster;
     let taken = futures::future::join_all(
         nodes
             .iter()
             .map(|node| cluster.take_snapshot_of(node, patience)),
-    );
-    let taken = taken.await;
+    )
+    .await;
     let mut rows = Vec::new();
     let mut problems = Vec::new();
     for (node, taken) in nodes.iter().zip(taken) {
@@ -134,8 +135,8 @@ async fn into_stdout(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
     let whole = receive(&mut context, |stdout, part| {
         let written = write_part(&mut &mut *stdout, part).and_then(|()| stdout.flush());
         written.map_err(unwritten)
-    });
-    let whole = whole.await?;
+    })
+    .await?;
     let card = backup::backup("-".to_owned(), &whole, None);
     Printer::new(context.streams.stderr, context.options.output, None).card(card)?;
     Ok(Exit::Done)
@@ -149,9 +150,10 @@ async fn into_file<T>(
     check: impl FnOnce(&mut Context<'_, '_>, &Path) -> Result<T, Problem>,
 ) -> Result<(Whole, T), Problem> {
     if let Ok(existing) = out.metadata() {
-        let next = match existing.is_file() {
-            true => "choose another name, or replace it with --force",
-            false => "choose another name; --out - writes to stdout, and --dir into a folder",
+        let next = if existing.is_file() {
+            "choose another name, or replace it with --force"
+        } else {
+            "choose another name; --out - writes to stdout, and --dir into a folder"
         };
         if !force || !existing.is_file() {
             return Err(Problem::failed(format!("{} exists", out.display()), next));
@@ -198,7 +200,8 @@ async fn receive(
     let client = context.cluster.client().await?;
     let mut parts = client.backup().await?;
     let patience = PART_PATIENCE.max(context.options.timeout);
-    let (streams, clock) = (&mut *context.streams, &*context.env.clock);
+    let streams = &mut *context.streams;
+    let clock = &*context.env.clock;
     let mut progress = Progress::new(streams.stderr, streams.stderr_is_terminal, clock, None);
     let mut checker = Checker::new();
     while let Some(part) = next_part(&mut parts, clock, patience).await? {
@@ -346,11 +349,12 @@ pub async fn restore(mut context: Context<'_, '_>, restore: Restore) -> Result<E
                 )
             })?;
         if !output.status.success() {
-            let message = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-            let message = message.strip_prefix("billingd: ").unwrap_or(&message);
-            let next = match rows.is_empty() {
-                true => "no folder was made",
-                false => "remove the folders that this restore made before repeating it",
+            let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+            let message = stderr.strip_prefix("billingd: ").unwrap_or(&stderr);
+            let next = if rows.is_empty() {
+                "no folder was made"
+            } else {
+                "remove the folders that this restore made before repeating it"
             };
             return Err(Problem::failed(format!("node {node}: {message}"), next));
         }

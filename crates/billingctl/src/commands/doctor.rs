@@ -40,7 +40,8 @@ pub async fn run(mut context: Context<'_, '_>, args: &Doctor) -> Result<Exit, Pr
         failed_invoices(context.cluster, &survey)
     );
     let mut checks = examine(&survey, &reviews, &failed_invoices);
-    let (cluster, stale_ok) = (context.cluster, survey.leader().is_none());
+    let cluster = context.cluster;
+    let stale_ok = survey.leader().is_none();
     let (test_payments, objects) = tokio::join!(
         test_payments(cluster, stale_ok),
         objects_to_close(cluster, stale_ok, context.env.clock.wall_ms())
@@ -100,10 +101,12 @@ async fn go_live_checks(
     books: &[Money],
 ) -> Result<Vec<Check>, Problem> {
     let client = cluster.client().await?;
-    let (ledger, report) = (client.ledger(false).await?, client.report(0, false).await?);
+    let ledger = client.ledger(false).await?;
+    let report = client.report(0, false).await?;
     let mut trial = None;
-    let paid = invoices(cluster, survey, InvoiceStatus::Paid).await;
-    let mut paid = paid.take(if ledger.live { READ_MAX } else { 0 });
+    let mut paid = invoices(cluster, survey, InvoiceStatus::Paid)
+        .await
+        .take(if ledger.live { READ_MAX } else { 0 });
     while trial.is_none()
         && let Some(invoice) = paid.next().await
     {
@@ -120,7 +123,8 @@ async fn go_live_checks(
 
 /// None without TLS. The check `reach` reports the nodes that did not answer.
 async fn expiries(context: &Context<'_, '_>, survey: &Survey) -> Option<Expiries> {
-    let (env, timeout) = (&context.env, context.options.timeout);
+    let env = &context.env;
+    let timeout = context.options.timeout;
     let tls = context.cluster.configured_client().ok()?.tls()?;
     let nodes = survey.answers().map(async |(asked, answer)| {
         let read = tls.node_certificate_expires_unix(env, &asked.address);
@@ -139,8 +143,9 @@ async fn expiries(context: &Context<'_, '_>, survey: &Survey) -> Option<Expiries
 
 /// The answers of the nodes that report their damage, by id.
 async fn damage(cluster: &Cluster, survey: &Survey) -> Vec<(u64, v1::GetDamageResponse)> {
-    let nodes = (survey.answers()).map(|(asked, answer)| (answer.status.node_id, &asked.address));
-    let answers = BTreeMap::from_iter(nodes)
+    let answers = (survey.answers())
+        .map(|(asked, answer)| (answer.status.node_id, &asked.address))
+        .collect::<BTreeMap<_, _>>()
         .into_iter()
         .map(async |(node, address)| {
             let damage = cluster.configured_client().ok()?.damage_of(address).await;
@@ -182,11 +187,16 @@ async fn test_payments(cluster: &Cluster, stale_ok: bool) -> TestPayments {
         }
         for currency in client.report(0, stale_ok).await?.currencies {
             let group = v1::ReportGroup::CollectedInTest;
-            let totals = currency.totals.iter().filter(|it| it.group() == group);
-            let count: u64 = totals.map(|total| total.count).sum();
+            let count: u64 = currency
+                .totals
+                .iter()
+                .filter(|total| total.group() == group)
+                .map(|total| total.count)
+                .sum();
             found.count += count;
             let mut request = v1::ListGroupRequest::default();
-            (request.currency, request.stale_ok) = (currency.currency, stale_ok);
+            request.currency = currency.currency;
+            request.stale_ok = stale_ok;
             request.set_group(group);
             request.page_size = NAMED_MAX as u32;
             let wanted = found.count.min(NAMED_MAX as u64) as usize;

@@ -59,8 +59,8 @@ pub async fn read_invoice(
     Ok(state)
 }
 
-/// Does not advise to submit the invoice first: a worker could charge all 80 before the transfer
-/// of 30 is recorded.
+/// Converts a failure, and adds advice if the invoice is unknown or not submitted. It never advises
+/// to submit the invoice first: a worker could charge all 80 before the transfer of 30 is recorded.
 pub fn with_advice_for_unknown(failure: Failure) -> Problem {
     match failure {
         Failure::Rejected(
@@ -83,21 +83,27 @@ pub async fn credit(context: Context<'_, '_>, credit: Credit) -> Result<Exit, Pr
 
 /// Prints the invoice that gets the part, and says what both invoices still need.
 pub async fn split(mut context: Context<'_, '_>, split: Split) -> Result<Exit, Problem> {
-    let (from, to) = (&split.invoice_id, &split.to);
+    let from = &split.invoice_id;
+    let to = &split.to;
     let before = context.cluster.invoice(from).await?;
-    let minor = share_minor(&split.amount, before.currency());
-    let minor = minor.map_err(|mistake| refused(&mistake, from))?;
+    let minor =
+        share_minor(&split.amount, before.currency()).map_err(|mistake| refused(&mistake, from))?;
     let request = SplitPaymentRequest::new(from, &split.payment, to, minor);
-    let now = context.cluster.client().await?.split_payment(request).await;
-    let now = now.map_err(|failure| match failure {
-        Failure::Rejected(refused) => Problem::refused(
-            in_words(&refused),
-            format!("see its payments: billingctl invoice get {}", quoted(from)),
-        ),
-        failure => {
-            Problem::from(failure).if_unknown("repeat the command: a part is given only once")
-        }
-    })?;
+    let now = context
+        .cluster
+        .client()
+        .await?
+        .split_payment(request)
+        .await
+        .map_err(|failure| match failure {
+            Failure::Rejected(refused) => Problem::refused(
+                in_words(&refused),
+                format!("see its payments: billingctl invoice get {}", quoted(from)),
+            ),
+            failure => {
+                Problem::from(failure).if_unknown("repeat the command: a part is given only once")
+            }
+        })?;
     // The payment is split, whether or not the invoices can be read now.
     let after = context.cluster.invoice(to).await.ok();
     let format = context.options.output;
@@ -139,7 +145,8 @@ pub async fn refunded(context: Context<'_, '_>, refunded: Refunded) -> Result<Ex
     record(context, &state, typed, &refunded.entry.zone).await
 }
 
-/// `before` is the invoice as it was just read.
+/// Records the entry that the operator typed, and prints the result. `before` is the invoice as it
+/// was just read.
 pub async fn record(
     mut context: Context<'_, '_>,
     before: &InvoiceState,
@@ -147,8 +154,9 @@ pub async fn record(
     zone: &Zone,
 ) -> Result<Exit, Problem> {
     let invoice_id = id(before);
-    let request = typed.request(before, &context.now_for(zone, &[typed.date]));
-    let request = request.map_err(|mistake| refused(&mistake, &invoice_id))?;
+    let request = typed
+        .request(before, &context.now_for(zone, &[typed.date]))
+        .map_err(|mistake| refused(&mistake, &invoice_id))?;
     let client = context.cluster.client().await?;
     let now = client.record_entry(request).await;
     let repeat = "repeat the command: the same reference is recorded only once";

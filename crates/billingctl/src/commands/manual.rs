@@ -22,8 +22,10 @@ pub fn write(folder: &Path) -> Result<Exit, Problem> {
     let write = || {
         fs::create_dir_all(folder)?;
         clap_mangen::generate_to(Cli::command(), folder)?;
-        let mut programs = programs.iter().zip(OTHER_PROGRAMS);
-        programs.try_for_each(|(program, name)| write_from_help(program, &[name], folder))
+        programs
+            .iter()
+            .zip(OTHER_PROGRAMS)
+            .try_for_each(|(program, name)| write_from_help(program, &[name], folder))
     };
     write().map(|()| Exit::Done).map_err(|error| {
         let folder = folder.display();
@@ -41,10 +43,14 @@ fn write_from_help(program: &Path, words: &[&str], folder: &Path) -> io::Result<
         let words = words.join(" ");
         return Err(io::Error::other(format!("`{words} --help` failed")));
     }
-    let (name, help) = (words.join("-"), String::from_utf8_lossy(&output.stdout));
-    let summary = help.lines().take_while(|line| !line.is_empty());
-    let summary = Vec::from_iter(summary).join(" ");
-    let summary = summary.split(". ").next().unwrap_or_default();
+    let name = words.join("-");
+    let help = String::from_utf8_lossy(&output.stdout);
+    let first_paragraph = help
+        .lines()
+        .take_while(|line| !line.is_empty())
+        .collect::<Vec<_>>()
+        .join(" ");
+    let summary = first_paragraph.split(". ").next().unwrap_or_default();
     let source = format!("billingd {}", billing_env::VERSION);
     let mut page = Roff::new();
     page.control("TH", [&name, "1", "\"\"", &source])
@@ -52,7 +58,8 @@ fn write_from_help(program: &Path, words: &[&str], folder: &Path) -> io::Result<
         .text([roman(format!("{name} - {summary}"))])
         .control("SH", ["DESCRIPTION"])
         .control("nf", []);
-    let (mut section, mut previous) = ("", "");
+    let mut section = "";
+    let mut previous = "";
     for line in help.lines() {
         let begins_paragraph = std::mem::replace(&mut previous, line).is_empty();
         if let Some(heading) = line.strip_suffix(':')

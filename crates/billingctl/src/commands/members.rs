@@ -56,19 +56,20 @@ pub async fn add(mut context: Context<'_, '_>, add: Add) -> Result<Exit, Problem
     if wait {
         wait_until_copied(&mut context, node_id, last_log_index).await?;
     }
-    let (state, next) = match wait {
-        true => (
+    let (state, next) = if wait {
+        (
             format!("learner, has caught up with entry {last_log_index}"),
             format!(
                 "next: billingctl cluster promote {node_id}, with --replaces ID to swap it for a voter"
             ),
-        ),
-        false => (
+        )
+    } else {
+        (
             format!("learner, has to reach entry {last_log_index}"),
             format!(
                 "next: start it, and see its lag shrink: billingctl cluster members; then promote {node_id}"
             ),
-        ),
+        )
     };
     context.print(Card {
         lines: vec![("node", node_id.to_string()), ("is", state)],
@@ -86,7 +87,8 @@ async fn wait_until_copied(
     target: u64,
 ) -> Result<(), Problem> {
     let mut signals = Signals::listen()?;
-    let (cluster, clock) = (context.cluster, context.env.clock.clone());
+    let cluster = context.cluster;
+    let clock = context.env.clock.clone();
     let mut progress = context.progress(Some(target));
     let stopped = || {
         Problem::failed(
@@ -104,8 +106,11 @@ async fn wait_until_copied(
                 "see how far it is: billingctl cluster members",
             ))?,
         };
-        let mut members = status.members.iter();
-        let Some(member) = members.find(|member| member.node_id == node_id) else {
+        let Some(member) = status
+            .members
+            .iter()
+            .find(|member| member.node_id == node_id)
+        else {
             return Err(Problem::failed(
                 format!("node {node_id} was added and is no member any more"),
                 "another operator has removed it",

@@ -67,7 +67,8 @@ impl Report {
             refused: refused_lines,
             broken: broken_lines,
         } = self;
-        let (refused, broken) = (refused_lines.len() as u64, broken_lines.len() as u64);
+        let refused = refused_lines.len() as u64;
+        let broken = broken_lines.len() as u64;
         Card {
             lines: vec![
                 ("paid", paid.to_string()),
@@ -164,7 +165,8 @@ async fn file(
             counted(count, "payment")
         ))?;
     }
-    let (cluster, format) = (context.cluster, context.options.output);
+    let cluster = context.cluster;
+    let format = context.options.output;
     let mut reporter = Reporter::new(name, context.progress(Some(count)), format);
     for broken in &read.broken {
         reporter.line(broken.line, &broken.reason);
@@ -174,7 +176,7 @@ async fn file(
         ..Report::default()
     };
     // A file without a good line needs no node.
-    let Known { paid_by, struck } = known_references(cluster, &read.good).await?;
+    let KnownReferences { paid_by, struck } = known_references(cluster, &read.good).await?;
     let mut payments = read.good;
     let is_struck =
         |new: &mut Payment| struck.contains(&(new.invoice_id.clone(), new.reference.clone()));
@@ -198,8 +200,9 @@ async fn file(
             Ok(InvoiceStatus::Paid) | Err(_) => None,
             Ok(_) => cluster.invoice(&payment.invoice_id).await.ok(),
         };
-        let early = state.filter(|state| state.awaits_debt);
-        let is_part = early.map(|state| is_early_part(&state, &payment.reference));
+        let is_part = state
+            .filter(|state| state.awaits_debt)
+            .map(|state| is_early_part(&state, &payment.reference));
         Ok::<_, Problem>((payment, marked, is_part))
     };
     let outcome = call_each(payments, mark, |(payment, marked, is_early_part)| {
@@ -231,7 +234,8 @@ async fn file(
     })
     .await;
     reporter.progress.finish();
-    let (paid, unknown) = (report.paid + report.unknown, report.unknown);
+    let paid = report.paid + report.unknown;
+    let unknown = report.unknown;
     let not_recorded = (report.refused.len() + report.broken.len()) as u64;
     context.print(report.card())?;
     outcome.map_err(|problem| match paid {
@@ -284,7 +288,7 @@ async fn dry_run(
 
 /// What the ledger knows about the references of a file.
 #[derive(Default)]
-struct Known {
+struct KnownReferences {
     /// The invoice that each reference has paid.
     paid_by: BTreeMap<String, String>,
     /// Pairs of invoice and reference.
@@ -292,12 +296,12 @@ struct Known {
 }
 
 /// Reads all invoices once, however many payments there are.
-async fn known_references(cluster: &Cluster, new: &[Payment]) -> Result<Known, Problem> {
+async fn known_references(cluster: &Cluster, new: &[Payment]) -> Result<KnownReferences, Problem> {
     let wanted: BTreeSet<&str> = new
         .iter()
         .map(|payment| payment.reference.as_str())
         .collect();
-    let mut known = Known::default();
+    let mut known = KnownReferences::default();
     if wanted.is_empty() {
         return Ok(known);
     }

@@ -44,7 +44,8 @@ pub async fn run(context: Context<'_, '_>, expected: &LedgerId) -> Result<Exit, 
 /// Whether so many voters have emptied their folders that no leader can answer. The last of them
 /// has made this check with a quorum, so this node's own state is then enough.
 fn quorum_has_left(survey: &Survey) -> Result<bool, Problem> {
-    let (mut voters, mut remaining) = (0, 0);
+    let mut voters = 0;
+    let mut remaining = 0;
     for asked in survey.members_asked() {
         let answer = asked.answer.map_err(|why| {
             let what = format!("node {} does not answer: {why}", asked.member.node_id);
@@ -65,7 +66,7 @@ fn check_invoice(invoice: &InvoiceState) -> Result<(), Problem> {
         return Err(Problem::refused(what, ""));
     }
     // A payment that the bank took back counts as struck, and was real all the same.
-    let is_disputed = invoice.sum(|it| it.disputed_minor) > 0;
+    let is_disputed = invoice.sum(|balance| balance.disputed_minor) > 0;
     let real = invoice.entries().iter().find(|entry| {
         let is_receipt = matches!(entry.kind(), EntryKind::Payment | EntryKind::Transfer);
         is_receipt && !entry.test && (is_disputed || !entry.struck)

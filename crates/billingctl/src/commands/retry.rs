@@ -53,7 +53,8 @@ impl Row for Retried {
         vec![self.invoice_id.clone(), self.status(), self.refused()]
     }
     fn json(self) -> Json {
-        let (status, refused) = (self.status(), self.refused());
+        let status = self.status();
+        let refused = self.refused();
         object! { invoice_id: self.invoice_id, status, refused }
     }
 }
@@ -78,7 +79,7 @@ pub async fn run(mut context: Context<'_, '_>, retry: Retry) -> Result<Exit, Pro
         return retry_all(context, invoice_ids, &reason, default_method).await;
     }
     let customer = customer.unwrap_or_default();
-    let mut found = Found::default();
+    let mut found = MatchingInvoices::default();
     let mut counts = Vec::new();
     for (status, name) in [
         (InvoiceStatus::Failed, "FAILED"),
@@ -90,7 +91,7 @@ pub async fn run(mut context: Context<'_, '_>, retry: Retry) -> Result<Exit, Pro
             counts.push(format!("{} {name}", found.invoice_ids.len() - before));
         }
     }
-    let Found {
+    let MatchingInvoices {
         invoice_ids,
         struck,
     } = found;
@@ -117,9 +118,10 @@ async fn retry_one(
     reason: &str,
     default_method: bool,
 ) -> Result<InvoiceStatus, Failure> {
-    match default_method {
-        true => client.retry_with_default_method(invoice_id, reason).await,
-        false => client.retry_invoice(invoice_id, reason).await,
+    if default_method {
+        client.retry_with_default_method(invoice_id, reason).await
+    } else {
+        client.retry_invoice(invoice_id, reason).await
     }
 }
 
@@ -131,8 +133,11 @@ async fn say_methods(
     default_method: bool,
 ) {
     // The retry refuses a wrong id, and goes on with the others.
-    let ids = invoice_ids.iter().map(String::as_str);
-    let ids: Vec<_> = ids.filter(|id| InvoiceId::new(id).is_ok()).collect();
+    let ids: Vec<_> = invoice_ids
+        .iter()
+        .map(String::as_str)
+        .filter(|id| InvoiceId::new(id).is_ok())
+        .collect();
     let Ok(states) = client.get_balances(&ids, false).await else {
         context.say("the payment methods could not be read");
         return;
@@ -141,7 +146,7 @@ async fn say_methods(
     let mut by_method = BTreeMap::<_, Vec<_>>::new();
     for state in states
         .map(InvoiceState::from)
-        .filter(|it| it.open_minor() > 0)
+        .filter(|state| state.open_minor() > 0)
     {
         let method = match state
             .named_method()
@@ -164,7 +169,7 @@ async fn say_methods(
 
 /// Invoices found by status and customer.
 #[derive(Default)]
-struct Found {
+struct MatchingInvoices {
     /// FAILED, or waiting for the next attempt.
     invoice_ids: Vec<String>,
     /// How many FAILED invoices were skipped because of a struck or disputed payment.
@@ -175,7 +180,7 @@ async fn find(
     client: &Client,
     status: InvoiceStatus,
     customer_id: &str,
-    found: &mut Found,
+    found: &mut MatchingInvoices,
 ) -> Result<(), Problem> {
     let mut request = list_request(status, false);
     request.customer_id = customer_id.to_owned();

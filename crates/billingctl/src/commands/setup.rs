@@ -45,10 +45,11 @@ struct Plan {
 }
 
 pub fn run(mut context: Context<'_, '_>, setup: &Setup) -> Result<Exit, Problem> {
-    let (dir, now) = (&setup.options.dir, now(&context)?);
+    let dir = &setup.options.dir;
+    let now = now(&context)?;
     let bundles = bundles(setup)?;
-    let founding = setup.ledger_id.as_ref().zip(setup.operator.as_ref());
-    let (authority, ca_pem, own) = match founding {
+    let bootstrap = setup.ledger_id.as_ref().zip(setup.operator.as_ref());
+    let (authority, ca_pem, own) = match bootstrap {
         Some(_) => {
             let (authority, own) = Authority::create(context.env.random.next_u64(), now)?;
             (authority, own.certificate_pem.clone(), Some(own))
@@ -67,18 +68,18 @@ pub fn run(mut context: Context<'_, '_>, setup: &Setup) -> Result<Exit, Problem>
     }
     let endpoints: Vec<String> = setup.nodes.iter().map(client_address).collect();
     let endpoints = endpoints.join(",");
-    let tokens = match founding {
+    let tokens = match bootstrap {
         Some((_, name)) => plan.add_operator(dir, name, &endpoints, &*context.env.random)?,
         None => read(dir, "tokens")?,
     };
     for (node, subject) in setup.nodes.iter().zip(node_subjects(&setup.nodes)?) {
-        let cluster = match founding {
-            Some((ledger, _)) => founder_settings(ledger, &setup.nodes),
+        let cluster = match bootstrap {
+            Some((ledger, _)) => bootstrap_settings(ledger, &setup.nodes),
             None => joiner_settings(node),
         };
         plan.add_node(node, subject, &cluster, &tokens)?;
     }
-    if let Some((ledger, _)) = founding
+    if let Some((ledger, _)) = bootstrap
         && !setup.workers.is_empty()
     {
         for (number, host) in (1..).zip(&setup.workers) {
@@ -101,7 +102,7 @@ fn bundles(setup: &Setup) -> Result<Vec<Bundle>, Problem> {
     let nodes = setup.nodes.iter().map(|node| &node.hosts[0]);
     for (kind, hosts) in [
         ("node", nodes.clone().collect()),
-        ("worker", Vec::from_iter(&setup.workers)),
+        ("worker", setup.workers.iter().collect::<Vec<_>>()),
     ] {
         let mut seen = BTreeSet::new();
         if let Some(host) = hosts.into_iter().find(|host| !seen.insert(*host)) {
@@ -176,7 +177,8 @@ impl Plan {
         cluster: &str,
         tokens: &str,
     ) -> Result<(), Problem> {
-        let (id, folder) = (node.id, Path::new(&node.hosts[0]).join("billingd"));
+        let id = node.id;
+        let folder = Path::new(&node.hosts[0]).join("billingd");
         let settings = format!(
             "# All settings: /usr/share/doc/billingd/docs/reference/configuration.md\n\
              node_id = {id}\n\
@@ -192,7 +194,8 @@ impl Plan {
         self.add(folder.join("tokens"), tokens);
         self.issue(&folder, subject)?;
 
-        let (name, etc) = (format!("backup-{id}"), Path::new("/etc/billingd"));
+        let name = format!("backup-{id}");
+        let etc = Path::new("/etc/billingd");
         let settings = client_settings("BILLINGCTL", &client_address(node), etc, &name);
         self.add(folder.join("backup.env"), settings.concat());
         self.issue(&folder, Subject::client(&name, &[Role::Backup]))
@@ -206,9 +209,10 @@ impl Plan {
         ledger: &LedgerId,
     ) -> Result<(), Problem> {
         let folder = Path::new(host).join("billing-worker");
-        let (name, etc) = (format!("worker-{number}"), Path::new("/etc/billing-worker"));
-        let settings = client_settings("BILLING_WORKER", endpoints, etc, &name);
-        let (settings, api_host) = (settings.concat(), address_host(host));
+        let name = format!("worker-{number}");
+        let etc = Path::new("/etc/billing-worker");
+        let settings = client_settings("BILLING_WORKER", endpoints, etc, &name).concat();
+        let api_host = address_host(host);
         let settings = format!(
             "# All variables: /usr/share/doc/billingd/docs/reference/worker.md\n\
              {settings}\
@@ -243,8 +247,12 @@ impl Plan {
             let path = format!("{host}/billing-worker/api-{mode}-tokens");
             self.add(path, tokens.to_string());
         }
-        let ca = absolute(dir)?.join("ca.crt").display().to_string();
-        let ca = ca.replace('\\', r"\\").replace('"', "\\\"");
+        let ca = absolute(dir)?
+            .join("ca.crt")
+            .display()
+            .to_string()
+            .replace('\\', r"\\")
+            .replace('"', "\\\"");
         let curl = format!(
             "cacert = \"{ca}\"\n\
              header = \"Authorization: Bearer {token}\"\n\
@@ -284,9 +292,10 @@ fn raft_address(node: &NodeHosts) -> String {
     format!("{}:{RAFT_PORT}", node.address_host())
 }
 
-fn founder_settings(ledger: &LedgerId, nodes: &[NodeHosts]) -> String {
+fn bootstrap_settings(ledger: &LedgerId, nodes: &[NodeHosts]) -> String {
     let peer = |node: &NodeHosts| {
-        let (client, raft) = (client_address(node), raft_address(node));
+        let client = client_address(node);
+        let raft = raft_address(node);
         format!("\"{}={client}/{raft}\"", node.id)
     };
     let peers: Vec<String> = nodes.iter().map(peer).collect();
@@ -294,7 +303,8 @@ fn founder_settings(ledger: &LedgerId, nodes: &[NodeHosts]) -> String {
 }
 
 fn joiner_settings(node: &NodeHosts) -> String {
-    let (client, raft) = (client_address(node), raft_address(node));
+    let client = client_address(node);
+    let raft = raft_address(node);
     format!("listen = \"{client}\"\nraft_listen = \"{raft}\"\n")
 }
 
@@ -311,9 +321,10 @@ fn client_settings(program: &str, endpoints: &str, dir: &Path, name: &str) -> [S
 }
 
 fn next_steps(setup: &Setup) -> Vec<String> {
-    let start = match setup.join {
-        true => "join --cluster HOST:PORT --replaces ID",
-        false => "--bootstrap",
+    let start = if setup.join {
+        "join --cluster HOST:PORT --replaces ID"
+    } else {
+        "--bootstrap"
     };
     let mut lines = vec![
         "next: copy each bundle to its machine as `bundle`, install the package there, and run:"

@@ -21,7 +21,7 @@ use crate::{
     cluster::Cluster,
     expected,
     failure::{Exit, Problem, or_rejection},
-    invoices::{Broken, InvoiceLines, Invoices, Line, Outcome, Plan},
+    invoices::{Broken, InvoiceLines, Invoices, Line, LineOutcome, Plan},
     output::{
         Card, InvoiceState, Json, Printer,
         json::{object, time},
@@ -104,23 +104,25 @@ impl Report {
             0 => submitted.to_string(),
             corrected => format!("{submitted}, {corrected} of them corrected"),
         };
-        let mut lines = match dry_run {
-            true => vec![("good", taken)],
-            false => vec![
+        let mut lines = if dry_run {
+            vec![("good", taken)]
+        } else {
+            vec![
                 ("submitted", taken),
                 ("unchanged", unchanged.to_string()),
                 ("refused", refused.to_string()),
-            ],
+            ]
         };
         lines.push(("broken", broken.to_string()));
         if skipped > 0 {
             lines.push(("skipped", skipped.to_string()));
         }
         lines.extend(totals.iter().map(|total| ("total", total.to_string())));
-        let taken = match dry_run {
+        let taken = if dry_run {
             // Released programs may require the field `submitted`.
-            true => object! { dry_run, good: submitted, submitted: 0_u64 },
-            false => object! { submitted },
+            object! { dry_run, good: submitted, submitted: 0_u64 }
+        } else {
+            object! { submitted }
         };
         let skipped_line = |skipped| object! { Skipped { line, reason } = skipped };
         Card {
@@ -172,9 +174,9 @@ fn preview(lines: InvoiceLines<impl Read>) -> Option<String> {
     }
     for outcome in invoices.map_while(Result::ok) {
         match outcome {
-            Outcome::Invoice(line) => return described(line),
-            Outcome::Broken(broken) => first_broken = first_broken.or(Some(broken)),
-            Outcome::Settled(..) | Outcome::Skipped(_) => {}
+            LineOutcome::Invoice(line) => return described(line),
+            LineOutcome::Broken(broken) => first_broken = first_broken.or(Some(broken)),
+            LineOutcome::Settled(..) | LineOutcome::Skipped(_) => {}
         }
     }
     first_broken.map(|Broken { line, reason }| format!("line {line} is then broken: {reason}"))
@@ -186,7 +188,8 @@ fn described(Line { number, invoice }: Line) -> Option<String> {
     let due = invoice
         .due_at
         .map_or("now".to_owned(), |due| date(&time(&due)));
-    let (id, customer) = (invoice.invoice_id, invoice.customer_id);
+    let id = invoice.invoice_id;
+    let customer = invoice.customer_id;
     Some(format!(
         "line {number} is then invoice {id} of customer {customer}: {amount}, due {due}"
     ))
@@ -203,7 +206,7 @@ fn compare(
     }
     let [mut all, mut due, mut later] = <[Totals; 3]>::default();
     for outcome in invoices.by_ref() {
-        if let Outcome::Invoice(Line { invoice, .. }) = outcome? {
+        if let LineOutcome::Invoice(Line { invoice, .. }) = outcome? {
             let is_later = invoice
                 .due_at
                 .is_some_and(|at| at.seconds > now.timestamp().as_second());
@@ -225,10 +228,11 @@ fn add_to(totals: &mut Totals, invoice: &v1::Invoice) {
     }
 }
 
-/// `invoice submit FILE`
+/// Runs `invoice submit FILE`.
 pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Problem> {
     let now = context.now_in(&args.sheet.zone);
-    let (streams, format) = (&mut *context.streams, context.options.output);
+    let streams = &mut *context.streams;
+    let format = context.options.output;
     let Input { name, text, bytes } = Input::open(&args.file, streams.stdin)?;
     let refused = |error| {
         let next = "nothing was submitted; see billingctl invoice submit --help";
@@ -251,7 +255,8 @@ pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Pr
         return Box::pin(file(context, Submit { sheet, ..args })).await;
     }
     let has_open_amounts = lines.deducts_payments();
-    let (terminal, clock) = (streams.stderr_is_terminal, &*context.env.clock);
+    let terminal = streams.stderr_is_terminal;
+    let clock = &*context.env.clock;
     let mut progress = Progress::new(streams.stderr, terminal, clock, None);
     let invoices = Invoices::read(lines, |line| {
         progress.update(line, &format!("{line} lines read"))
@@ -259,7 +264,7 @@ pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Pr
     progress.finish();
     let mut invoices = invoices.map_err(refused)?;
     let differences =
-        compare(&mut invoices, &args.expect_total, &now).map_err(|it| refused(it.into()))?;
+        compare(&mut invoices, &args.expect_total, &now).map_err(|error| refused(error.into()))?;
     let question = invoices.currency_question.take();
     // The report of a dry run names the broken and skipped lines, which may explain a difference.
     let dry_run = args.dry_run || !differences.is_empty() || question.is_some();
@@ -278,10 +283,10 @@ pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Pr
     submission.has_open_amounts = has_open_amounts;
     for outcome in invoices {
         match outcome {
-            Ok(Outcome::Invoice(line)) => submission.add(line).await?,
-            Ok(Outcome::Broken(broken)) => submission.broken(broken),
-            Ok(Outcome::Skipped(skipped)) => submission.skipped(skipped, format),
-            Ok(Outcome::Settled(skipped, invoice_id)) => {
+            Ok(LineOutcome::Invoice(line)) => submission.add(line).await?,
+            Ok(LineOutcome::Broken(broken)) => submission.broken(broken),
+            Ok(LineOutcome::Skipped(skipped)) => submission.skipped(skipped, format),
+            Ok(LineOutcome::Settled(skipped, invoice_id)) => {
                 submission.add_settled(skipped.line, invoice_id).await;
                 submission.skipped(skipped, format);
             }
@@ -316,9 +321,10 @@ pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Pr
     verdict
 }
 
-/// `invoice generate N --submit`
+/// Runs `invoice generate N --submit`.
 pub async fn generated(mut context: Context<'_, '_>, plan: &Plan) -> Result<Exit, Problem> {
-    let (cluster, format) = (context.cluster, context.options.output);
+    let cluster = context.cluster;
+    let format = context.options.output;
     let progress = context.progress(Some(plan.count));
     let reporter = Reporter::new("generated".to_owned(), progress, format);
     let mut submission = Submission::new(Some(cluster), reporter);
@@ -368,9 +374,10 @@ impl<'a> Submission<'a> {
     async fn add(&mut self, line: Line) -> Result<(), Problem> {
         let position = line.number;
         self.batch.push(line);
-        match self.batch.len() < BATCH_INVOICES {
-            true => Ok(()),
-            false => self.flush(position).await,
+        if self.batch.len() < BATCH_INVOICES {
+            Ok(())
+        } else {
+            self.flush(position).await
         }
     }
 
@@ -457,9 +464,10 @@ impl<'a> Submission<'a> {
             .into_iter()
             .map(|line| (line.number, line.invoice))
             .unzip();
-        let client = cluster.client().await;
-        let client =
-            client.map_err(|problem| self.stopped(problem, cluster.was_denied(), &numbers))?;
+        let client = cluster
+            .client()
+            .await
+            .map_err(|problem| self.stopped(problem, cluster.was_denied(), &numbers))?;
         let answer = self.send(&client, &invoices).await;
         let denied = answer.as_ref().is_err_and(billing_client::is_denied);
         let answer = answer.map_err(|failure| self.stopped(failure.into(), denied, &numbers))?;
@@ -508,17 +516,26 @@ impl<'a> Submission<'a> {
         client: &Client,
         invoices: &[v1::Invoice],
     ) -> Result<v1::SubmitInvoicesResponse, Failure> {
-        let ids = Vec::from_iter(invoices.iter().map(|it| it.invoice_id.as_str()));
+        let ids: Vec<_> = invoices
+            .iter()
+            .map(|invoice| invoice.invoice_id.as_str())
+            .collect();
         let known = if self.has_open_amounts {
             client.get_balances(&ids, false).await?
         } else {
             vec![None; ids.len()]
         };
         let mut request = v1::StateDebtsRequest::default();
-        let (mut positions, mut withheld) = (Vec::new(), Vec::new());
+        let mut positions = Vec::new();
+        let mut withheld = Vec::new();
         for ((position, invoice), known) in (0..).zip(invoices).zip(known) {
             let known = InvoiceState::from(known.unwrap_or_default());
-            if known.awaits_debt && known.entries().iter().any(|it| !it.own && !it.struck) {
+            if known.awaits_debt
+                && known
+                    .entries()
+                    .iter()
+                    .any(|entry| !entry.own && !entry.struck)
+            {
                 let invoice_id = invoice.invoice_id.clone();
                 let reason = format!(
                     "entries wait for invoice {invoice_id}, and this file may have deducted them \
@@ -540,9 +557,12 @@ impl<'a> Submission<'a> {
         let mut answer = if self.correct_attempted {
             client.state_debts(request).await?
         } else {
-            let invoices = request.statements.into_iter().filter_map(|it| it.invoice);
+            let invoices = request
+                .statements
+                .into_iter()
+                .filter_map(|statement| statement.invoice);
             client
-                .submit_or_correct_invoices(Vec::from_iter(invoices))
+                .submit_or_correct_invoices(invoices.collect::<Vec<_>>())
                 .await?
         };
         for refused in &mut answer.refused {
@@ -646,7 +666,10 @@ async fn with_status(
         });
         Ok::<_, Problem>(found.then_some(invoice_id))
     };
-    let reads = futures::stream::iter(invoice_ids).map(read);
-    let found: Vec<Option<String>> = reads.buffered(CALLS_AT_ONCE).try_collect().await?;
+    let found: Vec<Option<String>> = futures::stream::iter(invoice_ids)
+        .map(read)
+        .buffered(CALLS_AT_ONCE)
+        .try_collect()
+        .await?;
     Ok(found.into_iter().flatten().collect())
 }

@@ -31,7 +31,7 @@ impl FailedInvoices {
     pub fn add(&mut self, invoice: &InvoiceState) {
         let cause = match last_decline(invoice) {
             // The newest decline may be older than that payment.
-            _ if invoice.sum(|it| it.disputed_minor) > 0 => "the bank took money back",
+            _ if invoice.sum(|balance| balance.disputed_minor) > 0 => "the bank took money back",
             _ if !invoice.struck_references.is_empty() => "its payment was struck",
             Some(code) if !is_by_bank(code) => code,
             Some(_) => {
@@ -59,8 +59,10 @@ impl FailedInvoices {
                 (None, count) => Check::ok("failed", format!("{count} FAILED after a decline")),
             };
         };
-        let named = self.named.iter();
-        let named = named.map(|(id, cause)| format!("{id} ({cause})"));
+        let named = self
+            .named
+            .iter()
+            .map(|(id, cause)| format!("{id} ({cause})"));
         let said = format!(
             "{}{} FAILED without a bank's decline: {}",
             self.unread.as_ref().map_or("", |_| "at least "),

@@ -20,19 +20,22 @@ const PAID_OR_DUE: [ReportGroup; 4] = [
 ];
 
 pub fn security(has_tls: bool) -> Check {
-    match has_tls {
-        true => Check::ok("security", "TLS and roles are on"),
-        false => Check::fail(
+    if has_tls {
+        Check::ok("security", "TLS and roles are on")
+    } else {
+        Check::fail(
             "security",
             "the nodes speak plain text",
             "install bundles: billingctl cluster setup --help",
-        ),
+        )
     }
 }
 
 pub fn machines(members: &[&v1::Member]) -> Check {
-    let addresses = members.iter().map(|member| &member.client_address);
-    let mut hosts = addresses.filter_map(|address| Some(address.rsplit_once(':')?.0));
+    let mut hosts = members
+        .iter()
+        .map(|member| &member.client_address)
+        .filter_map(|address| Some(address.rsplit_once(':')?.0));
     let mut seen = BTreeSet::new();
     match hosts.find(|host| !seen.insert(*host)) {
         None => Check::ok("machines", "no two nodes share a host"),
@@ -46,7 +49,8 @@ pub fn machines(members: &[&v1::Member]) -> Check {
 
 pub fn test_money(ledger: &v1::GetLedgerResponse, report: &v1::GetReportResponse) -> Check {
     let is_in_test = !sums(report, &[ReportGroup::CollectedInTest]).is_empty();
-    let (name, id) = ("rehearsal", &ledger.ledger_id);
+    let name = "rehearsal";
+    let id = &ledger.ledger_id;
     if ledger.has_test_attempts && !ledger.live {
         let next = "on each machine: sudo billingd-go-live";
         Check::fail(name, format!("ledger {id} is a rehearsal"), next)
@@ -61,7 +65,8 @@ pub fn test_money(ledger: &v1::GetLedgerResponse, report: &v1::GetReportResponse
 /// Passes if billingd has collected real money for this invoice.
 pub fn trial_of(invoice: &InvoiceState) -> Option<Check> {
     let payment = invoice.receipts().find(|entry| entry.own && !entry.test)?;
-    let (amount, reference) = (invoice.money(payment.amount_minor), &payment.entry_id);
+    let amount = invoice.money(payment.amount_minor);
+    let reference = &payment.entry_id;
     let said = format!("{} was charged {amount} as {reference}", id(invoice));
     Some(Check::ok("trial", said))
 }
@@ -74,10 +79,13 @@ pub fn no_trial() -> Check {
     )
 }
 
-/// `books`: the operator's totals.
+/// Checks that paid plus due in the ledger equals `books`, the operator's own totals.
 pub fn total(report: &v1::GetReportResponse, books: &[Money]) -> Check {
     let ledger = sums(report, &PAID_OR_DUE);
-    let mut books = Vec::from_iter(books.iter().map(|it| (it.currency.to_string(), it.minor)));
+    let mut books: Vec<_> = books
+        .iter()
+        .map(|sum| (sum.currency.to_string(), sum.minor))
+        .collect();
     books.sort();
     let said = format!("paid plus due is {} in the ledger", listed(&ledger));
     if books.is_empty() {
@@ -97,10 +105,10 @@ pub fn total(report: &v1::GetReportResponse, books: &[Money]) -> Check {
 /// The sum of these groups for each currency that has one, in order of currency.
 fn sums(report: &v1::GetReportResponse, groups: &[ReportGroup]) -> Vec<(String, u128)> {
     let mut sums = BTreeMap::<String, u128>::new();
-    for it in &report.currencies {
-        for total in &it.totals {
+    for currency in &report.currencies {
+        for total in &currency.totals {
             if groups.contains(&total.group()) && total.amount_minor > 0 {
-                let sum = sums.entry(it.currency.clone()).or_default();
+                let sum = sums.entry(currency.currency.clone()).or_default();
                 *sum += u128::from(total.amount_minor.unsigned_abs());
             }
         }
@@ -109,9 +117,13 @@ fn sums(report: &v1::GetReportResponse, groups: &[ReportGroup]) -> Vec<(String, 
 }
 
 fn listed(sums: &[(String, u128)]) -> String {
-    let amounts = Vec::from_iter(sums.iter().map(|(code, minor)| money(*minor, code)));
-    match amounts.is_empty() {
-        true => "0".to_owned(),
-        false => amounts.join(" + "),
+    let amounts: Vec<_> = sums
+        .iter()
+        .map(|(code, minor)| money(*minor, code))
+        .collect();
+    if amounts.is_empty() {
+        "0".to_owned()
+    } else {
+        amounts.join(" + ")
     }
 }

@@ -44,8 +44,11 @@ pub fn checks(survey: &Survey, in_review: &Reviews) -> Vec<Check> {
 
 fn ledger(survey: &Survey) -> Check {
     let statuses = survey.statuses();
-    let ids = statuses.iter().map(|status| status.ledger_id.as_str());
-    let ids: BTreeSet<&str> = ids.filter(|id| !id.is_empty()).collect();
+    let ids: BTreeSet<&str> = statuses
+        .iter()
+        .map(|status| status.ledger_id.as_str())
+        .filter(|id| !id.is_empty())
+        .collect();
     let ids: Vec<&str> = ids.into_iter().collect();
     match ids.as_slice() {
         [] => Check::fail(
@@ -119,7 +122,9 @@ fn state(survey: &Survey) -> Check {
 
 fn log(survey: &Survey) -> Check {
     let mut found = Findings::default();
-    let (mut kept_max, mut age_max, mut bytes_max) = (0, 0, 0);
+    let mut kept_max = 0;
+    let mut age_max = 0;
+    let mut bytes_max = 0;
     for status in survey.statuses() {
         let age = status.last_log_index.saturating_sub(status.snapshot_index);
         let kept = match status.first_log_index {
@@ -154,7 +159,7 @@ fn log(survey: &Survey) -> Check {
 fn lag(survey: &Survey) -> Check {
     let mut found = Findings::default();
     let mut copying = Vec::new();
-    let look = "see whether it shrinks: billingctl cluster members; if not, the node or its network is too slow";
+    let advice = "see whether it shrinks: billingctl cluster members; if not, the node or its network is too slow";
     if let Some(leader) = survey.leader() {
         for asked in survey.members_asked() {
             let behind = leader
@@ -165,7 +170,7 @@ fn lag(survey: &Survey) -> Check {
             if behind > LAG_ENTRIES_WARN && asked.answer.is_ok() {
                 let said = format!("node {} lacks {behind} entries", asked.member.node_id);
                 if asked.member.voter {
-                    found.warn(said, look);
+                    found.warn(said, advice);
                 } else {
                     copying.push(format!("{said}, as a learner may"));
                 }
@@ -179,27 +184,30 @@ fn lag(survey: &Survey) -> Check {
         if behind > LAG_ENTRIES_WARN {
             let id = status.node_id;
             let said = format!("node {id} has not applied {behind} committed entries");
-            found.warn(said, look);
+            found.warn(said, advice);
         }
     }
-    let ok = match copying.is_empty() {
-        true => format!("no node is more than {LAG_ENTRIES_WARN} entries behind"),
-        false => copying.join("; "),
+    let ok = if copying.is_empty() {
+        format!("no node is more than {LAG_ENTRIES_WARN} entries behind")
+    } else {
+        copying.join("; ")
     };
     found.check("lag", ok)
 }
 
 fn load(status: &v1::GetStatusResponse) -> Check {
     let mut found = Findings::default();
-    let (sessions, waiters) = (status.sessions, status.waiters);
-    let (open_max, queue_max) = (SESSIONS_OPEN_MAX as u64, WAITERS_PER_INVOICE_MAX as u64);
+    let sessions = status.sessions;
+    let waiters = status.waiters;
+    let open_max = SESSIONS_OPEN_MAX as u64;
+    let queue_max = WAITERS_PER_INVOICE_MAX as u64;
     let near = |count: u64, max: u64| count.saturating_mul(100) >= max.saturating_mul(NEAR_PERCENT);
     let open = format!("{sessions} sessions of {open_max}");
-    let look = "one session a process is enough; see who opens so many: billingctl lease list";
+    let advice = "one session a process is enough; see who opens so many: billingctl lease list";
     if sessions >= open_max {
-        found.fail(format!("{open}: new ones are refused"), look);
+        found.fail(format!("{open}: new ones are refused"), advice);
     } else if near(sessions, open_max) {
-        found.warn(open, look);
+        found.warn(open, advice);
     }
     if near(waiters, queue_max) {
         found.warn(

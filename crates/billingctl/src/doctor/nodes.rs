@@ -149,7 +149,8 @@ fn leader(survey: &Survey) -> Check {
     let Some(newest) = leaders.last() else {
         return Check::fail("leader", "no node leads", again);
     };
-    let (id, term) = (newest.node_id, newest.term);
+    let id = newest.node_id;
+    let term = newest.term;
     let mut found = Findings::default();
     for status in &leaders[..leaders.len() - 1] {
         let said = format!(
@@ -199,9 +200,11 @@ fn version(survey: &Survey) -> Check {
     let versions: BTreeSet<_> = nodes.iter().map(|status| status.version.as_str()).collect();
     let formats: BTreeSet<_> = nodes.iter().map(|status| status.format).collect();
     let each = |show: &dyn Fn(&v1::GetStatusResponse) -> String| {
-        let nodes = nodes.iter();
-        let said = nodes.map(|status| format!("node {} {}", status.node_id, show(status)));
-        Vec::from_iter(said).join(", ")
+        nodes
+            .iter()
+            .map(|status| format!("node {} {}", status.node_id, show(status)))
+            .collect::<Vec<_>>()
+            .join(", ")
     };
     // A node of the first release returns 0.
     let releases: BTreeSet<_> = nodes.iter().map(|status| status.release.max(1)).collect();
@@ -215,7 +218,8 @@ fn version(survey: &Survey) -> Check {
             "start every member, or remove it: the leader waits for all of them",
         );
     }
-    let (ours, theirs) = (billing_env::VERSION, each(&|status| status.version.clone()));
+    let ours = billing_env::VERSION;
+    let theirs = each(&|status| status.version.clone());
     if versions.len() > 1 {
         found.warn(format!("versions differ: {theirs}"), FINISH_UPGRADE);
     } else if versions.len() == 1 && !versions.contains(ours) {
@@ -224,7 +228,11 @@ fn version(survey: &Survey) -> Check {
             "use the billingctl of the nodes' version",
         );
     }
-    let formats = Vec::from_iter(formats.iter().map(u32::to_string)).join(", ");
+    let formats = formats
+        .iter()
+        .map(u32::to_string)
+        .collect::<Vec<_>>()
+        .join(", ");
     found.check("version", format!("{ours} on all nodes, format {formats}"))
 }
 
@@ -286,9 +294,12 @@ fn clocks(survey: &Survey) -> Check {
         let pair = nodes_listed(&[first.node_id, last.node_id]);
         judge(apart, format!("{pair} are {} apart", span(apart)));
     }
-    let statuses = survey.statuses().into_iter();
-    let silent = statuses.filter(|status| status.wall_time.is_none());
-    let silent: Vec<u64> = silent.map(|status| status.node_id).collect();
+    let silent: Vec<u64> = survey
+        .statuses()
+        .into_iter()
+        .filter(|status| status.wall_time.is_none())
+        .map(|status| status.node_id)
+        .collect();
     if !silent.is_empty() {
         let said = format!("no word of its time from {}", nodes_listed(&silent));
         found.warn(said, "it is of an older version: finish the upgrade");
@@ -339,7 +350,8 @@ fn space(survey: &Survey) -> Check {
     let enlarge = "free space or enlarge the disk; do not delete files in the data folder";
     let mut found = Findings::default();
     for status in &known {
-        let (id, free) = (status.node_id, status.disk_free_bytes);
+        let id = status.node_id;
+        let free = status.disk_free_bytes;
         let free_of = format!("{} of {}", bytes(free), bytes(status.disk_size_bytes));
         let share = status.disk_size_bytes / 100 * DISK_FREE_WARN_PERCENT;
         if status.disk_full {

@@ -149,18 +149,18 @@ pub fn names_company_currency(heading: &str) -> bool {
     WORDS.split(' ').any(|word| heading.contains(word)) && !heading.contains("incurrency")
 }
 
-/// None: the column is known to say nothing about the invoice. An unknown one may be a status, as
-/// with "paid" in a column of notes.
+/// Returns what a column with this heading says about an invoice, or `None` if it is known to say
+/// nothing. An unknown column may be a status, as with "paid" in a column of notes.
 pub fn meaning(heading: &str) -> Option<Meaning> {
     let heading = folded(heading);
     let stems = PREFIXES
         .iter()
-        .filter_map(|prefix| heading.strip_prefix(prefix));
-    let stems = stems.flat_map(|rest| {
-        SUFFIXES
-            .iter()
-            .filter_map(move |suffix| rest.strip_suffix(suffix))
-    });
+        .filter_map(|prefix| heading.strip_prefix(prefix))
+        .flat_map(|rest| {
+            SUFFIXES
+                .iter()
+                .filter_map(move |suffix| rest.strip_suffix(suffix))
+        });
     for (table, is_certain) in [(&HEADINGS[..], true), (&AMBIGUOUS_HEADINGS[..], false)] {
         let known = |stem| {
             table

@@ -19,7 +19,7 @@ const NO_ZONE: &str = "has no time zone: pass --time-zone, or add an offset \
     (2026-12-01T09:00:00+01:00), or (UTC) to the heading";
 
 /// Flags that seem to fit the file. The operator must confirm them.
-pub struct Proposal {
+pub struct SuggestedFlags {
     pub sheet: InvoiceSheet,
     /// The new flags, as the operator would type them.
     pub flags: String,
@@ -50,25 +50,27 @@ enum Unit {
 }
 
 impl Notation {
+    /// Works out how the file writes its values, from the flags, the header and a sample of rows.
     /// The error names all flags that are missing.
     pub fn of(
         header: &Header,
         sample: &[&Cells],
         sheet: &InvoiceSheet,
         is_workbook: bool,
-    ) -> Result<(Notation, Option<Proposal>), String> {
+    ) -> Result<(Notation, Option<SuggestedFlags>), String> {
         let column = |nth: usize| sample.iter().map(move |cells| cells[nth].as_str());
         let heading = header.heading(AMOUNT).unwrap_or_default();
         let says_minor = names_minor_units(heading);
         let is_ours = is_one_of("amountminor", heading);
         let mark = DecimalMark::proved_by(column(AMOUNT));
-        let words = heading.split(|c: char| !c.is_alphabetic());
-        let heading_currency = words
+        let heading_currency = heading
+            .split(|c: char| !c.is_alphabetic())
             .filter(|word| !is_one_of("all top", word))
             .find_map(|word| Currency::new(word).ok());
         let heading = quoted(heading);
         let mut sheet = sheet.clone();
-        let (mut flags, mut questions) = (Vec::new(), Vec::new());
+        let mut flags = Vec::new();
+        let mut questions = Vec::new();
         if let Some(mapping) = &header.proposal {
             flags.push(format!("--columns {mapping}"));
             sheet.sheet.columns = Some(mapping.clone());
@@ -133,7 +135,7 @@ impl Notation {
         }
         let flags = (!flags.is_empty()).then(|| flags.join(" "));
         if questions.is_empty() {
-            return Ok((notation, flags.map(|flags| Proposal { sheet, flags })));
+            return Ok((notation, flags.map(|flags| SuggestedFlags { sheet, flags })));
         }
         questions.extend(flags.map(|flags| format!("if this is right, also pass {flags}")));
         Err(format!("line {}: {}", header.line, questions.join("; ")))
@@ -142,7 +144,8 @@ impl Notation {
     /// Shows an amount of the file in both units.
     fn both_units(&self, sample: &[&Cells]) -> String {
         let example = sample.iter().find_map(|cells| {
-            let (text, currency) = (&cells[AMOUNT], self.currency(&cells[CURRENCY]).ok()?);
+            let text = &cells[AMOUNT];
+            let currency = self.currency(&cells[CURRENCY]).ok()?;
             let major = Money::new(decimal_amount(text, currency, None).ok()?, currency);
             let minor = Money::new(text.parse().ok()?, currency);
             (major != minor)
@@ -168,7 +171,7 @@ impl Notation {
         Currency::new(code).map_err(|bound| wrong(text, &bound))
     }
 
-    /// None: the amount is 0.00, which exports show for a paid invoice.
+    /// Parses an invoice's amount. Returns `None` for 0.00, which exports show for a paid invoice.
     pub fn amount(&self, text: &str, currency: Currency) -> Result<Option<AmountMinor>, String> {
         match (self.minor_units(text, currency)?, self.unit) {
             (0, Unit::Major(_)) => Ok(None),
@@ -178,7 +181,8 @@ impl Notation {
         }
     }
 
-    /// Also reads zero, and a discount such as `-5.00`, `5,00-` or `($5.00)`.
+    /// Parses an amount to minor units. It may be zero, or a discount such as `-5.00`, `5,00-` or
+    /// `($5.00)`.
     pub fn signed_amount(&self, text: &str, currency: Currency) -> Result<i64, String> {
         let negated = text
             .strip_prefix(['-', '−'])
@@ -233,8 +237,9 @@ impl Notation {
             Err(bound) => bound,
         };
         let (day, time) = split_time(local);
-        let day = date(day, self.date_order).ok_or_else(|| wrong(text, &bound))?;
-        let day = day.map_err(|fault| format!("due_at {fault}"))?;
+        let day = date(day, self.date_order)
+            .ok_or_else(|| wrong(text, &bound))?
+            .map_err(|fault| format!("due_at {fault}"))?;
         // Exports add midnight to a date that has no time.
         if time == Time::midnight() {
             return due_at(&day.to_string(), &zone_of_dates).map_err(|bound| wrong(text, &bound));

@@ -17,7 +17,7 @@ use super::{
     columns::{AMOUNT, COLUMNS, CURRENCY, CUSTOMER, Cells, DUE_AT},
     headings::Kind,
     items::{Rule, Terms},
-    notation::{Notation, Proposal},
+    notation::{Notation, SuggestedFlags},
     settlement::{NotOwed, Settlement, not_ignored},
     statuses::{CREDITS, OTHER_DOCUMENTS, OWED, PARTLY_PAID, SETTLED, is_mark, mark_pairs},
     total_rows::TotalRows,
@@ -109,8 +109,12 @@ pub struct InvoiceLines<R> {
 }
 
 impl<R: Read> InvoiceLines<R> {
-    /// If there is a proposal, the invoices follow it and are only a preview.
-    pub fn open(input: R, sheet: &InvoiceSheet) -> Result<(Self, Option<Proposal>), Unreadable> {
+    /// Reads the header and a sample of rows. If it also returns suggested flags, the invoices are
+    /// read with them and are only a preview.
+    pub fn open(
+        input: R,
+        sheet: &InvoiceSheet,
+    ) -> Result<(Self, Option<SuggestedFlags>), Unreadable> {
         let mut table = Table::open_with_proposal(input, COLUMNS, &sheet.sheet.options())?;
         table.numbers_after_amount = sheet.numbers_after_amount;
         table.may_be_incomplete = |cells| other_document(cells).is_some();
@@ -121,7 +125,8 @@ impl<R: Read> InvoiceLines<R> {
             Entry::Row(row) => Some(&row.cells),
             Entry::Skipped(_) | Entry::Broken(_) => None,
         });
-        let (header, rows) = (table.header(), rows.collect::<Vec<_>>());
+        let header = table.header();
+        let rows = rows.collect::<Vec<_>>();
         let (notation, proposal) =
             Notation::of(header, &rows, sheet, table.is_workbook()).map_err(Unreadable::Refused)?;
         let sums_items = sheet.items == Some(ItemAmounts::Sum);
@@ -180,7 +185,8 @@ impl<R: Read> InvoiceLines<R> {
         (id.contains(' ') || !id.is_ascii()) && (has_total || lacks_number)
     }
 
-    /// `amounts_differ`: some invoice of the file has lines with different amounts.
+    /// Chooses how several lines of one invoice make its amount. `amounts_differ` says that some
+    /// invoice of the file has lines with different amounts.
     pub(super) fn rule(&self, amounts_differ: bool) -> Rule {
         let kind = self.settlement.amount_kind;
         let names_invoice = matches!(kind, Some(Kind::Total | Kind::Open | Kind::Due));
@@ -205,7 +211,7 @@ impl<R: Read> InvoiceLines<R> {
         if let Some(question) = self.unread.question().or_else(total) {
             return Err(Unreadable::Refused(question));
         }
-        Ok(Vec::from_iter(self.unread.notes()))
+        Ok(self.unread.notes().collect())
     }
 
     /// Says why the amounts of the good lines may be in another currency than their invoices.
@@ -216,7 +222,7 @@ impl<R: Read> InvoiceLines<R> {
         })
     }
 
-    /// None: the file has ended.
+    /// Parses the next line. Returns `None` at the end of the file.
     pub(super) fn read(&mut self) -> Result<Option<ParsedLine>, Unreadable> {
         let Some(entry) = self
             .sample
@@ -359,8 +365,10 @@ impl<R: Read> InvoiceLines<R> {
         let amount = if self.settlement.per_item {
             self.notation.signed_amount(amount, currency)?
         } else {
-            let minor = self.notation.amount(amount, currency)?;
-            let minor = minor.ok_or_else(|| NotOwed::Settled(quoted(amount)))?;
+            let minor = self
+                .notation
+                .amount(amount, currency)?
+                .ok_or_else(|| NotOwed::Settled(quoted(amount)))?;
             minor.get().cast_signed()
         };
         let parse = |text: &str| self.notation.signed_amount(text, currency).ok();
@@ -391,7 +399,10 @@ impl<R: Read> InvoiceLines<R> {
         if owed.is_currency_assumed {
             self.lacks_company_currency = self.company_currency.is_none();
             // An invoice of 100 USD shows as 90 in the company's EUR. 90 USD are not owed.
-            if let Some(company) = self.company_currency.filter(|it| *it != currency) {
+            if let Some(company) = self
+                .company_currency
+                .filter(|company_currency| *company_currency != currency)
+            {
                 return Err(NotOwed::Unclear(format!(
                     "the amount is in {company}, but the invoice is in {currency}: export the open \
                      amount in the invoice's currency, and name it in --columns"

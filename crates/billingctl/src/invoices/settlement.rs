@@ -68,9 +68,10 @@ impl Cell<'_> {
     }
 
     fn settles(self) -> NotOwed {
-        match self.column.meaning.is_certain {
-            true => NotOwed::Settled(self.shown()),
-            false => self.question("so the invoice may be settled"),
+        if self.column.meaning.is_certain {
+            NotOwed::Settled(self.shown())
+        } else {
+            self.question("so the invoice may be settled")
         }
     }
 
@@ -153,7 +154,8 @@ pub fn not_ignored<'a>(
 }
 
 impl Settlement {
-    /// `ignored` are the values of `--ignore-column`.
+    /// Finds the columns that can change what a line owes. `ignored` are the values of
+    /// `--ignore-column`.
     pub fn of(header: &Header, ignored: &[String], sums_items: bool) -> Result<Settlement, String> {
         let is_unused = |name: &str| {
             header
@@ -239,7 +241,7 @@ impl Settlement {
     pub fn is_status(&self, place: usize) -> bool {
         self.columns
             .iter()
-            .any(|it| it.place == place && it.meaning.kind == Kind::Status)
+            .any(|column| column.place == place && column.meaning.kind == Kind::Status)
     }
 
     fn has(&self, kind: Kind) -> bool {
@@ -264,7 +266,8 @@ impl Settlement {
                 || (is_total && (self.has(Kind::Open) || self.has(Kind::Due))))
     }
 
-    /// `row` has all cells of the line. `parse` reads an amount as the file writes it.
+    /// Returns what the line still owes, or why it must not be charged. `row` has all cells of the
+    /// line. `parse` reads an amount as the file writes it.
     pub fn owed(
         &self,
         amount: i64,
@@ -272,7 +275,8 @@ impl Settlement {
         row: &[String],
         parse: impl Fn(&str) -> Option<i64>,
     ) -> Result<Owed, NotOwed> {
-        let (mut evidence, mut question) = (Evidence::default(), Ok(()));
+        let mut evidence = Evidence::default();
+        let mut question = Ok(());
         for column in &self.columns {
             let text = row.get(column.place).map_or("", String::as_str);
             match evidence.add(Cell { column, text }, status, &parse) {
@@ -306,17 +310,18 @@ impl Settlement {
                 return Err(cell.question("but the row deducts no payment"));
             }
         }
-        Ok(match self.per_item {
-            true => Owed {
+        Ok(if self.per_item {
+            Owed {
                 is_currency_assumed,
                 amount,
                 invoice_amount: open.or(evidence.total).filter(|_| !self.amount_is_open()),
-            },
-            false => Owed {
+            }
+        } else {
+            Owed {
                 is_currency_assumed,
                 amount: open.unwrap_or(amount),
                 invoice_amount: None,
-            },
+            }
         })
     }
 
@@ -332,18 +337,23 @@ impl Settlement {
         if let Some((cell, _)) = totals
             .iter()
             .chain(foreign)
-            .find(|(_, it)| *it < 0 && amount > 0)
+            .find(|(_, minor)| *minor < 0 && amount > 0)
         {
             return Err(cell.question("so the row may be a credit"));
         }
         let Some((cell, _)) = foreign.first() else {
             return Ok(self.in_company_currency);
         };
-        let agrees = |value: i64| match self.in_company_currency {
-            true => value == total.unwrap_or(amount),
-            false => value == amount || totals.iter().any(|(_, other)| *other == value),
+        let agrees = |value: i64| {
+            if self.in_company_currency {
+                value == total.unwrap_or(amount)
+            } else {
+                value == amount || totals.iter().any(|(_, other)| *other == value)
+            }
         };
-        if self.amount_kind == Some(Kind::Foreign) || foreign.iter().any(|(_, it)| agrees(*it)) {
+        if self.amount_kind == Some(Kind::Foreign)
+            || foreign.iter().any(|(_, minor)| agrees(*minor))
+        {
             return Ok(false);
         }
         Err(NotOwed::Unclear(format!(
@@ -360,8 +370,10 @@ impl Settlement {
         evidence: &Evidence,
     ) -> Result<Option<(Kind, i64)>, NotOwed> {
         let stated = [Kind::Open, Kind::Due].into_iter().find_map(|kind| {
-            let mut cells = evidence.open.iter();
-            let cell = cells.find(|(cell, _)| cell.column.is_certainly(kind));
+            let cell = evidence
+                .open
+                .iter()
+                .find(|(cell, _)| cell.column.is_certainly(kind));
             let own = (self.amount_kind == Some(kind)).then_some(amount);
             Some((kind, own.or(cell.map(|(_, open)| *open))?))
         });
@@ -406,9 +418,14 @@ impl<'a> Evidence<'a> {
         status: &str,
         parse: impl Fn(&str) -> Option<i64>,
     ) -> Result<(), NotOwed> {
-        let (Meaning { kind, is_certain }, text) = (cell.column.meaning, cell.text);
+        let Meaning { kind, is_certain } = cell.column.meaning;
+        let text = cell.text;
         let is = |words| is_one_of(words, text);
-        let nonzero = || parse(text).filter(|it| *it != 0).map(|it| (cell, it));
+        let nonzero = || {
+            parse(text)
+                .filter(|minor| *minor != 0)
+                .map(|minor| (cell, minor))
+        };
         match kind {
             Kind::Total => {
                 self.totals.extend(nonzero());
@@ -457,9 +474,10 @@ impl<'a> Evidence<'a> {
             Kind::Void => return Err(cell.question("so the invoice may be void")),
             Kind::Paid | Kind::PaidDate if cell.is_yes() => {
                 return Err(
-                    match is_one_of(UNPAID, status) || is_one_of(PARTLY_PAID, status) {
-                        true => cell.question(&format!("but the status is {}", quoted(status))),
-                        false => cell.settles(),
+                    if is_one_of(UNPAID, status) || is_one_of(PARTLY_PAID, status) {
+                        cell.question(&format!("but the status is {}", quoted(status)))
+                    } else {
+                        cell.settles()
                     },
                 );
             }
@@ -483,13 +501,15 @@ impl<'a> Evidence<'a> {
             .iter()
             .fold(0_i64, |sum, (_, amount)| sum.saturating_add(*amount));
         let deducted = self.total.map(|total| total.saturating_sub(open));
-        let adds_up = match kind == Kind::Due {
-            true => deducted == Some(sum),
-            false => deducted.is_none_or(|deducted| deducted >= *largest),
+        let adds_up = if kind == Kind::Due {
+            deducted == Some(sum)
+        } else {
+            deducted.is_none_or(|deducted| deducted >= *largest)
         };
-        match adds_up {
-            true => Ok(open),
-            false => Err(cell.question("and the open amount may still include it")),
+        if adds_up {
+            Ok(open)
+        } else {
+            Err(cell.question("and the open amount may still include it"))
         }
     }
 }

@@ -60,7 +60,8 @@ impl UnreadColumns {
         }
     }
 
-    /// An invoice of 80 has `S`, and a credit of 30 has `H`. Without that column, billingd would
+    /// Returns a question for the operator if an unread column seems to mark credits. For example,
+    /// an invoice of 80 has `S`, and a credit of 30 has `H`. Without that column, billingd would
     /// take 110.
     pub fn question(&self) -> Option<String> {
         let column = self.0.iter().find(|column| column.marks_credits())?;
@@ -75,8 +76,10 @@ impl UnreadColumns {
 
     /// One text for each column that tells the lines apart.
     pub fn notes(&self) -> impl Iterator<Item = String> {
-        let columns = self.0.iter().filter(|column| column.values().len() > 1);
-        columns.map(|column| format!("not read: {}", column.sums()))
+        self.0
+            .iter()
+            .filter(|column| column.values().len() > 1)
+            .map(|column| format!("not read: {}", column.sums()))
     }
 }
 
@@ -90,7 +93,8 @@ impl Column {
                 value.is_empty() || (is_zero(value) && !value.contains(char::is_lowercase));
             (is_number || self.has_many_values) && !is_unset
         });
-        let is_same = |it: &&mut Group| it.value == new.value && it.currency == new.currency;
+        let is_same =
+            |group: &&mut Group| group.value == new.value && group.currency == new.currency;
         if let Some(group) = self.groups.iter_mut().find(is_same) {
             group.lines += new.lines;
             group.sum_minor = group.sum_minor.saturating_add(new.sum_minor);
@@ -106,15 +110,22 @@ impl Column {
     }
 
     fn values(&self) -> BTreeSet<Option<&str>> {
-        self.groups.iter().map(|it| it.value.as_deref()).collect()
+        self.groups
+            .iter()
+            .map(|group| group.value.as_deref())
+            .collect()
     }
 
     fn marks_credits(&self) -> bool {
         // Negative items are deducted already.
-        let charged = self.groups.iter().filter(|it| it.sum_minor >= 0);
-        let mut values = BTreeSet::from_iter(charged.filter_map(|it| it.value.as_deref()));
+        let mut values: BTreeSet<_> = self
+            .groups
+            .iter()
+            .filter(|group| group.sum_minor >= 0)
+            .filter_map(|group| group.value.as_deref())
+            .collect();
         let has_empty = values.remove("");
-        let count = |mark| values.iter().filter(|it| is_mark(mark, it)).count();
+        let count = |mark| values.iter().filter(|value| is_mark(mark, value)).count();
         let heading = folded(&self.heading);
         let names = |mark: &str| mark.len() > SHORT_MARK_BYTES_MAX && heading.contains(mark);
         let is_named = mark_pairs().any(|(debit, credit)| {
@@ -122,7 +133,8 @@ impl Column {
         });
         // Grades from A to D have the letters of a pair too, but several others beside them.
         let has_pair = mark_pairs().any(|(debit, credit)| {
-            let (debits, credits) = (count(debit), count(credit));
+            let debits = count(debit);
+            let credits = count(credit);
             let has_debits = debits > 0 || (has_empty && credit == "cr");
             has_debits && credits > 0 && values.len() <= debits + credits + 1
         });
@@ -145,7 +157,7 @@ impl Column {
         format!(
             "{} is {}",
             quoted(&self.heading),
-            Vec::from_iter(groups).join("; ")
+            groups.collect::<Vec<_>>().join("; ")
         )
     }
 }

@@ -23,7 +23,8 @@ impl ChargeRow {
     /// `amounts` stand between the key and the provider.
     fn cells_with<const N: usize>(&self, amounts: [String; N]) -> Vec<String> {
         let ChargeRow(state) = self;
-        let numbered = |it: &v1::ChargeAttempt| format!("{} {}", it.number, attempt_state(it));
+        let numbered =
+            |attempt: &v1::ChargeAttempt| format!("{} {}", attempt.number, attempt_state(attempt));
         let number = state.open_attempt.as_ref().map(numbered);
         let attempt = state.open_attempt.clone().unwrap_or_default();
         let mut cells = vec![
@@ -68,7 +69,10 @@ impl Row for ChargeRow {
     fn csv_cells(&self) -> Vec<String> {
         let ChargeRow(state) = self;
         let mut cells = self.cells_with([state.invoice.as_ref().map(amount).unwrap_or_default()]);
-        let sums = [state.open_minor(), state.sum(|it| it.to_refund_minor)];
+        let sums = [
+            state.open_minor(),
+            state.sum(|balance| balance.to_refund_minor),
+        ];
         cells.extend(sums.map(|sum| sum.to_string()));
         cells
     }
@@ -105,12 +109,13 @@ pub fn invoice(
     }
 }
 
-/// `2 PAID, 1 REVIEW`
+/// Formats the numbers of invoices by status: `2 PAID, 1 REVIEW`.
 pub fn counts(invoices: &[(String, u64)]) -> String {
-    let counts = invoices
+    invoices
         .iter()
-        .map(|(status, count)| format!("{count} {status}"));
-    counts.collect::<Vec<_>>().join(", ")
+        .map(|(status, count)| format!("{count} {status}"))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// An object with a field for each status.
@@ -188,7 +193,8 @@ mod tests {
                 ChargeRow(state).cells()[6].clone(),
             )
         };
-        let (live, test) = ("stripe acct_1 LIVE", "stripe acct_1 test");
+        let live = "stripe acct_1 LIVE";
+        let test = "stripe acct_1 test";
         assert_eq!(shown(true), (live.into(), "LIVE".into(), live.into()));
         assert_eq!(shown(false), (test.into(), "test".into(), test.into()));
     }

@@ -63,18 +63,19 @@ impl<'a> Printer<'a> {
         match self.format {
             Format::Table => table::card(self.out, &card.lines, self.columns),
             Format::Csv => {
-                let columns = card.lines.into_iter();
-                let (header, row) = columns
+                let (header, row) = card
+                    .lines
+                    .into_iter()
                     .map(|(label, value)| (csv::column_name(label), value))
                     .unzip();
                 csv::write(self.out, &[header, row])
             }
             Format::Json => self.json_document(&card.json),
             Format::Jsonl => self.json_line(&card.json),
-            Format::Name => {
-                let mut names = card.name.split('\n');
-                names.try_for_each(|name| writeln!(self.out, "{}", clean(name)))
-            }
+            Format::Name => card
+                .name
+                .split('\n')
+                .try_for_each(|name| writeln!(self.out, "{}", clean(name))),
         }
     }
 
@@ -148,7 +149,10 @@ impl<'a> Printer<'a> {
     /// Starts a list whose rows arrive one by one. `field` is its name in JSON.
     pub fn listing<'p, R: Row>(&'p mut self, field: &'static str) -> Listing<'p, 'a, R> {
         let header = R::CSV_HEADERS.iter().copied().map(csv::column_name);
-        let waiting = Vec::from_iter((self.format == Format::Csv).then(|| header.collect()));
+        let waiting: Vec<_> = (self.format == Format::Csv)
+            .then(|| header.collect())
+            .into_iter()
+            .collect();
         Listing {
             printer: self,
             field,

@@ -5,7 +5,7 @@ use billing_client::v1::EntryKind;
 use billing_core::{AttemptNumber, What};
 use tokio::sync::oneshot;
 
-use super::advice::Sitting;
+use super::advice::OperatorSession;
 use super::books::{Payment, text};
 use super::debt::{Share, Statement, Way, is_stated};
 use super::operator::Request;
@@ -121,7 +121,7 @@ acts! {
 pub const OF_APPLICATION: &[Act] = &[Act::CallAgain, Act::PayNow, Act::PayNow, Act::PayInForm];
 
 /// What follows an act, hours or days later.
-enum Chore {
+enum FollowUp {
     /// The shop notices a payment on its page, or a change of it.
     BookPayment {
         debt: usize,
@@ -151,12 +151,12 @@ struct Backup<T> {
     requests: usize,
 }
 
-/// Everyone but billingd.
+/// The shop, its customers, their banks and the operator: every actor but billingd.
 #[derive(Default)]
-pub struct People {
+pub struct OutsideActors {
     /// What is due on an invoice may change to a part of it.
     amounts_change: bool,
-    chores: Vec<Chore>,
+    chores: Vec<FollowUp>,
     backup: Option<Backup<Vec<u8>>>,
     next_backup: Option<Backup<oneshot::Receiver<Vec<u8>>>>,
     restores: u8,
@@ -166,9 +166,9 @@ pub struct People {
     for_both: Vec<String>,
 }
 
-impl People {
-    /// People who may do these things.
-    pub fn new(acts: &[Act]) -> People {
+impl OutsideActors {
+    /// Actors who may do these things.
+    pub fn new(acts: &[Act]) -> OutsideActors {
         let in_part = [
             Act::PayPartOnPage,
             Act::TransferPart,
@@ -177,15 +177,15 @@ impl People {
             Act::AddFee,
             Act::Discount,
         ];
-        People {
+        OutsideActors {
             amounts_change: acts.iter().any(|act| in_part.contains(act)),
-            ..People::default()
+            ..OutsideActors::default()
         }
     }
 
     /// The application makes its first call only later, so money can come before it.
     pub fn call_later(&mut self, debt: usize) {
-        self.chores.push(Chore::FirstCall { debt });
+        self.chores.push(FollowUp::FirstCall { debt });
     }
 
     /// Returns false if the act is impossible now.
@@ -212,7 +212,7 @@ impl People {
             for debt in &mut shop.debts {
                 let mut payments = shop.payments.of(&debt.id);
                 debt.undisturbed &= !shop.lost.contains(&debt.id)
-                    && !payments.any(|it| it.ours && it.created_s == debt.due_s);
+                    && !payments.any(|payment| payment.ours && payment.created_s == debt.due_s);
             }
         }
         let invoice = if of_the_whole_shop {
@@ -228,7 +228,8 @@ impl People {
 
     /// `None`: the act is impossible now.
     fn attempt(&mut self, shop: &mut Shop, act: Act, debt: usize) -> Option<Result<()>> {
-        let (id, way) = (shop.debts[debt].id.clone(), shop.debts[debt].way);
+        let id = shop.debts[debt].id.clone();
+        let way = shop.debts[debt].way;
         let sibling = shop.debts[debt].sibling;
         let truth = shop.standing(debt);
         let unpaid = Some(truth.unpaid()).filter(|unpaid| *unpaid > 0);
@@ -240,10 +241,12 @@ impl People {
             let among = shop
                 .payments
                 .of(&id)
-                .filter(|it| wanted(it) && !self.for_both.contains(&it.id));
-            shop.random.pick(&Vec::from_iter(among.cloned()))
+                .filter(|payment| wanted(payment) && !self.for_both.contains(&payment.id));
+            shop.random.pick(&among.cloned().collect::<Vec<_>>())
         };
-        let is_untouched = |it: &Payment| it.has_succeeded() && !it.disputed && it.refunded == 0;
+        let is_untouched = |payment: &Payment| {
+            payment.has_succeeded() && !payment.disputed && payment.refunded == 0
+        };
         let mut ask = None;
         let done = match act {
             Act::PayOnPage => self.pay_on_page(shop, debt, unpaid?),
@@ -254,22 +257,23 @@ impl People {
                     _ => part_of(shop, unpaid?)?,
                 };
                 let reference = self.transfer(shop, debt, amount);
-                self.chores.push(Chore::BookTransfer { debt, reference });
+                self.chores.push(FollowUp::BookTransfer { debt, reference });
                 Ok(())
             }
             Act::MarkPaid => {
                 let reference = self.transfer(shop, debt, unpaid?);
                 // Without an amount, the operator vouches for whatever the ledger has as due.
-                ask = Some(match self.amounts_change || way == Way::Row {
-                    true => Request::transfer(reference, unpaid?),
-                    false => Request::MarkPaid { reference },
+                ask = Some(if self.amounts_change || way == Way::Row {
+                    Request::transfer(reference, unpaid?)
+                } else {
+                    Request::MarkPaid { reference }
                 });
                 Ok(())
             }
             Act::CompleteChallenge | Act::AbandonChallenge => {
-                let intent = payment(|it| {
-                    let asks = it.needs_authentication || it.status == "requires_action";
-                    it.ours && it.is_payable() && asks
+                let intent = payment(|payment| {
+                    let asks = payment.needs_authentication || payment.status == "requires_action";
+                    payment.ours && payment.is_payable() && asks
                 })?;
                 challenge(shop, &intent.id, act == Act::CompleteChallenge)
             }
@@ -300,9 +304,12 @@ impl People {
                 Ok(())
             }
             Act::TryAgain => {
-                let records = shop.world.records().iter().filter(|it| it.is_of(&id));
-                let last = records
-                    .filter_map(|it| it.record.key.as_ref())
+                let last = shop
+                    .world
+                    .records()
+                    .iter()
+                    .filter(|record| record.is_of(&id))
+                    .filter_map(|record| record.record.key.as_ref())
                     .next_back()?;
                 call(shop, debt, 0, Some(last.number))
             }
@@ -332,7 +339,7 @@ impl People {
                 call(shop, debt, 1, None)
             }
             Act::PayNow => {
-                self.chores.push(Chore::UseForm { debt });
+                self.chores.push(FollowUp::UseForm { debt });
                 shop.application
                     .pay_now(shop.world, debt, &shop.debts[debt])
             }
@@ -363,7 +370,8 @@ impl People {
             Act::Lower if way != Way::Row => {
                 let amount = part_of(shop, unpaid?)?;
                 self.papers += 1;
-                let (id, kind) = (format!("credit-{}", self.papers), EntryKind::CreditNote);
+                let id = format!("credit-{}", self.papers);
+                let kind = EntryKind::CreditNote;
                 shop.debts[debt].credit_notes.insert(id.clone(), amount);
                 ask = Some(Request::Record { id, kind, amount });
                 Ok(())
@@ -415,7 +423,8 @@ impl People {
                 };
                 let form = format!("status=under_review&amount={amount}");
                 let opened = post(shop, &format!("/_config/return/{id}"), &form);
-                self.chores.push(Chore::DecideDispute { debt, id, status });
+                self.chores
+                    .push(FollowUp::DecideDispute { debt, id, status });
                 opened
             }
             Act::Cancel | Act::Retry | Act::ForceRelease => {
@@ -430,14 +439,16 @@ impl People {
             Act::Reconcile => shop.start_reconcile(shop.debts[debt].seller).map(drop),
             Act::Rehearse => {
                 // A ledger cannot know that it is live before its first live attempt.
-                let mut records = shop.world.records().iter();
-                records.find(|seen| seen.record.what == What::Begun)?;
-                self.chores.push(Chore::MendSecondWorker);
+                shop.world
+                    .records()
+                    .iter()
+                    .find(|seen| seen.record.what == What::Begun)?;
+                self.chores.push(FollowUp::MendSecondWorker);
                 shop.start_second_worker(SecondWorker::WithTestKey)
             }
             Act::StartWithoutSource => {
                 shop.table.as_ref()?;
-                self.chores.push(Chore::MendSecondWorker);
+                self.chores.push(FollowUp::MendSecondWorker);
                 shop.start_second_worker(SecondWorker::WithoutSource)
             }
             Act::RestoreBackup | Act::RestoreInHaste => {
@@ -466,7 +477,7 @@ impl People {
     fn pay_on_page(&mut self, shop: &Shop, debt: usize, amount: u64) -> Result<()> {
         let method = shop.random.one_of(&["pm_card_amex", "pm_card_amex", DEBIT]);
         let id = pay(shop, debt, &shop.debts[debt].id, amount, method)?;
-        self.chores.push(Chore::BookPayment { debt, id });
+        self.chores.push(FollowUp::BookPayment { debt, id });
         Ok(())
     }
 
@@ -482,12 +493,14 @@ impl People {
             let debt = &shop.debts[nth];
             let is_open = debt.share.is_none() && is_stated(shop.world.records(), &debt.id);
             Some(debt.statement().amount)
-                .filter(|it| is_open && *it == shop.standing(nth).chargeable())
+                .filter(|amount| is_open && *amount == shop.standing(nth).chargeable())
         };
-        let (amount, paid_invoice) = (whole(second)?, shop.debts[first].id.clone());
-        let named = match is_listed {
-            true => format!("{paid_invoice},{}", shop.debts[second].id),
-            false => paid_invoice.clone(),
+        let amount = whole(second)?;
+        let paid_invoice = shop.debts[first].id.clone();
+        let named = if is_listed {
+            format!("{paid_invoice},{}", shop.debts[second].id)
+        } else {
+            paid_invoice.clone()
         };
         let paid = pay(shop, first, &named, whole(first)? + amount, "pm_card_amex");
         Some(paid.map(|payment| {
@@ -520,7 +533,7 @@ impl People {
             "the dispute about {id} of {invoice} is {status}"
         ));
         if shop.debts[debt].booked.contains(&id) {
-            self.chores.push(Chore::BookPayment { debt, id });
+            self.chores.push(FollowUp::BookPayment { debt, id });
         }
         Ok(())
     }
@@ -536,7 +549,7 @@ impl People {
             self.do_chores(&mut shop, true)?;
         }
         shop.end_faults()?;
-        let mut sitting = Sitting::default();
+        let mut sitting = OperatorSession::default();
         loop {
             let findings = shop.settle()?;
             for ending in shop.endings(&findings)? {
@@ -556,27 +569,34 @@ impl People {
                 continue;
             }
             match chore {
-                Chore::BookPayment { debt, id } => match shop.payments.find(&id).cloned() {
+                FollowUp::BookPayment { debt, id } => match shop.payments.find(&id).cloned() {
                     Some(payment) if payment.is_running() => {
-                        self.chores.push(Chore::BookPayment { debt, id });
+                        self.chores.push(FollowUp::BookPayment { debt, id });
                     }
-                    payment => drop(book(shop, debt, &id, payment.map_or(0, |it| it.paid()))?),
+                    payment => drop(book(
+                        shop,
+                        debt,
+                        &id,
+                        payment.map_or(0, |payment| payment.paid()),
+                    )?),
                 },
-                Chore::BookTransfer { debt, reference } => {
+                FollowUp::BookTransfer { debt, reference } => {
                     let amount = shop.debts[debt].transfers[&reference];
                     if !book(shop, debt, &reference, amount)? {
                         let request = Request::transfer(reference, amount);
                         shop.operator.ask(&shop.debts[debt].id, request);
                     }
                 }
-                Chore::DecideDispute { debt, id, status } => {
+                FollowUp::DecideDispute { debt, id, status } => {
                     self.decide_dispute(shop, debt, id, status)?;
                 }
-                Chore::UseForm { debt } => {
+                FollowUp::UseForm { debt } => {
                     pay_in_form(shop, debt, shop.random.one_of(&IN_FORM)).transpose()?;
                 }
-                Chore::FirstCall { debt } => shop.state(debt)?,
-                Chore::MendSecondWorker => shop.start_second_worker(SecondWorker::LikeTheFirst)?,
+                FollowUp::FirstCall { debt } => shop.state(debt)?,
+                FollowUp::MendSecondWorker => {
+                    shop.start_second_worker(SecondWorker::LikeTheFirst)?
+                }
             }
             shop.read_books()?;
         }
@@ -617,7 +637,7 @@ fn follow_advice(shop: &mut Shop) -> Result<()> {
     shop.reconcile()?;
     shop.run_for(2 * VISIT)?;
     let findings = shop.reconcile()?;
-    Sitting::default().follow(shop, &findings)?;
+    OperatorSession::default().follow(shop, &findings)?;
     shop.fault_kinds = fault_kinds;
     Ok(())
 }
@@ -686,7 +706,10 @@ pub fn pay_in_form(shop: &mut Shop, debt: usize, method: &str) -> Option<Result<
         .forms
         .iter()
         .filter(|form| form.debt == debt);
-    let form = shop.random.pick(&Vec::from_iter(forms.cloned()))?.secret;
+    let form = shop
+        .random
+        .pick(&forms.cloned().collect::<Vec<_>>())?
+        .secret;
     let path = format!("/v1/payment_intents/{}/confirm", form.object);
     let body = format!(
         "client_secret={}&payment_method={method}",
@@ -727,18 +750,20 @@ fn close_row(shop: &mut Shop, debt: usize, deletes: bool) -> Result<()> {
     };
     let id = shop.debts[debt].id.clone();
     shop.debts[debt].closed_with = Some(table.booked(&id)?);
-    match deletes {
-        true => table.change(format!("DELETE FROM invoices WHERE id = '{id}'")),
-        false => shop.publish(debt),
+    if deletes {
+        table.change(format!("DELETE FROM invoices WHERE id = '{id}'"))
+    } else {
+        shop.publish(debt)
     }
 }
 
 /// The shop books money on its row, or corrects its own booking. Returns false if the row does not
 /// owe that much, or there is no table.
 fn book(shop: &mut Shop, nth: usize, reference: &str, amount: u64) -> Result<bool> {
-    let (Some(table), debt) = (shop.table_of(nth), &shop.debts[nth]) else {
+    let Some(table) = shop.table_of(nth) else {
         return Ok(false);
     };
+    let debt = &shop.debts[nth];
     let is_new = !table.booked(&debt.id)?.contains(reference);
     let fits = is_new && (1..=table.open(&debt.id)?).contains(&amount);
     if !(fits || debt.booked.contains(reference)) {

@@ -15,13 +15,13 @@ use super::table::Table;
 use crate::machines::node::LEDGER;
 use crate::properties::broken;
 
-/// One sitting of the operator, who takes no step twice in it.
+/// One session of the operator, who takes no step twice in it.
 #[derive(Default)]
-pub struct Sitting {
+pub struct OperatorSession {
     taken: BTreeSet<String>,
 }
 
-impl Sitting {
+impl OperatorSession {
     /// Takes steps until no new one comes. Returns whether there was any.
     pub fn follow(&mut self, shop: &mut Shop, findings: &[Finding]) -> Result<bool> {
         let had_steps = self.take_one_each(shop, findings)?;
@@ -39,34 +39,54 @@ impl Sitting {
     }
 
     fn take_one_each(&mut self, shop: &mut Shop, findings: &[Finding]) -> Result<bool> {
-        let (known, mut invoices) = (self.taken.len(), Vec::new());
+        let known = self.taken.len();
+        let mut invoices = Vec::new();
         for ending in shop.endings(findings)? {
             ending.check_advice()?;
-            invoices.push(ending.said.unwrap_or_default());
+            invoices.push(ending.in_ledger.unwrap_or_default());
         }
-        for (debt, said) in invoices.iter().enumerate() {
+        for (debt, in_ledger) in invoices.iter().enumerate() {
             let id = shop.debts[debt].id.clone();
             let mut is_new = |step: String| {
-                let line = format!("advice on {id}, {}: {step}", situation(said));
+                let line = format!("advice on {id}, {}: {step}", situation(in_ledger));
                 let is_new = self.taken.insert(line.clone());
                 if is_new {
                     shop.world.note(format_args!("{line}"));
                 }
                 is_new
             };
-            let named = findings
+            let steps = findings
                 .iter()
-                .filter(|it| it.invoice_id.iter().any(|it| it.as_str() == id));
-            let steps = named.flat_map(|it| &it.next_step);
-            if steps.clone().any(|it| *it == NextStep::Wait) {
+                .filter(|finding| {
+                    finding
+                        .invoice_id
+                        .iter()
+                        .any(|invoice_id| invoice_id.as_str() == id)
+                })
+                .flat_map(|finding| &finding.next_step);
+            if steps.clone().any(|step| *step == NextStep::Wait) {
                 continue;
             }
-            let mut steps = steps.filter(|it| !matches!(it, NextStep::Ledger { .. }));
-            if let Some(step) = said.next_step.iter().find(|it| is_new(format!("{it:?}"))) {
+            let mut steps = steps.filter(|step| !matches!(step, NextStep::Ledger { .. }));
+            if let Some(step) = in_ledger
+                .next_step
+                .iter()
+                .find(|step| is_new(format!("{step:?}")))
+            {
                 shop.count(&format!("step {:?}", step.kind()), 1);
-                Desk { shop, debt, said }.answer(step)?;
-            } else if let Some(step) = steps.find(|it| is_new(format!("{it:?}"))) {
-                Desk { shop, debt, said }.repair(step)?;
+                InvoiceReview {
+                    shop,
+                    debt,
+                    in_ledger,
+                }
+                .answer(step)?;
+            } else if let Some(step) = steps.find(|step| is_new(format!("{step:?}"))) {
+                InvoiceReview {
+                    shop,
+                    debt,
+                    in_ledger,
+                }
+                .repair(step)?;
             }
             shop.read_books()?;
         }
@@ -75,22 +95,28 @@ impl Sitting {
 }
 
 /// The operator takes a step again only after one of these has changed.
-fn situation(said: &v1::InvoiceBalance) -> String {
-    let (is_closed, open) = (said.row_closed, said.row_open_minor);
-    let refunded = said.balance.as_ref().map_or(0, |it| it.refunded_minor);
+fn situation(in_ledger: &v1::InvoiceBalance) -> String {
+    let is_closed = in_ledger.row_closed;
+    let open = in_ledger.row_open_minor;
+    let refunded = in_ledger
+        .balance
+        .as_ref()
+        .map_or(0, |balance| balance.refunded_minor);
     format!("row closed {is_closed}, last open with {open}, refunded {refunded}")
 }
 
 /// The operator with one invoice on the screen.
-struct Desk<'a, 'w> {
+struct InvoiceReview<'a, 'w> {
     shop: &'a mut Shop<'w>,
     debt: usize,
-    said: &'a v1::InvoiceBalance,
+    in_ledger: &'a v1::InvoiceBalance,
 }
 
-impl Desk<'_, '_> {
+impl InvoiceReview<'_, '_> {
     fn answer(&mut self, step: &v1::NextStep) -> Result<()> {
-        let (debt, entry, amount) = (self.debt, &step.entry_id, step.amount_minor.unsigned_abs());
+        let debt = self.debt;
+        let entry = &step.entry_id;
+        let amount = step.amount_minor.unsigned_abs();
         let truth = self.shop.standing(debt);
         let excess = truth.excess_over(truth.price);
         match step.kind() {
@@ -101,7 +127,7 @@ impl Desk<'_, '_> {
                 self.ask(Request::Strike(entry.clone()));
                 self.refund(entry, amount)?;
             }
-            NextStepKind::ListPayment if !self.said.row_closed => {
+            NextStepKind::ListPayment if !self.in_ledger.row_closed => {
                 self.shop.book(debt, entry)?;
                 if truth.unpaid() > 0 && self.shop.row_open(debt)? == Some(0) {
                     self.book_losses()?;
@@ -112,7 +138,7 @@ impl Desk<'_, '_> {
                 }
             }
             NextStepKind::StateDebt if entry.is_empty() => self.state_debt()?,
-            NextStepKind::StateDebt => self.shop.restate(debt, self.said.revision)?,
+            NextStepKind::StateDebt => self.shop.restate(debt, self.in_ledger.revision)?,
             NextStepKind::ListPayment => {
                 self.refund(entry, excess)?;
                 self.confirm(entry)?;
@@ -136,11 +162,15 @@ impl Desk<'_, '_> {
         let excess = truth.excess_over(truth.price);
         match step {
             NextStep::Strike { entry_id } => self.ask(Request::Strike(entry_id.clone())),
-            NextStep::RepeatCorrection => self.shop.restate(debt, self.said.revision)?,
+            NextStep::RepeatCorrection => self.shop.restate(debt, self.in_ledger.revision)?,
             NextStep::RestoreRow => self.shop.publish(debt)?,
             NextStep::CheckVoidRow if excess > 0 => self.refund("", excess)?,
             NextStep::BookPayment | NextStep::CheckVoidRow => {
-                for entry in self.entries().iter().filter(|it| it.own && !it.struck) {
+                for entry in self
+                    .entries()
+                    .iter()
+                    .filter(|entry| entry.own && !entry.struck)
+                {
                     self.shop.book(debt, &entry.entry_id)?;
                 }
             }
@@ -179,33 +209,38 @@ impl Desk<'_, '_> {
     /// `billingctl charge resolve --charged`, which uses the invoice's newest key, or else its first.
     fn confirm(&mut self, entry: &str) -> Result<()> {
         let id = &self.shop.debts[self.debt].id;
-        let records = self.shop.world.records().iter().filter(|it| it.is_of(id));
-        let key = records
-            .flat_map(|it| &it.record.key)
-            .max_by_key(|it| it.number);
+        let key = self
+            .shop
+            .world
+            .records()
+            .iter()
+            .filter(|record| record.is_of(id))
+            .flat_map(|record| &record.record.key)
+            .max_by_key(|key| key.number);
         let first = IdempotencyKey {
             ledger: LedgerId::new(LEDGER)?,
             number: AttemptNumber::FIRST,
             invoice: InvoiceId::new(id)?,
         };
-        let (key, entry) = (key.unwrap_or(&first).to_string(), entry.to_owned());
+        let key = key.unwrap_or(&first).to_string();
+        let entry = entry.to_owned();
         self.ask(Request::Confirm { key, entry });
         Ok(())
     }
 
     fn entries(&self) -> Vec<v1::Entry> {
-        self.said.balance.clone().unwrap_or_default().entries
+        self.in_ledger.balance.clone().unwrap_or_default().entries
     }
 
     /// Gives `amount` back, from the payment `first` as far as it reaches.
     fn refund(&mut self, first: &str, mut amount: u64) -> Result<()> {
         let mut entries = self.entries();
-        entries.retain(|it| !it.struck && it.kind() != EntryKind::CreditNote);
-        entries.sort_by_key(|it| it.entry_id != first);
-        for entry in entries.iter().filter(|it| it.payment_id.is_empty()) {
+        entries.retain(|entry| !entry.struck && entry.kind() != EntryKind::CreditNote);
+        entries.sort_by_key(|entry| entry.entry_id != first);
+        for entry in entries.iter().filter(|entry| entry.payment_id.is_empty()) {
             let payment = entry.entry_id.clone();
-            let returns = entries.iter().filter(|it| it.payment_id == payment);
-            let gone = entry.moved_minor + returns.map(|it| it.amount_minor).sum::<i64>();
+            let returns = entries.iter().filter(|entry| entry.payment_id == payment);
+            let gone = entry.moved_minor + returns.map(|entry| entry.amount_minor).sum::<i64>();
             let part = amount.min((entry.amount_minor - gone).try_into().unwrap_or(0));
             if part == 0 {
                 continue;
@@ -252,7 +287,7 @@ impl Desk<'_, '_> {
         for (id, amount) in debt
             .transfers
             .iter()
-            .filter(|it| debt.booked.contains(it.0))
+            .filter(|transfer| debt.booked.contains(transfer.0))
         {
             self.shop
                 .operator
@@ -265,7 +300,12 @@ impl Desk<'_, '_> {
         let table = self.shop.table_of(self.debt).context("it has no row")?;
         let mut has_changed = false;
         for id in table.booked(&self.shop.debts[self.debt].id)? {
-            if self.shop.payments.find(&id).is_some_and(|it| it.lost > 0) {
+            if self
+                .shop
+                .payments
+                .find(&id)
+                .is_some_and(|payment| payment.lost > 0)
+            {
                 has_changed |= self.shop.book(self.debt, &id)?;
             }
         }
@@ -279,9 +319,10 @@ impl Desk<'_, '_> {
             NextStepKind::SplitPayment => (self.debt, other),
             _ => (other, self.debt),
         };
-        let (payment, unpaid) = (step.entry_id.clone(), self.shop.standing(to).unpaid());
+        let payment = step.entry_id.clone();
+        let unpaid = self.shop.standing(to).unpaid();
         let debts = &mut self.shop.debts;
-        if let Some(share) = debts[to].share.take_if(|it| it.payment == payment) {
+        if let Some(share) = debts[to].share.take_if(|share| share.payment == payment) {
             let amount = share
                 .amount
                 .min(unpaid)

@@ -71,7 +71,9 @@ impl Payments {
     }
 
     pub fn of<'a>(&'a self, invoice: &'a str) -> impl Iterator<Item = &'a Payment> {
-        self.0.iter().filter(move |it| it.invoice == invoice)
+        self.0
+            .iter()
+            .filter(move |payment| payment.invoice == invoice)
     }
 
     pub fn find(&self, id: &str) -> Option<&Payment> {
@@ -82,9 +84,11 @@ impl Payments {
 /// `parts`: its charges, refunds and disputes.
 fn payment(intent: &Value, parts: &[&Value]) -> Payment {
     let sum = |object: &str, status: &str| -> u64 {
-        let parts = parts.iter();
-        let wanted = parts.filter(|part| part["object"] == object && part["status"] == status);
-        wanted.filter_map(|part| part["amount"].as_u64()).sum()
+        parts
+            .iter()
+            .filter(|part| part["object"] == object && part["status"] == status)
+            .filter_map(|part| part["amount"].as_u64())
+            .sum()
     };
     let is_debit = |part: &&Value| {
         part["status"] == "succeeded" && part["payment_method_details"]["type"] == "us_bank_account"

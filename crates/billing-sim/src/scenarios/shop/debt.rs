@@ -79,13 +79,13 @@ pub struct Debt {
     pub overpaid_most: u64,
     /// The refunds for which there was no overpayment. A later one may be set off against them or not.
     pub gifts: u64,
-    /// Each change of [`Standing::chargeable`], with its time.
+    /// Each change of [`DebtSums::chargeable`], with its time.
     pub history: Vec<(Duration, u64)>,
 }
 
 /// The sums of a debt, as far as table, ledger or provider show them.
 #[derive(Debug)]
-pub struct Standing {
+pub struct DebtSums {
     /// What the shop may keep.
     pub price: u64,
     /// Less than `price` if the shop and the operator knew of different payments when they closed
@@ -103,7 +103,7 @@ pub struct Standing {
     pub cancelled: bool,
 }
 
-impl Standing {
+impl DebtSums {
     pub fn unpaid(&self) -> u64 {
         self.price.saturating_sub(self.paid)
     }
@@ -139,7 +139,9 @@ pub fn statement_in(seen: &SeenRecord, invoice: &str) -> Option<Statement> {
 }
 
 pub fn is_stated(records: &[SeenRecord], invoice: &str) -> bool {
-    records.iter().any(|it| statement_in(it, invoice).is_some())
+    records
+        .iter()
+        .any(|record| statement_in(record, invoice).is_some())
 }
 
 impl Share {
@@ -165,68 +167,77 @@ impl Debt {
         let nth = self
             .statements
             .iter()
-            .position(|it| Some(it) == taken.as_ref());
+            .position(|statement| Some(statement) == taken.as_ref());
         if let Some(nth) = nth.filter(|nth| *nth > self.accepted) {
-            (self.accepted, self.wanted) = (nth, self.wanted.max(nth));
+            self.accepted = nth;
+            self.wanted = self.wanted.max(nth);
             self.total = self.statements[nth].amount;
             if self.way == Way::Api {
-                self.payer.provider_customer = taken.map(|it| it.customer);
+                self.payer.provider_customer = taken.map(|statement| statement.customer);
             }
         }
         nth.is_none_or(|nth| nth == self.accepted)
     }
 
     /// What this payment or transfer has brought for this invoice.
-    pub fn worth_of(&self, id: &str, payments: &Payments) -> u64 {
-        let transfer = self.transfers.get(id).copied();
-        let paid = transfer.or(payments.find(id).map(Payment::paid));
+    pub fn net_amount_of(&self, id: &str, payments: &Payments) -> u64 {
+        let paid = self
+            .transfers
+            .get(id)
+            .copied()
+            .or(payments.find(id).map(Payment::paid));
         paid.unwrap_or(0) - self.moved.get(id).unwrap_or(&0)
     }
 
-    pub fn standing(&self, payments: &Payments, records: &[SeenRecord]) -> Standing {
+    pub fn standing(&self, payments: &Payments, records: &[SeenRecord]) -> DebtSums {
         let (recorded, cancelled_with) = self.requests_in(records);
         let mut money: BTreeMap<_, _> = (self.transfers.iter())
             .filter(|(id, _)| {
                 [&recorded, &self.booked, &self.reported]
                     .iter()
-                    .any(|it| it.contains(*id))
+                    .any(|ids| ids.contains(*id))
             })
             .map(|(id, amount)| (id, *amount))
             .collect();
         money.extend(
             payments
                 .of(&self.id)
-                .map(|it| (&it.id, self.worth_of(&it.id, payments))),
+                .map(|payment| (&payment.id, self.net_amount_of(&payment.id, payments))),
         );
-        let credit_notes = self.credit_notes.iter();
-        let credited = credit_notes.filter_map(|(id, sum)| recorded.contains(id).then_some(sum));
+        let credited = self
+            .credit_notes
+            .iter()
+            .filter_map(|(id, sum)| recorded.contains(id).then_some(sum));
         let total = self.total.saturating_sub(credited.sum());
-        let worth = |kept: &BTreeSet<String>| -> u64 {
+        let net_amount = |kept: &BTreeSet<String>| -> u64 {
             total.min(kept.iter().filter_map(|id| money.get(id)).sum())
         };
         let (price, price_least) = match (&self.closed_with, &cancelled_with) {
             (None, None) => (total, total),
-            (Some(by_shop), None) => (worth(by_shop), worth(by_shop)),
-            (None, Some(by_operator)) => (worth(&(by_operator | &self.booked)), worth(by_operator)),
+            (Some(by_shop), None) => (net_amount(by_shop), net_amount(by_shop)),
+            (None, Some(by_operator)) => (
+                net_amount(&(by_operator | &self.booked)),
+                net_amount(by_operator),
+            ),
             (Some(by_shop), Some(by_operator)) => (
-                worth(&(by_shop | by_operator)),
-                worth(&(by_shop & by_operator)),
+                net_amount(&(by_shop | by_operator)),
+                net_amount(&(by_shop & by_operator)),
             ),
         };
-        let running = payments.of(&self.id).filter(|it| it.is_running());
-        let refunded: u64 = payments.of(&self.id).map(|it| it.refunded).sum();
+        let running = payments.of(&self.id).filter(|payment| payment.is_running());
+        let refunded: u64 = payments.of(&self.id).map(|payment| payment.refunded).sum();
         let refunded = refunded + self.refunded_by_hand;
         let share = self
             .share
             .iter()
-            .filter(|it| it.is_visible(&self.id, records));
-        Standing {
+            .filter(|share| share.is_visible(&self.id, records));
+        DebtSums {
             price,
             price_least,
             paid: money.values().sum(),
             running: running
                 .map(|payment| payment.amount)
-                .chain(share.map(|it| it.amount))
+                .chain(share.map(|share| share.amount))
                 .sum(),
             refunded,
             excess_refunded: refunded.min(self.overpaid_most),
@@ -240,7 +251,8 @@ impl Debt {
         let by_operator = |reason: &Option<Evidence>| {
             (reason.as_ref()).is_some_and(|reason| reason.as_str() == BY_OPERATOR)
         };
-        let (mut recorded, mut cancelled_with) = (BTreeSet::new(), None);
+        let mut recorded = BTreeSet::new();
+        let mut cancelled_with = None;
         for seen in records.iter().filter(|seen| seen.is_of(&self.id)) {
             match &seen.record.what {
                 What::Charged { reference: id }
@@ -268,9 +280,11 @@ impl Debt {
                     if payment.as_str() == id)
             })
         };
-        let lost = payments.of(&self.id).filter(|it| it.lost > 0);
-        lost.filter(|it| !is_recorded(&it.id))
-            .map(|it| it.lost)
+        payments
+            .of(&self.id)
+            .filter(|payment| payment.lost > 0)
+            .filter(|payment| !is_recorded(&payment.id))
+            .map(|payment| payment.lost)
             .sum()
     }
 
@@ -297,15 +311,19 @@ impl Debt {
         }
         refunds.retain(|(ids, _)| ids.iter().all(|id| recorded.contains(id.as_str())));
         let given_back: u64 = refunds.iter().map(|(_, amount)| *amount).sum();
-        let papers = self.transfers.iter().chain(&self.credit_notes);
-        let amounts = papers.filter_map(|(id, amount)| recorded.contains(id).then_some(amount));
+        let amounts = self
+            .transfers
+            .iter()
+            .chain(&self.credit_notes)
+            .filter_map(|(id, amount)| recorded.contains(id).then_some(amount));
         let stated = records
             .iter()
             .rev()
-            .find_map(|it| statement_in(it, &self.id));
+            .find_map(|record| statement_in(record, &self.id));
         // A row states only its open amount.
-        let stated = stated.as_ref().filter(|_| self.way != Way::Row);
         stated
+            .as_ref()
+            .filter(|_| self.way != Way::Row)
             .unwrap_or(&self.statements[0])
             .amount
             .saturating_sub(amounts.sum::<u64>().saturating_sub(given_back))
@@ -314,7 +332,10 @@ impl Debt {
     /// The most that could be charged at some moment since `since`.
     pub fn chargeable_since(&self, since: Duration) -> u64 {
         let first = self.history.partition_point(|(at, _)| *at < since);
-        let changes = self.history[first.saturating_sub(1)..].iter();
-        changes.map(|(_, amount)| *amount).max().unwrap_or(0)
+        self.history[first.saturating_sub(1)..]
+            .iter()
+            .map(|(_, amount)| *amount)
+            .max()
+            .unwrap_or(0)
     }
 }

@@ -9,7 +9,7 @@ use billing_core::{IdempotencyKey, ObjectId, What};
 
 use super::application::Form;
 use super::books::{Payments, text};
-use super::debt::{Debt, Standing, Way, statement_in};
+use super::debt::{Debt, DebtSums, Way, statement_in};
 use super::table::Table;
 use crate::properties::broken;
 use crate::world::World;
@@ -42,7 +42,10 @@ impl ChargesWhatIsOwed {
             let Some((intent, worker, key)) = confirmation_in(&line) else {
                 continue;
             };
-            if before.find(intent).is_some_and(|it| !it.is_payable()) {
+            if before
+                .find(intent)
+                .is_some_and(|payment| !payment.is_payable())
+            {
                 continue;
             }
             let path = format!("/v1/payment_intents/{intent}");
@@ -69,10 +72,12 @@ impl ChargesWhatIsOwed {
             let invoice = sent.key.invoice.as_str();
             let debt = debts.iter().find(|debt| debt.id == invoice);
             let (granted, begun) = lease_and_begin(world, &sent).unwrap_or_default();
-            let mut before = world.records()[..begun].iter().rev();
-            let stated = before.find_map(|it| statement_in(it, invoice));
-            let is_payer = stated.is_none_or(|it| it.customer == sent.customer);
-            let debt = debt.filter(|it| it.way != Way::Api || is_payer);
+            let stated = world.records()[..begun]
+                .iter()
+                .rev()
+                .find_map(|record| statement_in(record, invoice));
+            let is_payer = stated.is_none_or(|statement| statement.customer == sent.customer);
+            let debt = debt.filter(|debt| debt.way != Way::Api || is_payer);
             let owed = debt.map_or(0, |debt| {
                 // The ledger also knows what was recorded between the grant and the begin.
                 let in_ledger = debt.rest_after(&world.records()[..begun]);
@@ -142,10 +147,10 @@ impl Exemption {
 /// A debt of which billingd has heard all that it can.
 pub struct Ending<'a> {
     pub debt: &'a Debt,
-    pub truth: Standing,
+    pub truth: DebtSums,
     pub payments: &'a Payments,
     /// What billingd tells the operator. `None`: the ledger does not have the invoice.
-    pub said: Option<v1::InvoiceBalance>,
+    pub in_ledger: Option<v1::InvoiceBalance>,
     /// The open amount of its row. `None`: it is not from a table.
     pub row_open: Option<u64>,
     pub table: Option<&'a Table>,
@@ -201,7 +206,7 @@ impl Ending<'_> {
         };
         let lacks_result = self
             .table
-            .is_some_and(|it| it.lost_results.contains(&self.debt.id));
+            .is_some_and(|table| table.lost_results.contains(&self.debt.id));
         match check_sums(0) {
             Ok(()) => {}
             Err(_) if check_sums(self.hidden()).is_ok() => needed.push(Exemption::HiddenTransfer),
@@ -213,9 +218,12 @@ impl Ending<'_> {
 
     fn require(&self, property: &str, wrong: Option<String>) -> Result<()> {
         let Some(wrong) = wrong else { return Ok(()) };
-        let (status, step, truth) = (self.status(), self.step(), &self.truth);
-        let (due, to_refund) = (self.balance().due_minor, self.balance().to_refund_minor);
-        let step = step.map(|it| (it.kind(), &it.entry_id, it.amount_minor));
+        let status = self.status();
+        let step = self.step();
+        let truth = &self.truth;
+        let due = self.balance().due_minor;
+        let to_refund = self.balance().to_refund_minor;
+        let step = step.map(|step| (step.kind(), &step.entry_id, step.amount_minor));
         let what = format!(
             "{wrong}: {status:?} with {due} due, {to_refund} to refund and the step {step:?}, and truly {truth:?}"
         );
@@ -223,7 +231,7 @@ impl Ending<'_> {
     }
 
     fn step(&self) -> Option<&v1::NextStep> {
-        self.said.as_ref()?.next_step.as_ref()
+        self.in_ledger.as_ref()?.next_step.as_ref()
     }
 
     fn lists_payments(&self) -> bool {
@@ -231,31 +239,36 @@ impl Ending<'_> {
     }
 
     fn invoice(&self) -> Option<&v1::GetInvoiceResponse> {
-        self.said.as_ref()?.invoice.as_ref()
+        self.in_ledger.as_ref()?.invoice.as_ref()
     }
 
     fn balance(&self) -> v1::Balance {
-        let balance = self.said.as_ref().and_then(|said| said.balance.clone());
+        let balance = self
+            .in_ledger
+            .as_ref()
+            .and_then(|state| state.balance.clone());
         balance.unwrap_or_default()
     }
 
     pub fn status(&self) -> InvoiceStatus {
-        (self.invoice()).map_or(InvoiceStatus::Unspecified, |said| said.status())
+        (self.invoice()).map_or(InvoiceStatus::Unspecified, |invoice| invoice.status())
     }
 
     /// A program that asked about everything would never take wrong money.
     fn question_has_cause(&self) -> Option<String> {
-        let (step, debt) = (self.step()?, self.debt);
-        let (id, payment) = (&step.entry_id, self.payments.find(&step.entry_id));
-        let has_loss = self.payments.of(&debt.id).any(|it| it.lost > 0);
+        let step = self.step()?;
+        let debt = self.debt;
+        let id = &step.entry_id;
+        let payment = self.payments.find(&step.entry_id);
+        let has_loss = self.payments.of(&debt.id).any(|payment| payment.lost > 0);
         let has_cause = match step.kind() {
             NextStepKind::Refund => step.amount_minor > 0,
             NextStepKind::ListPayment => {
                 // After a dispute, the shop may also have booked a payment of billingd by hand.
-                let is_outside = has_loss || payment.is_none_or(|it| !it.ours);
+                let is_outside = has_loss || payment.is_none_or(|payment| !payment.ours);
                 let is_listed = self.lists_payments() && self.in_row.contains(id);
                 let is_unclear = (is_outside && !is_listed) || self.was_lost;
-                debt.way == Way::Row && debt.worth_of(id, self.payments) > 0 && is_unclear
+                debt.way == Way::Row && debt.net_amount_of(id, self.payments) > 0 && is_unclear
             }
             NextStepKind::CheckDispute => debt.way == Way::Row && has_loss,
             NextStepKind::SplitPayment | NextStepKind::TakeShare => debt.sibling.is_some(),
@@ -264,7 +277,10 @@ impl Ending<'_> {
                 // A credit note of 51 has waited for a debt that is then stated with 22.
                 let credited: u64 = debt.credit_notes.values().sum();
                 let is_too_large = debt.credit_notes.contains_key(id)
-                    && debt.statements.iter().any(|it| it.amount < credited);
+                    && debt
+                        .statements
+                        .iter()
+                        .any(|statement| statement.amount < credited);
                 self.was_lost || self.was_cancelled_early || is_too_large
             }
             NextStepKind::RecordLostEntries => self.was_lost,
@@ -283,16 +299,21 @@ impl Ending<'_> {
             .transfers
             .iter()
             .filter_map(|(id, sum)| is_hidden(id).then_some(sum));
-        hidden.sum::<u64>() * u64::from(is_paid && !self.lists_payments())
+        if is_paid && !self.lists_payments() {
+            hidden.sum()
+        } else {
+            0
+        }
     }
 
     /// After payments of 80 and 30 for a debt of 80, billingd may name 30 at most, and only in a REVIEW.
     fn refund_is_owed(&self) -> Option<String> {
         let given_back = self.truth.refunded.saturating_sub(self.debt.gifts);
         let most = (self.truth.paid).saturating_sub(self.truth.price_least + given_back);
-        let advised = self.step().filter(|it| it.kind() == NextStepKind::Refund);
-        let named = advised
-            .map_or(0, |it| it.amount_minor)
+        let named = self
+            .step()
+            .filter(|step| step.kind() == NextStepKind::Refund)
+            .map_or(0, |step| step.amount_minor)
             .max(self.balance().to_refund_minor);
         let is_final = [InvoiceStatus::Paid, InvoiceStatus::Cancelled].contains(&self.status());
         (named.unsigned_abs() > most || (named > 0 && is_final))
@@ -302,7 +323,8 @@ impl Ending<'_> {
     /// A row that was closed before it was due has never been billingd's invoice.
     fn excess_is_refunded(&self, hidden: u64) -> Option<String> {
         let excess = self.truth.excess_over(self.truth.price + hidden);
-        (self.said.is_some() && excess > 0).then(|| format!("the customer must get {excess} back"))
+        (self.in_ledger.is_some() && excess > 0)
+            .then(|| format!("the customer must get {excess} back"))
     }
 
     fn paid_means_paid(&self) -> Option<String> {
@@ -314,27 +336,42 @@ impl Ending<'_> {
     /// attached nor confirmed.
     fn closed_is_not_payable(&self) -> Option<String> {
         let closed = [InvoiceStatus::Paid, InvoiceStatus::Cancelled];
-        let owed = self.truth.unpaid_most() * u64::from(!closed.contains(&self.status()));
-        let mut ours = self.payments.of(&self.debt.id).filter(|it| it.ours);
-        let payable = ours.find(|it| {
-            it.amount > owed
-                && it.is_payable()
-                && (it.was_confirmed || self.attached.contains(&it.id))
-        })?;
+        let owed = if closed.contains(&self.status()) {
+            0
+        } else {
+            self.truth.unpaid_most()
+        };
+        let payable = self
+            .payments
+            .of(&self.debt.id)
+            .filter(|payment| payment.ours)
+            .find(|payment| {
+                payment.amount > owed
+                    && payment.is_payable()
+                    && (payment.was_confirmed || self.attached.contains(&payment.id))
+            })?;
         Some(format!("{} can still be paid", payable.id))
     }
 
     /// All customer attempts have ended.
     fn secret_ends(&self, except: Option<&ObjectId>) -> Option<String> {
         let except = except.map(ObjectId::as_str);
-        let has_secret = |id: &str| self.forms.iter().any(|it| it.secret.object.as_str() == id);
-        let mut payable = self.payments.of(&self.debt.id).filter(|it| it.is_payable());
-        let open = payable.find(|it| has_secret(&it.id) && except != Some(&it.id))?;
+        let has_secret = |id: &str| {
+            self.forms
+                .iter()
+                .any(|form| form.secret.object.as_str() == id)
+        };
+        let open = self
+            .payments
+            .of(&self.debt.id)
+            .filter(|payment| payment.is_payable())
+            .find(|payment| has_secret(&payment.id) && except != Some(&payment.id))?;
         Some(format!("the customer can still pay {}", open.id))
     }
 
     fn every_debt_ends(&self) -> Option<String> {
-        let (truth, status) = (&self.truth, self.status());
+        let truth = &self.truth;
+        let status = self.status();
         let payments = || self.payments.of(&self.debt.id);
         let wrong = match status {
             _ if self.step().is_some() => "its step does not help",
@@ -347,7 +384,7 @@ impl Ending<'_> {
             }
             InvoiceStatus::Unspecified | InvoiceStatus::Cancelled => {
                 let is_closed = truth.cancelled || self.debt.closed_with.is_some();
-                let by_us = payments().any(|it| it.ours && it.paid() > 0);
+                let by_us = payments().any(|payment| payment.ours && payment.paid() > 0);
                 (by_us && !is_closed && truth.excess_refunded == 0)
                     .then_some("billingd has collected it")?
             }
@@ -358,7 +395,7 @@ impl Ending<'_> {
                 "another amount is owed"
             }
             InvoiceStatus::Failed => {
-                let has_reason = payments().any(|it| it.was_declined || it.lost > 0)
+                let has_reason = payments().any(|payment| payment.was_declined || payment.lost > 0)
                     || truth.excess_refunded > 0;
                 (!has_reason).then_some("no payment was refused, and none has gone back")?
             }

@@ -18,9 +18,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use self::acts::{Act, DOLLAR, METHODS, People};
+use self::acts::{Act, DOLLAR, METHODS, OutsideActors};
 use self::debt::Way;
-use self::state::{Keeping, Shop, VISIT, Webhooks};
+use self::state::{InvoiceStorage, Shop, VISIT, Webhooks};
 use crate::faults::Kind;
 use crate::profile::DAY;
 use crate::random::SeededRandom;
@@ -63,14 +63,14 @@ pub fn settings(_: &SeededRandom) -> WorldSettings {
 pub fn run(world: &mut World) -> Result<()> {
     let random = SeededRandom::new(world.seed, "swarm of the shop");
     let keeping = [
-        Keeping::Files,
-        Keeping::Table,
-        Keeping::TableWithPayments,
-        Keeping::Api,
-        Keeping::ApiWithOwnRetries,
-        Keeping::Columns,
-        Keeping::TableAndApi,
-        Keeping::TwoSellers,
+        InvoiceStorage::Files,
+        InvoiceStorage::Table,
+        InvoiceStorage::TableWithPayments,
+        InvoiceStorage::Api,
+        InvoiceStorage::ApiWithOwnRetries,
+        InvoiceStorage::Columns,
+        InvoiceStorage::TableAndApi,
+        InvoiceStorage::TwoSellers,
     ];
     let webhooks = [Webhooks::Prompt, Webhooks::Unreliable, Webhooks::Absent];
     let mut shop = Shop::open(world, random.one_of(&keeping), random.one_of(&webhooks))?;
@@ -89,7 +89,7 @@ pub fn run(world: &mut World) -> Result<()> {
     for event in COUNTED {
         shop.count(event, 0);
     }
-    let mut people = People::new(&acts);
+    let mut people = OutsideActors::new(&acts);
     for _ in 0..VISITS {
         for _ in 0..random.below(3) {
             bill_someone(&mut shop, &mut people)?;
@@ -109,11 +109,13 @@ pub fn run(world: &mut World) -> Result<()> {
 /// Draws a share in sixths, and then about that share of `all`.
 fn some_of<T: Copy>(random: &SeededRandom, all: &[T], sixths: &[u64]) -> Vec<T> {
     let share = random.one_of(sixths);
-    let all = all.iter().copied();
-    all.filter(|_| random.below(6) < share).collect()
+    all.iter()
+        .copied()
+        .filter(|_| random.below(6) < share)
+        .collect()
 }
 
-fn bill_someone(shop: &mut Shop, people: &mut People) -> Result<()> {
+fn bill_someone(shop: &mut Shop, people: &mut OutsideActors) -> Result<()> {
     if shop.debts.len() >= DEBTS_MAX {
         return Ok(());
     }
@@ -133,7 +135,7 @@ fn bill_someone(shop: &mut Shop, people: &mut People) -> Result<()> {
 }
 
 /// People act at random moments, and often just when a worker has leased their invoice.
-fn visit(shop: &mut Shop, people: &mut People, acts: &[Act]) -> Result<()> {
+fn visit(shop: &mut Shop, people: &mut OutsideActors, acts: &[Act]) -> Result<()> {
     let until = shop.world.elapsed() + VISIT;
     while shop.world.elapsed() < until {
         shop.step()?;
@@ -143,7 +145,7 @@ fn visit(shop: &mut Shop, people: &mut People, acts: &[Act]) -> Result<()> {
             _ if shop.random.below(50) == 0 => 0..shop.debts.len(),
             _ => 0..0,
         };
-        if let Some(first) = shop.random.pick(&Vec::from_iter(debts.clone()))
+        if let Some(first) = shop.random.pick(&debts.clone().collect::<Vec<_>>())
             && let Some(act) = shop.random.pick(acts)
         {
             for debt in (first..debts.end).chain(debts.start..first) {

@@ -74,7 +74,8 @@ impl Request {
     async fn send(&self, client: &Client, invoice: &str) -> Result<(), Failure> {
         let record = async |id: &str, kind, amount: u64, payment: &str| {
             let mut entry = v1::RecordEntryRequest::new(invoice, id, kind);
-            (entry.amount_minor, entry.currency) = (amount.cast_signed(), "USD".to_owned());
+            entry.amount_minor = amount.cast_signed();
+            entry.currency = "USD".to_owned();
             entry.payment_id = payment.to_owned();
             entry.awaited = payment.is_empty().then(v1::Awaited::default);
             client.record_entry(entry).await.map(drop)
@@ -178,9 +179,12 @@ impl Operator {
 
     /// Starts the next request when the last one has its answer.
     pub fn work(&mut self, world: &World, debts: &mut [Debt]) -> Result<()> {
-        if self.current.take_if(|it| it.try_recv().is_ok()).is_some()
+        if self
+            .current
+            .take_if(|answer| answer.try_recv().is_ok())
+            .is_some()
             && let Some((invoice, Request::Record { id, .. })) = self.made.last()
-            && let Some(debt) = debts.iter_mut().find(|it| it.id == *invoice)
+            && let Some(debt) = debts.iter_mut().find(|debt| debt.id == *invoice)
         {
             debt.reported.insert(id.clone());
         }
@@ -212,15 +216,16 @@ impl Operator {
                 debt.payer.clone(),
             ))
         };
-        let (url, key) = match live {
-            true => (
+        let (url, key) = if live {
+            (
                 format!("https://{PROVIDER}:{PROVIDER_PORT}"),
                 "sk_live_shop",
-            ),
-            false => (
+            )
+        } else {
+            (
                 format!("http://{PROVIDER}:{TEST_MODE_PORT}"),
                 "sk_test_shop",
-            ),
+            )
         };
         Ok(GateConfig {
             provider: "stripe".to_owned(),
@@ -269,7 +274,7 @@ pub async fn recover(
 
 /// What billingd says about each invoice. `None`: it does not know it.
 pub async fn read(client: Client, invoices: Vec<String>) -> Vec<Option<v1::InvoiceBalance>> {
-    let invoices = Vec::from_iter(invoices.iter().map(String::as_str));
+    let invoices: Vec<_> = invoices.iter().map(String::as_str).collect();
     until_done(client, async |client: Client| {
         client.get_balances(&invoices, false).await
     })

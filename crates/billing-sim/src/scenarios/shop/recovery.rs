@@ -31,11 +31,14 @@ pub fn restore_cluster(
     let kept_len = usize::try_from(kept)?;
     let is_known = |shop: &Shop| shop.world.records().len() >= kept_len;
     shop.wait_until("the backup is of what is known", is_known)?;
-    shop.reconciliations.drain(..).for_each(|it| it.abort());
+    shop.reconciliations
+        .drain(..)
+        .for_each(|reconciliation| reconciliation.abort());
     shop.application.hang_up();
     lose_all(shop.world)?;
-    let lost = shop.world.records()[kept_len..].iter();
-    let lost = lost.flat_map(|seen| &seen.record.invoice);
+    let lost = shop.world.records()[kept_len..]
+        .iter()
+        .flat_map(|seen| &seen.record.invoice);
     shop.lost.extend(lost.map(ToString::to_string));
     shop.mend_workers()?;
     shop.run_for(Duration::from_millis(200))?;
@@ -50,23 +53,25 @@ pub fn restore_cluster(
     shop.run_for(VISIT)?;
     workers_have_waited(shop, kept_len)?;
     let mut requests = shop.operator.made.split_off(requests_kept);
-    let has_splits = (requests.iter()).any(|(_, it)| matches!(it, Request::Split { .. }));
+    let has_splits = (requests.iter()).any(|(_, request)| matches!(request, Request::Split { .. }));
     let is_ready = recover(shop)? && !has_splits;
     repeat_corrections(shop)?;
     ensure!(is_ready || recover(shop)?, "recover does not get ready");
     let is_collected = |id: &str| {
         shop.payments
             .of(id)
-            .any(|it| it.ours && it.has_succeeded() && !it.disputed)
+            .any(|payment| payment.ours && payment.has_succeeded() && !payment.disputed)
     };
-    let late = Vec::from_iter(requests.extract_if(.., |(id, request)| {
-        let is_of_transfer = match request {
-            Request::Record { kind, .. } => *kind == EntryKind::Transfer,
-            Request::Refunded { payment, .. } => shop.payments.find(payment).is_none(),
-            _ => false,
-        };
-        in_haste && is_collected(id) && is_of_transfer
-    }));
+    let late: Vec<_> = requests
+        .extract_if(.., |(id, request)| {
+            let is_of_transfer = match request {
+                Request::Record { kind, .. } => *kind == EntryKind::Transfer,
+                Request::Refunded { payment, .. } => shop.payments.find(payment).is_none(),
+                _ => false,
+            };
+            in_haste && is_collected(id) && is_of_transfer
+        })
+        .collect();
     repeat(shop, requests)?;
     let allow = async |client: Client| client.allow_charges("recovered").await;
     let job = (shop.world).start_as_operator(move |client| until_done(client, allow))?;
@@ -85,15 +90,17 @@ pub fn restore_cluster(
 
 /// States the debts that were corrected, and those that a split needs. The others can wait.
 fn repeat_corrections(shop: &mut Shop) -> Result<()> {
-    for (nth, said) in shop.read_invoices()?.into_iter().enumerate() {
+    for (nth, in_ledger) in shop.read_invoices()?.into_iter().enumerate() {
         let debt = &mut shop.debts[nth];
         debt.wanted = debt.accepted;
         if debt.accepted > 0 || debt.sibling.is_some() {
-            shop.restate(nth, said.map_or(0, |it| it.revision))?;
+            shop.restate(nth, in_ledger.map_or(0, |state| state.revision))?;
         }
     }
     shop.wait_for_operator()?;
-    shop.wait_until("the debts are stated", |it| !it.application.is_stating())
+    shop.wait_until("the debts are stated", |shop| {
+        !shop.application.is_stating()
+    })
 }
 
 fn repeat(shop: &mut Shop, requests: Vec<(String, Request)>) -> Result<()> {
@@ -111,21 +118,23 @@ fn repeat(shop: &mut Shop, requests: Vec<(String, Request)>) -> Result<()> {
 
 /// Since the restore, only the ledger's own time-outs have changed an invoice.
 fn workers_have_waited(shop: &Shop, kept: usize) -> Result<()> {
-    let mut records = shop.world.records()[kept..].iter().map(|seen| &seen.record);
-    let by_worker = records.find(|record| {
-        matches!(
-            record.what,
-            What::Submitted { .. }
-                | What::RowChanged { .. }
-                | What::InvoiceCancelled { .. }
-                | What::WithdrawalAsked { .. }
-                | What::Requeued { .. }
-                | What::Charged { .. }
-                | What::EntryRecorded { .. }
-                | What::ObjectCancelled { .. }
-                | What::Postponed { .. }
-        )
-    });
+    let by_worker = shop.world.records()[kept..]
+        .iter()
+        .map(|seen| &seen.record)
+        .find(|record| {
+            matches!(
+                record.what,
+                What::Submitted { .. }
+                    | What::RowChanged { .. }
+                    | What::InvoiceCancelled { .. }
+                    | What::WithdrawalAsked { .. }
+                    | What::Requeued { .. }
+                    | What::Charged { .. }
+                    | What::EntryRecorded { .. }
+                    | What::ObjectCancelled { .. }
+                    | What::Postponed { .. }
+            )
+        });
     let Some(record) = by_worker else {
         return Ok(());
     };
@@ -138,16 +147,18 @@ fn workers_have_waited(shop: &Shop, kept: usize) -> Result<()> {
 fn recover(shop: &mut Shop) -> Result<bool> {
     let mut is_ready = true;
     for seller in shop.sellers() {
-        let (gate, source) = (
-            shop.operator.gate(&shop.debts, true)?,
-            shop.source("recover", seller),
-        );
+        let gate = shop.operator.gate(&shop.debts, true)?;
+        let source = shop.source("recover", seller);
         let job =
             (shop.world).start_as_operator(|client| operator::recover(client, gate, source))?;
         let recovery = shop.done("recover ends", job)??;
         operator::note_report(&shop.world.record, &recovery.report);
-        let mut steps = recovery.report.findings.iter().flat_map(|it| &it.next_step);
-        let has_step = steps.any(|it| *it == NextStep::RepeatCorrection);
+        let has_step = recovery
+            .report
+            .findings
+            .iter()
+            .flat_map(|finding| &finding.next_step)
+            .any(|next_step| *next_step == NextStep::RepeatCorrection);
         ensure!(recovery.ready || has_step, "recover is stuck: {recovery}");
         is_ready &= recovery.ready;
     }

@@ -12,8 +12,8 @@ use self::Step::{
     Backup, Bill, BillAgain, BillDueIn, BillSilently, Charged, Chores, Days, Declines, Do, Expect,
     Part, Resume, Stall, Stop, TestKey, UseForm, Work,
 };
-use super::acts::{Act, DEBIT, DOLLAR, POOR, People, pay_in_form};
-use super::state::Keeping::{
+use super::acts::{Act, DEBIT, DOLLAR, OutsideActors, POOR, pay_in_form};
+use super::state::InvoiceStorage::{
     self, Api, ApiWithOwnRetries, Columns, Files, Table, TableAndApi, TableWithPayments, TwoSellers,
 };
 use super::state::Webhooks::{self, Absent, Prompt};
@@ -63,7 +63,7 @@ enum Step {
 
 /// Add new stories at the end: tests/canaries.txt names them by number.
 #[rustfmt::skip]
-const STORIES: &[(Keeping, Webhooks, &[Step])] = &[
+const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
     // 1. A credit note arrives between the claim and the begin.
     (Files, Absent, &[Bill(VISA), Stall("before_begin"), Do(Act::Lower), Work, Work, Expect(Paid)]),
     // 2. A credit note arrives while the customer can still complete the whole payment.
@@ -273,7 +273,7 @@ pub fn run(world: &mut World) -> Result<()> {
     let number = usize::try_from(world.seed.wrapping_sub(1) % STORIES.len() as u64)?;
     let (keeping, webhooks, steps) = STORIES[number];
     let mut shop = Shop::open(world, keeping, webhooks)?;
-    let mut people = People::default();
+    let mut people = OutsideActors::default();
     for step in steps {
         shop.world.note(format_args!("story: {step:?}"));
         take(&mut shop, &mut people, *step)?;
@@ -282,7 +282,7 @@ pub fn run(world: &mut World) -> Result<()> {
     people.close(shop)
 }
 
-fn take(shop: &mut Shop, people: &mut People, step: Step) -> Result<()> {
+fn take(shop: &mut Shop, people: &mut OutsideActors, step: Step) -> Result<()> {
     let debt = shop.debts.len().saturating_sub(1);
     let failed = |shop: &Shop, what| broken("story_holds", Some(&shop.debts[debt].id), what);
     let mut bill = |method, dollars: u64, days: u32, sibling| {
@@ -296,7 +296,9 @@ fn take(shop: &mut Shop, people: &mut People, step: Step) -> Result<()> {
         BillSilently => drop(shop.bill(VISA, 80 * DOLLAR, Duration::ZERO, None)?),
         Charged(wanted) => {
             let payments = shop.payments.of(&shop.debts[debt].id);
-            let found = payments.filter(|it| it.ours && it.has_succeeded()).count();
+            let found = payments
+                .filter(|payment| payment.ours && payment.has_succeeded())
+                .count();
             if found != wanted {
                 return Err(failed(shop, format!("it was charged {found} times")));
             }
@@ -315,13 +317,17 @@ fn take(shop: &mut Shop, people: &mut People, step: Step) -> Result<()> {
             shop.run_for(Duration::from_millis(500))?;
         }
         Stall(point) => {
-            let workers = shop.world.workers.values();
-            let pauses = Vec::from_iter(workers.map(|worker| worker.machine.pauses.clone()));
-            (pauses.iter()).for_each(|it| it.stall_at(point, Duration::from_secs(1)));
+            let pauses: Vec<_> = shop
+                .world
+                .workers
+                .values()
+                .map(|worker| worker.machine.pauses.clone())
+                .collect();
+            (pauses.iter()).for_each(|pause| pause.stall_at(point, Duration::from_secs(1)));
             shop.wait_until("a worker stalls", |_| {
-                pauses.iter().any(|it| !it.is_set(point))
+                pauses.iter().any(|pause| !pause.is_set(point))
             })?;
-            pauses.iter().for_each(|it| it.forget());
+            pauses.iter().for_each(|pause| pause.forget());
         }
         Stop(worker) => shop.world.stop_machine(&worker_name(worker), false),
         Resume(worker) => shop.world.resume_machine(&worker_name(worker)),
@@ -329,9 +335,12 @@ fn take(shop: &mut Shop, people: &mut People, step: Step) -> Result<()> {
         UseForm => pay_in_form(shop, debt, VISA)
             .ok_or_else(|| failed(shop, "it has no form".to_owned()))??,
         Declines(wanted) => {
-            let records = shop.world.records().iter().map(|seen| &seen.record.what);
-            let found = records
-                .filter(|it| matches!(it, What::NotCharged { counted: true, .. }))
+            let found = shop
+                .world
+                .records()
+                .iter()
+                .map(|seen| &seen.record.what)
+                .filter(|event| matches!(event, What::NotCharged { counted: true, .. }))
                 .count();
             if found != wanted {
                 return Err(failed(
@@ -341,10 +350,13 @@ fn take(shop: &mut Shop, people: &mut People, step: Step) -> Result<()> {
             }
         }
         Expect(status) => {
-            let said = shop.read_invoices()?.swap_remove(debt);
-            let said = said.and_then(|said| said.invoice).map(|said| said.status());
-            if said != Some(status) {
-                return Err(failed(shop, format!("it is {said:?}, not {status:?}")));
+            let in_ledger = shop
+                .read_invoices()?
+                .swap_remove(debt)
+                .and_then(|state| state.invoice)
+                .map(|invoice| invoice.status());
+            if in_ledger != Some(status) {
+                return Err(failed(shop, format!("it is {in_ledger:?}, not {status:?}")));
             }
         }
     }

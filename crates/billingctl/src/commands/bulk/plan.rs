@@ -4,7 +4,7 @@
 use billing_proto::v1::{self, InvoiceStatus};
 use futures::TryStreamExt;
 
-use super::{Action, Change, INVOICES_MAX, Outcome, PAYS_A_PART};
+use super::{Action, Change, ChangeOutcome, INVOICES_MAX, PAYS_A_PART};
 use crate::{
     args::{Filter, Zone},
     commands::{
@@ -59,7 +59,8 @@ pub async fn by_filter(
     let client = context.cluster.client().await?;
     let now = context.now_for(zone, &[filter.due_since, filter.due_before]);
     let mut invoices = Box::pin(matching(&client, filter, &now, PAGE_ROWS, false)?);
-    let (mut changes, mut skipped) = (Vec::new(), 0);
+    let mut changes = Vec::new();
+    let mut skipped = 0;
     while let Some(state) = invoices.try_next().await? {
         if filter.status.is_empty() && !is_selected_by_default(action, state.status()) {
             skipped += 1;
@@ -97,10 +98,10 @@ fn is_selected_by_default(action: Action<'_>, status: InvoiceStatus) -> bool {
 /// Unlike a filter, an id lets a payment in full wait for its invoice.
 fn named_change(action: Action<'_>, state: InvoiceState) -> Change {
     let outcome = match (action, state.awaits_debt) {
-        (Action::MarkPaid(it), true) if is_early_part(&state, it) => {
-            Outcome::Refused(PAYS_A_PART.to_owned())
+        (Action::MarkPaid(payment), true) if is_early_part(&state, payment) => {
+            ChangeOutcome::Refused(PAYS_A_PART.to_owned())
         }
-        (Action::MarkPaid(_), true) => Outcome::Planned,
+        (Action::MarkPaid(_), true) => ChangeOutcome::Planned,
         _ => return change(action, state),
     };
     Change {
@@ -118,23 +119,24 @@ fn change(action: Action<'_>, state: InvoiceState) -> Change {
     }
 }
 
-fn predict(action: Action<'_>, state: &InvoiceState) -> Outcome {
+fn predict(action: Action<'_>, state: &InvoiceState) -> ChangeOutcome {
     use InvoiceStatus::{Cancelled, Charging, InDoubt, Paid, Pending, Processing, Review, Waiting};
-    let refused = |reason: &str| Outcome::Refused(reason.to_owned());
+    let refused = |reason: &str| ChangeOutcome::Refused(reason.to_owned());
     if !state.is_submitted() {
         return refused("it was never submitted");
     }
-    let has = |references: &[String], reference| references.iter().any(|it| it == reference);
+    let has = |references: &[String], reference| references.iter().any(|known| known == reference);
     let is_settled = state.uncancelled_minor() == 0;
     match (action, state.status(), payments(state), &state.open_attempt) {
         (Action::Cancel(_), Cancelled, ..)
         | (Action::Requeue(_), Pending | Processing | Charging | InDoubt | Waiting, ..) => {
-            Outcome::Unchanged
+            ChangeOutcome::Unchanged
         }
         (Action::MarkPaid(reference), status, recorded, _) if has(recorded, reference) => {
-            match status == Paid || is_settled {
-                true => Outcome::Unchanged,
-                false => refused(PAYS_A_PART),
+            if status == Paid || is_settled {
+                ChangeOutcome::Unchanged
+            } else {
+                refused(PAYS_A_PART)
             }
         }
         (Action::MarkPaid(reference), ..) if has(&state.struck_references, reference) => {
@@ -144,17 +146,17 @@ fn predict(action: Action<'_>, state: &InvoiceState) -> Outcome {
             refused(&format!("payment {recorded} is recorded"))
         }
         (Action::MarkPaid(_), ..) if is_settled => refused("nothing is open"),
-        (Action::MarkPaid(_), ..) if state.balance.is_some() => Outcome::Planned,
+        (Action::MarkPaid(_), ..) if state.balance.is_some() => ChangeOutcome::Planned,
         (_, Review, [recorded, ..], _) => refused(&format!("payment {recorded} is in doubt")),
         (Action::Cancel(_), status, _, Some(attempt))
             if status != Review
                 && (attempt.withdrawn || attempt.state() == v1::AttemptState::Open) =>
         {
-            Outcome::Planned
+            ChangeOutcome::Planned
         }
         (.., Some(_)) => refused("a charge attempt is open, and its outcome must be known first"),
-        (Action::Requeue(_), ..) if state.lost_a_payment() => Outcome::Refunded,
-        (.., None) => Outcome::Planned,
+        (Action::Requeue(_), ..) if state.lost_a_payment() => ChangeOutcome::Refunded,
+        (.., None) => ChangeOutcome::Planned,
     }
 }
 
@@ -163,7 +165,7 @@ pub fn is_early_part(state: &InvoiceState, reference: &str) -> bool {
     state
         .entries()
         .iter()
-        .any(|it| it.entry_id == reference && it.amount_minor > 0)
+        .any(|entry| entry.entry_id == reference && entry.amount_minor > 0)
 }
 
 pub fn was_struck(reference: &str) -> String {

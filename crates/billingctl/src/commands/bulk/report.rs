@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Change, Outcome};
+use super::{Change, ChangeOutcome};
 use crate::{
     commands::{cancellation::has_open_payment, context::Context, lines::broken_json},
     failure::{Exit, Problem},
@@ -21,19 +21,19 @@ impl Change {
     /// The result as one word for programs, and a note for people.
     fn result(&self) -> (&'static str, &str) {
         match &self.outcome {
-            Outcome::Planned if self.status.is_some_and(has_open_payment) => {
+            ChangeOutcome::Planned if self.status.is_some_and(has_open_payment) => {
                 ("would_change", OPEN_PAYMENT)
             }
-            Outcome::Planned => ("would_change", ""),
-            Outcome::Changed => ("changed", ""),
-            Outcome::Unchanged => ("unchanged", ""),
-            Outcome::Refused(reason) => ("refused", reason),
-            Outcome::Refunded => (
+            ChangeOutcome::Planned => ("would_change", ""),
+            ChangeOutcome::Changed => ("changed", ""),
+            ChangeOutcome::Unchanged => ("unchanged", ""),
+            ChangeOutcome::Refused(reason) => ("refused", reason),
+            ChangeOutcome::Refunded => (
                 "refused",
                 "a payment was struck or disputed; to charge it anyway, pass its id",
             ),
-            Outcome::Withdrawn => ("unknown", OPEN_PAYMENT),
-            Outcome::Unanswered => ("unknown", "the command ended early"),
+            ChangeOutcome::Withdrawn => ("unknown", OPEN_PAYMENT),
+            ChangeOutcome::Unanswered => ("unknown", "the command ended early"),
         }
     }
 }
@@ -83,8 +83,9 @@ impl Row for &Change {
 
 /// The number of invoices with this outcome, and with their open amounts in words:
 /// `3 invoices, 37.50 EUR`.
-pub(super) fn total(changes: &[Change], outcome: &Outcome) -> (u64, String) {
-    let (mut count, mut sums) = (0, BTreeMap::<&str, u128>::new());
+pub(super) fn total(changes: &[Change], outcome: &ChangeOutcome) -> (u64, String) {
+    let mut count = 0;
+    let mut sums = BTreeMap::<&str, u128>::new();
     for Change {
         invoice,
         open_minor,
@@ -99,7 +100,8 @@ pub(super) fn total(changes: &[Change], outcome: &Outcome) -> (u64, String) {
     (count, words.join(", "))
 }
 
-/// `broken_lines`: the lines of a file that led to no change.
+/// Prints the result of a bulk change, and returns the exit code. `broken_lines` are the lines of a
+/// file that led to no change.
 pub fn print(
     context: &mut Context<'_, '_>,
     changes: &[Change],
@@ -115,17 +117,18 @@ pub fn print(
     let [would_change, changed, unchanged, refused, unknown] =
         ["would_change", "changed", "unchanged", "refused", "unknown"].map(count);
     let broken = broken_lines.len() as u64;
-    let mut lines = vec![match dry_run {
-        true => ("would change", total(changes, &Outcome::Planned).1),
-        false => ("changed", total(changes, &Outcome::Changed).1),
+    let mut lines = vec![if dry_run {
+        ("would change", total(changes, &ChangeOutcome::Planned).1)
+    } else {
+        ("changed", total(changes, &ChangeOutcome::Changed).1)
     }];
-    let others = [
+    let counts = [
         ("unchanged", unchanged),
         ("refused", refused),
         ("unknown", unknown),
         ("broken", broken),
     ];
-    let others = others.into_iter().filter(|(_, count)| *count > 0);
+    let others = counts.into_iter().filter(|(_, count)| *count > 0);
     lines.extend(others.map(|(label, count)| (label, count.to_string())));
     let summary = object! {
         dry_run, would_change, changed, unchanged, refused, unknown, broken,

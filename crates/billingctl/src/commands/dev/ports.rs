@@ -72,8 +72,10 @@ impl Ports {
 
     /// The nodes' addresses for clients.
     pub fn endpoints(&self) -> Vec<String> {
-        let nodes = self.nodes.iter();
-        nodes.map(|node| node.clients.to_string()).collect()
+        self.nodes
+            .iter()
+            .map(|node| node.clients.to_string())
+            .collect()
     }
 
     /// Replaces each port by one that no other socket has. Keep the result until
@@ -89,7 +91,7 @@ impl Ports {
         self.all().filter_map(choose).collect()
     }
 
-    /// `next` is the advice for a port that is in use.
+    /// Reserves all ports, or fails if one is in use. `next` is the advice in that error.
     pub fn reserve(&self, next: &str) -> Result<Vec<Reservation>, Problem> {
         let reserve = |port: &mut Port| {
             Reservation::new(*port, Requirement::NoListener)
@@ -99,10 +101,11 @@ impl Ports {
     }
 
     fn all(&mut self) -> impl Iterator<Item = &mut Port> {
-        let nodes = self.nodes.iter_mut();
-        let nodes = nodes.flat_map(|node| [&mut node.clients, &mut node.raft, &mut node.web_ui]);
-        let others = self.api.iter_mut().chain(&mut self.sandbox);
-        others.chain(nodes)
+        let nodes = self
+            .nodes
+            .iter_mut()
+            .flat_map(|node| [&mut node.clients, &mut node.raft, &mut node.web_ui]);
+        self.api.iter_mut().chain(&mut self.sandbox).chain(nodes)
     }
 }
 

@@ -32,7 +32,7 @@ pub enum Role {
 }
 
 impl Role {
-    /// Also the name of its log and of its file with the process id.
+    /// The name of the process, which is also that of its log and of its file with the process id.
     pub fn name(self) -> String {
         match self {
             Role::Node(id) => format!("node-{id}"),
@@ -50,14 +50,14 @@ pub enum Logs {
 }
 
 /// A process that has ended.
-pub struct Ended {
+pub struct ExitedProcess {
     pub role: Role,
     pub status: ExitStatus,
     /// None: it wrote to stderr.
     log: Option<PathBuf>,
 }
 
-impl Ended {
+impl ExitedProcess {
     /// Whether somebody ended it with a signal. Otherwise it would probably fail again.
     pub fn was_stopped(&self) -> bool {
         let signals = [Signal::KILL, Signal::TERM].map(|signal| Some(signal.as_raw()));
@@ -65,8 +65,8 @@ impl Ended {
     }
 }
 
-impl From<Ended> for Problem {
-    fn from(Ended { role, status, log }: Ended) -> Problem {
+impl From<ExitedProcess> for Problem {
+    fn from(ExitedProcess { role, status, log }: ExitedProcess) -> Problem {
         let what = format!("{} ended ({status})", role.name());
         match log {
             Some(log) => Problem::failed(what + &last_lines(&log).unwrap_or_default(), ""),
@@ -119,7 +119,7 @@ impl Processes {
     }
 
     /// Waits until any process ends. Cancel safe.
-    pub async fn next_end(&mut self) -> Result<Ended, Problem> {
+    pub async fn next_end(&mut self) -> Result<ExitedProcess, Problem> {
         if self.running.is_empty() {
             return std::future::pending().await;
         }
@@ -129,7 +129,7 @@ impl Processes {
         let (role, _) = self.running.remove(position);
         self.remove_pid_file(role);
         let failed = |error| Problem::failed(format!("lost {}: {error}", role.name()), "");
-        Ok(Ended {
+        Ok(ExitedProcess {
             role,
             status: status.map_err(failed)?,
             log: self.log(role),
@@ -146,9 +146,9 @@ impl Processes {
 
     /// Ends the worker first, which needs the others to finish its charges.
     pub async fn stop(mut self, clock: &dyn Clock) {
-        let running = std::mem::take(&mut self.running).into_iter();
-        let (worker, others): (Vec<_>, _) =
-            running.partition(|(role, _)| matches!(role, Role::Worker(_)));
+        let (worker, others): (Vec<_>, _) = std::mem::take(&mut self.running)
+            .into_iter()
+            .partition(|(role, _)| matches!(role, Role::Worker(_)));
         for together in [worker, others] {
             for (_, child) in &together {
                 let id = child.id().and_then(|id| i32::try_from(id).ok());
@@ -185,12 +185,16 @@ impl Processes {
 
 /// Each line is indented, and follows a line break.
 fn last_lines(log: &Path) -> io::Result<String> {
-    let (mut file, mut bytes) = (File::open(log)?, Vec::new());
+    let mut file = File::open(log)?;
+    let mut bytes = Vec::new();
     let start = file.metadata()?.len().saturating_sub(LOG_BYTES_READ);
     file.seek(SeekFrom::Start(start))?;
     file.read_to_end(&mut bytes)?;
     let text = String::from_utf8_lossy(&bytes);
     let skipped = text.lines().count().saturating_sub(LOG_LINES_SHOWN);
-    let lines = text.lines().skip(skipped);
-    Ok(lines.flat_map(|line| ["\n  ", line]).collect())
+    Ok(text
+        .lines()
+        .skip(skipped)
+        .flat_map(|line| ["\n  ", line])
+        .collect())
 }

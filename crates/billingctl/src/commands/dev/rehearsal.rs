@@ -14,7 +14,7 @@ use crate::{
     text::counted,
 };
 
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A database that fits its file.
 pub struct Rehearsal {
@@ -69,18 +69,22 @@ impl Rehearsal {
 pub async fn outcome(client: &Client) -> String {
     use InvoiceStatus::{Charging, InDoubt, Paid, Pending, Processing};
     loop {
-        client.env().clock.sleep(LOOK_AGAIN).await;
+        client.env().clock.sleep(POLL_INTERVAL).await;
         let Some(status) = leader_status(client).await else {
             continue;
         };
         let count = |wanted: &[InvoiceStatus]| -> u64 {
-            let counts = status.invoices.iter();
-            let counts = counts.filter(|count| wanted.contains(&count.status()));
-            counts.map(|count| count.count).sum()
+            status
+                .invoices
+                .iter()
+                .filter(|count| wanted.contains(&count.status()))
+                .map(|count| count.count)
+                .sum()
         };
         if count(&[Pending, Processing, Charging, InDoubt]) <= status.pending_retries {
             let all = status.invoices.iter().map(|count| count.count).sum();
-            let (paid, all) = (count(&[Paid]), counted(all, "invoice"));
+            let paid = count(&[Paid]);
+            let all = counted(all, "invoice");
             return format!(
                 "rehearsal: {paid} of {all} in the ledger paid; nothing was booked in the database"
             );

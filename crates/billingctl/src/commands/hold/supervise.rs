@@ -13,7 +13,7 @@ use tokio::process::{Child, Command};
 
 use super::{
     descendants::Descendants,
-    link::{Job, Link, Message, Order, Report},
+    link::{Job, Link, Message, Report, WatchdogCommand},
     watchdog::{NAME, OUT_OF_REACH, PROGRAM, Schedule},
 };
 use crate::{args::Acquire, commands::signals::Signals};
@@ -26,7 +26,7 @@ const UPDATES_PER_TTL: u32 = 50;
 const START_MAX: Duration = Duration::from_secs(60);
 
 /// Why the command no longer runs.
-pub enum End {
+pub enum StopReason {
     /// With this exit code. What the command has left running stays.
     ByItself(i32),
     /// With this exit code, after billingctl got a signal.
@@ -67,8 +67,9 @@ pub struct Supervised {
 }
 
 impl Supervised {
-    /// In a terminal the command joins billingctl's process group, because only the foreground
-    /// group may read from it. Otherwise it gets a group of its own.
+    /// Starts the user's command under a watchdog. In a terminal the command joins billingctl's
+    /// process group, because only the foreground group may read from it. Otherwise it gets a group
+    /// of its own.
     pub async fn start(
         env: &Env,
         acquire: &Acquire,
@@ -78,7 +79,7 @@ impl Supervised {
         // With a pipe as stdin, a command may still ask for a password. A script's background job
         // has the device /dev/null.
         let is_piped = fstat(io::stdin())
-            .is_ok_and(|it| FileType::from_raw_mode(it.st_mode) != FileType::CharacterDevice);
+            .is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) != FileType::CharacterDevice);
         let in_terminal = stdin_is_terminal || (is_piped && is_in_foreground());
         let command = acquire.command.split_first();
         let (program, arguments) = command.ok_or(io::ErrorKind::InvalidInput)?;
@@ -94,8 +95,11 @@ impl Supervised {
             .env("BILLING_TOKEN", guard.token().0.to_string())
             .process_group(0)
             .spawn()?;
-        let id = watchdog.id().and_then(|id| i32::try_from(id).ok());
-        let id = id.and_then(Pid::from_raw).ok_or(io::ErrorKind::NotFound)?;
+        let id = watchdog
+            .id()
+            .and_then(|id| i32::try_from(id).ok())
+            .and_then(Pid::from_raw)
+            .ok_or(io::ErrorKind::NotFound)?;
         let connecting = async {
             let mut link = tokio::select! {
                 link = Link::accept(&listener, id) => link?,
@@ -136,34 +140,37 @@ impl Supervised {
         clock: &dyn Clock,
         guard: &LeaseGuard,
         signals: &mut Signals,
-    ) -> End {
-        let (mut interrupted, ttl) = (false, self.schedule.ttl);
+    ) -> StopReason {
+        let mut interrupted = false;
+        let ttl = self.schedule.ttl;
         let report = loop {
             let signal = tokio::select! {
                 biased;
                 signal = signals.next() => Some(signal),
                 report = self.next_report() => break report,
-                loss = guard.lost() => return End::Stopped(loss),
+                loss = guard.lost() => return StopReason::Stopped(loss),
                 () = clock.sleep(ttl / UPDATES_PER_TTL) => None,
             };
             interrupted |= signal.is_some();
             // Ctrl-C has reached the command already.
             let is_key = || self.in_terminal && is_in_foreground();
-            let signal = signal.filter(|it| !(*it == Signal::INT && is_key()));
+            let signal = signal.filter(|signal| !(*signal == Signal::INT && is_key()));
             self.schedule.valid_until_ns = guard.valid_until().0;
-            let (link, schedule) = (&mut self.link, &self.schedule);
+            let link = &mut self.link;
+            let schedule = &self.schedule;
             let sending = async {
                 if let Some(signal) = signal {
-                    link.send(&Order::Signal(signal.as_raw())).await;
+                    link.send(&WatchdogCommand::Signal(signal.as_raw())).await;
                 }
-                link.send(&Order::ValidUntil(schedule.valid_until_ns)).await;
+                link.send(&WatchdogCommand::ValidUntil(schedule.valid_until_ns))
+                    .await;
             };
             // The socket fills up while the watchdog is stopped.
             tokio::select! {
                 biased;
                 () = sending => {}
-                loss = guard.lost() => return End::Stopped(loss),
-                () = clock.sleep(ttl) => return End::WatchdogGone,
+                loss = guard.lost() => return StopReason::Stopped(loss),
+                () = clock.sleep(ttl) => return StopReason::WatchdogGone,
             }
         };
         // Ctrl-C reaches the command at the same moment, and its exit can be read first. tokio
@@ -171,16 +178,18 @@ impl Supervised {
         tokio::task::yield_now().await;
         interrupted |= signals.next().now_or_never().is_some();
         match (report, guard.loss()) {
-            (None, _) => End::WatchdogGone,
-            (Some(Report::NotStarted { code, error }), _) => End::NotStarted { code, error },
-            (Some(Report::Overdue), loss) => End::Stopped(loss.unwrap_or(Loss::Expired)),
-            (Some(Report::Exited(_) | Report::Killed(_)), Some(loss)) => End::ExitedTooLate(loss),
-            (Some(Report::Killed(signal)), None) if interrupted => {
-                End::Interrupted(BY_SIGNAL + signal)
+            (None, _) => StopReason::WatchdogGone,
+            (Some(Report::NotStarted { code, error }), _) => StopReason::NotStarted { code, error },
+            (Some(Report::Overdue), loss) => StopReason::Stopped(loss.unwrap_or(Loss::Expired)),
+            (Some(Report::Exited(_) | Report::Killed(_)), Some(loss)) => {
+                StopReason::ExitedTooLate(loss)
             }
-            (Some(Report::Exited(code)), None) if interrupted => End::Interrupted(code),
-            (Some(Report::Killed(signal)), None) => End::Killed(BY_SIGNAL + signal),
-            (Some(Report::Exited(code)), None) => End::ByItself(code),
+            (Some(Report::Killed(signal)), None) if interrupted => {
+                StopReason::Interrupted(BY_SIGNAL + signal)
+            }
+            (Some(Report::Exited(code)), None) if interrupted => StopReason::Interrupted(code),
+            (Some(Report::Killed(signal)), None) => StopReason::Killed(BY_SIGNAL + signal),
+            (Some(Report::Exited(code)), None) => StopReason::ByItself(code),
         }
     }
 
@@ -196,13 +205,13 @@ impl Supervised {
 
     /// Ends all descendants, unless the command ended by itself. If the watchdog has not done that
     /// when SIGKILL is due, billingctl kills it with them.
-    pub async fn finish(mut self, clock: &dyn Clock, end: &End) -> Processes {
-        let may_stay = matches!(end, End::ByItself(_));
+    pub async fn finish(mut self, clock: &dyn Clock, end: &StopReason) -> Processes {
+        let may_stay = matches!(end, StopReason::ByItself(_));
         let now = clock.boottime();
         let limit = self.schedule.kill_at(now).since(now);
         let exit = async {
             if may_stay {
-                self.link.send(&Order::Leave).await;
+                self.link.send(&WatchdogCommand::Leave).await;
             }
             self.link.close().await;
             self.watchdog.wait().await.ok()?.code()
@@ -220,9 +229,10 @@ impl Supervised {
             // The watchdog has exited, so this only reads what it has sent.
             self.next_report().await;
         }
-        match self.started {
-            true => Processes::Settled,
-            false => Processes::NeverStarted,
+        if self.started {
+            Processes::Settled
+        } else {
+            Processes::NeverStarted
         }
     }
 }

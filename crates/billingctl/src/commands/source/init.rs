@@ -83,7 +83,13 @@ fn choices(args: &SourceInit) -> Result<Choices, Problem> {
         other => other.clone(),
     };
     let is_decided = |value: &String| !value.starts_with(GUESS_MARK);
-    let decided = |values: &[String]| values.iter().filter(|it| is_decided(it)).cloned().collect();
+    let decided = |values: &[String]| {
+        values
+            .iter()
+            .filter(|value| is_decided(value))
+            .cloned()
+            .collect()
+    };
     Ok(Choices {
         version: args.file_version.map(|version| match version {
             SourceFileVersion::Columns => FileVersion::Columns,
@@ -94,7 +100,7 @@ fn choices(args: &SourceInit) -> Result<Choices, Problem> {
         columns: args
             .columns
             .iter()
-            .filter(|(_, it)| is_decided(it))
+            .filter(|(_, value)| is_decided(value))
             .cloned()
             .collect(),
         amounts: args.amounts.and_then(|unit| match unit {
@@ -119,8 +125,11 @@ fn choices(args: &SourceInit) -> Result<Choices, Problem> {
 /// `path` as `file` must name it. A relative path stays relative, so that a copy of the folder
 /// uses its own database.
 fn seen_from(file: &Path, path: &Path) -> Result<PathBuf, Problem> {
-    let folder = file.parent().filter(|it| !it.as_os_str().is_empty());
-    let Some(folder) = folder.filter(|_| path.is_relative()) else {
+    let Some(folder) = file
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty())
+        .filter(|_| path.is_relative())
+    else {
         return Ok(path.to_owned());
     };
     let resolve = |folder: &Path| {
@@ -128,24 +137,29 @@ fn seen_from(file: &Path, path: &Path) -> Result<PathBuf, Problem> {
             .canonicalize()
             .map_err(|error| cannot_write(file, &error))
     };
-    let (folder, mut target) = (resolve(folder)?, resolve(Path::new("."))?);
+    let folder = resolve(folder)?;
+    let mut target = resolve(Path::new("."))?;
     // The current folder is free of links now, so a leading `..` only shortens it.
     let mut parts = path.components().peekable();
     while let Some(part) =
-        parts.next_if(|it| matches!(it, Component::CurDir | Component::ParentDir))
+        parts.next_if(|part| matches!(part, Component::CurDir | Component::ParentDir))
     {
         if part == Component::ParentDir {
             target.pop();
         }
     }
     target.extend(parts);
-    let pairs = folder.components().zip(target.components());
-    let shared = pairs.take_while(|(a, b)| a == b).count();
-    let up = folder
+    let shared = folder
+        .components()
+        .zip(target.components())
+        .take_while(|(a, b)| a == b)
+        .count();
+    Ok(folder
         .components()
         .skip(shared)
-        .map(|_| Component::ParentDir);
-    Ok(up.chain(target.components().skip(shared)).collect())
+        .map(|_| Component::ParentDir)
+        .chain(target.components().skip(shared))
+        .collect())
 }
 
 fn cannot_write(file: &Path, error: &std::io::Error) -> Problem {
@@ -180,7 +194,7 @@ fn write(
     context.say(&format!("wrote {}:", file.display()));
     for line in text
         .lines()
-        .filter(|it| !it.is_empty() && !it.starts_with('#'))
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
     {
         context.say(&format!("  {line}"));
     }
@@ -272,7 +286,7 @@ fn command(
         ("payers", one(&args.payers.as_ref().map(path)), ""),
         ("time-zone", one(&choices.time_zone), ""),
         ("table", one(&choices.table), ""),
-        ("columns", Vec::from_iter(columns).join(","), ""),
+        ("columns", columns.collect::<Vec<_>>().join(","), ""),
         ("amounts", unit.to_owned(), ""),
         ("currency", one(&choices.currency), ""),
         ("open", choices.open.join(","), ""),
@@ -283,8 +297,13 @@ fn command(
     ] {
         words.extend((value != default).then(|| option(name, &value)));
     }
-    words.extend(choices.conditions.iter().map(|it| option("where", it)));
-    words.extend(choices.deduct.iter().map(|it| option("deduct", it)));
+    words.extend(
+        choices
+            .conditions
+            .iter()
+            .map(|condition| option("where", condition)),
+    );
+    words.extend(choices.deduct.iter().map(|column| option("deduct", column)));
     words.extend(args.add_columns.then(|| "--add-columns".to_owned()));
     words.extend((args.force && proposal.text.is_none()).then(|| "--force".to_owned()));
     words.extend_from_slice(&proposal.answers);
@@ -304,7 +323,11 @@ fn questions(file: &str, proposal: &ConfigDraft, command: String) -> Problem {
         }
         None => "Answer with the command below; nothing was written.".to_owned(),
     });
-    if proposal.answers.iter().any(|it| it.contains(GUESS_MARK)) {
+    if proposal
+        .answers
+        .iter()
+        .any(|answer| answer.contains(GUESS_MARK))
+    {
         lines.push(format!("Only you can decide the values with {GUESS_MARK}. Complete or replace each, and remove its mark: until then it answers nothing."));
     }
     Problem::failed(lines.join("\n"), command)

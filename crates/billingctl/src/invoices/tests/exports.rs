@@ -14,7 +14,8 @@ pub fn check_owed(file: impl AsRef<[u8]>, flags: &str, expected: &str) {
         "--amounts decimal"
     };
     let texts = read(&file, &format!("--currency USD {unit} {flags}"));
-    let (mut owed, mut errors) = (Vec::new(), String::new());
+    let mut owed = Vec::new();
+    let mut errors = String::new();
     for text in &texts {
         match text.split(' ').collect::<Vec<_>>()[..] {
             ["--columns", ..] => {}
@@ -37,7 +38,7 @@ fn each_export_gives_what_is_owed_or_a_question() {
     let mut file = String::new();
     let lines = include_str!("exports.txt").lines();
     for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        match Vec::from_iter(line.split('|').map(str::trim))[..] {
+        match line.split('|').map(str::trim).collect::<Vec<_>>()[..] {
             [row] => file.extend([row.strip_prefix("> ").expect(line), "\n"]),
             [flags, expected] => check_owed(std::mem::take(&mut file), flags, expected),
             [headings, rows, flags, expected] => {
@@ -68,7 +69,7 @@ fn a_time_needs_a_zone_in_its_cell_or_its_heading() {
     ] {
         let file = file(heading, due);
         let (lines, _) = InvoiceLines::open(file.as_bytes(), &InvoiceSheet::default()).expect(due);
-        let Some(Ok(Outcome::Invoice(line))) = Invoices::read(lines, |_| {}).expect(due).next()
+        let Some(Ok(LineOutcome::Invoice(line))) = Invoices::read(lines, |_| {}).expect(due).next()
         else {
             panic!("{:?}", read(file, ""));
         };
