@@ -1,4 +1,4 @@
-//! Finds circles among the imports of a crate's files, by reading their text.
+//! Finds circles and forbidden imports among a crate's files, by reading their text.
 //!
 //! A name counts for the file that defines it, not for one that re-exports it. A file may import
 //! from the modules that contain it, because that is how one type is split over several files.
@@ -37,7 +37,8 @@ impl Modules {
             .collect();
         let reached: BTreeMap<_, _> = (self.0.keys())
             .map(|start| {
-                let (mut seen, mut next) = (BTreeSet::new(), vec![start]);
+                let mut seen = BTreeSet::new();
+                let mut next = vec![start];
                 while let Some(module) = next.pop() {
                     next.extend(imports[module].keys().filter(|to| seen.insert(*to)));
                 }
@@ -48,12 +49,37 @@ impl Modules {
         for (from, targets) in &imports {
             let first = reached[from].iter().find(|to| reached[*to].contains(from));
             for (to, names) in targets.iter().filter(|(to, _)| reached[to].contains(from)) {
-                let (from, to) = (from.join("::"), to.join("::"));
+                let from = from.join("::");
+                let to = to.join("::");
                 let circle = circles.entry(first).or_default();
                 circle.push(format!("{from} takes {names:?} from {to}"));
             }
         }
         circles.into_values().collect()
+    }
+
+    /// Describes each import by a module within `from` of a module within `to`. Both are paths from
+    /// the crate's root, such as `ledger::lease`.
+    ///
+    /// # Panics
+    /// If one of the two does not exist, because a rule about it would check nothing.
+    pub fn imports_between(&self, from: &str, to: &str) -> Vec<String> {
+        let [from, to] = [from, to].map(|name| {
+            let module: ItemPath = name.split("::").map(str::to_owned).collect();
+            assert!(self.0.contains_key(&module), "there is no module {name}");
+            module
+        });
+        let mut found = Vec::new();
+        for module in self.0.keys().filter(|module| module.starts_with(&from)) {
+            for (owner, names) in self.imports(module) {
+                if owner.starts_with(&to) {
+                    let module = module.join("::");
+                    let owner = owner.join("::");
+                    found.push(format!("{module} takes {names:?} from {owner}"));
+                }
+            }
+        }
+        found
     }
 
     /// The modules that `module` imports from, with the names that it takes.
@@ -74,7 +100,10 @@ impl Modules {
         let mut rest = code;
         while let Some(start) = rest.find(is_word) {
             rest = &rest[start..];
-            for written in path_tree(&mut rest).into_iter().filter(|it| it.len() > 1) {
+            for written in path_tree(&mut rest)
+                .into_iter()
+                .filter(|path| path.len() > 1)
+            {
                 let mut path = module.clone();
                 for part in &written {
                     match part.as_str() {
@@ -101,16 +130,16 @@ impl Modules {
         let (module, Some(name)) = (module.to_vec(), rest.first()) else {
             return (module.to_vec(), None);
         };
-        let statements = self.0[&module].split(';');
-        let uses = statements.filter_map(|statement| Some(statement.rsplit_once("use ")?.1));
+        let uses = self.0[&module]
+            .split(';')
+            .filter_map(|statement| Some(statement.rsplit_once("use ")?.1));
         for mut used in uses.flat_map(|used| self.paths(&module, used)) {
             let Some(last) = used.pop() else { continue };
             let defines = |code: &String| {
                 let kinds = ["struct", "enum", "trait", "type", "const", "fn"];
-                let mut words = code
-                    .split(|c| !is_word(c))
-                    .zip(code.split(|c| !is_word(c)).skip(1));
-                words.any(|(kind, defined)| defined == name && kinds.contains(&kind))
+                code.split(|c| !is_word(c))
+                    .zip(code.split(|c| !is_word(c)).skip(1))
+                    .any(|(kind, defined)| defined == name && kinds.contains(&kind))
             };
             let found = last == *name || last == "*" && self.0.get(&used).is_some_and(defines);
             if found && used != module {
@@ -119,6 +148,17 @@ impl Modules {
         }
         (module, Some(name.clone()))
     }
+}
+
+/// Whether `code` has `use super::*`, also within a group or as `super::super::*`.
+pub fn has_glob_of_super(code: &str) -> bool {
+    code.split("use ")
+        .skip(1)
+        .flat_map(|mut used| path_tree(&mut used))
+        .any(|path| match path.as_slice() {
+            [.., parent, last] => parent == "super" && last == "*",
+            _ => false,
+        })
 }
 
 fn is_word(c: char) -> bool {
@@ -141,9 +181,10 @@ fn path_tree(text: &mut &str) -> Vec<ItemPath> {
             }
         }
     }
-    let length = match text.starts_with('*') {
-        true => 1,
-        false => text.find(|c| !is_word(c)).unwrap_or(text.len()),
+    let length = if text.starts_with('*') {
+        1
+    } else {
+        text.find(|c| !is_word(c)).unwrap_or(text.len())
     };
     let (word, rest) = text.split_at(length);
     *text = rest;
@@ -185,4 +226,27 @@ fn a_circle_is_found_through_groups_and_re_exports() {
         r#"b takes {"A"} from a::inner"#,
     ];
     assert_eq!(circles("fn f() { crate::A::new() }"), [expected]);
+}
+
+#[test]
+fn an_import_between_two_folders_is_found_through_re_exports() {
+    let files = [
+        ("lib.rs", "mod a; mod b; pub use b::inner::B;"),
+        ("a/mod.rs", "mod inner;"),
+        ("a/inner.rs", "use crate::B;"),
+        ("b/mod.rs", "pub mod inner;"),
+        ("b/inner.rs", "pub struct B;"),
+    ];
+    let modules = Modules::new(files.map(|(file, text)| (file.to_owned(), text.to_owned())));
+    let expected = [r#"a::inner takes {"B"} from b::inner"#];
+    assert_eq!(modules.imports_between("a", "b"), expected);
+    assert_eq!(modules.imports_between("b", "a").len(), 0);
+}
+
+#[test]
+fn a_glob_of_super_is_found_in_each_spelling() {
+    assert!(has_glob_of_super("use super::*;"));
+    assert!(has_glob_of_super("pub use super::super::*;"));
+    assert!(has_glob_of_super("use super::{a::A, *};"));
+    assert!(!has_glob_of_super("use super::{A, Kind::*};"));
 }

@@ -9,8 +9,8 @@ use crate::entry::EntryKind;
 use crate::ids::Detail;
 
 impl Command {
-    /// This command if `release` can read it, or else its nearest older form. None: there is no
-    /// such form, and the command must wait until the upgrade is finished.
+    /// Returns this command if `release` can read it, or else its nearest older form. Returns None
+    /// if there is no such form, and the command must wait until the upgrade is finished.
     #[must_use]
     pub fn in_release(self, release: u32) -> Option<Command> {
         if self.min_release() <= release {
@@ -31,14 +31,14 @@ impl Command {
             Self::BeginPayment(payment) => Self::BeginCharge(payment.begin),
             Self::RecordEntry(record) => record.in_second_release()?,
             // The older releases read the reason from its sentence.
-            Self::CancelDebt(it) if !it.even_if_unknown => {
-                Self::WithdrawInvoice(it.cancel).in_release(release)?
+            Self::CancelDebt(debt) if !debt.even_if_unknown => {
+                Self::WithdrawInvoice(debt.cancel).in_release(release)?
             }
             Self::HoldInvoice(hold) => Self::PostponeInvoice(hold.postpone),
-            Self::RequestAmount(it) => Self::RequestCharge(Box::new(it.request)),
+            Self::RequestAmount(amount) => Self::RequestCharge(Box::new(amount.request)),
             // They refuse an early transfer, and put an early payment into REVIEW.
-            Self::RecordMoney(it) if it.other_invoices.is_empty() => {
-                Self::RecordEntry(Box::new(it.record)).in_release(release)?
+            Self::RecordMoney(money) if money.other_invoices.is_empty() => {
+                Self::RecordEntry(Box::new(money.record)).in_release(release)?
             }
             // Waiting is safe for every command.
             _ => return None,
@@ -49,7 +49,8 @@ impl Command {
 
 impl RecordEntry {
     fn in_second_release(self) -> Option<Command> {
-        let (invoice, reference) = (self.invoice, self.id);
+        let invoice = self.invoice;
+        let reference = self.id;
         match (self.kind, self.key) {
             (EntryKind::Payment, Some(key)) => {
                 Some(Command::SettleCharge(Box::new(SettleCharge {
@@ -75,7 +76,7 @@ impl RecordEntry {
 }
 
 impl Outcome {
-    /// The nearest outcome that the first release understands.
+    /// Returns the nearest outcome that the first release understands.
     #[must_use]
     pub fn in_first_release(self) -> Outcome {
         match self {
@@ -134,7 +135,7 @@ impl Finality {
 mod tests {
     use std::sync::Arc;
 
-    use crate::ledger::tests::{founded, text};
+    use crate::ledger::tests::{bootstrapped, text};
     use crate::*;
 
     const FINALITIES: [Finality; 5] = [
@@ -176,7 +177,7 @@ mod tests {
 
     /// A ledger with an open attempt, and the command that settles it with `outcome`.
     fn charging(situation: Situation, outcome: Outcome) -> (Ledger, Command) {
-        let mut ledger = founded(Config::default());
+        let mut ledger = bootstrapped(Config::default());
         let invoice: InvoiceId = text("inv-7");
         let submit = SubmitInvoice {
             invoice: invoice.clone(),

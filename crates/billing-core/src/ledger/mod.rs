@@ -1,78 +1,64 @@
-//! The entry point of the ledger: `apply`. Orders the commands of a batch and passes each one to
-//! its rule, in the files beside this one. Nothing else changes the state. See
-//! docs/internals/ledger.md.
+//! The ledger and its entry point, [`Ledger::apply`], which passes each command of a log entry to
+//! its rule. See docs/internals/ledger.md.
+//!
+//! Start reading at `lease/`, which decides who may work on an invoice. `attempt/` decides when
+//! that holder may charge, and `money/` how much is due. `record/` holds and stores the state, and
+//! `query/` answers reads. `operator.rs` has the operator's commands for the whole ledger.
+//!
+//! A *release* with a number is a version of the cluster's rules and formats: see `release.rs`.
+//! `legacy/` keeps the rules of earlier releases. `rule!(Name)` is `true` in every shipped build:
+//! see `rules.rs`.
 
-mod ages;
-mod archive;
-mod attempts;
-pub mod audit;
-mod audit_log;
-mod awaited;
-mod balance;
-mod cancellation;
-mod claims;
-mod corrections;
-mod debts;
-mod entries;
-mod hashes;
-mod index;
-mod invariants;
-mod invoices;
-mod leases;
+mod attempt;
+mod lease;
 mod legacy;
-mod listing;
-mod next_step;
+mod money;
 mod operator;
-mod orders;
-mod reads;
-mod rebalance;
-mod report;
-mod rows;
-mod sessions;
-mod settle;
-mod shares;
-mod snapshot;
-mod state;
-mod taken;
+mod query;
+mod record;
 #[cfg(test)]
 pub(crate) mod tests;
-mod time;
-mod waiters;
 
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::command::{Command, StateDebt};
-use crate::cow::CowMap;
-use crate::debt::Owner;
-use crate::digest::{Tag, digest, write_canonical};
-use crate::extension::LedgerExtension;
-use crate::ids::*;
-use crate::limits::*;
+use serde::{Deserialize, Serialize};
 
+use crate::command::{Command, StateDebt};
+use crate::debt::Owner;
+use crate::extension::LedgerExtension;
+use crate::ids::{
+    Actor, AttemptNumber, ClusterTime, Evidence, FencingToken, IdempotencyKey, InvoiceId, LedgerId,
+    ProviderId, Reference, Seq, SessionId, Stamp, TtlMs, WallTime,
+};
+use crate::limits::{
+    ANSWERS_KEPT_MAX, AUDIT_RECORDS_MAX, DOUBT_BACKOFF_MS_MAX, DOUBT_BACKOFF_MS_MIN,
+    FULL_CHECK_EVERY, LEASES_PER_SESSION_MAX, RETRIES_MAX, RETRY_BACKOFF_MS_MAX,
+    RETRY_BACKOFF_MS_MIN, SESSIONS_ENDED_MAX, SESSIONS_OPEN_MAX, WAITERS_PER_INVOICE_MAX,
+    WAITERS_PER_SESSION_MAX,
+};
 use crate::rejection::Rejection;
 use crate::release::{DEBTS, Formats};
-use crate::reply::{
-    Alarm, Applied, ArchivedAudit, ArchivedInvoice, InvoiceStatus, InvoiceView, Reply, WaiterAnswer,
-};
+use crate::reply::{Alarm, Applied, ArchivedAudit, ArchivedInvoice, Reply, WaiterAnswer};
 use crate::rule;
 use crate::table::Table;
-use audit::{AuditRecord, RecordFields, What};
-use audit_log::AuditLog;
-use hashes::Stale;
-use index::{Index, is_listed};
 use legacy::Addition;
-use state::{EndedSession, IndexEntries, Invoice, Request, Session};
-use taken::Taken;
+use record::archive::Archive;
+use record::audit::{RecordFields, What};
+use record::audit_log::AuditLog;
+use record::hashes::StaleDigests;
+use record::index::Index;
+use record::snapshot::FORMAT_OLDEST;
+use record::state::{EndedSession, IndexEntries, Invoice, Request, Session};
 
-pub use invariants::Broken;
-pub use listing::{Group, Listing, SearchKey, Sums, Total};
-pub use reads::InvoiceFilter;
-pub use rebalance::ROW_CLOSED;
-pub use snapshot::{Archived, BadSnapshot};
+pub use money::rebalance::ROW_CLOSED;
+pub use query::listing::{Group, Listing, SearchKey, Sums, Total};
+pub use query::reads::InvoiceFilter;
+pub use record::audit;
+pub use record::invariants::Broken;
+pub use record::snapshot::{Archived, BadSnapshot};
 
-/// The answer to a statement or request that changes nothing.
+/// The reply to a submission or charge request that changes nothing.
 const UNCHANGED: Reply = Reply::Submitted { unchanged: true };
 
 /// Bounds and back-offs. Part of the replicated state, so they are equal on every replica and
@@ -122,27 +108,32 @@ impl Default for Config {
 pub struct Ledger {
     config: Config,
     scalars: Scalars,
+    /// The open sessions.
     sessions: Table<Arc<Session>>,
+    /// The ended sessions whose ids are still refused.
     ended: Table<EndedSession>,
+    /// The invoices in memory, and the ids that are only leased.
     invoices: Table<Arc<Invoice>>,
+    /// The paused providers, each with the operator's reason.
     paused: BTreeMap<ProviderId, Evidence>,
     /// Set while charges are paused at all providers, with the name that stands for all of them.
     charges_paused: Option<(ProviderId, Evidence)>,
-    /// The release that every node understands, from the last [`Command::FinishUpgrade`].
+    /// The cluster version: the release that every node understands, from the last
+    /// [`Command::FinishUpgrade`].
     release: u32,
     extension: LedgerExtension,
     /// The oldest snapshot format that can hold this state.
     format: u16,
     audit: AuditLog,
-    archive: archive::Archive,
+    archive: Archive,
     index: Index,
     /// The sum of the digests of all records, except for changes in `stale`.
     digests: u128,
-    stale: Stale,
+    stale: StaleDigests,
     context: ApplyContext,
 }
 
-/// Values of the ledger as a whole.
+/// The clocks, counters and switches of the ledger as a whole.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Scalars {
     ledger_id: Option<LedgerId>,
@@ -150,16 +141,22 @@ struct Scalars {
     wall: WallTime,
     /// From the newest stamp; see [`Stamp::wall_jumped_ms`].
     wall_jumped_ms: i64,
+    /// The newest fencing token in the cluster.
     token_last: FencingToken,
+    /// Counts submitted invoices. Claims use the number to break ties.
     sequence_last: u64,
+    /// Counts waiting requests. Their numbers order each invoice's queue.
     ticket_last: u64,
+    /// False after a restore, or a bootstrap that may follow earlier charges, until an operator
+    /// allows charges.
     charges_allowed: bool,
     /// No lease is granted before this time.
     grants_from: ClusterTime,
-    /// An attempt that is opened before this time may get a key that the lost log has used before a
+    /// An attempt that opens before this time may get an idempotency key that was used before a
     /// restore, and that the provider may still know.
     old_keys_until: ClusterTime,
     charge_alarms: u64,
+    /// Counts the calls of [`Ledger::apply`].
     applies: u64,
 }
 
@@ -173,12 +170,13 @@ struct ApplyContext {
     /// Changed records, whose invariants are checked in debug builds.
     invoices: Vec<InvoiceId>,
     sessions: Vec<SessionId>,
-    /// Invoices whose lease has ended, for `serve_freed`.
+    /// Invoices whose lease has ended, for `serve_freed_invoices`.
     freed: Vec<InvoiceId>,
-    /// For `follow_shared_payments`: new money from outside, new or corrected debts, and the
-    /// invoices of shared payments that a change concerns.
+    /// For `follow_shared_payments`: the new transfers, and the new payments of other programs.
     money_in: Vec<(InvoiceId, Reference)>,
+    /// For `follow_shared_payments`: the invoices whose debt is new or corrected.
     stated: Vec<InvoiceId>,
+    /// For `follow_shared_payments`: the invoices whose shared payments a change concerns.
     sharing: BTreeSet<InvoiceId>,
     archived: Vec<ArchivedInvoice>,
     archived_audit: Vec<ArchivedAudit>,
@@ -210,8 +208,8 @@ impl ApplyContext {
 }
 
 impl Ledger {
-    /// Empty and not bootstrapped. Refuses everything but Tick until [`crate::Bootstrap`] is
-    /// applied.
+    /// Creates an empty ledger. It refuses every command but Tick and those of an upgrade until
+    /// [`crate::Bootstrap`] is applied.
     #[must_use]
     pub fn new(config: Config) -> Self {
         Self {
@@ -224,12 +222,12 @@ impl Ledger {
             charges_paused: None,
             release: 1,
             extension: LedgerExtension::default(),
-            format: snapshot::FORMAT_OLDEST,
+            format: FORMAT_OLDEST,
             audit: AuditLog::default(),
-            archive: archive::Archive::default(),
+            archive: Archive::default(),
             index: Index::default(),
             digests: 0,
-            stale: Stale::default(),
+            stale: StaleDigests::default(),
             context: ApplyContext::new(),
         }
     }
@@ -255,7 +253,7 @@ impl Ledger {
         for (nth, (_, command)) in batch.iter().enumerate() {
             match session_effect(command) {
                 SessionEffect::KeepAlive(session) if !reordered.contains(&session) => {
-                    match self.keep_alive_refused(session) {
+                    match self.keep_alive_refusal(session) {
                         Some(refused) => results[nth] = Some(Err(refused)),
                         None => kept.push((nth, session)),
                     }
@@ -266,9 +264,10 @@ impl Ledger {
                 SessionEffect::KeepAlive(_) | SessionEffect::Other => {}
             }
         }
-        let proposed = match rule!(ElapsedAddedToBase) {
-            true => stamp.proposed(),
-            false => time_before.plus(stamp.elapsed_ms),
+        let proposed = if rule!(ElapsedAddedToBase) {
+            stamp.proposed()
+        } else {
+            time_before.plus(stamp.elapsed_ms)
         };
         if rule!(TimeAdvancesBeforeKeepAlives) {
             self.advance(proposed);
@@ -284,13 +283,14 @@ impl Ledger {
             if results[nth].is_none() {
                 self.context.actor = actor.clone();
                 results[nth] = Some(self.run(command));
-                self.serve_freed();
+                self.serve_freed_invoices();
             }
         }
         self.context.actor = self.context.ledger_actor.clone();
-        let results = results.into_iter();
-        let results = results.map(|result| result.expect("one of the two loops sets each result"));
-        let results = results.collect();
+        let results = results
+            .into_iter()
+            .map(|result| result.expect("one of the two loops sets each result"))
+            .collect();
         self.archive_settled();
         self.finish(time_before);
         Applied {
@@ -302,6 +302,7 @@ impl Ledger {
         }
     }
 
+    /// Runs one command under the rules of the release in use.
     fn run(&mut self, command: &Command) -> Result<Reply, Rejection> {
         self.check_accepts(command)?;
         self.format = self.format.max(Formats::of(command.min_release()).ledger);
@@ -316,6 +317,7 @@ impl Ledger {
         result
     }
 
+    /// Passes a command to today's rule for it.
     fn run_rule(&mut self, command: &Command) -> Result<Reply, Rejection> {
         match command {
             Command::Bootstrap(bootstrap) => self.bootstrap(bootstrap),
@@ -327,7 +329,7 @@ impl Ledger {
             Command::AcquireLease(acquire) => self.acquire(acquire),
             Command::WithdrawWaiter(withdraw) => Ok(self.withdraw_waiter(withdraw)),
             Command::RenewLease(renew) => self.renew(renew),
-            Command::ReleaseLease(release) => self.release(release),
+            Command::ReleaseLease(release) => self.release_lease(release),
             Command::ClaimInvoices(claim) => self.claim(claim, None),
             Command::ClaimWork(work) => self.claim(&work.claim, Some(work)),
             Command::RecordEntry(record) => self.record_entry(record),
@@ -337,46 +339,62 @@ impl Ledger {
             Command::RegisterSource(register) => self.register_source(register),
             Command::StateDebt(debt) => self.state_debt(debt),
             Command::SubmitInvoice(submit) => self.submit(submit),
-            Command::SubmitOrCorrect(it) => {
-                self.state_debt(&StateDebt::new(it.clone(), Owner::Operator))
+            Command::SubmitOrCorrect(submit) => {
+                self.state_debt(&StateDebt::new(submit.clone(), Owner::Operator))
             }
             Command::CancelDebt(debt) => self.cancel_debt(debt),
-            Command::HoldInvoice(it) => self.on_record(&it.postpone.invoice, it, Self::hold),
-            Command::PostponeInvoice(it) => self.on_invoice(&it.invoice, it, Self::postpone),
-            Command::RetryInvoice(it) => self.on_invoice(&it.invoice, it, Self::retry),
-            Command::RetryWithDefaultMethod(it) => {
-                self.on_invoice(&it.invoice, it, Self::retry_with_default_method)
+            Command::HoldInvoice(hold) => self.on_record(&hold.postpone.invoice, hold, Self::hold),
+            Command::PostponeInvoice(postpone) => {
+                self.on_invoice(&postpone.invoice, postpone, Self::postpone)
+            }
+            Command::RetryInvoice(retry) => self.on_invoice(&retry.invoice, retry, Self::retry),
+            Command::RetryWithDefaultMethod(retry) => {
+                self.on_invoice(&retry.invoice, retry, Self::retry_with_default_method)
             }
             Command::PauseCharges(pause) => Ok(self.pause_charges(pause)),
             Command::FinishUpgrade(finish) | Command::StartRelease(finish) => {
                 Ok(self.finish_upgrade(finish))
             }
             Command::WithRecords(with) => self.with_records(with),
-            Command::MarkInvoicePaid(it) => self.on_invoice(&it.invoice, it, Self::mark_paid),
-            Command::WithdrawInvoice(it) => {
-                self.on_invoice(&it.invoice, &it.into(), Self::withdraw_invoice)
+            Command::MarkInvoicePaid(mark) => self.on_invoice(&mark.invoice, mark, Self::mark_paid),
+            Command::WithdrawInvoice(cancel) => {
+                self.on_invoice(&cancel.invoice, &cancel.into(), Self::withdraw_invoice)
             }
-            Command::StrikePayment(it) => self.on_invoice(&it.invoice, it, Self::strike_entry),
-            Command::ForgetObject(it) => self.on_invoice(&it.invoice, it, Self::forget_object),
-            Command::CancelInvoice(it) => self.on_invoice(&it.invoice, &it.into(), Self::cancel),
-            Command::RequeueInvoice(it) => self.on_invoice(&it.invoice, it, Self::requeue),
-            Command::BeginCharge(it) => self.begin(it, None),
-            Command::BeginPayment(it) => self.begin(&it.begin, Some(it.amount)),
+            Command::StrikePayment(strike) => {
+                self.on_invoice(&strike.invoice, strike, Self::strike_entry)
+            }
+            Command::ForgetObject(forget) => {
+                self.on_invoice(&forget.invoice, forget, Self::forget_object)
+            }
+            Command::CancelInvoice(cancel) => {
+                self.on_invoice(&cancel.invoice, &cancel.into(), Self::cancel)
+            }
+            Command::RequeueInvoice(requeue) => {
+                self.on_invoice(&requeue.invoice, requeue, Self::requeue)
+            }
+            Command::BeginCharge(begin) => self.begin(begin, None),
+            Command::BeginPayment(payment) => self.begin(&payment.begin, Some(payment.amount)),
             Command::RequestCharge(request) => self.request_charge(request, None),
-            Command::RequestAmount(it) => self.request_charge(&it.request, Some(it.amount)),
-            Command::OpenCustomerAttempt(it) => {
-                self.on_invoice(&it.invoice, it, Self::open_customer_attempt)
+            Command::RequestAmount(exact) => {
+                self.request_charge(&exact.request, Some(exact.amount))
             }
-            Command::AttachProviderObject(it) => self.on_record(&it.invoice, it, Self::attach),
+            Command::OpenCustomerAttempt(open) => {
+                self.on_invoice(&open.invoice, open, Self::open_customer_attempt)
+            }
+            Command::AttachProviderObject(attach) => {
+                self.on_record(&attach.invoice, attach, Self::attach)
+            }
             Command::SettleCharge(settle) => self.settle(settle),
             Command::ResolveCharge(resolve) => self.resolve(resolve),
-            Command::ForceRelease(it) => self.on_record(&it.invoice, it, Self::force_release),
+            Command::ForceRelease(force) => {
+                self.on_record(&force.invoice, force, Self::force_release)
+            }
             Command::PauseProvider(pause) => self.pause_provider(pause),
             Command::AllowCharges(allow) => Ok(self.allow_charges(allow)),
             Command::Tick => Ok(Reply::Done),
             Command::AcquireLeases(items) => Ok(self.run_items(items, Self::acquire)),
             Command::RenewLeases(items) => Ok(self.run_items(items, Self::renew)),
-            Command::ReleaseLeases(items) => Ok(self.run_items(items, Self::release)),
+            Command::ReleaseLeases(items) => Ok(self.run_items(items, Self::release_lease)),
         }
     }
 
@@ -389,7 +407,7 @@ impl Ledger {
     ) -> Reply {
         let results = items.iter().map(|item| {
             let result = run(self, item);
-            self.serve_freed();
+            self.serve_freed_invoices();
             result
         });
         Reply::Each(results.collect())
@@ -399,7 +417,7 @@ impl Ledger {
     fn finish(&mut self, time_before: ClusterTime) {
         debug_assert!(
             self.context.freed.is_empty(),
-            "serve_freed must run after a lease has ended"
+            "serve_freed_invoices must run after a lease has ended"
         );
         self.rehash_if_many();
         if cfg!(debug_assertions) {
@@ -457,8 +475,8 @@ impl Ledger {
         }
     }
 
-    /// For changing a record, which is hashed again later. Change the deadline only with
-    /// `set_deadline`.
+    /// Returns an open session for a change, and marks it for the state hash. Change its deadline
+    /// only with `set_deadline`.
     fn session_mut(&mut self, id: SessionId) -> Option<&mut Session> {
         let session = Arc::make_mut(self.sessions.get_mut(&id)?);
         if !session.stale {
@@ -480,11 +498,13 @@ impl Ledger {
         self.sessions.get(&id).map(Arc::as_ref)
     }
 
+    /// Returns the request that an open session keeps under this sequence number.
     fn request(&self, session: SessionId, seq: Seq) -> Option<&Request> {
         self.session(session)?.request(seq)
     }
 
-    /// Removes the record if nothing needs it any more. True: it was removed.
+    /// Removes the record of an id that was only leased, once it has no lease and no waiter.
+    /// Returns whether it removed the record.
     fn remove_if_unneeded(&mut self, id: &InvoiceId) -> bool {
         if self.invoice(id).is_some_and(Invoice::is_unneeded)
             && let Some(spent) = self.invoices.remove(id)

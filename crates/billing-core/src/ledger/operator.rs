@@ -1,33 +1,40 @@
-//! Commands of the operator: bootstrap, restore, allow charges, pause providers, end a lease. Each
-//! one is audited, and none ends a charge attempt.
+//! The operator's commands: bootstrap, restore, allow charges, pause providers, finish an upgrade
+//! and end a lease. Each one is audited, and none ends a charge attempt.
 
-use super::entries::invalid;
-use super::leases::LeaseEnd;
-use super::*;
+use super::Ledger;
+use super::lease::leases::LeaseEnd;
+use super::record::audit::What;
+use super::record::invoice_handle::InvoiceHandle;
 use crate::command::{
-    AllowCharges, Bootstrap, BootstrapWithin, FinishUpgrade, ForceRelease, PauseProvider, Restore,
+    AllowCharges, Bootstrap, BootstrapWithin, Command, FinishUpgrade, ForceRelease, PauseProvider,
+    Restore,
 };
-use crate::rejection::Bound;
+use crate::ids::{ClusterTime, FencingToken, SessionId, TtlMs};
+use crate::limits::{OLD_KEYS_MS, PROVIDERS_PAUSED_MAX, TOKEN_JUMP, TOKEN_MS_SHIFT};
+use crate::rejection::{Bound, Rejection, invalid};
+use crate::reply::Reply;
+use crate::rule;
 
 /// Later than any cluster time: a restored ledger waits for the command `Restore`.
 const GRANTS_NEVER: ClusterTime = FOREVER;
 const FOREVER: ClusterTime = ClusterTime(u64::MAX);
 
 impl Ledger {
-    /// Turns the ledger of a backup into one that accepts only [`Command::Restore`], Tick and
-    /// FinishUpgrade. Call it on every replica before the first apply.
+    /// Makes a ledger that was read from a backup refuse every command but [`Command::Restore`],
+    /// Tick and those of an upgrade. The node must call it on every replica before the first apply.
     pub fn await_restore(&mut self) {
         self.scalars.charges_allowed = false;
         self.scalars.grants_from = GRANTS_NEVER;
     }
 
-    /// True until [`Command::Restore`] is applied.
+    /// Whether the ledger was read from a backup, and [`Command::Restore`] is not applied yet.
     #[must_use]
     pub fn awaits_restore(&self) -> bool {
         self.scalars.grants_from == GRANTS_NEVER
     }
 
-    /// Refuses commands before the bootstrap, or before the restore is complete.
+    /// Refuses a command before the bootstrap, before a restore is complete, or before every node
+    /// understands the command.
     pub(super) fn check_accepts(&self, command: &Command) -> Result<(), Rejection> {
         let new = self.scalars.ledger_id.is_none();
         let allowed = match command {
@@ -52,6 +59,7 @@ impl Ledger {
         }
     }
 
+    /// Bootstraps the ledger with a limit for all TTLs.
     pub(super) fn bootstrap_within(
         &mut self,
         within: &BootstrapWithin,
@@ -62,7 +70,8 @@ impl Ledger {
         self.bootstrap(&within.bootstrap)
     }
 
-    /// A longer TTL could outlast the time without grants after a restore.
+    /// Refuses a TTL above the cluster's limit. After a restore the ledger grants no lease for that
+    /// long, and a longer lease of the lost cluster could outlast the pause.
     pub(super) fn check_ttl(&self, ttl: Option<TtlMs>) -> Result<(), Rejection> {
         let max = self.config.ttl_max;
         match ttl {
@@ -74,6 +83,8 @@ impl Ledger {
         }
     }
 
+    /// Gives a new ledger its id. Unless the operator confirms that nothing was charged under this
+    /// id, leases and charges wait as after a restore.
     pub(super) fn bootstrap(&mut self, bootstrap: &Bootstrap) -> Result<Reply, Rejection> {
         if let Some(ledger_id) = &self.scalars.ledger_id {
             return Err(Rejection::AlreadyBootstrapped {
@@ -84,10 +95,13 @@ impl Ledger {
         self.jump_tokens();
         self.scalars.charges_allowed = bootstrap.no_prior_charges;
         let now = self.scalars.now;
-        (self.scalars.grants_from, self.scalars.old_keys_until) = match bootstrap.no_prior_charges {
-            true => (now, now),
-            false => (now.plus(self.config.ttl_max.get()), FOREVER),
-        };
+        if bootstrap.no_prior_charges {
+            self.scalars.grants_from = now;
+            self.scalars.old_keys_until = now;
+        } else {
+            self.scalars.grants_from = now.plus(self.config.ttl_max.get());
+            self.scalars.old_keys_until = FOREVER;
+        }
         self.append_ledger_audit(What::Bootstrapped {
             ledger_id: bootstrap.ledger_id.clone(),
             no_prior_charges: bootstrap.no_prior_charges,
@@ -97,10 +111,12 @@ impl Ledger {
         })
     }
 
-    /// The state is that of a backup, so the ledger does not know of later leases and charges. All
-    /// leases end, new tokens are above all old ones, and no charge begins or continues
-    /// until an operator allows it. Attempt numbers and so idempotency keys may repeat; the
-    /// provider then answers with the charge that it made under the old key.
+    /// Puts a ledger that was read from a backup into service.
+    ///
+    /// The ledger does not know the leases and charges since the backup. So all sessions and leases
+    /// end, new tokens are above all old ones, and no charge begins or continues until an operator
+    /// allows it. Attempt numbers and so idempotency keys may repeat. The provider then answers
+    /// with the charge that it made under the old key.
     pub(super) fn restore(&mut self, restore: &Restore) -> Result<Reply, Rejection> {
         let ledger_id = self
             .scalars
@@ -127,13 +143,16 @@ impl Ledger {
         Ok(Reply::Restored { ledger_id })
     }
 
+    /// Raises the newest fencing token above every token that a lost log can have granted. See
+    /// [`TOKEN_MS_SHIFT`] and [`TOKEN_JUMP`].
     fn jump_tokens(&mut self) {
         let beyond_log = self.scalars.token_last.0.saturating_add(TOKEN_JUMP);
         let beyond_time =
-            self.wall_perhaps().0.min(u64::MAX >> (TOKEN_MS_SHIFT + 1)) << TOKEN_MS_SHIFT;
+            self.wall_latest().0.min(u64::MAX >> (TOKEN_MS_SHIFT + 1)) << TOKEN_MS_SHIFT;
         self.scalars.token_last = FencingToken(beyond_log.max(beyond_time));
     }
 
+    /// Allows charges after a bootstrap or restore. A repeat changes nothing.
     pub(super) fn allow_charges(&mut self, allow: &AllowCharges) -> Reply {
         if !self.scalars.charges_allowed {
             self.scalars.charges_allowed = true;
@@ -147,8 +166,10 @@ impl Ledger {
         Reply::Done
     }
 
+    /// Pauses or resumes the charges at one provider.
     pub(super) fn pause_provider(&mut self, pause: &PauseProvider) -> Result<Reply, Rejection> {
-        let (provider, reason) = (pause.provider.clone(), pause.reason.clone());
+        let provider = pause.provider.clone();
+        let reason = pause.reason.clone();
         if !pause.paused {
             if self.paused.remove(&provider).is_some() {
                 self.append_ledger_audit(What::ProviderResumed { provider, reason });
@@ -165,21 +186,25 @@ impl Ledger {
         Ok(Reply::Done)
     }
 
+    /// Pauses or resumes the charges at all providers.
     pub(super) fn pause_charges(&mut self, pause: &PauseProvider) -> Reply {
-        let (provider, reason) = (pause.provider.clone(), pause.reason.clone());
+        let provider = pause.provider.clone();
+        let reason = pause.reason.clone();
         let wanted = pause.paused.then(|| (provider.clone(), reason.clone()));
         if self.charges_paused != wanted {
             self.charges_paused = wanted;
-            let what = match pause.paused {
-                true => What::ProviderPaused { provider, reason },
-                false => What::ProviderResumed { provider, reason },
+            let what = if pause.paused {
+                What::ProviderPaused { provider, reason }
+            } else {
+                What::ProviderResumed { provider, reason }
             };
             self.append_ledger_audit(what);
         }
         Reply::Done
     }
 
-    /// A new cluster was not upgraded, so its audit log says nothing about it.
+    /// Starts to use the rules of a newer release. Writes no audit record before the bootstrap,
+    /// because a new cluster was not upgraded.
     pub(super) fn finish_upgrade(&mut self, finish: &FinishUpgrade) -> Reply {
         if finish.release > self.release {
             self.release = finish.release;
@@ -195,9 +220,10 @@ impl Ledger {
         Reply::Done
     }
 
+    /// Ends the invoice's lease, whichever client holds it. An unresolved attempt stays unresolved.
     pub(super) fn force_release(
         &mut self,
-        invoice: &mut Taken,
+        invoice: &mut InvoiceHandle,
         force: &ForceRelease,
     ) -> Result<Reply, Rejection> {
         let was_leased = invoice.lease.is_some();

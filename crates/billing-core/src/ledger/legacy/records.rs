@@ -3,14 +3,17 @@
 use crate::command::{CancelDebt, CancelInvoice};
 use crate::debt::{Owner, Stated, StopReason};
 use crate::entry::{Decision, Entry, EntryKind, Question};
-use crate::ledger::rebalance::ROW_CLOSED;
-use crate::ledger::state::{Charge, Invoice, Phase};
+use crate::ledger::money::rebalance::ROW_CLOSED;
+use crate::ledger::record::state::{Charge, Invoice, Phase};
 use crate::reply::ReviewReason;
 
-/// Workers of 0.2 and 0.3 give their reason as a sentence.
+/// Gives the cancellation a typed reason. Workers of 0.2 and 0.3 give theirs as a sentence.
 impl From<&CancelInvoice> for CancelDebt {
     fn from(cancel: &CancelInvoice) -> Self {
-        let is_by_row = cancel.reason.iter().any(|it| it.as_str() == ROW_CLOSED);
+        let is_by_row = cancel
+            .reason
+            .iter()
+            .any(|reason| reason.as_str() == ROW_CLOSED);
         Self {
             cancel: cancel.clone(),
             stop_reason: is_by_row.then_some(StopReason::RowClosed),
@@ -20,13 +23,14 @@ impl From<&CancelInvoice> for CancelDebt {
 }
 
 impl Invoice {
-    /// Whether no statement or payment has reached the record since the upgrade to release 4. Until
-    /// then its closed row is judged as in release 3.
+    /// Whether no owner has stated the debt, and no payment was recorded, since the upgrade to
+    /// release 4. Until then, the rules of release 3 apply to the invoice's closed row.
     pub fn is_of_release_3(&self) -> bool {
         self.extension.stated.is_none()
     }
 
-    /// The statement of a record that stores no owner.
+    /// Infers the owner of a record that stores none, from its row or its charge request. Returns
+    /// None if the invoice was never submitted.
     pub fn stated_by_release_3(&self) -> Option<Stated> {
         let owner = match (&self.extension.row, &self.extension.order) {
             (Some(_), _) => Owner::Source,
@@ -40,9 +44,11 @@ impl Invoice {
         })
     }
 
-    /// A payment of a record that stores no entries.
+    /// Converts a payment of a record that stores no entries into an entry of the balance.
     pub fn as_entry(&self, charge: &Charge) -> Entry {
-        let terms = self.attempt(charge.number).and_then(|it| it.terms.as_ref());
+        let terms = self
+            .attempt(charge.number)
+            .and_then(|attempt| attempt.terms.as_ref());
         let own = terms.is_some() || self.is_object(&charge.reference);
         let question = match self.phase {
             _ if self.submission.is_none() => Some(Question::NotSubmitted),
@@ -56,9 +62,10 @@ impl Invoice {
         let test_object = self.object.as_ref().is_some_and(|object| !object.live);
         Entry {
             id: charge.reference.clone(),
-            kind: match own || charge.amount.is_some() {
-                true => EntryKind::Payment,
-                false => EntryKind::Transfer,
+            kind: if own || charge.amount.is_some() {
+                EntryKind::Payment
+            } else {
+                EntryKind::Transfer
             },
             amount: charge.amount,
             currency: charge.currency,
@@ -72,7 +79,8 @@ impl Invoice {
         }
     }
 
-    /// The decision of a record that stores no entries.
+    /// Infers from the status of a record that stores no entries whether it was cancelled, or an
+    /// operator accepted another sum as its payment.
     pub fn decision_of_release_2(&self) -> Option<Decision> {
         let cancelled = Some(Decision::Cancelled {
             kept: 0,
@@ -81,10 +89,17 @@ impl Invoice {
         match self.phase {
             Phase::Cancelled | Phase::Review(ReviewReason::WasCancelled) => cancelled,
             Phase::Paid => {
-                let (sum, charge) = (self.submission.as_ref()?, self.charges.first()?);
-                let same_currency = charge.currency.is_none_or(|it| it == sum.currency);
-                let owed = charge.amount.unwrap_or(sum.amount).get() * u64::from(same_currency);
-                (!charge.pays(sum)).then_some(Decision::Accepted { owed })
+                let submission = self.submission.as_ref()?;
+                let charge = self.charges.first()?;
+                let same_currency = charge
+                    .currency
+                    .is_none_or(|named| named == submission.currency);
+                let owed = if same_currency {
+                    charge.amount.unwrap_or(submission.amount).get()
+                } else {
+                    0
+                };
+                (!charge.pays(submission)).then_some(Decision::Accepted { owed })
             }
             Phase::Ready | Phase::Failed | Phase::Review(_) => {
                 cancelled.filter(|_| self.has_withdrawn_attempt())

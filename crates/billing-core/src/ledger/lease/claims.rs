@@ -1,0 +1,167 @@
+//! Leases the next due invoices to a worker in one command, which is called a claim.
+//!
+//! Invoices in doubt come first, for at most half of a claim. The others follow by due date,
+//! priority and order of submission. A worker gets only invoices that it can charge.
+
+use crate::command::{ClaimInvoices, ClaimWork};
+use crate::ids::{FencingToken, InvoiceId};
+use crate::ledger::Ledger;
+use crate::ledger::record::state::{Answer, Lane, RequestBody};
+use crate::rejection::Rejection;
+use crate::reply::{Claimed, ClaimedInvoice, Reply};
+use crate::rule;
+
+impl Ledger {
+    /// Leases up to `claim.max` due invoices to the session. A retry gets those of the same leases
+    /// that have not ended, and no new one.
+    ///
+    /// `work` names the worker's provider account and table. It is None for `ClaimInvoices`, which
+    /// names neither.
+    pub(crate) fn claim(
+        &mut self,
+        claim: &ClaimInvoices,
+        work: Option<&ClaimWork>,
+    ) -> Result<Reply, Rejection> {
+        let body = RequestBody::Claim { max: claim.max };
+        if let Some(answered) =
+            self.answer_if_repeated(claim.session, claim.seq, claim.done_below, &body)
+        {
+            return answered;
+        }
+        if let Err(refused) = self
+            .check_grants_allowed()
+            .and_then(|()| self.check_lease_bound(claim.session))
+            .and_then(|()| {
+                if work.is_some() && rule!(WorkerWaitsForAllowCharges) {
+                    self.check_charges_allowed()
+                } else {
+                    Ok(())
+                }
+            })
+        {
+            let kept = Answer::Refused(Box::new(refused.clone()));
+            self.keep_answer(claim.session, claim.seq, body, kept);
+            return Err(refused);
+        }
+        let held = self
+            .session(claim.session)
+            .map_or(0, |session| session.leases.len());
+        let leases_left = self.config.leases_per_session_max.saturating_sub(held);
+        let max = usize::from(claim.max.get()).min(leases_left);
+        let mut leases = Vec::with_capacity(max.min(64));
+        let serves_lane = self.lanes_served_by(work);
+        for id in self.claimable(max, &serves_lane) {
+            let token = self.grant(&id, claim.session, None);
+            leases.push((id, token));
+        }
+        let reply = self.claimed_for(&leases, &serves_lane);
+        if rule!(RepeatedClaimGetsSameReply) {
+            self.keep_answer(claim.session, claim.seq, body, Answer::Claimed { leases });
+        }
+        Ok(Reply::Claimed(reply))
+    }
+
+    /// Returns a filter for the lanes whose invoices this worker can charge. A [`Lane`] stands for
+    /// the table, the provider account and the worker version that an invoice needs.
+    fn lanes_served_by(&self, work: Option<&ClaimWork>) -> impl Fn(&Lane) -> bool + use<> {
+        let source = Lane::of_source(work.and_then(|work| work.source.as_ref()));
+        let own = work.map(|work| &work.account);
+        let account =
+            own.map(|account| Lane::of_account(&account.provider, &account.account, account.live));
+        let may_begin = own.is_none_or(|own| self.allows_mode(&own.provider, own.live));
+        move |lane| {
+            let by_source = lane.source == 0 || lane.source == source || !rule!(ClaimsFollowSource);
+            by_source
+                && match (account, lane.account) {
+                    (None, _) => !lane.newer_worker,
+                    (Some(_), 0) => may_begin,
+                    (Some(own), other) => own == other || !rule!(ClaimsFollowAccount),
+                }
+        }
+    }
+
+    /// Returns up to `max` invoices that are due, those in doubt first. A claim of one may take an
+    /// invoice in doubt, because workers with such small claims would otherwise never continue one.
+    fn claimable(&self, max: usize, serves_lane: &impl Fn(&Lane) -> bool) -> Vec<InvoiceId> {
+        let now = self.scalars.now;
+        let wall = self.wall_earliest();
+        let doubt_max = (max / 2).max(1).min(max);
+        let mut next: Vec<InvoiceId> = self
+            .index
+            .in_doubt
+            .first(doubt_max, serves_lane)
+            .into_iter()
+            .take_while(|((due, _), _)| *due <= now)
+            .map(|(_, id)| id.clone())
+            .collect();
+        let due = self
+            .index
+            .due
+            .first(max - next.len(), serves_lane)
+            .into_iter()
+            .take_while(|((due_at, _, _), _)| *due_at <= wall);
+        next.extend(due.map(|(_, id)| id.clone()));
+        next
+    }
+
+    /// Builds the reply to a retried claim, from those of its leases that have not ended.
+    pub(super) fn claimed_view(&self, leases: &[(InvoiceId, FencingToken)]) -> Claimed {
+        self.claimed_for(leases, &|_| true)
+    }
+
+    /// Builds the reply to a claim. If no lease is left, the reply says when to claim again.
+    fn claimed_for(
+        &self,
+        leases: &[(InvoiceId, FencingToken)],
+        serves_lane: &impl Fn(&Lane) -> bool,
+    ) -> Claimed {
+        let leased: Vec<ClaimedInvoice> = leases
+            .iter()
+            .filter_map(|(id, token)| {
+                let held = self.invoice(id)?;
+                let lease = self
+                    .lease_view(held)
+                    .filter(|lease| lease.token == *token)?;
+                Some(ClaimedInvoice {
+                    lease,
+                    bill: self.bill_to_charge(held)?,
+                    open_attempt: self.open_attempt_view(held),
+                })
+            })
+            .collect();
+        let next_due_in_ms = if leased.is_empty() {
+            self.next_due_in_ms(serves_lane)
+        } else {
+            None
+        };
+        Claimed {
+            leased,
+            next_due_in_ms,
+        }
+    }
+
+    /// Returns how long until a claim may find an invoice, or None if the ledger expects none. The
+    /// time may be too early, because some deadlines make no invoice due.
+    fn next_due_in_ms(&self, serves_lane: &impl Fn(&Lane) -> bool) -> Option<u64> {
+        let now = self.scalars.now;
+        let wall = self.wall_earliest();
+        let due = self
+            .index
+            .due
+            .first(1, serves_lane)
+            .pop()
+            .map(|((due_at, _, _), _)| wall.ms_until(*due_at));
+        let doubt = self
+            .index
+            .in_doubt
+            .first(1, serves_lane)
+            .pop()
+            .map(|((at, _), _)| now.ms_until(*at));
+        let deadline = self
+            .index
+            .invoice_deadlines
+            .first()
+            .map(|((at, _), ())| now.ms_until(*at));
+        [due, doubt, deadline].into_iter().flatten().min()
+    }
+}

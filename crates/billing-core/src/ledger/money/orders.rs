@@ -1,0 +1,589 @@
+//! Decides when an application's charge request gets an attempt, and opens the attempts in which
+//! the customer pays in the browser. The attempts then follow the usual rules.
+//!
+//! An *order* is what the ledger stores of an invoice's charge requests: the provider account, the
+//! payment method and its declines. It is not an order in a shop. See docs/internals/orders.md.
+
+use crate::command::{
+    BeginCharge, NotCharged, OpenCustomerAttempt, Outcome, ProviderAccount, RequestCharge,
+    RetryInvoice, RetryWaits, StateDebt, SubmitInvoice, UNKNOWN_CUSTOMER,
+};
+use crate::debt::Owner;
+use crate::extension::InvoiceExtension;
+use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, FencingToken, Priority, RetryInMs};
+use crate::ledger::attempt::attempts::CLOSING_OBJECT_MS;
+use crate::ledger::attempt::invoices::check_same_bill;
+use crate::ledger::record::audit::What;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Attempt, Invoice, Phase, Proof};
+use crate::ledger::{Ledger, UNCHANGED};
+use crate::limits::{
+    CUSTOMER_ATTEMPT_MS, CUSTOMER_ATTEMPTS_A_DAY_MAX, DAY_MS, DEBIT_REPEATS_MAX,
+    EARLY_ATTEMPTS_MAX, METHOD_DECLINES_MAX, REQUEST_DECLINES_MAX, RETRY_WAITS_MAX,
+};
+use crate::order::{BeforeCustomer, MethodDecline, Order, OrderStage, OrderView};
+use crate::rejection::{Rejection, invalid};
+use crate::reply::{AttemptState, Reply};
+use crate::rule;
+
+impl Ledger {
+    /// Stores an application's charge request, so that a worker makes one attempt. Creates the
+    /// invoice if it is new. Replies "unchanged" if the request gets no attempt.
+    ///
+    /// With `only_amount`, the request gets an attempt only while exactly that amount is due.
+    pub(crate) fn request_charge(
+        &mut self,
+        request: &RequestCharge,
+        only_amount: Option<AmountMinor>,
+    ) -> Result<Reply, Rejection> {
+        let id = &request.submit.invoice;
+        let known = self.invoice(id);
+        if known.is_some_and(|invoice| invoice.submission.is_none() && !invoice.is_lease_only()) {
+            // Entries have waited for this debt, so it is stated first. That changes the ledger, so
+            // the command cannot be refused afterwards.
+            self.state_debt(&request.statement())?;
+            return self.request_charge(request, only_amount).or(Ok(UNCHANGED));
+        }
+        let due = known
+            .filter(|invoice| invoice.submission.is_some())
+            .map_or(request.submit.amount.get(), |invoice| invoice.balance().due);
+        if !self.takes_request(request)? || only_amount.is_some_and(|amount| amount.get() != due) {
+            return Ok(UNCHANGED);
+        }
+        self.on_invoice_or_new(id, request, |ledger, invoice, request| {
+            if invoice.submission.is_none() {
+                ledger.apply_statement(invoice, &request.statement())?;
+                invoice.change().extension.stated_by_request = Some(());
+            }
+            invoice.adopt(Owner::Api);
+            invoice.change().extension.only_amount = only_amount;
+            let is_early = invoice.retries > 0 && invoice.next_try > ledger.scalars.now;
+            let early = invoice
+                .change()
+                .extension
+                .early_attempts
+                .get_or_insert_default();
+            early.is_pending = is_early && rule!(RequestsSpareSchedule);
+            Ok(ledger.place_order(invoice, request))
+        })
+    }
+
+    /// Whether the charge request gets a new attempt. Refuses a request that contradicts the
+    /// invoice, or that needs an attempt while its account may not charge.
+    pub(crate) fn takes_request(&self, request: &RequestCharge) -> Result<bool, Rejection> {
+        let id = &request.submit.invoice;
+        if let Some(known) = self.invoice(id)
+            && !self.needs_attempt(known, request)?
+        {
+            return Ok(false);
+        }
+        self.check_may_charge(id, &request.account).map(|()| true)
+    }
+
+    /// Whether a known invoice needs a new attempt for this request. It does not if it has the
+    /// answer already, or an attempt that will bring one.
+    fn needs_attempt(&self, invoice: &Invoice, request: &RequestCharge) -> Result<bool, Rejection> {
+        let now = self.scalars.now;
+        let id = &invoice.id;
+        if let Some(submission) = &invoice.submission
+            && rule!(RequestComparedWithInvoice)
+        {
+            check_same_bill(submission, &request.submit, None)?;
+        }
+        if !matches!(invoice.phase, Phase::Ready | Phase::Failed) {
+            return Ok(false);
+        }
+        invoice.check_owner(Owner::Api)?;
+        self.check_no_running_payment(invoice)?;
+        invoice.check_order_account(&request.account)?;
+        if invoice.lease.is_some()
+            || invoice.unresolved_attempt().is_some()
+            || invoice.is_requested()
+        {
+            return Ok(false);
+        }
+        let order = invoice.extension.order.as_deref();
+        let was_closed = match order {
+            Some(order) => order.stage == OrderStage::Closed,
+            None => invoice.has_lost_money(),
+        };
+        if invoice.phase == Phase::Failed && was_closed && rule!(RequestLeavesLossToOperator) {
+            return Err(Rejection::WrongStatus {
+                invoice: id.clone(),
+                status: invoice.status(),
+                wanted: "retried by an operator after its payment has gone back".into(),
+            });
+        }
+        let due_in_ms = invoice
+            .submission
+            .as_ref()
+            .map(|submission| submission.due_at)
+            .map_or(0, |at| self.wall_earliest().ms_until(at));
+        if due_in_ms > 0 && order.is_none() {
+            let invoice = id.clone();
+            return Err(Rejection::NotDue { invoice, due_in_ms });
+        }
+        let mut declines = order
+            .iter()
+            .flat_map(|order| &order.declines)
+            .filter(|decline| decline.method == request.method && decline.counted);
+        let skips_wait = request.after_attempt.map(AttemptNumber::get) == Some(invoice.number_last)
+            && invoice
+                .extension
+                .early_attempts
+                .is_none_or(|early| early.declined < EARLY_ATTEMPTS_MAX);
+        let stands =
+            |decline: &MethodDecline| decline.retry_at.is_none_or(|at| at > now && !skips_wait);
+        if declines.any(stands) && rule!(RequestGetsRecordedDecline) {
+            return Ok(false);
+        }
+        if invoice.retries >= REQUEST_DECLINES_MAX {
+            let invoice = id.clone();
+            return Err(Rejection::AttemptsUsedUp { invoice });
+        }
+        Ok(true)
+    }
+
+    /// Stores the charge request on the invoice, and makes the invoice due at once, ahead of
+    /// others.
+    pub(crate) fn place_order(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        request: &RequestCharge,
+    ) -> Reply {
+        let changed = invoice.change();
+        let earlier = changed.extension.order.take();
+        let (details, declines) = earlier
+            .map(|order| (order.details, order.declines))
+            .unwrap_or_default();
+        // Unless an object has the details, the provider may have rejected them.
+        let details = details
+            .filter(|_| changed.uncancelled_object().is_some())
+            .or_else(|| request.details.clone());
+        changed.extension.order = Some(Box::new(Order {
+            account: request.account.clone(),
+            method: request.method.clone(),
+            is_default: request.is_default,
+            caller_retries: request.caller_retries,
+            details,
+            stage: OrderStage::Requested,
+            declines,
+        }));
+        // Workers of 0.3 read the order only of an invoice with this priority.
+        if let Some(submission) = &mut changed.submission {
+            submission.priority = Priority::MAX;
+        }
+        changed.phase = Phase::Ready;
+        changed.next_try = self.scalars.now;
+        let id = Some(&invoice.id);
+        self.append_audit(What::ChargeRequested, id, FencingToken::NONE, None);
+        Reply::Submitted { unchanged: false }
+    }
+
+    /// Ends a charge request whose attempt has not begun. The invoice becomes FAILED if only its
+    /// application retries.
+    pub(crate) fn end_request(&mut self, invoice: &mut InvoiceHandle) {
+        if invoice.is_requested() && invoice.change().answer_order() {
+            self.close_invoice(invoice, Phase::Failed, What::Failed);
+        }
+    }
+
+    /// Removes the debt that a charge request for an unknown customer has created, so that its id
+    /// can be used again. The record keeps its attempt number, because the provider remembers the
+    /// key.
+    ///
+    /// For example, a first call asks 80 of `cus_typo`. Its id is then free for 80 of `cus_ana`.
+    pub(crate) fn take_debt_back(&mut self, invoice: &mut InvoiceHandle) {
+        let changed = invoice.change();
+        changed.submission = None;
+        changed.notes = None;
+        changed.extension = InvoiceExtension::default();
+        changed.attempts.clear();
+        changed.phase = Phase::Ready;
+        changed.restart_schedule(self.scalars.now);
+        let id = Some(&invoice.id);
+        self.append_audit(What::DebtTakenBack, id, FencingToken::NONE, None);
+    }
+
+    /// Retries an invoice with the customer's default payment method, in place of the one that the
+    /// charge request named. For example, that card has expired, and the customer has a new
+    /// default.
+    ///
+    /// The method changes only between attempts: while one is unresolved, 80 may still come from
+    /// the old card.
+    pub(crate) fn retry_with_default_method(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        retry: &RetryInvoice,
+    ) -> Result<Reply, Rejection> {
+        Self::check_not_charged(invoice)?;
+        if invoice.lease.is_some() {
+            return Err(self.held_by_other(invoice));
+        }
+        if invoice.extension.order.is_none() || invoice.is_requested() {
+            let bound = "an invoice whose charge call has been answered: for the others, the call, the payers file or the row names the method";
+            return Err(invalid("invoice_id", bound));
+        }
+        let reply = self.retry(invoice, retry)?;
+        if let Some(order) = &mut invoice.change().extension.order
+            && !order.is_default
+        {
+            order.is_default = true;
+            let id = Some(&invoice.id);
+            self.append_audit(What::DefaultMethodChosen, id, FencingToken::NONE, None);
+        }
+        Ok(reply)
+    }
+
+    /// Opens an attempt for the amount due in which the customer confirms the payment, or gives the
+    /// open one more time. Needs no lease. The invoice is WAITING meanwhile.
+    pub(crate) fn open_customer_attempt(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        open: &OpenCustomerAttempt,
+    ) -> Result<Reply, Rejection> {
+        let now = self.scalars.now;
+        let id = &open.invoice;
+        let account = ProviderAccount::from(&*open.terms);
+        if !open.terms.are_for_customer() {
+            return Err(invalid("terms.fingerprint", "`customer`"));
+        }
+        let due = AmountMinor::new(invoice.balance().due).ok();
+        let is_open = matches!(invoice.phase, Phase::Ready | Phase::Failed);
+        let Some(due) = due.filter(|_| is_open && !invoice.has_closed_row()) else {
+            return Err(Rejection::WrongStatus {
+                invoice: id.clone(),
+                status: invoice.status(),
+                wanted: "open for a payment".into(),
+            });
+        };
+        self.check_may_charge(id, &account)?;
+        self.check_no_running_payment(invoice)?;
+        invoice.check_order_account(&account)?;
+        invoice.check_object_account(&open.terms)?;
+        if invoice.lease.is_some() {
+            return Err(self.held_by_other(invoice));
+        }
+        let until = now.plus(CUSTOMER_ATTEMPT_MS);
+        if let Some(attempt) = invoice.unresolved_attempt() {
+            let is_same = attempt.terms.as_deref().map(ProviderAccount::from) == Some(account);
+            if !(attempt.is_by_customer() && attempt.state == AttemptState::Open && is_same) {
+                let invoice = id.clone();
+                let number = attempt.number;
+                return Err(Rejection::AttemptOpen { invoice, number });
+            }
+            // The caller looks at the object next. A debit may have failed.
+            invoice.change_attempt().extension.debit_running = None;
+            let changed = invoice.change();
+            changed.waiting_until = changed.waiting_until.max(Some(until));
+            changed.next_try = now;
+            return invoice.status_reply();
+        }
+        if invoice.object_to_close().is_some() || invoice.is_requested() {
+            let invoice = id.clone();
+            let due_in_ms = CLOSING_OBJECT_MS;
+            return Err(Rejection::NotDue { invoice, due_in_ms });
+        }
+        let today = invoice
+            .attempts
+            .iter()
+            .filter(|attempt| attempt.is_recent_cancelled_customer_attempt(now));
+        if today.count() >= CUSTOMER_ATTEMPTS_A_DAY_MAX {
+            let invoice = id.clone();
+            return Err(Rejection::AttemptsUsedUp { invoice });
+        }
+        let begin = BeginCharge {
+            invoice: id.clone(),
+            token: FencingToken::NONE,
+            terms: open.terms.clone(),
+        };
+        let number = self.add_open_attempt(invoice, &begin, due)?;
+        invoice.change_attempt().extension.by_customer = Some(());
+        let changed = invoice.change();
+        changed.extension.before_customer = Some(BeforeCustomer {
+            was_failed: changed.phase == Phase::Failed,
+            next_try: changed.next_try,
+        });
+        changed.phase = Phase::Ready;
+        changed.next_try = now;
+        changed.waiting_until = Some(until);
+        let what = What::CustomerAttemptOpened;
+        self.append_audit(what, Some(id), FencingToken::NONE, Some(number));
+        invoice.status_reply()
+    }
+
+    /// Updates the charge request and the status once no attempt is unresolved. Every rule that can
+    /// end an attempt and leave the invoice open must call it.
+    ///
+    /// After a customer attempt, the invoice returns to its earlier state. An application that
+    /// retries by itself expects no later charge, so its invoice becomes FAILED.
+    pub(crate) fn after_attempt(&mut self, invoice: &mut InvoiceHandle) {
+        if invoice.unresolved_attempt().is_some() {
+            return;
+        }
+        let mut fails = false;
+        if let Some(before) = invoice.extension.before_customer {
+            let changed = invoice.change();
+            changed.extension.before_customer = None;
+            changed.next_try = before.next_try;
+            fails = before.was_failed && rule!(EarlierStateReturnsAfterCustomer);
+        }
+        let is_begun =
+            |order: &Order| matches!(order.stage, OrderStage::Charging | OrderStage::Retrying);
+        if invoice.extension.order.as_deref().is_some_and(is_begun) {
+            fails |= invoice.change().answer_order();
+        }
+        if fails && invoice.phase == Phase::Ready {
+            self.close_invoice(invoice, Phase::Failed, What::Failed);
+        }
+    }
+
+    /// Stores the decline of the unresolved attempt with the requested payment method, so that a
+    /// repeated request gets the decline and no new attempt. Does nothing if the attempt did not
+    /// use that method.
+    pub(crate) fn note_decline(
+        &self,
+        invoice: &mut InvoiceHandle,
+        ended: &NotCharged,
+        retry_in: Option<RetryInMs>,
+        counted: bool,
+    ) {
+        let Some(attempt) = invoice
+            .unresolved_attempt()
+            .filter(|attempt| attempt.follows_order())
+            .map(|attempt| attempt.number)
+        else {
+            return;
+        };
+        let Some(order) = invoice
+            .change()
+            .extension
+            .order
+            .as_mut()
+            .filter(|order| order.charges_its_method())
+        else {
+            return;
+        };
+        if order.declines.len() >= METHOD_DECLINES_MAX {
+            let oldest = order.declines.iter().position(|decline| !decline.counted);
+            order.declines.remove(oldest.unwrap_or(0));
+        }
+        order.declines.push(MethodDecline {
+            method: order.method.clone(),
+            attempt,
+            code: ended.code.clone(),
+            reason: ended.reason.clone(),
+            counted,
+            retry_at: retry_in.map(|wait| self.scalars.now.plus(wait.get())),
+        });
+    }
+
+    /// Returns the invoice's charge request as clients see it, or None if it has none.
+    pub(crate) fn order_view(&self, invoice: &Invoice) -> Option<OrderView> {
+        let order = invoice.extension.order.as_deref()?;
+        let now = self.scalars.now;
+        let requested = invoice.is_requested() || order.stage == OrderStage::Charging;
+        let with_wait = |decline: &MethodDecline| {
+            (decline.clone(), decline.retry_at.map(|at| now.ms_until(at)))
+        };
+        Some(OrderView {
+            account: order.account.clone(),
+            method: (requested || !order.is_default).then(|| order.method.clone()),
+            caller_retries: order.caller_retries,
+            details: order.details.clone(),
+            requested,
+            declines: order.declines.iter().map(with_wait).collect(),
+        })
+    }
+}
+
+impl RequestCharge {
+    /// Returns the command that creates the invoice of this request.
+    pub(crate) fn statement(&self) -> StateDebt {
+        let submit = SubmitInvoice {
+            due_at: None,
+            ..self.submit.clone()
+        };
+        StateDebt::new(submit, Owner::Api)
+    }
+}
+
+impl Invoice {
+    /// Returns the wait after a decline of the unresolved attempt, or None if no attempt follows.
+    /// Attempts that an application requested ahead of the schedule use up no scheduled retry.
+    ///
+    /// For example, a card lacks 80, and its owner clicks "try again" seven times in a minute. Each
+    /// click repeats the first wait, so all scheduled retries remain. Every attempt still counts
+    /// for the limits of the networks: 15 repeats, and the two of a debit's schedule.
+    pub(crate) fn next_wait(&self, waits: &RetryWaits) -> Option<RetryInMs> {
+        let early = self.extension.early_attempts.unwrap_or_default();
+        let is_limit = waits.after(DEBIT_REPEATS_MAX as u32).is_none()
+            || self.retries as usize >= RETRY_WAITS_MAX;
+        let spared = if is_limit {
+            0
+        } else {
+            early.declined + u32::from(early.is_pending)
+        };
+        waits.after(self.retries.saturating_sub(spared))
+    }
+
+    /// Counts an attempt that has ended without a charge towards the retry limit. `counted` is
+    /// false for an attempt that uses up no retry, for example because no bank was asked.
+    pub(crate) fn count_failure(&mut self, counted: bool) {
+        if counted {
+            self.retries += 1;
+        }
+        if let Some(early) = &mut self.extension.early_attempts {
+            if early.is_pending && counted {
+                early.declined += 1;
+            }
+            early.is_pending = false;
+        }
+    }
+
+    /// Restarts the retry schedule: the invoice is due now, has all its attempts again, and forgets
+    /// its declined payment methods.
+    pub(crate) fn restart_schedule(&mut self, now: ClusterTime) {
+        self.retries = 0;
+        self.next_try = now;
+        self.extension.early_attempts = None;
+        if let Some(order) = &mut self.extension.order {
+            order.declines.clear();
+        }
+    }
+
+    /// Whether the outcome says that the provider does not know the customer, and nothing but the
+    /// charge request has created or touched this debt. `take_debt_back` then removes the debt.
+    pub(crate) fn is_for_unknown_customer(&self, outcome: &Outcome) -> bool {
+        let Self {
+            extension, object, ..
+        } = self;
+        matches!(outcome, Outcome::NotCharged(not_charged) if not_charged.code.as_str() == UNKNOWN_CUSTOMER)
+            && extension.stated_by_request.is_some()
+            && extension
+                .order
+                .iter()
+                .any(|order| order.stage == OrderStage::Charging)
+            && object.is_none()
+            && !self.has_entries()
+            && !self.has_withdrawn_attempt()
+    }
+
+    /// Whether a charge request waits for its attempt to begin.
+    pub fn is_requested(&self) -> bool {
+        let order = self.extension.order.as_ref();
+        self.phase == Phase::Ready
+            && order.is_some_and(|order| order.stage == OrderStage::Requested)
+    }
+
+    /// Whether the invoice is FAILED, or will be again if its customer attempt ends unpaid.
+    pub fn has_failed(&self) -> bool {
+        let before = self.extension.before_customer;
+        self.phase == Phase::Failed || before.is_some_and(|before| before.was_failed)
+    }
+
+    /// Whether the invoice has an unresolved attempt in which the customer confirms the payment.
+    pub fn has_customer_attempt(&self) -> bool {
+        self.unresolved_attempt()
+            .is_some_and(Attempt::is_by_customer)
+    }
+
+    /// Refuses another provider account or mode than that of the invoice's charge request. A
+    /// request to a test worker must never be charged with a live key.
+    pub(crate) fn check_order_account(&self, presented: &ProviderAccount) -> Result<(), Rejection> {
+        let order = self.extension.order.as_deref();
+        order.map_or(Ok(()), |order| {
+            order.account.check_same(&self.id, presented)
+        })
+    }
+
+    /// Notes in the charge request, if any, that a worker has begun an attempt. Forgets the earlier
+    /// decline of the payment method that the attempt uses.
+    pub(crate) fn begin_order(&mut self) {
+        let is_requested = self.is_requested();
+        if let Some(order) = &mut self.extension.order {
+            order.stage = if is_requested {
+                OrderStage::Charging
+            } else {
+                OrderStage::Retrying
+            };
+            if order.charges_its_method() {
+                order
+                    .declines
+                    .retain(|decline| decline.method != order.method);
+            }
+        }
+    }
+
+    /// Marks the charge request as answered. Returns whether the invoice must become FAILED,
+    /// because only its application retries.
+    pub(super) fn answer_order(&mut self) -> bool {
+        self.extension.order.as_mut().is_some_and(|order| {
+            order.stage = OrderStage::Answered;
+            order.caller_retries && rule!(CallerRetriesAlone)
+        })
+    }
+
+    /// Lets the application request a charge again after a review, if the invoice is open and no
+    /// money went back.
+    pub(super) fn reopen_order(&mut self) {
+        if matches!(self.phase, Phase::Ready | Phase::Failed)
+            && !self.has_lost_money()
+            && let Some(order) = &mut self.extension.order
+            && order.stage == OrderStage::Closed
+        {
+            order.stage = OrderStage::Answered;
+        }
+    }
+
+    /// Sets the invoice's phase, and updates its charge request. For PAID and CANCELLED, the ledger
+    /// forgets the request's personal data and declines.
+    pub(crate) fn set_phase(&mut self, phase: Phase) {
+        self.phase = phase;
+        let Some(order) = &mut self.extension.order else {
+            return;
+        };
+        match phase {
+            Phase::Paid | Phase::Cancelled => {
+                order.stage = OrderStage::Closed;
+                order.details = None;
+                order.declines = Vec::new();
+            }
+            Phase::Review(_) => order.stage = OrderStage::Closed,
+            Phase::Failed if order.stage == OrderStage::Requested => {
+                order.stage = OrderStage::Answered;
+            }
+            Phase::Ready | Phase::Failed => {}
+        }
+    }
+}
+
+impl Order {
+    /// Whether the attempt uses `method`. A retry with the customer's default may not, because the
+    /// default may have changed since the request.
+    fn charges_its_method(&self) -> bool {
+        !(self.is_default && self.stage == OrderStage::Retrying)
+    }
+}
+
+impl Attempt {
+    /// Whether the customer confirms this attempt's payment, and no worker does.
+    pub fn is_by_customer(&self) -> bool {
+        self.extension.by_customer.is_some()
+    }
+
+    fn follows_order(&self) -> bool {
+        self.terms
+            .as_ref()
+            .is_some_and(|terms| terms.follows_order())
+    }
+
+    /// Whether this is a customer attempt that was opened in the last 24 hours, and ended with the
+    /// cancellation of its provider object.
+    fn is_recent_cancelled_customer_attempt(&self, now: ClusterTime) -> bool {
+        let valid_for_ms = self.terms.as_ref().map_or(0, |terms| terms.valid_for.get());
+        self.is_by_customer()
+            && matches!(self.proof, Some(Proof::ObjectCancelled { .. }))
+            && self.not_after.plus(DAY_MS) > now.plus(valid_for_ms)
+    }
+}

@@ -1,0 +1,515 @@
+//! Reads: single records, pages of records, counts and the audit log. Changes nothing.
+
+use super::listing::{Group, Listing, SearchKey};
+use crate::command::ProviderAccount;
+use crate::currency::Currency;
+use crate::ids::{
+    ClusterTime, CustomerId, Evidence, FencingToken, HolderId, IdempotencyKey, InvoiceId, LedgerId,
+    ProviderId, Reference, WallTime,
+};
+use crate::ledger::Ledger;
+use crate::ledger::record::audit::{AuditRecord, ChainHash};
+use crate::ledger::record::index::is_listed;
+use crate::ledger::record::state::{Invoice, Phase};
+use crate::limits::{ALL_PROVIDERS, PAGE_MAX};
+use crate::recent::merge_sorted;
+use crate::rejection::Rejection;
+use crate::reply::{
+    Bill, InvoiceStatus, InvoiceView, LeaseEvent, LeaseEvents, LeaseView, Looked, ObjectToClose,
+};
+use crate::rule;
+
+/// Selects the invoices of a list. An invoice must match every field that is set.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct InvoiceFilter {
+    pub status: Option<InvoiceStatus>,
+    pub customer: Option<CustomerId>,
+    /// The id of a recorded payment.
+    pub reference: Option<Reference>,
+    /// The provider of any attempt.
+    pub provider: Option<ProviderId>,
+    pub group: Option<(Currency, Group)>,
+}
+
+impl InvoiceFilter {
+    /// Returns the search key that selects the fewest invoices, or None if no index helps with this
+    /// filter.
+    #[must_use]
+    pub fn key(&self) -> Option<SearchKey> {
+        let reference = self.reference.clone().map(SearchKey::Reference);
+        let customer = self.customer.clone().map(SearchKey::Customer);
+        reference.or(customer).or(self.group_key())
+    }
+
+    fn group_key(&self) -> Option<SearchKey> {
+        let (currency, group) = self.group?;
+        Some(SearchKey::Group(currency, group))
+    }
+
+    /// Whether an archived invoice can match. If not, every invoice that matches is in memory.
+    #[must_use]
+    pub fn may_be_archived(&self) -> bool {
+        let settled = [InvoiceStatus::Paid, InvoiceStatus::Cancelled];
+        let due = [Group::Open, Group::Declined, Group::InDoubt];
+        self.status.is_none_or(|status| settled.contains(&status))
+            && self.group.is_none_or(|(_, group)| !due.contains(&group))
+    }
+
+    pub(crate) fn matches(&self, invoice: &Invoice) -> bool {
+        let customer = invoice
+            .submission
+            .as_ref()
+            .map(|submission| &submission.customer);
+        let mut references = invoice.charges.iter().map(|charge| &charge.reference);
+        let terms = invoice.attempts.iter().flat_map(|attempt| &attempt.terms);
+        let mut providers = terms.map(|terms| &terms.provider);
+        !invoice.is_hidden()
+            && self.status.is_none_or(|status| invoice.status() == status)
+            && (self.customer.is_none() || customer == self.customer.as_ref())
+            && (self.reference.as_ref())
+                .is_none_or(|wanted| references.any(|reference| reference == wanted))
+            && (self.provider.as_ref())
+                .is_none_or(|wanted| providers.any(|provider| provider == wanted))
+            && (self.group_key()).is_none_or(|key| Listing::of(invoice).has(&key))
+    }
+}
+
+impl Ledger {
+    /// Returns the cluster time as of the last applied log entry.
+    #[must_use]
+    pub fn now(&self) -> ClusterTime {
+        self.scalars.now
+    }
+
+    /// Returns the wall time of the last applied log entry.
+    #[must_use]
+    pub fn wall(&self) -> WallTime {
+        self.scalars.wall
+    }
+
+    /// Returns the earliest wall time that may be right. It differs from [`Ledger::wall_latest`]
+    /// only after the leader's clock has jumped, or while the nodes disagree. It decides whether
+    /// something is due, and every new deadline counts from it.
+    pub(crate) fn wall_earliest(&self) -> WallTime {
+        let ahead_ms = self.scalars.wall_jumped_ms.max(0).unsigned_abs();
+        if !rule!(WallJumpNotTrusted) {
+            return self.scalars.wall;
+        }
+        WallTime(self.scalars.wall.0.saturating_sub(ahead_ms))
+    }
+
+    /// Returns the latest wall time that may be right. It decides whether something must stop, such
+    /// as the sending of a key.
+    pub(crate) fn wall_latest(&self) -> WallTime {
+        let behind_ms = self.scalars.wall_jumped_ms.min(0).unsigned_abs();
+        self.scalars.wall.plus(behind_ms)
+    }
+
+    /// Returns the newest fencing token. Every later grant gets a higher one.
+    #[must_use]
+    pub fn token_last(&self) -> FencingToken {
+        self.scalars.token_last
+    }
+
+    /// Returns the ledger's id, or None before the bootstrap.
+    #[must_use]
+    pub fn ledger_id(&self) -> Option<&LedgerId> {
+        self.scalars.ledger_id.as_ref()
+    }
+
+    /// Returns the cluster version: the newest release that every node understands. The leader may
+    /// propose that release's commands.
+    #[must_use]
+    pub fn release_in_use(&self) -> u32 {
+        self.release
+    }
+
+    /// Whether attempts may begin. After a restore, or a bootstrap that may follow earlier charges,
+    /// an operator must allow them first.
+    #[must_use]
+    pub fn charges_allowed(&self) -> bool {
+        self.scalars.charges_allowed
+    }
+
+    /// Whether an attempt with real money has begun at a provider. Known from release 3 on.
+    #[must_use]
+    pub fn is_live(&self) -> bool {
+        self.extension.live.is_some()
+    }
+
+    /// Whether an attempt in test mode has begun at a provider. Known from release 3 on.
+    #[must_use]
+    pub fn has_test_attempts(&self) -> bool {
+        self.extension.tested.is_some()
+    }
+
+    /// Returns a page of the provider objects that workers must cancel, of one account or of all.
+    /// The page is ordered by invoice id, and begins above `after`.
+    #[must_use]
+    pub fn objects_to_close(
+        &self,
+        account: Option<&ProviderAccount>,
+        after: Option<&InvoiceId>,
+        limit: usize,
+    ) -> Looked<ObjectToClose> {
+        let ids = self.index.closing.iter_after(after).map(|(id, ())| id);
+        self.scan(ids, limit, |invoice| {
+            let object = invoice.object_to_close()?;
+            let own = ProviderAccount {
+                provider: object.provider.clone(),
+                account: object.account.clone(),
+                live: object.live,
+            };
+            let last = invoice
+                .attempts
+                .iter()
+                .rfind(|attempt| attempt.terms.is_some());
+            let key = IdempotencyKey {
+                ledger: self.scalars.ledger_id.clone()?,
+                number: last.or(invoice.attempts.last())?.number,
+                invoice: invoice.id.clone(),
+            };
+            account
+                .is_none_or(|wanted| *wanted == own)
+                .then(|| ObjectToClose {
+                    invoice: invoice.id.clone(),
+                    object: object.id.clone(),
+                    key,
+                    account: own,
+                })
+        })
+    }
+
+    /// Returns how long the ledger still grants no lease after a bootstrap or restore, or 0.
+    #[must_use]
+    pub fn grants_in_ms(&self) -> u64 {
+        self.scalars.now.ms_until(self.scalars.grants_from)
+    }
+
+    /// Returns the number of unexpected charges since the bootstrap.
+    #[must_use]
+    pub fn charge_alarms(&self) -> u64 {
+        self.scalars.charge_alarms
+    }
+
+    /// Returns the paused providers, each with the reason. [`ALL_PROVIDERS`] comes first if all
+    /// charges are paused.
+    pub fn paused_providers(&self) -> impl Iterator<Item = (&ProviderId, &Evidence)> {
+        let all = self.charges_paused.iter().map(|(all, why)| (all, why));
+        let named = self.paused.iter();
+        all.chain(named.filter(|(provider, _)| provider.as_str() != ALL_PROVIDERS))
+    }
+
+    /// Returns an invoice as clients see it, or None if it is unknown or archived. An id that is
+    /// only leased has a view without a bill.
+    #[must_use]
+    pub fn invoice_view(&self, id: &InvoiceId) -> Option<InvoiceView> {
+        self.invoice_if(&InvoiceFilter::default(), id)
+    }
+
+    /// Like [`Ledger::invoice_view`], and None if the invoice does not match the filter.
+    #[must_use]
+    pub fn invoice_if(&self, filter: &InvoiceFilter, id: &InvoiceId) -> Option<InvoiceView> {
+        let invoice = self.invoice(id).filter(|invoice| filter.matches(invoice))?;
+        Some(self.view(invoice))
+    }
+
+    /// Returns the invoice's current lease, or None if it is free.
+    #[must_use]
+    pub fn lease(&self, id: &InvoiceId) -> Option<LeaseView> {
+        self.invoice(id)
+            .and_then(|invoice| self.lease_view(invoice))
+    }
+
+    /// Returns a page of the current leases, of one holder or of all. The page is ordered by
+    /// invoice id, and begins above `after`.
+    #[must_use]
+    pub fn leases(
+        &self,
+        holder: Option<&HolderId>,
+        after: Option<&InvoiceId>,
+        limit: usize,
+    ) -> Looked<LeaseView> {
+        let listed = |status| self.index.listed(status).iter_after(after);
+        let leased = merge_sorted(
+            listed(InvoiceStatus::Processing),
+            listed(InvoiceStatus::Charging),
+        );
+        self.scan(leased, limit, |invoice| {
+            let lease = self.lease_view(invoice)?;
+            holder
+                .is_none_or(|holder| lease.holder == *holder)
+                .then_some(lease)
+        })
+    }
+
+    #[must_use]
+    pub fn leases_count(&self) -> u64 {
+        self.index.count(InvoiceStatus::Processing) + self.index.count(InvoiceStatus::Charging)
+    }
+
+    #[must_use]
+    pub fn sessions_count(&self) -> u64 {
+        self.sessions.len() as u64
+    }
+
+    /// Returns the number of requests that wait for a lease.
+    #[must_use]
+    pub fn waiters_count(&self) -> u64 {
+        self.index.waiter_deadlines.len() as u64
+    }
+
+    /// Returns a page of the invoices in memory that match the filter. The page is ordered by id,
+    /// and begins above `after`.
+    #[must_use]
+    pub fn invoices(
+        &self,
+        filter: &InvoiceFilter,
+        after: Option<&InvoiceId>,
+        limit: usize,
+    ) -> Looked<InvoiceView> {
+        let show = |invoice: &Invoice| filter.matches(invoice).then(|| self.view(invoice));
+        if let Some(key) = filter.key() {
+            let ids = self
+                .index
+                .listings
+                .by_key
+                .get(&key)
+                .into_iter()
+                .flat_map(|ids| ids.iter_after(after).map(|(id, ())| id));
+            return self.scan(ids, limit, show);
+        }
+        match filter.status {
+            Some(listed) if is_listed(listed) => {
+                self.scan(self.index.listed(listed).iter_after(after), limit, show)
+            }
+            _ => self.scan(self.ids_after(after), limit, show),
+        }
+    }
+
+    /// Returns a page with what `show` makes of the records `ids`, and skips a record if that is
+    /// None. Reads at most [`PAGE_MAX`] records, because no log entry is applied meanwhile.
+    pub(super) fn scan<'a, T>(
+        &self,
+        ids: impl Iterator<Item = &'a InvoiceId>,
+        limit: usize,
+        show: impl Fn(&Invoice) -> Option<T>,
+    ) -> Looked<T> {
+        let mut rows = Vec::new();
+        let mut last: Option<&InvoiceId> = None;
+        for (nth, id) in ids.enumerate() {
+            if rows.len() >= limit || nth == PAGE_MAX {
+                let more_after = last.cloned();
+                return Looked { rows, more_after };
+            }
+            last = Some(id);
+            rows.extend(self.invoice(id).and_then(&show));
+        }
+        Looked {
+            rows,
+            more_after: None,
+        }
+    }
+
+    /// Returns the ids of all records in memory in order, from the first one above `after`.
+    pub(crate) fn ids_after<'a>(
+        &'a self,
+        after: Option<&InvoiceId>,
+    ) -> impl Iterator<Item = &'a InvoiceId> + use<'a> {
+        let named = self.index.lasting.iter_after(after).map(|(id, ())| id);
+        let leased = self.index.listed(InvoiceStatus::Processing);
+        merge_sorted(named, leased.iter_after(after))
+    }
+
+    /// Returns the number of PENDING invoices that are in no queue for claims, mostly because their
+    /// back-off is not over.
+    #[must_use]
+    pub fn pending_retries(&self) -> u64 {
+        let pending = self.index.count(InvoiceStatus::Pending);
+        pending.saturating_sub(self.index.due.len() as u64)
+    }
+
+    /// Returns the number of records in each status, archived or not, including zeros.
+    #[must_use]
+    pub fn counts(&self) -> [(InvoiceStatus, u64); InvoiceStatus::ALL.len()] {
+        let archived = &self.archive.totals.counts;
+        InvoiceStatus::ALL.map(|status| {
+            let count = self.index.count(status) + archived[status as usize];
+            (status, count)
+        })
+    }
+
+    /// Returns the IN_DOUBT invoices, which have an unresolved attempt and no lease. They are
+    /// ordered by id, and begin above `after`.
+    #[must_use]
+    pub fn in_doubt(&self, after: Option<&InvoiceId>, limit: usize) -> Vec<InvoiceView> {
+        let filter = InvoiceFilter {
+            status: Some(InvoiceStatus::InDoubt),
+            ..InvoiceFilter::default()
+        };
+        self.invoices(&filter, after, limit).rows
+    }
+
+    /// Returns the invoice's audit records that are in memory, oldest first.
+    #[must_use]
+    pub fn history(&self, id: &InvoiceId) -> Vec<AuditRecord> {
+        self.audit.of_invoice(id, u64::MAX).collect()
+    }
+
+    /// Returns the invoice's newest `limit` audit records in memory below the index `before`,
+    /// newest first.
+    #[must_use]
+    pub fn history_before(&self, id: &InvoiceId, before: u64, limit: usize) -> Vec<AuditRecord> {
+        self.audit
+            .of_invoice(id, before)
+            .rev()
+            .take(limit)
+            .collect()
+    }
+
+    /// Returns up to `limit` audit records from `index` on, and the hash of the record before them.
+    /// An index of 0 starts at the oldest record in memory.
+    #[must_use]
+    pub fn audit(&self, index: u64, limit: usize) -> (Vec<AuditRecord>, ChainHash) {
+        let records: Vec<AuditRecord> = self.audit.from(index).take(limit.min(PAGE_MAX)).collect();
+        let anchor = records
+            .first()
+            .and_then(|first| self.audit_hash_before(first.index));
+        (records, anchor.unwrap_or(self.audit.head()))
+    }
+
+    /// Returns the hash of the audit record before `index`, or None if the ledger no longer has it.
+    #[must_use]
+    pub fn audit_hash_before(&self, index: u64) -> Option<ChainHash> {
+        if index == self.audit.first_index() {
+            return Some(self.audit.anchor());
+        }
+        self.audit.hash_of(index.checked_sub(1)?)
+    }
+
+    /// Returns the index of the newest audit record, or 0 if there is none.
+    #[must_use]
+    pub fn audit_last_index(&self) -> u64 {
+        self.audit.last_index()
+    }
+
+    /// Returns the index of the oldest audit record in memory.
+    #[must_use]
+    pub fn audit_first_index(&self) -> u64 {
+        self.audit.first_index()
+    }
+
+    /// Returns the grants and ends of leases among the next `max` audit records, from index `from`
+    /// on. If `from` is above the newest record, there are none and `next_index` is `from`.
+    ///
+    /// # Errors
+    /// [`Rejection::IndexPurged`] if the record at `from` is no longer kept, since events would be
+    /// missing.
+    pub fn lease_events(&self, from: u64, max: usize) -> Result<LeaseEvents, Rejection> {
+        let oldest_index = self.audit.first_index();
+        if from < oldest_index {
+            return Err(Rejection::IndexPurged {
+                requested: from,
+                oldest: oldest_index,
+            });
+        }
+        let mut next_index = from;
+        let mut events = Vec::new();
+        for record in self.audit.from(from).take(max) {
+            next_index = record.index + 1;
+            if let (Some((kind, holder)), Some(invoice)) = (record.what.lease(), &record.invoice) {
+                events.push(LeaseEvent {
+                    index: record.index,
+                    kind,
+                    invoice: invoice.clone(),
+                    token: record.token,
+                    holder: holder.clone(),
+                    at: record.at,
+                    what: record.what.word(),
+                });
+            }
+        }
+        Ok(LeaseEvents {
+            events,
+            next_index,
+            oldest_index,
+        })
+    }
+
+    /// Returns the invoice's customer, amount and due date as submitted, or None if it was never
+    /// submitted.
+    pub(super) fn bill_view(&self, invoice: &Invoice) -> Option<Bill> {
+        let submission = invoice.submission.as_ref()?;
+        Some(Bill {
+            invoice: invoice.id.clone(),
+            customer: submission.customer.clone(),
+            amount: submission.amount,
+            currency: submission.currency,
+            due_at: submission.due_at,
+            priority: submission.priority,
+        })
+    }
+
+    /// Like [`Ledger::bill_view`], with the amount that the next charge takes. None: there is
+    /// nothing to charge.
+    pub(crate) fn bill_to_charge(&self, invoice: &Invoice) -> Option<Bill> {
+        Some(Bill {
+            amount: invoice.amount_to_charge()?,
+            ..self.bill_view(invoice)?
+        })
+    }
+
+    /// Builds the view that clients get of a record.
+    pub(crate) fn view(&self, invoice: &Invoice) -> InvoiceView {
+        let review = match invoice.phase {
+            Phase::Review(reason) => Some(reason),
+            Phase::Ready | Phase::Paid | Phase::Failed | Phase::Cancelled => None,
+        };
+        let declined = invoice
+            .attempts
+            .iter()
+            .rev()
+            .find_map(|attempt| attempt.decline.as_ref());
+        let references = invoice.charges.iter().map(|charge| &charge.reference);
+        let notes = invoice.notes.as_deref();
+        InvoiceView {
+            invoice: invoice.id.clone(),
+            bill: self.bill_view(invoice),
+            status: invoice.status(),
+            lease: self.lease_view(invoice),
+            open_attempt: self.open_attempt_view(invoice),
+            last_terms: invoice.last_terms(),
+            charge_reference: references.clone().next().cloned(),
+            charge_references: references.cloned().collect(),
+            struck_references: notes.map_or_else(Vec::new, |notes| notes.struck.clone()),
+            attempts: invoice.number_last,
+            waiters: invoice.queue.len() as u64,
+            next_try_in_ms: self.scalars.now.ms_until(invoice.next_try),
+            review,
+            declined: declined.map(|decline| decline.code.clone()),
+            reason: notes.and_then(|notes| notes.reason.clone()),
+            extension: invoice.extension.clone(),
+            attempt_extension: invoice
+                .unresolved_attempt()
+                .map(|attempt| attempt.extension.clone())
+                .unwrap_or_default(),
+            balance: invoice.balance(),
+            entries: invoice.entry_views(),
+            source: invoice.extension.row.as_ref().map(|row| row.source.clone()),
+            row_closed: invoice.has_closed_row(),
+            object: invoice.payable_object().map(|object| object.id.clone()),
+            closing_object: invoice.object_to_close().is_some(),
+            attempt_outdated: invoice.has_withdrawn_attempt() && !invoice.is_cancelled(),
+            order: self.order_view(invoice),
+            stated: invoice.stated(),
+            awaits_debt: invoice.awaits_debt(),
+            stop_reason: invoice.stop_reason(),
+            row_open: invoice.row_open(),
+            next_step: self.next_step(invoice),
+            customer_wait_ms: invoice.has_customer_attempt().then(|| {
+                let until = invoice.waiting_until;
+                until.map_or(0, |until| self.scalars.now.ms_until(until))
+            }),
+        }
+    }
+}
