@@ -111,10 +111,35 @@ pub struct Applied {
     pub answers: Vec<WaiterAnswer>,
     /// Unexpected charges, which an operator must see at once.
     pub alarms: Vec<Alarm>,
+    /// Commands whose result in `results` must not reach their caller.
+    pub failed_self_checks: Vec<FailedSelfCheck>,
     /// Invoices that left the memory. The node stores them.
     pub archived: Vec<ArchivedInvoice>,
     /// Audit records that left the memory. The node stores them.
     pub archived_audit: Vec<ArchivedAudit>,
+}
+
+/// The ledger has accepted a command that it should have refused. That is a bug in this crate. The
+/// node must not tell the caller that the attempt has begun.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FailedSelfCheck {
+    /// The position of the command in its batch.
+    pub command_index: usize,
+    pub invoice: InvoiceId,
+    pub violation: AttemptViolation,
+}
+
+/// Why an attempt that has just begun must not be charged.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[non_exhaustive]
+pub enum AttemptViolation {
+    #[error("it has {unresolved} unresolved attempts, and exactly one open attempt is allowed")]
+    NotOneOpenAttempt { unresolved: usize },
+    #[error("its attempt is for {amount_minor} minor units, and {due_minor} are due")]
+    MoreThanDue { amount_minor: u64, due_minor: u64 },
+    #[error("its attempt was begun with token {token}, which does not hold the lease")]
+    NotLeaseHolder { token: FencingToken },
 }
 
 /// The record of an invoice that left the memory.

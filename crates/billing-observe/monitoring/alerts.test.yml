@@ -26,6 +26,24 @@ tests:
         eval_time: 75m
         exp_samples: []
 
+  - name: a failed self-check on one node alerts at once
+    interval: 1m
+    input_series:
+      - series: billingd_self_check_failures_total{ledger="ill", instance="1"}
+        values: 0+0x4 1+0x10
+      - series: billingd_self_check_failures_total{ledger="ill", instance="2"}
+        values: 0+0x15
+      - series: billingd_self_check_failures_total{ledger="ok", instance="1"}
+        values: 0+0x15
+    promql_expr_test:
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="BillingdSelfCheckFailed", ledger="ill"}', value: 1 }
+
   - name: only the newest copy of a ledger counts
     interval: 1m
     input_series:

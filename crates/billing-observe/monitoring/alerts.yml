@@ -20,6 +20,15 @@ groups:
             A customer may have paid twice. `billingctl charge list --review` shows the invoice and
             the next command. If more follow, run `billingctl cluster pause-charges --reason TEXT`.
 
+      - alert: BillingdSelfCheckFailed
+        expr: max by (ledger) (billingd_self_check_failures_total) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: The ledger began an attempt that it should have refused. No gate was allowed to charge.
+          description: >-
+            This is a bug in billingd. Run `billingctl cluster pause-charges --reason TEXT`. The log
+            of each node names the invoice, in a line with "self-check".
+
       - alert: BillingdInvoicesInReview
         expr: |
           max by (ledger) (billingd_invoices{status="REVIEW"}

@@ -38,6 +38,9 @@ pub struct State {
     pub ids_used: BTreeSet<u64>,
     /// The hashes at multiples of [`HASH_EVERY`], oldest first. An installed snapshot clears them.
     pub hashes: VecDeque<StateHash>,
+    /// How many attempts have failed the ledger's self-check since this process started. Not
+    /// replicated.
+    pub failed_self_checks: u64,
     samples: VecDeque<StateHash>,
     noted: Option<u64>,
     hash_due: watch::Sender<u64>,
@@ -51,6 +54,7 @@ impl State {
             membership: Membership::default(),
             ids_used: BTreeSet::new(),
             hashes: VecDeque::new(),
+            failed_self_checks: 0,
             samples: VecDeque::new(),
             noted: None,
             hash_due: watch::Sender::new(0),

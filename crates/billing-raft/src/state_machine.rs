@@ -22,7 +22,7 @@ use super::replica::{Replica, State};
 use super::snapshot::{self, Description, Snapshot, SnapshotFile};
 use super::snapshot_room::{SnapshotRoom, nothing_written};
 use super::transfers::Transfers;
-use super::types::{Entry, LogId, Membership, Outcome, SnapshotMeta, TypeConfig};
+use super::types::{BatchResults, Entry, LogId, Membership, SnapshotMeta, TypeConfig};
 
 /// A shorter log is replayed within a second.
 const PROGRESS_LOG_BYTES_MIN: u64 = 1024 * 1024;
@@ -161,21 +161,21 @@ impl StateMachine {
     }
 
     /// Applies one entry and answers the waiters.
-    fn apply_one(&self, entry: Entry) -> (LogId, Outcome) {
+    fn apply_one(&self, entry: Entry) -> (LogId, BatchResults) {
         let log_id = entry.log_id;
         let mut answers = Vec::new();
         let outcome = {
             let mut state = self.replica.state_mut();
             let state: &mut State = &mut state;
             let audit_before = state.ledger.audit_last_index();
-            let results = match entry.payload {
-                EntryPayload::Blank => Vec::new(),
+            let outcome = match entry.payload {
+                EntryPayload::Blank => BatchResults::default(),
                 EntryPayload::Membership(membership) => {
                     state
                         .ids_used
                         .extend(membership.nodes().map(|(&node, _)| node));
                     state.membership = Membership::new(Some(log_id), membership);
-                    Vec::new()
+                    BatchResults::default()
                 }
                 EntryPayload::Normal(proposal) => {
                     let batch = proposal.batch();
@@ -190,22 +190,33 @@ impl StateMachine {
                             "a person must look at this payment"
                         );
                     }
+                    for failed in &applied.failed_self_checks {
+                        state.failed_self_checks += 1;
+                        tracing::error!(
+                            invoice = %failed.invoice,
+                            reason = %failed.violation,
+                            "the self-check of a new attempt failed: this is a bug in billingd; pause all charges and report it"
+                        );
+                    }
                     answers = applied.answers;
                     self.archivist
                         .push(applied.archived, applied.archived_audit);
-                    applied.results
+                    BatchResults {
+                        results: applied.results,
+                        failed_self_checks: applied.failed_self_checks,
+                    }
                 }
             };
             let audit_records = state.ledger.audit_last_index() - audit_before;
             self.room
-                .add_applied(replay::cost(results.len(), audit_records));
+                .add_applied(replay::cost(outcome.results.len(), audit_records));
             state.applied = Some(log_id);
             state.note_hash();
             // The base of a leadership is the cluster time after its first entry.
             self.replica
                 .clock
                 .own_entry_applied(log_id.leader_id, state.ledger.now());
-            Outcome(results)
+            outcome
         };
         self.replica.waiters.answer(answers);
         (log_id, outcome)

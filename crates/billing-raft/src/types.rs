@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use billing_core::{Actor, Command, Rejection, Reply, Stamp};
+use billing_core::{Actor, Command, FailedSelfCheck, Rejection, Reply, Stamp};
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -115,20 +115,24 @@ impl<'de> Deserialize<'de> for Proposal {
     }
 }
 
-/// The ledger's answer to each command of a batch, in order. Empty for openraft's own entries.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Outcome(pub Vec<Result<Reply, Rejection>>);
+/// What the ledger made of one log entry. Empty for openraft's own entries. Never leaves the node.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct BatchResults {
+    /// One for each command, in order.
+    pub results: Vec<Result<Reply, Rejection>>,
+    pub failed_self_checks: Vec<FailedSelfCheck>,
+}
 
-impl fmt::Display for Outcome {
+impl fmt::Display for BatchResults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} results", self.0.len())
+        write!(f, "{} results", self.results.len())
     }
 }
 
 openraft::declare_raft_types!(
     pub TypeConfig:
         D = Proposal,
-        R = Outcome,
+        R = BatchResults,
         NodeId = u64,
         Node = Peer,
         AsyncRuntime = Runtime,

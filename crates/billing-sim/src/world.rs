@@ -394,6 +394,7 @@ impl World {
                 NodeView {
                     state: status.state_hash,
                     cluster_time: status.cluster_time,
+                    failed_self_checks: node.failed_self_checks(),
                 },
             );
         }

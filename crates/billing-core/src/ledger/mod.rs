@@ -279,10 +279,15 @@ impl Ledger {
             self.advance(proposed);
         }
         self.expire();
+        let mut failed_self_checks = Vec::new();
         for (nth, (actor, command)) in batch.iter().enumerate() {
             if results[nth].is_none() {
                 self.context.actor = actor.clone();
-                results[nth] = Some(self.run(command));
+                let result = self.run(command);
+                if let Ok(reply) = &result {
+                    failed_self_checks.extend(self.self_check(nth, command, reply));
+                }
+                results[nth] = Some(result);
                 self.serve_freed_invoices();
             }
         }
@@ -299,6 +304,7 @@ impl Ledger {
             archived_audit: std::mem::take(&mut self.context.archived_audit),
             answers: std::mem::take(&mut self.context.answers),
             alarms: std::mem::take(&mut self.context.alarms),
+            failed_self_checks,
         }
     }
 

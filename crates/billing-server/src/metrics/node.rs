@@ -103,6 +103,11 @@ fn add_counters(scrape: &mut Scrape, node: &Node) {
         counters.commit_failures.get(),
     );
     scrape.counter(
+        "billingd_self_check_failures_total",
+        "Attempts that the ledger began although it should have refused them",
+        node.failed_self_checks(),
+    );
+    scrape.counter(
         "billingd_leader_changes_total",
         "Elected leaders that this node has seen",
         counters.leader_changes.get(),

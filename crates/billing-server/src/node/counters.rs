@@ -50,6 +50,11 @@ impl Node {
         &self.running.node.counters
     }
 
+    /// How many attempts have failed the ledger's self-check since this node started.
+    pub fn failed_self_checks(&self) -> u64 {
+        self.running.node.replica.state().failed_self_checks
+    }
+
     /// The durations of all syncs of the log.
     pub fn sync_seconds(&self) -> Histogram {
         self.running.log.sync_seconds()

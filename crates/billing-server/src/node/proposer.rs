@@ -18,7 +18,7 @@ use super::releases;
 use crate::raft::bounds::ENTRIES_IN_FLIGHT_MAX;
 use crate::raft::error::CallError;
 use crate::raft::runtime::spawn;
-use crate::raft::types::{Batch, BatchBytes, LeaderId, Proposal};
+use crate::raft::types::{Batch, BatchBytes, BatchResults, LeaderId, Proposal};
 
 /// Places for the log entries that are proposed and not yet answered. A hand-over of the leadership
 /// pauses the proposer.
@@ -142,24 +142,7 @@ pub(crate) async fn run(
             let committed = matches!(outcome, Ok(Ok(_)));
             node.counters.count_proposal(committed, replies.len(), took);
             match outcome {
-                Ok(Ok(response)) => {
-                    debug_assert_eq!(
-                        response.data.0.len(),
-                        replies.len(),
-                        "one result per command"
-                    );
-                    let commands = &proposed.batch().commands;
-                    let mut repeated = Vec::new();
-                    for ((reply, result), command) in
-                        replies.into_iter().zip(response.data.0).zip(commands)
-                    {
-                        match result {
-                            Ok(Reply::RecordNeeded) => repeated.push((command.clone(), reply)),
-                            result => drop(reply.send(Ok(result))),
-                        }
-                    }
-                    recall.repeat(repeated);
-                }
+                Ok(Ok(response)) => answer_each(replies, proposed.batch(), response.data, &recall),
                 // Also where openraft says that it refused: no error of a proposal proves that the
                 // entry was not appended.
                 Ok(Err(error)) => answer_all(replies, &CallError::unknown(error.to_string())),
@@ -207,6 +190,37 @@ fn refuse_second_restore(batch: Vec<QueuedCommand>) -> Vec<QueuedCommand> {
     let (late, batch): (Vec<_>, Vec<_>) = batch.into_iter().partition(restores);
     refuse(late, &CallError::not_applied("the cluster is restored"));
     batch
+}
+
+/// Sends each command's result to its caller. A command that needs an archived record is proposed
+/// again. An attempt that failed the ledger's self-check is in the log, but must not be charged, so
+/// its outcome is reported as unknown.
+fn answer_each(
+    replies: Vec<oneshot::Sender<Answer>>,
+    batch: &Batch,
+    applied: BatchResults,
+    recall: &Recall,
+) {
+    debug_assert_eq!(applied.results.len(), replies.len(), "one result per command");
+    let mut repeated = Vec::new();
+    let results = applied.results.into_iter().zip(&batch.commands);
+    for (index, (reply, (result, command))) in replies.into_iter().zip(results).enumerate() {
+        let failed_check = applied
+            .failed_self_checks
+            .iter()
+            .find(|failed| failed.command_index == index);
+        if let Some(failed) = failed_check {
+            let _ = reply.send(Err(CallError::unknown(format!(
+                "do not charge {}: it failed billingd's self-check, because {}",
+                failed.invoice, failed.violation
+            ))));
+        } else if matches!(result, Ok(Reply::RecordNeeded)) {
+            repeated.push((command.clone(), reply));
+        } else {
+            let _ = reply.send(Ok(result));
+        }
+    }
+    recall.repeat(repeated);
 }
 
 fn answer_all(replies: Vec<oneshot::Sender<Answer>>, error: &CallError) {

@@ -18,6 +18,7 @@ pub mod one_open_attempt;
 mod order_search;
 pub mod replicas_agree;
 pub mod same_request_same_answer;
+pub mod self_check_passes;
 pub mod sends_in_time;
 pub mod stale_token_refused;
 #[cfg(test)]
@@ -77,6 +78,7 @@ pub type Verdict = Result<(), (Option<String>, String)>;
 pub struct NodeView {
     pub state: StateHash,
     pub cluster_time: ClusterTime,
+    pub failed_self_checks: u64,
 }
 
 /// The observations since the last check.
@@ -157,6 +159,7 @@ pub fn all() -> Vec<NamedProperty> {
         named::<same_request_same_answer::SameRequestSameAnswer>("same_request_same_answer"),
         named::<linearizable::Linearizable>("linearizable"),
         named::<every_invoice_ends::EveryInvoiceEnds>("every_invoice_ends"),
+        named::<self_check_passes::SelfCheckPasses>("self_check_passes"),
     ]
 }
 

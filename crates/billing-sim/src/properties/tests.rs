@@ -535,6 +535,7 @@ fn looked(
         let view = NodeView {
             state,
             cluster_time: ClusterTime(0),
+            failed_self_checks: 0,
         };
         (id, view)
     };
@@ -543,6 +544,26 @@ fn looked(
         applied,
         ..quiet_check(&guarantees(Provider::Objects))
     })
+}
+
+#[test]
+fn a_failed_self_check_is_reported_at_the_end() {
+    let mut property = self_check_passes::SelfCheckPasses::default();
+    assert!(at_the_end(&mut property, Log::held(5), &[]).is_ok());
+    let view = NodeView {
+        state: StateHash {
+            index: 7,
+            hash: [1; 32],
+        },
+        cluster_time: ClusterTime(0),
+        failed_self_checks: 1,
+    };
+    let observed = property.observe(&Observation {
+        nodes: &BTreeMap::from([(2, view)]),
+        ..quiet_check(&guarantees(Provider::Objects))
+    });
+    assert!(observed.is_ok());
+    assert!(at_the_end(&mut property, Log::held(5), &[]).is_err());
 }
 
 #[test]

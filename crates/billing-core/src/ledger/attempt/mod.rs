@@ -7,6 +7,7 @@
 //! provider's single-use object for a payment, such as Stripe's PaymentIntent.
 //!
 //! - `attempts.rs` begins and continues attempts, and records their provider object.
+//! - `self_check.rs` checks each attempt that has begun, before the gate hears of it.
 //! - `settle.rs` records outcomes, and ends attempts.
 //! - `invoices.rs` stores, cancels, requeues and closes invoices.
 //! - `corrections.rs` has the commands with which workers and operators intervene.
@@ -14,4 +15,5 @@
 pub(super) mod attempts;
 mod corrections;
 pub(super) mod invoices;
+mod self_check;
 mod settle;

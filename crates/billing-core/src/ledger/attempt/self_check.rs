@@ -1,0 +1,207 @@
+//! Checks an invoice directly after a command has begun an attempt on it, in every build.
+//!
+//! The state hash cannot notice a bug that all replicas share, and the other invariants run only in
+//! debug builds. This check is the last one before a gate moves money. It changes no state, so
+//! replicas with and without it stay equal. It does not panic, because a panic would stop every
+//! replica at the same log entry.
+
+use crate::command::Command;
+use crate::ids::{AmountMinor, FencingToken, InvoiceId};
+use crate::ledger::Ledger;
+use crate::ledger::record::state::Invoice;
+use crate::reply::{AttemptState, AttemptViolation, FailedSelfCheck, Reply};
+
+/// What a command says about the attempt that it begins.
+struct Beginning<'a> {
+    invoice: &'a InvoiceId,
+    /// None: the customer pays, and nobody holds a lease.
+    token: Option<FencingToken>,
+    /// The amount that the caller will charge, if the command names one.
+    amount: Option<AmountMinor>,
+}
+
+impl Beginning<'_> {
+    /// None: the command begins no attempt.
+    fn of(command: &Command) -> Option<Beginning<'_>> {
+        match command {
+            Command::BeginCharge(begin) => Some(Beginning {
+                invoice: &begin.invoice,
+                token: Some(begin.token),
+                amount: None,
+            }),
+            Command::BeginPayment(payment) => Some(Beginning {
+                invoice: &payment.begin.invoice,
+                token: Some(payment.begin.token),
+                amount: Some(payment.amount),
+            }),
+            Command::OpenCustomerAttempt(open) => Some(Beginning {
+                invoice: &open.invoice,
+                token: None,
+                amount: None,
+            }),
+            Command::WithRecords(with) => Beginning::of(&with.command),
+            _ => None,
+        }
+    }
+}
+
+impl Ledger {
+    /// Checks the invoice of a command that the ledger has just answered with `reply`. Returns None
+    /// if the command has begun no attempt, or if its attempt may be charged.
+    pub(in crate::ledger) fn self_check(
+        &self,
+        command_index: usize,
+        command: &Command,
+        reply: &Reply,
+    ) -> Option<FailedSelfCheck> {
+        if matches!(reply, Reply::RecordNeeded) {
+            return None;
+        }
+        let beginning = Beginning::of(command)?;
+        let violation = match self.invoice(beginning.invoice) {
+            Some(invoice) => check_attempt(invoice, &beginning).err()?,
+            None => AttemptViolation::NotOneOpenAttempt { unresolved: 0 },
+        };
+        Some(FailedSelfCheck {
+            command_index,
+            invoice: beginning.invoice.clone(),
+            violation,
+        })
+    }
+}
+
+/// The invoice must have one open attempt, for no more than is due, and by the lease's holder
+/// unless it is the customer's.
+fn check_attempt(invoice: &Invoice, beginning: &Beginning<'_>) -> Result<(), AttemptViolation> {
+    let unresolved = invoice
+        .attempts
+        .iter()
+        .filter(|attempt| attempt.is_unresolved())
+        .count();
+    let attempt = invoice
+        .unresolved_attempt()
+        .filter(|attempt| unresolved == 1 && attempt.state == AttemptState::Open)
+        .ok_or(AttemptViolation::NotOneOpenAttempt { unresolved })?;
+
+    // A caller that names no amount charges the whole debt.
+    let debt = invoice.submission.as_ref().map(|debt| debt.amount);
+    let callers_amount = beginning.token.and(beginning.amount.or(debt));
+    let amount = invoice.amount_of_attempt(attempt).max(callers_amount);
+    let amount_minor = amount.map_or(u64::MAX, AmountMinor::get);
+    let due_minor = invoice.balance().due;
+    if amount_minor > due_minor {
+        return Err(AttemptViolation::MoreThanDue {
+            amount_minor,
+            due_minor,
+        });
+    }
+
+    let holder = invoice.lease.as_ref().map(|lease| lease.token);
+    let is_permitted = match beginning.token {
+        Some(token) => holder == Some(token) && attempt.token == token,
+        None => attempt.is_by_customer(),
+    };
+    if !is_permitted {
+        let token = beginning.token.unwrap_or(attempt.token);
+        return Err(AttemptViolation::NotLeaseHolder { token });
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::command::{BeginCharge, BeginPayment, OpenCustomerAttempt, Terms, WithRecords};
+    use crate::ledger::tests::{busy, text};
+
+    /// The invoice `charging` of 500, whose lease holder has begun an attempt.
+    fn charging() -> (Ledger, BeginCharge) {
+        let ledger = busy();
+        let invoice: InvoiceId = text("charging");
+        let begin = BeginCharge {
+            token: ledger.invoice(&invoice).unwrap().lease_token(),
+            invoice,
+            terms: Arc::new(Terms::manual()),
+        };
+        (ledger, begin)
+    }
+
+    /// Damages the invoice, and returns what the check says after the command.
+    fn check(
+        damage: impl FnOnce(&mut Invoice),
+        command: impl FnOnce(BeginCharge) -> Command,
+    ) -> Option<AttemptViolation> {
+        let (mut ledger, begin) = charging();
+        damage(Arc::make_mut(ledger.invoices.get_mut(&begin.invoice).unwrap()));
+        let failed = ledger.self_check(0, &command(begin), &Reply::Done);
+        failed.map(|failed| failed.violation)
+    }
+
+    fn payment_of(amount: u64) -> impl FnOnce(BeginCharge) -> Command {
+        let amount = AmountMinor::new(amount).unwrap();
+        move |begin| Command::BeginPayment(BeginPayment { begin, amount })
+    }
+
+    fn by_customer(begin: BeginCharge) -> Command {
+        Command::OpenCustomerAttempt(OpenCustomerAttempt {
+            invoice: begin.invoice,
+            terms: begin.terms,
+        })
+    }
+
+    #[test]
+    fn the_holders_only_attempt_for_what_is_due_passes() {
+        assert_eq!(check(|_| {}, Command::BeginCharge), None);
+        assert_eq!(check(|_| {}, payment_of(500)), None);
+    }
+
+    #[test]
+    fn a_second_or_a_missing_or_a_withdrawn_attempt_fails() {
+        let fails_with = |unresolved| Some(AttemptViolation::NotOneOpenAttempt { unresolved });
+        let second = |invoice: &mut Invoice| invoice.attempts.push(invoice.attempts[0].clone());
+        assert_eq!(check(second, Command::BeginCharge), fails_with(2));
+        let missing = |invoice: &mut Invoice| invoice.attempts.clear();
+        assert_eq!(check(missing, Command::BeginCharge), fails_with(0));
+        let withdrawn = |invoice: &mut Invoice| invoice.attempts[0].state = AttemptState::Withdrawn;
+        assert_eq!(check(withdrawn, Command::BeginCharge), fails_with(1));
+    }
+
+    #[test]
+    fn more_than_is_due_fails_in_the_attempt_and_in_the_command() {
+        let too_much = Some(AttemptViolation::MoreThanDue {
+            amount_minor: 501,
+            due_minor: 500,
+        });
+        let raised = |invoice: &mut Invoice| {
+            invoice.attempts[0].extension.amount = AmountMinor::new(501).ok();
+        };
+        assert_eq!(check(raised, payment_of(500)), too_much);
+        assert_eq!(check(|_| {}, payment_of(501)), too_much);
+        let with_records = |begin| {
+            Command::WithRecords(Box::new(WithRecords {
+                records: Vec::new(),
+                command: payment_of(501)(begin),
+            }))
+        };
+        assert_eq!(check(|_| {}, with_records), too_much);
+    }
+
+    #[test]
+    fn only_the_customers_attempt_needs_no_lease() {
+        let token = charging().1.token;
+        let no_holder = Some(AttemptViolation::NotLeaseHolder { token });
+        let unleased = |invoice: &mut Invoice| invoice.lease = None;
+        assert_eq!(check(unleased, Command::BeginCharge), no_holder);
+        assert_eq!(check(unleased, by_customer), no_holder);
+        let other_holder = |invoice: &mut Invoice| invoice.lease.as_mut().unwrap().token.0 += 1;
+        assert_eq!(check(other_holder, Command::BeginCharge), no_holder);
+        let customers = |invoice: &mut Invoice| {
+            invoice.lease = None;
+            invoice.attempts[0].extension.by_customer = Some(());
+        };
+        assert_eq!(check(customers, by_customer), None);
+        assert_eq!(check(customers, Command::BeginCharge), no_holder);
+    }
+}

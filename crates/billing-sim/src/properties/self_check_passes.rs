@@ -1,0 +1,28 @@
+//! No node's own check of a new attempt fails. A false alarm would keep an invoice from being
+//! charged.
+
+use super::{FinalState, Observation, Property, Verdict};
+
+#[derive(Default)]
+pub struct SelfCheckPasses {
+    failed_on: Option<u64>,
+}
+
+impl Property for SelfCheckPasses {
+    fn observe(&mut self, observation: &Observation<'_>) -> Verdict {
+        for (&id, node) in observation.nodes {
+            if node.failed_self_checks > 0 {
+                self.failed_on.get_or_insert(id);
+            }
+        }
+        Ok(())
+    }
+
+    /// Reports only at the end, so that the other properties find a real fault by themselves.
+    fn end(&mut self, _end: &FinalState<'_>) -> Verdict {
+        match self.failed_on {
+            Some(node) => Err((None, format!("a self-check failed on node {node}"))),
+            None => Ok(()),
+        }
+    }
+}
