@@ -80,15 +80,17 @@ pub fn customers(
 /// are read and subtracted.
 pub fn sums(archive: &Archive, ledger: &Ledger) -> Result<Sums, StoreError> {
     let stored = archive.sums()?;
-    let (mut sums, mut records) = (Sums::default(), 0);
+    let mut sums = Sums::default();
+    let mut records = 0;
     for (name, sum) in stored.by_name {
-        let (count, amount) = (sum.count, sum.amount);
+        let count = sum.count;
+        let amount = sum.amount;
         if name == RECORDS {
             records = count;
             continue;
         }
-        let group = postcard::from_bytes(&name);
-        let group = group.map_err(|_| archive.damaged("a sum has an unknown name"))?;
+        let group = postcard::from_bytes(&name)
+            .map_err(|_| archive.damaged("a sum has an unknown name"))?;
         sums.add([(group, Total { count, amount })]);
     }
     let mut not_in_use = 0;
@@ -102,8 +104,9 @@ pub fn sums(archive: &Archive, ledger: &Ledger) -> Result<Sums, StoreError> {
         sums.subtract(listing.totals());
         not_in_use += 1;
     }
-    match records == ledger.archived_count() + not_in_use {
-        true => Ok(sums),
-        false => Err(archive.damaged("its sums do not have every archived invoice once")),
+    if records == ledger.archived_count() + not_in_use {
+        Ok(sums)
+    } else {
+        Err(archive.damaged("its sums do not have every archived invoice once"))
     }
 }

@@ -67,7 +67,8 @@ struct Waiting {
 impl Waiting {
     /// The oldest rows, about as many as [`PAGE_BYTES`], and the position that they reach.
     fn take_page(&mut self) -> (Vec<ArchiveRow>, ArchivePosition) {
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
         let mut position = ArchivePosition::default();
         // A filter is never written without its records, which follow it.
         let is_filter = |row: &ArchiveRow| row.table == ArchiveTable::AuditFilters;
@@ -281,11 +282,13 @@ impl Archivist {
     /// This node's records of these archived invoices. Each must have been written.
     pub async fn records(&self, numbers: Vec<u64>) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
         self.reading(move |archive| {
-            let records = numbers.into_iter().map(|number| {
-                let record = archive.get(ArchiveTable::Invoices, number)?;
-                Ok((number, record.ok_or_else(|| archive.lacks(number))?))
-            });
-            records.collect()
+            numbers
+                .into_iter()
+                .map(|number| {
+                    let record = archive.get(ArchiveTable::Invoices, number)?;
+                    Ok((number, record.ok_or_else(|| archive.lacks(number))?))
+                })
+                .collect()
         })
         .await
     }
@@ -298,9 +301,10 @@ impl Archivist {
             self.index_more().await;
             indexed = self.reading(Archive::indexed).await?.invoices;
         }
-        Ok(match indexed < needed {
-            true => Err(IndexLags { indexed, needed }),
-            false => Ok(()),
+        Ok(if indexed < needed {
+            Err(IndexLags { indexed, needed })
+        } else {
+            Ok(())
         })
     }
 
@@ -362,8 +366,10 @@ impl Archivist {
                 return Ok(None);
             };
             let (mut before, mut records) = read_audit(archive, first, &records)?;
-            let skipped = records.iter().take_while(|record| record.index < from);
-            let skipped = skipped.count();
+            let skipped = records
+                .iter()
+                .take_while(|record| record.index < from)
+                .count();
             if let Some(last) = skipped.checked_sub(1) {
                 before = records[last].hash;
             }
@@ -381,8 +387,9 @@ impl Archivist {
             let (chunks, more) = chunks_of(archive, &invoice, before)?;
             let mut found = Vec::new();
             for first in chunks {
-                let records = archive.get(ArchiveTable::Audit, first)?;
-                let records = records.ok_or_else(|| archive.lacks(first))?;
+                let records = archive
+                    .get(ArchiveTable::Audit, first)?
+                    .ok_or_else(|| archive.lacks(first))?;
                 let (mut previous, records) = read_audit(archive, first, &records)?;
                 let mut of_invoice = Vec::new();
                 for record in records {
@@ -445,8 +452,10 @@ impl Archivist {
     /// iterated.
     pub fn all(&self, ledger: &Ledger) -> impl Iterator<Item = std::io::Result<Archived>> + use<> {
         let archive = self.0.archive.clone();
-        let (invoices, audit) = (ledger.archive_last(), ledger.audit_first_index());
-        let (mut at, mut audit_at) = (0, 0);
+        let invoices = ledger.archive_last();
+        let audit = ledger.audit_first_index();
+        let mut at = 0;
+        let mut audit_at = 0;
         let mut page = Vec::new().into_iter();
         // Only a thread of its own can wait.
         let runtime = (self.0.offload == Offload::Thread).then(tokio::runtime::Handle::current);
@@ -575,24 +584,28 @@ fn invoices_after(
     after: u64,
     last: u64,
 ) -> Result<Vec<ArchivedInvoice>, StoreError> {
-    let found = archive.scan(ArchiveTable::Invoices, after + 1, last, PAGE_BYTES)?;
-    let found = found.into_iter().map(|(number, record)| {
-        ArchivedInvoice::read(number, record).ok_or_else(|| archive.lacks(number))
-    });
-    found.collect()
+    archive
+        .scan(ArchiveTable::Invoices, after + 1, last, PAGE_BYTES)?
+        .into_iter()
+        .map(|(number, record)| {
+            ArchivedInvoice::read(number, record).ok_or_else(|| archive.lacks(number))
+        })
+        .collect()
 }
 
 fn audit_after(archive: &Archive, after: u64, last: u64) -> Result<Vec<ArchivedAudit>, StoreError> {
-    let found = archive.scan(ArchiveTable::Audit, after + 1, last, PAGE_BYTES)?;
-    let found = found.into_iter().map(|(first, records)| {
-        let filter = archive.get(ArchiveTable::AuditFilters, first)?;
-        Ok(ArchivedAudit {
-            first,
-            filter: filter.unwrap_or_default(),
-            records,
+    archive
+        .scan(ArchiveTable::Audit, after + 1, last, PAGE_BYTES)?
+        .into_iter()
+        .map(|(first, records)| {
+            let filter = archive.get(ArchiveTable::AuditFilters, first)?;
+            Ok(ArchivedAudit {
+                first,
+                filter: filter.unwrap_or_default(),
+                records,
+            })
         })
-    });
-    found.collect()
+        .collect()
 }
 
 /// Stores a page of records. Returns where the next page begins.
@@ -641,27 +654,31 @@ mod tests {
             let names_it = first % 2 == 1;
             rows_of(Archived::Audit(ArchivedAudit {
                 first,
-                filter: vec![u8::MAX * u8::from(names_it); 2_048],
+                filter: vec![if names_it { u8::MAX } else { 0 }; 2_048],
                 records: archive_index::audit_key(&invoice).repeat(names_it.into()),
             }))
         });
         let nowhere = ArchivePosition::default();
-        archive.append(&Vec::from_iter(chunks), nowhere)?;
+        archive.append(&chunks.collect::<Vec<_>>(), nowhere)?;
         let derive: Derive = |_, key| {
-            let keys = Vec::from_iter((!key.is_empty()).then(|| key.to_vec()));
+            let keys: Vec<_> = (!key.is_empty())
+                .then(|| key.to_vec())
+                .into_iter()
+                .collect();
             Some(Derived {
                 keys,
                 ..Derived::default()
             })
         };
         while archive.indexed()?.audit < 150 {
-            let (mut found, mut more) = (Vec::new(), Some(148));
+            let mut found = Vec::new();
+            let mut more = Some(148);
             while let Some(before) = more {
                 let page = chunks_of(&archive, &invoice, before)?;
                 found.extend(page.0);
                 more = page.1;
             }
-            assert_eq!(found, Vec::from_iter((1..148).rev().step_by(2)));
+            assert_eq!(found, (1..148).rev().step_by(2).collect::<Vec<_>>());
             archive.append_and_index(&[], nowhere, derive)?;
         }
         Ok(())

@@ -165,9 +165,10 @@ impl LeaderClock {
     /// end.
     pub fn doubt_wall(&self, low_ms: i64, high_ms: i64, read: Reading) {
         let before = self.wall_correction_ms();
-        match before.abs_diff(low_ms) <= before.abs_diff(high_ms) {
-            true => self.compared_as(low_ms, high_ms, read),
-            false => self.compared_as(high_ms, low_ms, read),
+        if before.abs_diff(low_ms) <= before.abs_diff(high_ms) {
+            self.compared_as(low_ms, high_ms, read)
+        } else {
+            self.compared_as(high_ms, low_ms, read)
         }
     }
 
@@ -179,9 +180,10 @@ impl LeaderClock {
                 wall: WallTime(read.wall.0.saturating_add_signed(other_ms)),
                 at: read.at,
             },
-            doubt_from: match stamped_ms == other_ms {
-                true => read.at,
-                false => read.at + DOUBT_EVERY,
+            doubt_from: if stamped_ms == other_ms {
+                read.at
+            } else {
+                read.at + DOUBT_EVERY
             },
         });
     }
@@ -222,7 +224,8 @@ pub fn compare(offsets: &[i64], off_max_ms: u64) -> Compared {
     let median = if all.len() % 2 == 1 {
         all[middle]
     } else {
-        let (low_ms, high_ms) = (all[middle - 1], all[middle]);
+        let low_ms = all[middle - 1];
+        let high_ms = all[middle];
         if high_ms.abs_diff(low_ms) > off_max_ms && rule!(SplitWallClocksBothCount) {
             return Compared::Split { low_ms, high_ms };
         }
@@ -274,7 +277,8 @@ mod tests {
 
     /// A clock that is set by hand, and a leader with it whose leadership began at cluster time 0.
     fn leading() -> (Arc<ByHand>, LeaderClock, LeaderId) {
-        let (hand, own) = (Arc::new(ByHand::default()), leadership(3, 1));
+        let hand = Arc::new(ByHand::default());
+        let own = leadership(3, 1);
         let clock = LeaderClock::new(1, hand.clone());
         clock.own_entry_applied(own, ClusterTime(0));
         (hand, clock, own)

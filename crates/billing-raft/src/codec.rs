@@ -37,10 +37,12 @@ pub fn encode<T: Serialize>(what: &'static str, value: &T) -> Result<Bytes, Code
 /// Encodes a log entry in the oldest version that has all its commands.
 pub fn encode_entry(entry: &Entry) -> Result<Bytes, CodecError> {
     let release = match &entry.payload {
-        EntryPayload::Normal(proposal) => {
-            let commands = proposal.batch().commands.iter();
-            commands.map(|(_, command)| command.min_release()).max()
-        }
+        EntryPayload::Normal(proposal) => proposal
+            .batch()
+            .commands
+            .iter()
+            .map(|(_, command)| command.min_release())
+            .max(),
         EntryPayload::Blank | EntryPayload::Membership(_) => None,
     };
     if release > Some(RELEASE) {

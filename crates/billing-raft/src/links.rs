@@ -220,7 +220,8 @@ fn tls_connector(env: Env, tls: Tls, address: String) -> Connector {
     let warned = Arc::new(AtomicBool::new(false));
     Connector::new(tower::service_fn(move |_| {
         let connecting = tls.connect(&env, &address, CONNECT_TIMEOUT);
-        let (address, warned) = (address.clone(), warned.clone());
+        let address = address.clone();
+        let warned = warned.clone();
         async move {
             let io = connecting.await.map_err(|error| {
                 if HandshakeError::find(&error).is_some() && !warned.swap(true, Ordering::Relaxed) {
@@ -241,8 +242,9 @@ fn plain_connector(env: Env, address: String) -> Connector {
         // Not tonic's own connect time-out, because its error does not say that the call was never
         // sent.
         async move {
-            let connected = within(&*clock, CONNECT_TIMEOUT, connecting).await;
-            let connected = connected.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
+            let connected = within(&*clock, CONNECT_TIMEOUT, connecting)
+                .await
+                .unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
             Ok(TokioIo::new(connected.map_err(NotConnected)?))
         }
     }))

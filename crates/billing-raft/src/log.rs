@@ -303,11 +303,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         {
             return Ok(Some(committed));
         }
-        let there = self
+        let entries = self
             .try_get_log_entries(committed.index..=committed.index)
             .await?;
-        let there = there.last().map(|entry| entry.log_id);
-        Ok(there.filter(|there| *there == committed))
+        let stored = entries.last().map(|entry| entry.log_id);
+        Ok(stored.filter(|stored| *stored == committed))
     }
 
     async fn append<I>(
@@ -436,8 +436,9 @@ mod tests {
             created_unix_ms: 0,
         };
         let disk = billing_store::create(&folder.join("node"), &identity)?;
-        let folders = Folders::open(disk.log.clone(), FolderId([1; 8])).await;
-        let folders = folders.map_err(io::Error::other)?;
+        let folders = Folders::open(disk.log.clone(), FolderId([1; 8]))
+            .await
+            .map_err(io::Error::other)?;
         Ok(LogStore::new(
             disk.log.clone(),
             folders,

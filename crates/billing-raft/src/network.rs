@@ -313,19 +313,22 @@ impl NetStreamAppend<TypeConfig> for PeerClient {
             // A request that cannot be encoded ends the stream. Skipping it would leave a gap in
             // the follower's log.
             let silence = self.network.silence.clone();
-            let requests = requests.take_while(move |request| {
-                std::future::ready(request.is_ok() && !silence.is_kept())
-            });
-            let requests = requests.filter_map(|request| std::future::ready(request.ok()));
+            let requests = requests
+                .take_while(move |request| {
+                    std::future::ready(request.is_ok() && !silence.is_kept())
+                })
+                .filter_map(|request| std::future::ready(request.ok()));
             let opened = self.within(limit, RPCTypes::AppendEntries, self.open(requests));
             let answers = opened.await?;
             let patience = self.network.patience;
             let timeout = self.timeout(RPCTypes::AppendEntries, patience);
-            let (target, acknowledged) = (self.target, self.network.acknowledged.clone());
+            let target = self.target;
+            let acknowledged = self.network.acknowledged.clone();
             let stream = futures::stream::unfold(Some((answers, 0)), move |state| {
                 let asked = asked.clone();
                 let timeout = timeout.clone();
-                let (vote, acknowledged) = (vote.clone(), acknowledged.clone());
+                let vote = vote.clone();
+                let acknowledged = acknowledged.clone();
                 async move {
                     let (mut answers, answered) = state?;
                     loop {
@@ -513,11 +516,13 @@ mod tests {
     }
 
     async fn sent(input: Vec<AppendEntriesRequest<TypeConfig>>) -> Vec<(u64, usize, Option<u64>)> {
-        let requests = without_superseded(futures::stream::iter(input)).map(|request| {
-            let commit = request.leader_commit.map(|commit| commit.index);
-            (request.vote.leader_id.term, request.entries.len(), commit)
-        });
-        requests.collect().await
+        without_superseded(futures::stream::iter(input))
+            .map(|request| {
+                let commit = request.leader_commit.map(|commit| commit.index);
+                (request.vote.leader_id.term, request.entries.len(), commit)
+            })
+            .collect()
+            .await
     }
 
     #[test]

@@ -102,8 +102,9 @@ impl Pieces {
                         piece_bytes,
                         pieces,
                     };
-                    let written = ledger.write_with(&mut writer, archived);
-                    let written = written.and_then(|()| writer.flush());
+                    let written = ledger
+                        .write_with(&mut writer, archived)
+                        .and_then(|()| writer.flush());
                     drop(ledger);
                     drop(writer);
                     // Fails when the reader was dropped.
@@ -198,7 +199,8 @@ pub async fn read_ledger(
                 // Fails when the snapshot was damaged and the reader was dropped.
                 let _ = end.send(read_only_ledger(&mut from));
             })?;
-            let (bytes, mut read) = (reader.info().sum.bytes, 0);
+            let bytes = reader.info().sum.bytes;
+            let mut read = 0;
             let begin = || Progress::begin("reading a snapshot", bytes);
             let mut progress = (bytes >= PROGRESS_BYTES_MIN).then(begin);
             while let Some(piece) = reader.next().await? {

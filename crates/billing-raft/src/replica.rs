@@ -107,8 +107,12 @@ impl State {
     /// All hashes by which this state can be compared, with the current one last. An index may
     /// appear twice.
     pub fn known_hashes(&self) -> Vec<StateHash> {
-        let kept = self.hashes.iter().chain(&self.samples).copied();
-        kept.chain(self.applied.map(|_| self.hash())).collect()
+        self.hashes
+            .iter()
+            .chain(&self.samples)
+            .copied()
+            .chain(self.applied.map(|_| self.hash()))
+            .collect()
     }
 }
 

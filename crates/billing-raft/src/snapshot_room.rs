@@ -184,7 +184,8 @@ mod tests {
         room.add_applied(1);
         assert!(room.is_due());
 
-        let (copied_at, bytes) = (room.applied_cost(), SNAPSHOT_BYTES_CHEAP + 500);
+        let copied_at = room.applied_cost();
+        let bytes = SNAPSHOT_BYTES_CHEAP + 500;
         let mut writer = snapshots.create(7, Bytes::new()).await?;
         writer.write(vec![0; bytes as usize].into()).await?;
         // A start replays the entries that come while a snapshot is written.

@@ -289,8 +289,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             self.fail_stop.trip(error);
             told
         };
-        let ledger = snapshot::read(&*self.snapshots, snapshot.id, self.offload).await;
-        let ledger = ledger.map_err(ends)?;
+        let ledger = snapshot::read(&*self.snapshots, snapshot.id, self.offload)
+            .await
+            .map_err(ends)?;
         self.known.lock().await.insert(snapshot.id);
         let complete = self.archivist.require(&ledger).await;
         complete.map_err(|error| ends(error.into()))?;

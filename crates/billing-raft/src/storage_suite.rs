@@ -50,8 +50,9 @@ impl Folder {
     }
 
     async fn log(&self) -> LogStore {
-        let folders = Folders::open(self.disk.log.clone(), FolderId([1; 8])).await;
-        let folders = folders.expect("a new folder opens");
+        let folders = Folders::open(self.disk.log.clone(), FolderId([1; 8]))
+            .await
+            .expect("a new folder opens");
         LogStore::new(self.disk.log.clone(), folders, fail_stop())
     }
 
@@ -139,7 +140,8 @@ cases! {
 /// it has lost data. So the state machine gets another folder, and does not see the purges.
 #[tokio::test]
 async fn get_initial_state_log_ids() -> io::Result<()> {
-    let (folder, other) = (Folder::new()?, Folder::new()?);
+    let folder = Folder::new()?;
+    let other = Folder::new()?;
     Cases::get_initial_state_log_ids(folder.log().await, other.machine()).await
 }
 

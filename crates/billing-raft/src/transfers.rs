@@ -42,7 +42,8 @@ mod tests {
     fn the_log_is_held_while_a_snapshot_is_sent_up_to_a_bound() {
         let transfers = Transfers::default();
         assert!(!transfers.hold(0));
-        let (one, other) = (transfers.begin(), transfers.begin());
+        let one = transfers.begin();
+        let other = transfers.begin();
         drop(one);
         assert!(transfers.hold(LOG_HELD_MAX - 1));
         assert!(!transfers.hold(LOG_HELD_MAX), "its bound");

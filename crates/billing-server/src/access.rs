@@ -22,8 +22,10 @@ pub(crate) fn check(settings: &Settings) -> Result<(), (&'static str, String)> {
         let why = "is for nodes without TLS: give the operator a certificate or a bearer token";
         return Err(("operator_token", why.to_owned()));
     }
-    let peers = settings.peers.iter().map(|peer| &peer.raft);
-    let remote = peers
+    let remote = settings
+        .peers
+        .iter()
+        .map(|peer| &peer.raft)
         .chain([&settings.raft_listen])
         .chain(operator_token.then_some(&settings.listen))
         .find(|address| loopback_or_insecure(address, false).is_err());
@@ -85,14 +87,18 @@ impl AccessSetup {
     /// Call this once the data folder is open.
     pub fn finish(self, settings: &Settings, env: &Env) -> Result<RoleChecks, Fatal> {
         let open = || OperatorToken::open(&settings.data_dir, &*env.random);
-        let token = settings.access.operator_token.then(open).transpose();
-        let token = token.map_err(|error| {
-            Fatal::Settings(format!(
-                "cannot use the file operator-token in {}: {error}; without the file, the node \
+        let token = settings
+            .access
+            .operator_token
+            .then(open)
+            .transpose()
+            .map_err(|error| {
+                Fatal::Settings(format!(
+                    "cannot use the file operator-token in {}: {error}; without the file, the node \
                  makes a new token",
-                settings.data_dir.display()
-            ))
-        })?;
+                    settings.data_dir.display()
+                ))
+            })?;
         let hashes = &settings.access.token_hashes;
         let access = Arc::new(match (&token, hashes.is_some() || settings.tls.is_on()) {
             (token, true) => Access::new(self.tokens, token.as_ref()),

@@ -47,9 +47,11 @@ mod tests {
             blake3: [sum; 32],
         };
         let peers = |text: &str| -> Vec<Peer> { text.split(',').flat_map(str::parse).collect() };
-        let (few, many) = (peers("1=a:1/a:2"), peers("1=a:1/a:2,2=a:3/a:4"));
+        let few = peers("1=a:1/a:2");
+        let many = peers("1=a:1/a:2,2=a:3/a:4");
         assert_eq!((few.len(), many.len()), (1, 2));
-        let (first, second) = (RestoreId([1; 8]), RestoreId([2; 8]));
+        let first = RestoreId([1; 8]);
+        let second = RestoreId([2; 8]);
         let name = restored(&whole(1), first, &few);
         assert_eq!(name, restored(&whole(1), first, &few));
         assert_ne!(name, restored(&whole(2), first, &few));

@@ -170,9 +170,12 @@ impl Config {
 
     fn check(&self) -> Result<(), ConfigError> {
         let settings = &self.settings;
-        let ensure = |key, holds: bool, why: &str| match holds {
-            true => Ok(()),
-            false => Err(self.wrong(key, why)),
+        let ensure = |key, holds: bool, why: &str| {
+            if holds {
+                Ok(())
+            } else {
+                Err(self.wrong(key, why))
+            }
         };
         if let Some(key) = settings.tls.missing() {
             return Err(self.wrong(key, "TLS needs all of --cacert, --cert and --key"));
@@ -235,8 +238,9 @@ impl Config {
                 "node id {id} is listed twice; every node has its own id"
             ));
         }
-        let addresses = peers.iter().flat_map(|peer| [&peer.client, &peer.raft]);
-        let mut addresses: Vec<&String> = addresses
+        let mut addresses: Vec<&String> = peers
+            .iter()
+            .flat_map(|peer| [&peer.client, &peer.raft])
             .filter(|address| port_of(address) != "0")
             .collect();
         addresses.sort();
@@ -302,9 +306,10 @@ impl Config {
     pub fn explain(&self) -> String {
         let mut lines = billing_settings::as_toml(&settings::command(), &self.values);
         if let Some(bootstrap) = &self.bootstrap {
-            let charges = match bootstrap.no_prior_charges {
-                true => "no prior charges",
-                false => "charges are refused until AllowCharges",
+            let charges = if bootstrap.no_prior_charges {
+                "no prior charges"
+            } else {
+                "charges are refused until AllowCharges"
             };
             lines.push((
                 "# bootstraps a new cluster".into(),
@@ -313,10 +318,10 @@ impl Config {
         }
         let widest = lines.iter().map(|(line, _)| line.len()).max().unwrap_or(0);
         let width = widest.min(48);
-        let lines = lines
+        lines
             .into_iter()
-            .map(|(line, source)| format!("{line:width$}  # {source}\n"));
-        lines.collect()
+            .map(|(line, source)| format!("{line:width$}  # {source}\n"))
+            .collect()
     }
 }
 

@@ -100,7 +100,8 @@ fn load(words: impl Iterator<Item = OsString>) -> Option<Config> {
 
 /// Loads a configuration file with this content.
 fn load_file(text: &[u8]) -> Option<Config> {
-    let (process, thread) = (std::process::id(), std::thread::current().id());
+    let process = std::process::id();
+    let thread = std::thread::current().id();
     let path = std::env::temp_dir().join(format!("billingd-fuzz-{process}-{thread:?}"));
     std::fs::write(&path, text).expect("it is written");
     let config = load(["--config".into(), path.clone().into()].into_iter());
@@ -220,8 +221,9 @@ mod tests {
             EntryPayload::Membership(membership()),
             EntryPayload::Normal(Proposal::new(batch)),
         ];
-        let numbered = payloads.into_iter().zip(1..);
-        numbered
+        payloads
+            .into_iter()
+            .zip(1..)
             .map(|(payload, index)| Entry {
                 log_id: log_id(index),
                 payload,
@@ -472,7 +474,8 @@ mod tests {
 
     #[test]
     fn a_token_file_is_valid_or_refused() {
-        let (a, b) = ("a".repeat(64), "b".repeat(64));
+        let a = "a".repeat(64);
+        let b = "b".repeat(64);
         let file = format!("billingd-tokens 1\nsha256:{a} worker,gate w\nsha256:{b} reader A B\n");
         let decoder = Decoder {
             name: "server_tokens",

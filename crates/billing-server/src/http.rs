@@ -62,7 +62,8 @@ impl Http {
         let started = Arc::new(OnceLock::new());
         let listen = async |address: &str| {
             let max = open_files::http_connections_that_fit(settings.connections_max);
-            let (clock, tls) = (env.clock.clone(), tls.cloned());
+            let clock = env.clock.clone();
+            let tls = tls.cloned();
             let accept = move |listener| {
                 let acceptor = Acceptor::new(listener, clock, "HTTP", max);
                 acceptor.tls(tls, Port::Http).with_origins()
@@ -108,12 +109,11 @@ impl Http {
             return;
         }
         // The firewall in front of such a cluster may not cover a port that an upgrade opens.
-        let page = match self.insecure && self.by_default {
-            true => Router::new().fallback((StatusCode::NOT_FOUND, PAGE_IS_OFF)),
-            false => {
-                let reach = serving.node().watch_reach();
-                billing_page::router(serving.api(), reach, self.env.clone(), self.page.clone())
-            }
+        let page = if self.insecure && self.by_default {
+            Router::new().fallback((StatusCode::NOT_FOUND, PAGE_IS_OFF))
+        } else {
+            let reach = serving.node().watch_reach();
+            billing_page::router(serving.api(), reach, self.env.clone(), self.page.clone())
         };
         self.started.get_or_init(|| StartedNode {
             readiness: serving.readiness(),
@@ -143,7 +143,8 @@ fn page_options(settings: &Settings) -> billing_page::Options {
 }
 
 fn router(started: &Arc<OnceLock<StartedNode>>) -> Router {
-    let (probed, started) = (started.clone(), started.clone());
+    let probed = started.clone();
+    let started = started.clone();
     probes(move || readiness(probed.clone())).fallback(move |request: Request| async move {
         match started.get() {
             Some(node) => node.routes.clone().oneshot(request).await.into_response(),
@@ -162,11 +163,11 @@ async fn readiness(started: Arc<OnceLock<StartedNode>>) -> Readiness {
 
 fn default_address(settings: &Settings) -> Result<String, String> {
     let (host, port) = settings.listen.rsplit_once(':').unwrap_or_default();
-    let port = match port.parse::<u16>() {
+    let shifted = match port.parse::<u16>() {
         Ok(0) => return Ok(format!("{host}:0")),
         port => port.ok().and_then(|port| port.checked_add(PORT_OFFSET)),
     };
-    let port = port.ok_or(format!("the client port + {PORT_OFFSET} is above 65535"))?;
+    let port = shifted.ok_or(format!("the client port + {PORT_OFFSET} is above 65535"))?;
     let peers = settings.peers.iter();
     check_unused(port, peers.flat_map(|peer| [&peer.client, &peer.raft]))?;
     Ok(format!("{host}:{port}"))

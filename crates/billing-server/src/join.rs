@@ -153,9 +153,12 @@ impl<'a> Members<'a> {
     fn client(&self, address: &str) -> Result<ClusterServiceClient<Channel>, Status> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let origin = self.origin(address).parse();
-        let origin = origin.map_err(|_| Status::invalid_argument("no valid address"))?;
-        let (env, credentials) = (self.env.clone(), self.credentials.clone());
+        let origin = self
+            .origin(address)
+            .parse()
+            .map_err(|_| Status::invalid_argument("no valid address"))?;
+        let env = self.env.clone();
+        let credentials = self.credentials.clone();
         let address = address.to_owned();
         let connector = Connector::new(tower::service_fn(move |_| {
             let connecting = credentials.connect(&env, &address, STATUS_TIMEOUT);
@@ -203,9 +206,10 @@ impl<'a> Members<'a> {
                 },
             }
         }
-        Err(match all_denied {
-            true => CallFailed::Denied(errors.join("; ")),
-            false => CallFailed::Unanswered(errors.join("; ")),
+        Err(if all_denied {
+            CallFailed::Denied(errors.join("; "))
+        } else {
+            CallFailed::Unanswered(errors.join("; "))
         })
     }
 
@@ -260,7 +264,8 @@ pub async fn enter(
     tls: Option<&Tls>,
     own: &Peer,
 ) -> Result<Disk, Fatal> {
-    let (path, node) = (config.settings.data_dir.as_path(), config.settings.node_id);
+    let path = config.settings.data_dir.as_path();
+    let node = config.settings.node_id;
     let mut members = Members::new(join, env, tls)?;
     let found = billing_store::inspect(path)?;
     if found.is_none() {
@@ -421,8 +426,11 @@ pub async fn finish(join: &JoinArgs, node: &Node, env: &Env) -> Result<(), Fatal
         } else if here
             .members
             .iter()
-            .any(|it| it.node == here.node && it.voter)
-            && here.members.iter().all(|it| Some(it.node) != join.replaces)
+            .any(|member| member.node == here.node && member.voter)
+            && here
+                .members
+                .iter()
+                .all(|member| Some(member.node) != join.replaces)
         {
             // The replaced node may have been the only member that could be asked.
             tracing::info!(node = here.node, "joined: this node has a vote");

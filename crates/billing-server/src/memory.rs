@@ -15,8 +15,9 @@ pub fn used() -> Option<u64> {
 /// The limit for a node without a setting, in bytes: a share of the machine's memory or of the
 /// container's, whichever is smaller.
 pub fn default_max() -> Option<u64> {
-    let machine = fs::read_to_string("/proc/meminfo").ok();
-    let machine = machine.and_then(|text| kilobytes(&text, "MemTotal:"));
+    let machine = fs::read_to_string("/proc/meminfo")
+        .ok()
+        .and_then(|text| kilobytes(&text, "MemTotal:"));
     let container = container_max();
     let may_use = machine.into_iter().chain(container).min()?;
     Some(may_use / 100 * SHARE_PERCENT)
@@ -29,8 +30,9 @@ fn container_max() -> Option<u64> {
     let mut folder = std::path::Path::new("/sys/fs/cgroup").join(own);
     let mut least = None;
     while folder.starts_with("/sys/fs/cgroup") {
-        let max = fs::read_to_string(folder.join("memory.max")).ok();
-        let max = max.and_then(|max| max.trim().parse::<u64>().ok());
+        let max = fs::read_to_string(folder.join("memory.max"))
+            .ok()
+            .and_then(|text| text.trim().parse::<u64>().ok());
         least = least.into_iter().chain(max).min();
         if !folder.pop() {
             break;
@@ -52,7 +54,8 @@ mod tests {
 
     #[test]
     fn this_process_uses_memory_and_less_than_its_limit() {
-        let (used, max) = (used(), default_max());
+        let used = used();
+        let max = default_max();
         assert!(used > Some(1 << 20), "{used:?}");
         assert!(used < max, "{used:?} of {max:?}");
     }

@@ -84,8 +84,9 @@ mod tests {
     #[test]
     fn a_node_with_too_few_files_does_not_start_and_names_the_limit_to_raise() {
         for files in [0, 100, NODE_FILES] {
-            let message = connections_within(4_096, files).map_err(|fatal| fatal.to_string());
-            let message = message.expect_err("refused");
+            let message = connections_within(4_096, files)
+                .map_err(|fatal| fatal.to_string())
+                .expect_err("refused");
             assert!(
                 message.contains(&format!("may open {files} files")),
                 "{message}"

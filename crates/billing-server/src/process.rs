@@ -58,9 +58,10 @@ pub fn run(config: Config, join: Option<JoinArgs>) -> Result<(), Fatal> {
         .map_err(|error| Fatal::Bug(format!("the runtime cannot start: {error}")))?;
     // A node that joins without a token presents the operator token of the member that it calls.
     let lacks_token = join.as_ref().is_some_and(|join| join.token_file.is_none());
-    let env = match settings.access.operator_token && lacks_token {
-        true => billing_access::OperatorNet::around(&Env::real()),
-        false => Env::real(),
+    let env = if settings.access.operator_token && lacks_token {
+        billing_access::OperatorNet::around(&Env::real())
+    } else {
+        Env::real()
     };
     runtime.block_on(live(config, join, env))
 }
@@ -71,9 +72,11 @@ pub fn run(config: Config, join: Option<JoinArgs>) -> Result<(), Fatal> {
 fn end_on_panic() {
     std::panic::set_hook(Box::new(|info| {
         let payload = info.payload();
-        let message = payload.downcast_ref::<&str>().copied();
-        let message = message.or_else(|| payload.downcast_ref::<String>().map(String::as_str));
-        let message = message.unwrap_or("no reason given");
+        let message = payload
+            .downcast_ref::<&str>()
+            .copied()
+            .or_else(|| payload.downcast_ref::<String>().map(String::as_str))
+            .unwrap_or("no reason given");
         let message = match info.location() {
             Some(at) => format!("{message} ({}:{})", at.file(), at.line()),
             None => message.to_owned(),
@@ -92,9 +95,10 @@ fn end_on_panic() {
 
 async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<(), Fatal> {
     let mut signals = Signals::new()?;
-    let opened = match join.is_none() && config.lacks_address() {
-        true => Some(open_for_address(&mut config, &env).await?),
-        false => None,
+    let opened = if join.is_none() && config.lacks_address() {
+        Some(open_for_address(&mut config, &env).await?)
+    } else {
+        None
     };
     let settings = &config.settings;
     let tls = settings.tls.load(match join {
@@ -254,7 +258,8 @@ fn members(
 /// else runs yet.
 async fn open_folder(config: &Config, env: &Env) -> Result<(Disk, Option<Founding>), Fatal> {
     let settings = &config.settings;
-    let (path, node) = (settings.data_dir.as_path(), settings.node_id);
+    let path = settings.data_dir.as_path();
+    let node = settings.node_id;
     let named = settings.ledger_id.as_ref();
     let open = || {
         let found = billing_store::inspect(path)?;

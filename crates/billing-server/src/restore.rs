@@ -78,7 +78,8 @@ impl<R: Read + Seek> Source<R> {
             let copied = copy_archive(&mut self.file, disk);
             copied.map_err(SnapshotError::Store)?;
         }
-        let (folder, members) = (FolderId(drawn), members(peers));
+        let folder = FolderId(drawn);
+        let members = members(peers);
         fill(disk, node, folder, members, self.ledger, index).await
     }
 }
@@ -128,7 +129,8 @@ pub fn run(
             header.ledger_id
         )));
     }
-    let (ledger_id, index) = (header.ledger_id.clone(), header.applied_index);
+    let ledger_id = header.ledger_id.clone();
+    let index = header.applied_index;
     let folder = &config.settings.data_dir;
     let unfinished = folder.join(UNFINISHED);
     if unfinished.exists() {

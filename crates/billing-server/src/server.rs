@@ -96,7 +96,8 @@ impl Serving {
         roles: RoleChecks,
         spans: Option<CallSpan>,
     ) -> io::Result<Serving> {
-        let (waiting, accepting) = (CancellationToken::new(), CancellationToken::new());
+        let waiting = CancellationToken::new();
+        let accepting = CancellationToken::new();
         let watchers = Watchers::new(env.clock.clone(), limits.watchers_max, limits.watch_lag_max);
         let backend = Backend::new(node.clone(), env.random.clone(), waiting.clone(), watchers);
         let searches = Searches::new(env.clock.clone(), limits.search_time_max);
@@ -105,7 +106,8 @@ impl Serving {
         let health = Health::add_to(&mut routes)
             .await
             .map_err(io::Error::other)?;
-        let (hinted, asked) = (node.clone(), node.clone());
+        let hinted = node.clone();
+        let asked = node.clone();
         let admission = Admission::new(
             limits.calls_max,
             Arc::new(move || hinted.leader_hint().map(|hint| (hint.node, hint.client))),
@@ -130,7 +132,8 @@ impl Serving {
             Box::pin(accepting.clone().cancelled_owned()),
         );
         if let Some((listener, token)) = roles.operators {
-            let (clock, stop) = (env.clock.clone(), accepting.clone());
+            let clock = env.clock.clone();
+            let stop = accepting.clone();
             let operators = serve_operators(listener, token, api.clone(), clock, stop);
             served = try_join(served, operators.map(Ok)).map_ok(drop).boxed();
         }

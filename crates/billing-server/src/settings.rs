@@ -203,10 +203,8 @@ fn duration(
         if (min..=max).contains(&read) {
             return Ok(read);
         }
-        let (min, max) = (
-            humantime::format_duration(min),
-            humantime::format_duration(max),
-        );
+        let min = humantime::format_duration(min);
+        let max = humantime::format_duration(max);
         Err(format!("{text} is not within {min} to {max}"))
     }
 }

@@ -44,7 +44,8 @@ pub async fn report_status(node: &Node) -> Infallible {
 fn status_line(status: &NodeStatus) -> String {
     let node = status.node;
     if let Some(snapshot) = status.receiving {
-        let (received, all) = (snapshot.received >> 20, snapshot.bytes >> 20);
+        let received = snapshot.received >> 20;
+        let all = snapshot.bytes >> 20;
         return format!("node {node} receives a snapshot: {received} of {all} MiB");
     }
     if status.members.is_empty() {

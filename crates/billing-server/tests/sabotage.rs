@@ -7,11 +7,21 @@ use billing_proto::{Failure, v1};
 
 use harness::{Cluster, until};
 
-#[expect(dead_code, unused_imports, unused_macros, reason = "the tests in nodes/ use the rest")]
+#[expect(
+    dead_code,
+    unused_imports,
+    unused_macros,
+    reason = "the tests in nodes/ use the rest"
+)]
 #[path = "nodes/harness/mod.rs"]
 mod harness;
 
-#[expect(dead_code, unused_imports, unused_macros, reason = "the tests in nodes/ use the rest")]
+#[expect(
+    dead_code,
+    unused_imports,
+    unused_macros,
+    reason = "the tests in nodes/ use the rest"
+)]
 #[path = "nodes/services/calls.rs"]
 mod calls;
 
@@ -32,8 +42,12 @@ async fn an_attempt_by_a_former_holder_raises_an_alarm_and_has_an_unknown_outcom
     assert!(matches!(Failure::from(status), Failure::Unknown(_)));
 
     let counts = || -> Vec<u64> {
-        let nodes = cluster.ids().into_iter().map(|id| cluster.node(id));
-        nodes.map(|node| node.failed_self_checks()).collect()
+        cluster
+            .ids()
+            .into_iter()
+            .map(|id| cluster.node(id))
+            .map(|node| node.failed_self_checks())
+            .collect()
     };
     until("every node has raised the alarm", || counts() == [1, 1, 1]).await?;
 

@@ -58,7 +58,9 @@ impl Search {
 }
 
 async fn search(node: &Node, status: InvoiceStatus) -> Result<Search, CallError> {
-    let (mut after, mut waiting_since, mut further_pages) = (None, None, 0);
+    let mut after = None;
+    let mut waiting_since = None;
+    let mut further_pages = 0;
     loop {
         let read = |ledger: &Ledger| ledger.waiting_since(status, after.as_ref());
         let (page, _) = node.read(Consistency::Stale, read).await?;

@@ -91,8 +91,10 @@ async fn check_reader(api: ClientApi, origin: Origin, headers: &HeaderMap) -> Re
             .as_mut()
             .append(AUTHORIZATION, token.clone());
     }
-    let caller = ClusterServiceClient::new(api).get_identity(request).await?;
-    let caller = caller.into_inner();
+    let caller = ClusterServiceClient::new(api)
+        .get_identity(request)
+        .await?
+        .into_inner();
     let why = "/metrics needs a bearer token or a client certificate with the role `reader`";
     if caller
         .roles

@@ -119,7 +119,8 @@ impl WaitingAcquire {
         actor: Actor,
         acquire: AcquireLease,
     ) -> Result<WaitingAcquire, CallError> {
-        let (commands, node) = (node.running.commands.clone(), &node.running.node);
+        let commands = node.running.commands.clone();
+        let node = &node.running.node;
         let wait = Duration::from_millis(acquire.wait.get());
         Ok(WaitingAcquire {
             place: node.replica.waiters.register(acquire.requester.slot())?,

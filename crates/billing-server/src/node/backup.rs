@@ -37,8 +37,12 @@ impl Node {
     /// Copies the applied ledger. `Overloaded` while all places for copies are taken.
     pub(crate) fn copy(&self) -> Result<LedgerCopy, CallError> {
         let node = &self.running.node;
-        let place = self.running.copies.clone().try_acquire_owned();
-        let place = place.map_err(|_| CallError::copies_full())?;
+        let place = self
+            .running
+            .copies
+            .clone()
+            .try_acquire_owned()
+            .map_err(|_| CallError::copies_full())?;
         if node.fail_stop.is_tripped() {
             return Err(CallError::not_applied("this node ends"));
         }

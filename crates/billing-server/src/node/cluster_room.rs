@@ -47,8 +47,11 @@ impl ClusterRoom {
 /// yet has enough.
 fn room_of_majority(rooms: &BTreeMap<u64, Option<DiskRoom>>, voters: &[BTreeSet<u64>]) -> DiskRoom {
     let has = |least: DiskRoom| {
-        let all = voters.iter().flatten().copied();
-        let with_room = all.filter(|id| rooms.get(id).is_none_or(|room| *room >= Some(least)));
+        let with_room = voters
+            .iter()
+            .flatten()
+            .copied()
+            .filter(|id| rooms.get(id).is_none_or(|room| *room >= Some(least)));
         is_majority(&with_room.collect(), voters)
     };
     match (has(DiskRoom::Enough), has(DiskRoom::Low)) {
@@ -60,8 +63,11 @@ fn room_of_majority(rooms: &BTreeMap<u64, Option<DiskRoom>>, voters: &[BTreeSet<
 
 fn no_room(rooms: &BTreeMap<u64, Option<DiskRoom>>) -> CallError {
     let lacks = |room: &Option<DiskRoom>| room.is_some_and(|room| room < DiskRoom::Enough);
-    let full = rooms.iter().filter(|(_, room)| lacks(room));
-    let full: Vec<String> = full.map(|(id, _)| id.to_string()).collect();
+    let full: Vec<String> = rooms
+        .iter()
+        .filter(|(_, room)| lacks(room))
+        .map(|(id, _)| id.to_string())
+        .collect();
     let disks = match &full[..] {
         [id] => format!("the disk of node {id} is full"),
         ids => format!("the disks of nodes {} are full", ids.join(", ")),

@@ -47,7 +47,8 @@ impl Node {
         command: &Command,
         check: TokenCheck,
     ) -> Option<Answer> {
-        let (node, forwards) = (&self.running.node, &self.running.commands.forwards);
+        let node = &self.running.node;
+        let forwards = &self.running.commands.forwards;
         if node.is_closing() || node.leadership().is_some() {
             return None;
         }

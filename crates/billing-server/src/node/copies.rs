@@ -43,12 +43,13 @@ pub(crate) struct Copies {
 impl Copies {
     /// These archived invoices, from any node that has them.
     pub async fn records(&self, numbers: BTreeSet<u64>) -> Result<Vec<ArchivedRecord>, StoreError> {
-        let (archivist, table) = (&self.archivist, ArchiveTable::Invoices);
+        let archivist = &self.archivist;
+        let table = ArchiveTable::Invoices;
         archivist.written(archivist.queued()).await;
-        let wanted = Vec::from_iter(numbers.iter().copied());
+        let wanted: Vec<_> = numbers.iter().copied().collect();
         let own = archivist.blocking(move |archive| archive.get_each(table, &wanted, usize::MAX));
-        let mut found = BTreeMap::from_iter(own.await?);
-        let mut missing = Vec::from_iter(numbers);
+        let mut found: BTreeMap<_, _> = own.await?.into_iter().collect();
+        let mut missing: Vec<_> = numbers.into_iter().collect();
         missing.retain(|number| !found.contains_key(number));
         if !missing.is_empty() {
             let mut others = self.peers.node.other_members();
@@ -76,7 +77,7 @@ impl Copies {
                 match self.ask(node, &peer, table, numbers).await {
                     Ok(rows) if rows.is_empty() => {}
                     Ok(rows) => {
-                        let found = BTreeSet::from_iter(rows.iter().map(|(number, _)| *number));
+                        let found: BTreeSet<_> = rows.iter().map(|(number, _)| *number).collect();
                         missing.retain(|number| !found.contains(number));
                         return Some(rows);
                     }
@@ -106,8 +107,9 @@ impl Copies {
         let mut link = self.peers.links.to(node, &peer.raft, Lane::Snapshots)?;
         let request = link.request(payload("wanted rows", &wanted)?);
         let clock = &*self.peers.node.env.clock;
-        let answer = within(clock, ANSWER_TIMEOUT, link.client.read_records(request)).await;
-        let answer = answer.ok_or_else(|| Status::deadline_exceeded("no answer in time"))??;
+        let answer = within(clock, ANSWER_TIMEOUT, link.client.read_records(request))
+            .await
+            .ok_or_else(|| Status::deadline_exceeded("no answer in time"))??;
         let mut rows: Rows = body("rows", answer.get_ref())?;
         rows.retain(|(number, value)| {
             numbers.binary_search(number).is_ok() && derive(table, value).is_some()
@@ -119,9 +121,11 @@ impl Copies {
 /// Answers `ReadRecords`, also while this node repairs its own archive. No rows means that it has
 /// none of them, and will find none.
 pub(super) async fn serve(archivist: &Archivist, wanted: WantedRows) -> Result<Rows, Status> {
-    let table = ArchiveTable::ALL.get(usize::from(wanted.table)).copied();
-    let table = table.filter(|_| wanted.numbers.len() <= NUMBERS_MAX);
-    let table = table.ok_or_else(|| Status::invalid_argument("no such table, or too many rows"))?;
+    let table = ArchiveTable::ALL
+        .get(usize::from(wanted.table))
+        .copied()
+        .filter(|_| wanted.numbers.len() <= NUMBERS_MAX)
+        .ok_or_else(|| Status::invalid_argument("no such table, or too many rows"))?;
     let read = archivist.blocking(move |archive: &Archive| {
         let is_salvaging = || archive.health().borrow().stage == ArchiveStage::Salvaging;
         let was_salvaging = is_salvaging();

@@ -15,7 +15,8 @@ pub(crate) const NO_MAJORITY: &str = "this node hears no majority: try another o
 /// The other nodes elect a leader within one election timeout of silence. This node waits for a
 /// second one, in which it would hear that leader.
 pub(crate) async fn run(node: Arc<RaftNode>) {
-    let (step, patience) = (node.config.heartbeat, node.config.election_timeout_max);
+    let step = node.config.heartbeat;
+    let patience = node.config.election_timeout_max;
     // Counted in steps, so that a pause of this process counts as one step.
     let mut overdue = Duration::ZERO;
     loop {

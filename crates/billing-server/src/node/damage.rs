@@ -46,8 +46,12 @@ impl Node {
     pub fn damage(&self) -> Damage {
         let archive = self.archive().health().borrow().clone();
         let snapshots = self.running.snapshots.damaged();
-        let log = self.running.log_check.as_ref().map(|check| check.health());
-        let log = log.unwrap_or_default();
+        let log = self
+            .running
+            .log_check
+            .as_ref()
+            .map(|check| check.health())
+            .unwrap_or_default();
         let newest = match snapshots.last() {
             _ if log.is_damaged => log.damage,
             _ if archive.found > 0 => archive.damage.clone(),

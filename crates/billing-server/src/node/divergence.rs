@@ -61,11 +61,14 @@ fn judge(
     let votes = |node: &u64| voters.iter().any(|config| config.contains(node));
     let mut newest = Verdict::NotCompared;
     for (&index, &mine) in &own {
-        let said = others.iter().filter_map(|(&node, states)| {
-            let state = states.iter().find(|state| state.index == index)?;
-            Some((node, state.hash))
-        });
-        let opinions: BTreeMap<u64, Hash> = said.chain([(me, mine)]).collect();
+        let opinions: BTreeMap<u64, Hash> = others
+            .iter()
+            .filter_map(|(&node, states)| {
+                let state = states.iter().find(|state| state.index == index)?;
+                Some((node, state.hash))
+            })
+            .chain([(me, mine)])
+            .collect();
         let mut shared: BTreeMap<Hash, BTreeSet<u64>> = BTreeMap::new();
         for (&node, &hash) in opinions.iter().filter(|(node, _)| votes(node)) {
             shared.entry(hash).or_default().insert(node);
@@ -137,8 +140,10 @@ pub(crate) async fn run(peers: Arc<Peers>) {
 async fn compare_states(peers: &Peers) -> Verdict {
     let node = &*peers.node;
     let members = node.other_members();
-    let answers = peers.greet_each(&members).await.into_iter();
-    let others = answers
+    let others = peers
+        .greet_each(&members)
+        .await
+        .into_iter()
         .filter_map(|(id, answer)| Some((id, answer.ok()?.0.hashes)))
         .collect();
     let (own, voters) = {

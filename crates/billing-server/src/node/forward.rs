@@ -116,8 +116,8 @@ impl Forwarder {
         let mut given_up = pin!(self.given_up(leader));
         let answered = if relays {
             let checks: Vec<_> = batch.iter().map(|queued| queued.check).collect();
-            let checks = payload("token checks", &checks);
-            let checks = checks.map_err(|status| CallError::not_applied(status.message()))?;
+            let checks = payload("token checks", &checks)
+                .map_err(|status| CallError::not_applied(status.message()))?;
             let relay = tokio::select! {
                 biased;
                 relay = self.relay_to(leader, address) => relay.map_err(|status| not_opened(leader, &status))?,
@@ -156,8 +156,11 @@ impl Forwarder {
         address: &str,
         commands: Payload,
     ) -> Result<Vec<Answer>, CallError> {
-        let link = self.peers.links.to(leader, address, Lane::Calls);
-        let mut link = link.map_err(|status| not_opened(leader, &status))?;
+        let mut link = self
+            .peers
+            .links
+            .to(leader, address, Lane::Calls)
+            .map_err(|status| not_opened(leader, &status))?;
         let request = link.request(commands);
         let answered = async {
             let mut parts = link.client.forward(request).await?.into_inner();
@@ -167,9 +170,12 @@ impl Forwarder {
             }
             Ok(answers)
         };
-        answered.await.map_err(|status| match never_sent(&status) {
-            true => not_opened(leader, &status),
-            false => CallError::unknown(format!("node {leader}: {}", status.message())),
+        answered.await.map_err(|status| {
+            if never_sent(&status) {
+                not_opened(leader, &status)
+            } else {
+                CallError::unknown(format!("node {leader}: {}", status.message()))
+            }
         })
     }
 
@@ -206,9 +212,10 @@ fn not_opened(leader: u64, status: &Status) -> CallError {
 }
 
 fn why_not_sent(leader: u64, status: &Status) -> String {
-    match is_unreachable(status) {
-        true => format!("the leader, node {leader}, cannot be reached"),
-        false => format!("the leader, node {leader}: {}", status.message()),
+    if is_unreachable(status) {
+        format!("the leader, node {leader}, cannot be reached")
+    } else {
+        format!("the leader, node {leader}: {}", status.message())
     }
 }
 

@@ -77,7 +77,8 @@ pub(super) async fn greet_all(peers: &Peers, removal: &RemovalWatch) {
         .map(async |(&to, peer)| (to, peers.greet(to, peer, &greeting).await))
         .collect();
     let read = node.replica.clock.reading();
-    let (mut offsets, mut bans) = (Vec::new(), Vec::new());
+    let mut offsets = Vec::new();
+    let mut bans = Vec::new();
     while let Some((to, answer)) = answers.next().await {
         match answer {
             Ok((_, offset)) => {

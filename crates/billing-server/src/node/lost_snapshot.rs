@@ -77,13 +77,18 @@ impl LostSnapshot<'_> {
             }
         }
         members.remove(&self.config.node);
-        (members.into_iter().map(|(node, peer)| (node, peer.raft))).collect()
+        members
+            .into_iter()
+            .map(|(node, peer)| (node, peer.raft))
+            .collect()
     }
 
     async fn fetch(&mut self, node: u64, address: &str) -> Result<(), Status> {
         let state = self.log.get_log_state().await?;
-        let ends = state.last_purged_log_id.zip(state.last_log_id);
-        let (purged, last) = ends.ok_or_else(|| Status::not_found("the log is empty"))?;
+        let (purged, last) = state
+            .last_purged_log_id
+            .zip(state.last_log_id)
+            .ok_or_else(|| Status::not_found("the log is empty"))?;
         let mut link = self.links.to(node, address, Lane::Snapshots)?;
         let request = link.request(payload("indexes", &(purged.index, last.index))?);
         let answer = timely(self.clock, link.client.read_snapshot(request)).await?;
@@ -95,8 +100,11 @@ impl LostSnapshot<'_> {
             Some(_) | None => return Err(Status::not_found("its snapshot does not fit this log")),
         };
         let meta = what.encode().map_err(internal)?;
-        let writer = self.snapshots.create(end.index, meta).await;
-        let mut writer = writer.map_err(internal)?;
+        let mut writer = self
+            .snapshots
+            .create(end.index, meta)
+            .await
+            .map_err(internal)?;
         while let Some(piece) = timely(self.clock, pieces.message()).await? {
             writer.write(piece.body).await.map_err(internal)?;
         }
@@ -125,8 +133,11 @@ pub(super) async fn serve(
 ) -> Result<BoxStream<Payload>, Status> {
     let mut listed = snapshots.list();
     listed.retain(|info| info.id.index >= purged);
-    let info = (listed.iter().find(|info| info.id.index <= last)).or(listed.last());
-    let info = info.ok_or_else(|| Status::not_found("its snapshots are older than this log"))?;
+    let info = listed
+        .iter()
+        .find(|info| info.id.index <= last)
+        .or(listed.last())
+        .ok_or_else(|| Status::not_found("its snapshots are older than this log"))?;
     let what = Description::decode(&info.meta).map_err(internal)?;
     let header: Header = (what, info.sum.bytes, info.sum.crc32c);
     let header = payload("snapshot header", &header);

@@ -39,13 +39,14 @@ impl MemoryRoom {
         while let Some(used) = memory::used() {
             let is_full = used > max;
             if self.is_full.swap(is_full, Ordering::Relaxed) != is_full {
-                match is_full {
-                    true => tracing::warn!(
+                if is_full {
+                    tracing::warn!(
                         used,
                         max,
                         "new invoices are refused: this node uses too much memory"
-                    ),
-                    false => tracing::info!(used, max, "new invoices are accepted again"),
+                    )
+                } else {
+                    tracing::info!(used, max, "new invoices are accepted again")
                 }
             }
             clock.sleep(LOOK_EVERY).await;
@@ -70,7 +71,7 @@ impl MemoryRoom {
             // A worker must be able to lower and close known invoices, or it cannot charge them.
             Command::ReportRow(row) => is_unknown(&row.submit.invoice),
             Command::StateDebt(debt) => is_unknown(&debt.submit.invoice),
-            Command::RequestAmount(it) => is_unknown(&it.request.submit.invoice),
+            Command::RequestAmount(asked) => is_unknown(&asked.request.submit.invoice),
             Command::RequestCharge(request) => is_unknown(&request.submit.invoice),
             // Payments, settlements and cancellations pass for unknown ids, too. If a payment of 80
             // or a cancellation were lost, a worker would charge the 80 once the debt is stated.

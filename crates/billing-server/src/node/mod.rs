@@ -306,7 +306,10 @@ impl Node {
 
 /// Node ids for a message: `1, 2, 3`.
 fn id_list<'a>(ids: impl IntoIterator<Item = &'a u64>) -> String {
-    Vec::from_iter(ids.into_iter().map(u64::to_string)).join(", ")
+    ids.into_iter()
+        .map(u64::to_string)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 #[cfg(test)]
@@ -350,7 +353,8 @@ pub(crate) mod tests {
         let folder = tempfile::tempdir()?;
         let fail_stop = FailStop::new(|_| {});
         let (node, own) = start_without_leader(folder.path(), fail_stop.clone()).await?;
-        let (peers, removal) = (&node.running.changes.peers, &node.running.removal);
+        let peers = &node.running.changes.peers;
+        let removal = &node.running.removal;
         let refused = peers.greet(2, &own, &Greeting::default()).await;
         let status = refused.err().ok_or("it took itself for another node")?;
         assert_eq!(status.code(), tonic::Code::FailedPrecondition, "{status:?}");

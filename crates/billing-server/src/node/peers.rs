@@ -80,8 +80,9 @@ impl Peers {
         let request = link.request(payload("greeting", greeting)?);
         let sent = clock.monotonic();
         let wall = clock.wall_ms();
-        let response = within(&**clock, GREETING_TIMEOUT, link.client.hello(request)).await;
-        let response = response.ok_or_else(|| Status::deadline_exceeded("no answer in time"))??;
+        let response = within(&**clock, GREETING_TIMEOUT, link.client.hello(request))
+            .await
+            .ok_or_else(|| Status::deadline_exceeded("no answer in time"))??;
         let greeted: Greeted = body("greeting", response.get_ref())?;
         // The other node read its clock about half a round trip ago.
         let round_trip = clock.monotonic().since(sent);
@@ -91,9 +92,10 @@ impl Peers {
         self.admit(to, greeted.folder).await.map_err(|status| {
             // The other node has the wrong folder, and its own calls are refused for it. This node
             // must not take the refusal for a ban of its own.
-            match is_banned(&status) {
-                true => Status::failed_precondition(status.message().to_owned()),
-                false => status,
+            if is_banned(&status) {
+                Status::failed_precondition(status.message().to_owned())
+            } else {
+                status
             }
         })?;
         let release = release(response.metadata());
@@ -222,9 +224,11 @@ impl Peers {
     }
 
     fn foreign_folder(&self, node: u64, known: FolderId, found: FolderId) -> String {
-        let advice = match self.node.replica.state().ledger.awaits_restore() {
-            true => RESTORE_ANEW,
-            false => billing_store::REJOIN,
+        let awaits_restore = self.node.replica.state().ledger.awaits_restore();
+        let advice = if awaits_restore {
+            RESTORE_ANEW
+        } else {
+            billing_store::REJOIN
         };
         format!(
             "node {node} is known with data folder {known}, and this is folder {found}; if its disk was lost, {advice}"

@@ -46,13 +46,12 @@ impl Prober {
     /// Sends a probe. Its task ends with an answer, a rejection, or the leader's lease. It outlives
     /// the leadership, so that a leader that was only slow makes this node more patient.
     pub fn send(&self, leader: u64, peer: &Peer) -> JoinHandle<()> {
-        let (peers, slowest) = (self.peers.clone(), self.slowest.clone());
+        let peers = self.peers.clone();
+        let slowest = self.slowest.clone();
         let link = peers.links.to(leader, &peer.raft, Lane::Pulse);
         spawn(async move {
-            let (clock, lease) = (
-                &*peers.node.env.clock,
-                peers.node.config.election_timeout_max,
-            );
+            let clock = &*peers.node.env.clock;
+            let lease = peers.node.config.election_timeout_max;
             let sent = clock.monotonic();
             let answer = within(clock, lease, async {
                 let mut link = link?;
@@ -62,8 +61,8 @@ impl Prober {
                     std::future::pending::<()>().await;
                 }
                 answer
-            });
-            let answer = answer.await;
+            })
+            .await;
             let now = clock.monotonic();
             // An answer can seem later than the time-out only if this node was paused.
             if matches!(answer, Some(Ok(_))) && now.since(sent) <= lease {
@@ -110,8 +109,10 @@ mod tests {
 
     #[test]
     fn a_slow_answer_outlasts_fast_ones_and_is_forgotten_later() {
-        let (slow, fast) = (Duration::from_millis(400), Duration::from_millis(1));
-        let (start, later) = (MonoTime(0), MonoTime(0) + SLOW_REMEMBERED_FOR);
+        let slow = Duration::from_millis(400);
+        let fast = Duration::from_millis(1);
+        let start = MonoTime(0);
+        let later = MonoTime(0) + SLOW_REMEMBERED_FOR;
         let mut slowest = Slowest::default();
         slowest.record(slow, start);
         slowest.record(fast, start + slow);

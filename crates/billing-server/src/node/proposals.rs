@@ -276,7 +276,8 @@ impl BatchReader {
     /// that brought no command, or after two in a row once a command came, because callers whose
     /// answers left together send their next commands together. Never waits for I/O.
     async fn let_others_join(&self) {
-        let (mut queued, mut patience) = (0, 1);
+        let mut queued = 0;
+        let mut patience = 1;
         for _ in 0..GATHER_TURNS_MAX {
             tokio::task::yield_now().await;
             let before = std::mem::replace(&mut queued, self.queued());
@@ -425,7 +426,7 @@ mod tests {
         let batch = batches.next().await.unwrap_or_default();
         let opens = batch
             .iter()
-            .filter(|it| it.command != Command::Tick)
+            .filter(|queued| queued.command != Command::Tick)
             .count();
         assert!(opens * each >= SESSION_BYTES_FIRST_MAX, "they go first");
         assert!(opens < batch.len(), "others have their share");

@@ -115,7 +115,8 @@ pub(crate) async fn run(
             continue;
         };
         let proposal = Proposal::encoded(Batch { stamp, commands }, &encoded);
-        let (proposed, recall) = (proposal.clone(), recall.clone());
+        let proposed = proposal.clone();
+        let recall = recall.clone();
         let (responder, outcome) = ProgressResponder::complete_only();
         let proposed_at = node.env.clock.monotonic();
         let written = node
@@ -201,7 +202,11 @@ fn answer_each(
     applied: BatchResults,
     recall: &Recall,
 ) {
-    debug_assert_eq!(applied.results.len(), replies.len(), "one result per command");
+    debug_assert_eq!(
+        applied.results.len(),
+        replies.len(),
+        "one result per command"
+    );
     let mut repeated = Vec::new();
     let results = applied.results.into_iter().zip(&batch.commands);
     for (index, (reply, (result, command))) in replies.into_iter().zip(results).enumerate() {
@@ -258,8 +263,7 @@ pub(crate) async fn ready_leadership(
         }
     };
     let late = || CallError::not_applied("this node was elected and could not begin to lead");
-    let leadership = node.within(patience, ready).await;
-    let leadership = leadership.ok_or_else(late)??;
+    let leadership = node.within(patience, ready).await.ok_or_else(late)??;
     if node.heard_ago().is_some_and(|ago| ago > patience) {
         // After a stall the majority may be back, and the caller repeats its command before the next
         // heartbeat is due. This fails only when openraft has ended.

@@ -90,8 +90,8 @@ impl RaftNode {
 
     /// This node's leadership, if it leads as far as it knows.
     pub fn leadership(&self) -> Option<LeaderId> {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
+        let receiver = self.raft.server_metrics();
+        let metrics = receiver.borrow_watched();
         let vote = metrics.vote;
         (vote.committed && vote.leader_id.node_id == self.config.node && metrics.state.is_leader())
             .then_some(vote.leader_id)
@@ -100,8 +100,8 @@ impl RaftNode {
     /// How long ago a quorum last answered this leader. Zero for the only voter, `None` before the
     /// first answer in this leadership.
     pub fn heard_ago(&self) -> Option<Duration> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
+        let receiver = self.raft.metrics();
+        let metrics = receiver.borrow_watched();
         if metrics.membership_config.voter_ids().count() <= 1 {
             return Some(Duration::ZERO);
         }
@@ -117,8 +117,11 @@ impl RaftNode {
     /// The members by the membership in force, or the configured ones before there is a membership.
     pub fn members(&self) -> BTreeMap<u64, Peer> {
         let membership = self.membership();
-        let members = membership.membership().nodes();
-        let members = BTreeMap::from_iter(members.map(|(&node, peer)| (node, peer.clone())));
+        let members: BTreeMap<_, _> = membership
+            .membership()
+            .nodes()
+            .map(|(&node, peer)| (node, peer.clone()))
+            .collect();
         if members.is_empty() {
             self.config.members.clone()
         } else {
@@ -133,8 +136,8 @@ impl RaftNode {
     }
 
     pub fn leader(&self) -> Option<(u64, Peer)> {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
+        let receiver = self.raft.server_metrics();
+        let metrics = receiver.borrow_watched();
         let leader = metrics.current_leader?;
         let membership = metrics.membership_config.membership();
         // Every client call comes through here, so this looks up one member and collects nothing.

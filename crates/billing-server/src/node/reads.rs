@@ -104,8 +104,10 @@ async fn round(peers: &Peers) -> Confirmed {
     let request = link.request(payload("read index", &()).map_err(failed)?);
     let response = link.client.read_index(request).await.map_err(failed)?;
     let index = body::<Index>("index", response.get_ref()).map_err(failed)??;
-    let time = response.metadata().get(CLUSTER_TIME);
-    let time = time.and_then(|time| time.to_str().ok()?.parse().ok());
+    let time = response
+        .metadata()
+        .get(CLUSTER_TIME)
+        .and_then(|time| time.to_str().ok()?.parse().ok());
     Ok((index, time.map(ClusterTime)))
 }
 

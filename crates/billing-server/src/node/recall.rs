@@ -57,16 +57,15 @@ impl Recall {
             let state = node.replica.state();
             state.ledger.records_needed(&command).collect()
         };
-        let records = self.copies.records(numbers).await;
-        let records = records.map_err(|error| {
+        let records = self.copies.records(numbers).await.map_err(|error| {
             let refused = CallError::not_applied(error.to_string());
             if error.is_fatal() {
                 node.fail_stop.trip(error);
             }
             refused
         })?;
-        let parts = divide(command, records).into_iter();
-        Ok(parts
+        Ok(divide(command, records)
+            .into_iter()
             .map(|part| self.proposals.push(actor.clone(), part))
             .collect())
     }
@@ -119,10 +118,12 @@ fn divide(command: Command, records: Vec<ArchivedRecord>) -> Vec<Command> {
         }
         _ => return vec![with(records, command)],
     };
-    let parts = halves.into_iter().flat_map(|half| {
-        let wanted = |record: &&ArchivedRecord| record.is_read_by(&half);
-        let records = records.iter().filter(wanted).cloned().collect();
-        divide(half, records)
-    });
-    parts.collect()
+    halves
+        .into_iter()
+        .flat_map(|half| {
+            let wanted = |record: &&ArchivedRecord| record.is_read_by(&half);
+            let records = records.iter().filter(wanted).cloned().collect();
+            divide(half, records)
+        })
+        .collect()
 }

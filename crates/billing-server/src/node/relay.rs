@@ -136,7 +136,8 @@ pub(super) fn serve(
     answer: impl Fn(Relayed) -> BoxFuture<'static, Result<Vec<Payload>, Status>> + Send + 'static,
 ) -> BoxStream<Relayed> {
     let answers = batches.map_ok(move |batch| {
-        let (tag, parts) = (batch.tag, answer(batch));
+        let tag = batch.tag;
+        let parts = answer(batch);
         async move {
             let tagged = move |part| {
                 Ok(Relayed {

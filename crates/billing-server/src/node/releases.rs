@@ -107,8 +107,9 @@ fn in_release(
 }
 
 fn why_to_wait(node: &RaftNode) -> String {
-    let why = node.outdated_member();
-    let why = why.unwrap_or_else(|| "try again in a moment".to_owned());
+    let why = node
+        .outdated_member()
+        .unwrap_or_else(|| "try again in a moment".to_owned());
     format!("this call works once the upgrade of the cluster is finished: {why}")
 }
 

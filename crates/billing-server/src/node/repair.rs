@@ -29,7 +29,8 @@ const REST_MICROS_PER_ROW: u64 = 100;
 pub(super) async fn run(copies: Copies) {
     let node = &copies.peers.node;
     let archive = copies.archivist.archive();
-    let (mut health, mut pause) = (archive.health(), PAUSE_MIN);
+    let mut health = archive.health();
+    let mut pause = PAUSE_MIN;
     loop {
         archive.until_damaged().await;
         let before = health.borrow().clone();
@@ -91,7 +92,8 @@ async fn index(copies: &Copies) -> Stepped {
 
 /// Sets `rest` if rows are lost and it has gained none.
 async fn fetch(copies: &Copies, found: u64, rest: &mut Duration) -> Stepped {
-    let (node, archivist) = (&copies.peers.node, &copies.archivist);
+    let node = &copies.peers.node;
+    let archivist = &copies.archivist;
     let ledger = node.replica.state().ledger.clone();
     archivist.written(archivist.queued()).await;
     let checked = ArchivePosition {
@@ -118,7 +120,7 @@ async fn fetch(copies: &Copies, found: u64, rest: &mut Duration) -> Stepped {
 
     let chunks = (1..=checked.audit).step_by(AUDIT_CHUNK_RECORDS);
     let oldest = checked.audit.saturating_sub(AUDIT_KEPT_MAX);
-    let chunks = Vec::from_iter(chunks.filter(|first| *first >= oldest));
+    let chunks: Vec<_> = chunks.filter(|first| *first >= oldest).collect();
     let numbers = || chunks.clone().into_iter();
     let audit = fetcher.fill(ArchiveTable::Audit, numbers()).await?;
     let filters = fetcher.fill(ArchiveTable::AuditFilters, numbers()).await?;
@@ -136,9 +138,10 @@ async fn fetch(copies: &Copies, found: u64, rest: &mut Duration) -> Stepped {
             let rows = checked.invoices + 2 * chunks.len() as u64;
             *rest = Duration::from_micros(rows * REST_MICROS_PER_ROW);
         }
-        return Ok(Some(match all_answered {
-            true => RepairObstacle::NoCopy(lost as u64),
-            false => RepairObstacle::NoAnswer,
+        return Ok(Some(if all_answered {
+            RepairObstacle::NoCopy(lost as u64)
+        } else {
+            RepairObstacle::NoAnswer
         }));
     }
     let keep_damaged = never_existed > 0;
@@ -174,7 +177,7 @@ impl Fetcher<'_> {
         let copies = self.copies;
         let mut not_sent = Vec::new();
         loop {
-            let some = Vec::from_iter(numbers.by_ref().take(NUMBERS_MAX));
+            let some: Vec<_> = numbers.by_ref().take(NUMBERS_MAX).collect();
             if some.is_empty() {
                 return Ok(not_sent);
             }
@@ -198,7 +201,8 @@ fn count_in_use(ledger: &Ledger, numbers: &[u64]) -> usize {
     let Some(last) = numbers.last() else {
         return 0;
     };
-    let not_in_use = ledger.records_not_in_use(*last);
-    let not_in_use = not_in_use.filter(|number| numbers.binary_search(number).is_ok());
+    let not_in_use = ledger
+        .records_not_in_use(*last)
+        .filter(|number| numbers.binary_search(number).is_ok());
     numbers.len() - not_in_use.count()
 }

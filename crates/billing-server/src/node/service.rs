@@ -61,7 +61,8 @@ impl PeerService {
     async fn check_caller<T>(&self, request: &Request<T>) -> Result<Introduction, Status> {
         let who = introduction(request.metadata())?;
         self.peers.check_caller(&who).await?;
-        let (node, release) = (&self.peers.node, release(request.metadata()));
+        let node = &self.peers.node;
+        let release = release(request.metadata());
         node.record_release(who.from, release);
         Ok(who)
     }
@@ -146,7 +147,8 @@ impl RaftService for PeerService {
         let requests = request
             .into_inner()
             .scan((log, clock), |(log, clock), message| {
-                let (log, clock) = (log.clone(), clock.clone());
+                let log = log.clone();
+                let clock = clock.clone();
                 // An error ends this stream, and the leader opens a new one.
                 let request = message.and_then(|message| append_request(&message));
                 if let Err(status) = &request {
@@ -190,8 +192,13 @@ impl RaftService for PeerService {
         self.takes_part()?;
         let message: VoteMessage = body("pre-vote", request.get_ref())?;
         let vote = VoteRequest::new(message.vote, message.last_log_id);
-        let answer = self.peers.node.raft.pre_vote(vote.clone()).await;
-        let answer = answer.map_err(stopped)?;
+        let answer = self
+            .peers
+            .node
+            .raft
+            .pre_vote(vote.clone())
+            .await
+            .map_err(stopped)?;
         let answer = self.succession.pre_voted(&vote, answer);
         payload("pre-vote", &answer).map(Response::new)
     }
@@ -253,16 +260,20 @@ impl RaftService for PeerService {
         request: Request<Streaming<Relayed>>,
     ) -> Result<Response<BoxStream<Relayed>>, Status> {
         let who = Arc::new(self.check_caller(&request).await?);
-        let (peers, proposals) = (self.peers.clone(), self.proposals.clone());
+        let peers = self.peers.clone();
+        let proposals = self.proposals.clone();
         let mut deaf = self.deaf.clone();
         let deaf = async move { until_true(&mut deaf).await };
         let batches = request.into_inner().take_until(deaf);
         Ok(Response::new(relay::serve(batches, move |batch| {
-            let (peers, proposals, who) = (peers.clone(), proposals.clone(), who.clone());
+            let peers = peers.clone();
+            let proposals = proposals.clone();
+            let who = who.clone();
             Box::pin(async move {
                 // The caller may have been removed since it opened the stream.
                 peers.check_caller(&who).await?;
-                let (commands, checks) = (batch.part.unwrap_or_default(), batch.token_checks);
+                let commands = batch.part.unwrap_or_default();
+                let checks = batch.token_checks;
                 forward::serve(&peers.node, &proposals, &commands, checks.as_ref()).await
             })
         })))
@@ -287,12 +298,15 @@ impl RaftService for PeerService {
     async fn read_archive(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         self.check_caller(&request).await?;
         let (invoices, audit) = body("position", request.get_ref())?;
-        let page = self.archivist.page_after(invoices, audit).await;
-        let page = page.map_err(|error| match error {
-            // The caller asks another node.
-            StoreError::ArchiveDamaged { .. } => Status::data_loss(error.to_string()),
-            error => self.disk_failed(error),
-        })?;
+        let page =
+            self.archivist
+                .page_after(invoices, audit)
+                .await
+                .map_err(|error| match error {
+                    // The caller asks another node.
+                    StoreError::ArchiveDamaged { .. } => Status::data_loss(error.to_string()),
+                    error => self.disk_failed(error),
+                })?;
         payload("archive page", &page).map(Response::new)
     }
 
@@ -346,8 +360,11 @@ impl PeerService {
         let members = header.what.meta.last_membership.membership().nodes();
         let mut others = members.filter(|(node, _)| ![sender.from, sender.to].contains(node));
         let mut source = (sender.from, &sender.from_raft);
-        let position = self.archivist.position().await;
-        let mut position = position.map_err(|error| self.disk_failed(error))?;
+        let mut position = self
+            .archivist
+            .position()
+            .await
+            .map_err(|error| self.disk_failed(error))?;
         loop {
             let from_sender = source.0 == sender.from;
             let page = match self.archive_page(source, position).await {
@@ -381,7 +398,8 @@ impl PeerService {
         (node, address): (u64, &String),
         after: ArchivePosition,
     ) -> Result<ArchivePage, Status> {
-        let (links, patience) = (&self.peers.links, self.peers.node.config.call_timeout);
+        let links = &self.peers.links;
+        let patience = self.peers.node.config.call_timeout;
         let mut link = links.to(node, address, Lane::Snapshots)?;
         let request = link.request(payload("position", &(after.invoices, after.audit))?);
         let page = link.client.read_archive(request);

@@ -103,7 +103,8 @@ async fn heard_again(peers: &Peers) {
 /// one heartbeat interval, the time that a heartbeat's answer may take.
 async fn majority_answers(peers: &Peers) -> bool {
     let node = &*peers.node;
-    let (membership, members) = (node.membership(), node.other_members());
+    let membership = node.membership();
+    let members = node.other_members();
     let voters: Vec<u64> = membership.voter_ids().collect();
     let answers = voters
         .iter()
@@ -114,7 +115,11 @@ async fn majority_answers(peers: &Peers) -> bool {
         let answer = node.within(node.config.heartbeat, answer).await;
         answer?.ok().map(|_| id)
     }));
-    let answered = answers.await.into_iter().flatten();
-    let heard = answered.chain([node.config.node]).collect();
+    let heard = answers
+        .await
+        .into_iter()
+        .flatten()
+        .chain([node.config.node])
+        .collect();
     is_majority(&heard, membership.membership().get_joint_config())
 }

@@ -51,9 +51,10 @@ struct FollowedLeader {
 
 impl FollowedLeader {
     fn current(node: &RaftNode) -> Option<FollowedLeader> {
-        let metrics = node.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let (vote, me) = (metrics.vote, node.config.node);
+        let receiver = node.raft.server_metrics();
+        let metrics = receiver.borrow_watched();
+        let vote = metrics.vote;
+        let me = node.config.node;
         let leader = vote.leader_id.node_id;
         let membership = metrics.membership_config.membership();
         let configs = membership.get_joint_config();
@@ -136,8 +137,10 @@ async fn watch(peers: &Peers, succession: &Succession, followed: &FollowedLeader
         node.env.clock.sleep(pause).await;
         pause = doubled(pause, 1, LOOK_AGAIN_MAX).max(LOOK_AGAIN);
         let connecting = node.env.net.connect(&followed.leader.raft);
-        let connected = node.within(CONNECT_PATIENCE, connecting).await;
-        let connected = connected.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
+        let connected = node
+            .within(CONNECT_PATIENCE, connecting)
+            .await
+            .unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
         match connected {
             Ok(io) => {
                 succession.saw(None);
@@ -172,7 +175,8 @@ async fn watch(peers: &Peers, succession: &Succession, followed: &FollowedLeader
 /// A rejected certificate counts as an answer, so it cannot look like a dead leader.
 async fn probe(peers: &Peers, succession: &Succession, followed: &FollowedLeader, prober: &Prober) {
     let node = &*peers.node;
-    let (clock, leader) = (&*node.env.clock, followed.vote.leader_id.node_id);
+    let clock = &*node.env.clock;
+    let leader = followed.vote.leader_id.node_id;
     let mut pause = prober.quiet_max();
     loop {
         clock.sleep(pause).await;
@@ -231,7 +235,8 @@ async fn outlast(node: &RaftNode, followed: &FollowedLeader) {
         let silent_for = silent_for(node, followed).await;
         if silent_for < patience {
             pause = LOOK_AGAIN;
-            let (left, since) = (patience - silent_for, node.env.clock.monotonic());
+            let left = patience - silent_for;
+            let since = node.env.clock.monotonic();
             node.env.clock.sleep(left).await;
             let overslept = node.env.clock.monotonic().since(since) > left + node.config.heartbeat;
             if overslept {

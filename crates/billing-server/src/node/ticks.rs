@@ -107,9 +107,12 @@ mod tests {
             ("no tick any more", None, 5_000),
         ] {
             let clock = Slept::default();
-            let needed = || match clock.ms() < 5_000 {
-                true => Some(30_000),
-                false => needed_after_5s,
+            let needed = || {
+                if clock.ms() < 5_000 {
+                    Some(30_000)
+                } else {
+                    needed_after_5s
+                }
             };
             let due = tick_due(&clock, 30_000, needed).await;
             assert_eq!((due, clock.ms()), (needed_after_5s, slept_ms), "{case}");

@@ -37,7 +37,7 @@ async fn matching(
     filter: &InvoiceFilter,
 ) -> Result<Read<Vec<InvoiceView>>, Status> {
     let look = |ledger: &Ledger| -> (Vec<_>, BTreeSet<_>) {
-        let mut views = Vec::from_iter(ids.iter().map(|id| ledger.invoice_if(filter, id)));
+        let mut views: Vec<_> = ids.iter().map(|id| ledger.invoice_if(filter, id)).collect();
         count_from_now(&backend.node, ledger, leases_of(views.iter_mut().flatten()));
         let numbers = ids.iter().filter_map(|id| ledger.archived_number(id));
         (views, numbers.collect())
@@ -46,18 +46,25 @@ async fn matching(
     let (views, numbers) = read.value;
     let mut archived = BTreeMap::new();
     if !numbers.is_empty() {
-        let records = backend.node.archive_copies().records(numbers);
-        let records = records.await.map_err(disk_failed)?;
+        let records = backend
+            .node
+            .archive_copies()
+            .records(numbers)
+            .await
+            .map_err(disk_failed)?;
         let show = |ledger: &Ledger| {
-            let views = records
+            records
                 .iter()
-                .filter_map(|it| ledger.archived_if(filter, &it.record));
-            views.map(|view| (view.invoice.clone(), view)).collect()
+                .filter_map(|record| ledger.archived_if(filter, &record.record))
+                .map(|view| (view.invoice.clone(), view))
+                .collect()
         };
         archived = backend.read(true, show).await?.value;
     }
-    let found = views.into_iter().zip(ids);
-    let found = found.filter_map(|(view, id)| view.or_else(|| archived.get(id).cloned()));
+    let found = views
+        .into_iter()
+        .zip(ids)
+        .filter_map(|(view, id)| view.or_else(|| archived.get(id).cloned()));
     Ok(Read {
         value: found.collect(),
         applied_index: read.applied_index,
@@ -72,18 +79,21 @@ pub async fn list(
     wanted: PageRequest,
     filter: InvoiceFilter,
 ) -> Result<Read<Looked<InvoiceView>>, Status> {
-    let (mut found, mut after, mut stale_ok) = (Vec::new(), wanted.after, wanted.stale_ok);
+    let mut found = Vec::new();
+    let mut after = wanted.after;
+    let mut stale_ok = wanted.stale_ok;
     let mut key = filter.key();
     let mut permit = None;
     loop {
         let left = wanted.rows - found.len();
         // The memory comes first: an invoice that leaves it meanwhile is then found on the disk.
-        let read = backend.read(stale_ok, |ledger| {
-            let mut live = ledger.invoices(&filter, after.as_ref(), left);
-            count_from_now(&backend.node, ledger, leases_of(&mut live.rows));
-            (live, ledger.archive_last())
-        });
-        let read = read.await?;
+        let read = backend
+            .read(stale_ok, |ledger| {
+                let mut live = ledger.invoices(&filter, after.as_ref(), left);
+                count_from_now(&backend.node, ledger, leases_of(&mut live.rows));
+                (live, ledger.archive_last())
+            })
+            .await?;
         let (mut page, last) = read.value;
         if last > 0 && filter.may_be_archived() {
             let lags = key.is_some() && {
@@ -105,7 +115,8 @@ pub async fn list(
             last_of_full_page.is_some() || permit.as_ref().is_some_and(SearchPermit::is_expired);
         after = last_of_full_page.or(page.more_after);
         if is_over || after.is_none() {
-            let (rows, more_after) = (found, after);
+            let rows = found;
+            let more_after = after;
             return Ok(Read {
                 value: Looked { rows, more_after },
                 applied_index: read.applied_index,
@@ -128,10 +139,18 @@ async fn archived_ids(
 ) -> Result<Looked<InvoiceId>, Status> {
     let after = after.map_or_else(String::new, ToString::to_string);
     let tag = filter.status.map(|status| status as u8);
-    let names = backend.node.archivist().names(key, after, tag, max).await;
-    let names = names.map_err(disk_failed)?;
+    let names = backend
+        .node
+        .archivist()
+        .names(key, after, tag, max)
+        .await
+        .map_err(disk_failed)?;
     let id = |name: &[u8]| InvoiceId::new(std::str::from_utf8(name).ok()?).ok();
-    let mut rows = Vec::from_iter(names.found.iter().filter_map(|(name, _)| id(name)));
+    let mut rows: Vec<_> = names
+        .found
+        .iter()
+        .filter_map(|(name, _)| id(name))
+        .collect();
     rows.dedup();
     Ok(Looked {
         rows,
@@ -160,7 +179,7 @@ async fn add_archived(
         .rows
         .iter()
         .filter(|id| is_within(id) && !is_listed(*id));
-    for ids in Vec::from_iter(ids.cloned()).chunks(SHOWN_AT_ONCE) {
+    for ids in ids.cloned().collect::<Vec<_>>().chunks(SHOWN_AT_ONCE) {
         let read = matching(backend, true, ids, filter).await?;
         page.rows.extend(read.value);
     }

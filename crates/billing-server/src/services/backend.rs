@@ -255,14 +255,16 @@ pub fn merge(
     unreadable: Vec<Option<OutOfBounds>>,
     mut replies: impl Iterator<Item = Result<Reply, Failure>>,
 ) -> Vec<Result<Reply, Failure>> {
-    let results = unreadable.into_iter().map(|out| match out {
-        Some(out) => Err(Failure::Rejected(out.into())),
-        None => replies.next().unwrap_or_else(|| {
-            let missing = status::outcome_unknown("an answer is missing");
-            Err(Failure::Unknown(missing))
-        }),
-    });
-    results.collect()
+    unreadable
+        .into_iter()
+        .map(|out| match out {
+            Some(out) => Err(Failure::Rejected(out.into())),
+            None => replies.next().unwrap_or_else(|| {
+                let missing = status::outcome_unknown("an answer is missing");
+                Err(Failure::Unknown(missing))
+            }),
+        })
+        .collect()
 }
 
 /// The client then withdraws its request by seq, or repeats it with the same request_id at another

@@ -36,9 +36,11 @@ pub async fn stream(
     has_all.map_err(disk_failed)?;
     let copy = backend.node.copy().map_err(call_failed)?;
     archivist.written(archivist.queued()).await;
-    let ledger_id = copy.ledger.ledger_id();
     // A follower may be behind. A rejection would be final, so the client would not ask again.
-    let ledger_id = ledger_id.ok_or_else(|| not_applied("this node has no ledger yet"))?;
+    let ledger_id = copy
+        .ledger
+        .ledger_id()
+        .ok_or_else(|| not_applied("this node has no ledger yet"))?;
     let header = v1::BackupHeader {
         format: 0,
         ledger_format: u32::from(copy.ledger.format()),
@@ -76,8 +78,10 @@ async fn next(
     mut composer: Composer,
     mut pieces: Pieces,
 ) -> Result<(v1::BackupResponse, Option<Composer>, Pieces), Status> {
-    let piece = pieces.next().await;
-    let piece = piece.map_err(|error| Status::internal(error.to_string()))?;
+    let piece = pieces
+        .next()
+        .await
+        .map_err(|error| Status::internal(error.to_string()))?;
     Ok(match piece {
         Some(piece) => (composer.chunk(piece.into()), Some(composer), pieces),
         None => (composer.end(), None, pieces),

@@ -93,8 +93,12 @@ impl BalanceService for Balances {
         request: Request<v1::ListObjectsToCloseRequest>,
     ) -> Result<Response<v1::ListObjectsToCloseResponse>, Status> {
         let request = request.into_inner();
-        let account = request.account.as_ref().map(ProviderAccount::try_from);
-        let account = account.transpose().map_err(out_of_bounds)?;
+        let account = request
+            .account
+            .as_ref()
+            .map(ProviderAccount::try_from)
+            .transpose()
+            .map_err(out_of_bounds)?;
         let wanted = PageRequest::read(request.page_size, &request.page_token, false)?;
         let rows = wanted.rows;
         let read = page::walk(&self.0, wanted, |ledger, after, rows| {
@@ -123,9 +127,12 @@ impl Balances {
     /// amount of an invoice cannot change while the caller holds its lease.
     async fn check_whole_amount(&self, request: v1::BeginPaymentRequest) -> Result<(), Status> {
         let payment = BeginPayment::try_from(request).map_err(out_of_bounds)?;
-        let bill = |ledger: &Ledger| match ledger.release_in_use() < BALANCES {
-            true => ledger.invoice_view(&payment.begin.invoice)?.bill,
-            false => None,
+        let bill = |ledger: &Ledger| {
+            if ledger.release_in_use() < BALANCES {
+                ledger.invoice_view(&payment.begin.invoice)?.bill
+            } else {
+                None
+            }
         };
         if let Some(bill) = self.0.read(false, bill).await?.value {
             let checked = balance::check_whole_amount(&payment, bill.amount.get());

@@ -38,10 +38,11 @@ pub async fn acquire(
     };
     let propose = |actor, acquires: Vec<AcquireLease>| backend.acquire_batch(actor, acquires);
     let results = answer_each(backend, &request.items, read, actor, propose).await?;
-    let items = results.map(|result| Item {
-        result: Some(result.map_or_else(Error, Granted)),
-    });
-    let items: Vec<Item> = items.collect();
+    let items: Vec<Item> = results
+        .map(|result| Item {
+            result: Some(result.map_or_else(Error, Granted)),
+        })
+        .collect();
     drawn.answered(|position| {
         let result = items.get(position).and_then(|item| item.result.as_ref());
         matches!(result, Some(Error(error)) if error.code == Code::Unknown as i32)
@@ -160,7 +161,7 @@ where
         .into_iter()
         .map(|items| propose(actor.clone(), items));
     let called_at = backend.node.now();
-    let mut replies = Vec::from_iter(join_all(proposed).await.into_iter().flatten());
+    let mut replies: Vec<_> = join_all(proposed).await.into_iter().flatten().collect();
     time_left::check_grants(&backend.node, called_at, &mut replies).await;
     let mut results = Vec::with_capacity(items.len());
     for reply in merge(unreadable, replies.into_iter()) {

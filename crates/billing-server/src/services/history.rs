@@ -79,7 +79,8 @@ async fn archived(
 ) -> Result<String, Status> {
     let size = |record: &v1::AuditRecord| record.encoded_len() + RECORD_FRAME_BYTES;
     let mut bytes: usize = records.iter().map(size).sum();
-    let (mut before, mut search) = (before, Some(before));
+    let mut search = Some(before);
+    let mut before = before;
     while let Some(below) = search {
         let found = backend.node.archivist().history(invoice.clone(), below);
         let (older, more) = found.await.map_err(disk_failed)?;
@@ -104,12 +105,14 @@ fn newest_before(
     before: u64,
     limit: usize,
 ) -> Vec<v1::AuditRecord> {
-    let records = ledger.history_before(invoice, before, limit).into_iter();
-    let on_the_wire = records.map(|record| {
-        let previous = ledger.audit_hash_before(record.index);
-        audit::to_wire(&record, previous.unwrap_or(CHAIN_START))
-    });
-    on_the_wire.collect()
+    ledger
+        .history_before(invoice, before, limit)
+        .into_iter()
+        .map(|record| {
+            let previous = ledger.audit_hash_before(record.index);
+            audit::to_wire(&record, previous.unwrap_or(CHAIN_START))
+        })
+        .collect()
 }
 
 fn token_before(index: u64) -> String {

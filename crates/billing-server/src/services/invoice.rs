@@ -47,7 +47,9 @@ impl InvoiceService for Invoices {
         let mut submission = Submission::default();
         while let Some(chunk) = chunks.next().await {
             // The invoices before an unreadable message are submitted.
-            let unreadable = chunk.iter().find_map(|it| it.as_ref().err().cloned());
+            let unreadable = chunk
+                .iter()
+                .find_map(|parsed| parsed.as_ref().err().cloned());
             let commands = chunk.into_iter().map_while(Result::ok).map(command);
             submission
                 .propose(&self.0, &actor, commands.collect())
@@ -95,7 +97,8 @@ impl InvoiceService for Invoices {
         request: Request<v1::FindInvoicesRequest>,
     ) -> Result<Response<v1::ListInvoicesResponse>, Status> {
         let request = request.into_inner();
-        let (reference, provider) = (request.reference.as_str(), request.provider.as_str());
+        let reference = request.reference.as_str();
+        let provider = request.provider.as_str();
         let reference = value_or_none(reference, Reference::new).map_err(out_of_bounds)?;
         let provider = value_or_none(provider, ProviderId::new).map_err(out_of_bounds)?;
         let wanted = PageRequest::read(request.page_size, &request.page_token, request.stale_ok)?;
@@ -132,7 +135,10 @@ impl Invoices {
 }
 
 fn command(request: v1::SubmitInvoicesRequest) -> (String, Result<Command, OutOfBounds>) {
-    let id = request.invoice.as_ref().map(|it| it.invoice_id.clone());
+    let id = request
+        .invoice
+        .as_ref()
+        .map(|invoice| invoice.invoice_id.clone());
     let command = SubmitInvoice::try_from(request).map(Command::SubmitOrCorrect);
     (id.unwrap_or_default(), command)
 }

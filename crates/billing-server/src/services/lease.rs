@@ -160,14 +160,17 @@ async fn keep_alive(
     }
     let actor = caller.actor(CLIENT);
     let results = backend.propose_each(actor, commands.into_iter()).await;
-    let answers = tags.into_iter().zip(results).map(|(tag, result)| {
-        let response = result
-            .and_then(|reply| v1::KeepAliveRequest::response(reply).map_err(Failure::Unknown));
-        let result = match response {
-            Ok(response) => response.result,
-            Err(failure) => Some(v1::keep_alive_response::Result::Error(item_error(&failure))),
-        };
-        Ok(v1::KeepAliveResponse { tag, result })
-    });
-    answers.chain(unreadable).collect()
+    tags.into_iter()
+        .zip(results)
+        .map(|(tag, result)| {
+            let response = result
+                .and_then(|reply| v1::KeepAliveRequest::response(reply).map_err(Failure::Unknown));
+            let result = match response {
+                Ok(response) => response.result,
+                Err(failure) => Some(v1::keep_alive_response::Result::Error(item_error(&failure))),
+            };
+            Ok(v1::KeepAliveResponse { tag, result })
+        })
+        .chain(unreadable)
+        .collect()
 }

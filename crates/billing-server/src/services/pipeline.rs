@@ -334,7 +334,8 @@ impl Pipeline {
             Message::AttachProviderObject(request) => self.command(tag, request, 0, now),
             Message::SettleCharge(request) => self.command(tag, request, 0, now),
             Message::AcquireLeases(request) => {
-                let (backend, caller) = (self.backend.clone(), self.caller.clone());
+                let backend = self.backend.clone();
+                let caller = self.caller.clone();
                 let items = request.items.len();
                 let waits = request.items.iter().any(|item| item.wait_ms != 0);
                 self.other(tag, items, waits, async move {
@@ -342,13 +343,15 @@ impl Pipeline {
                 });
             }
             Message::ReleaseLeases(request) => {
-                let (backend, caller) = (self.backend.clone(), self.caller.clone());
+                let backend = self.backend.clone();
+                let caller = self.caller.clone();
                 self.other(tag, request.items.len(), false, async move {
                     batch::release(&backend, &caller, request).await
                 });
             }
             Message::RenewLeases(request) => {
-                let (backend, caller) = (self.backend.clone(), self.caller.clone());
+                let backend = self.backend.clone();
+                let caller = self.caller.clone();
                 self.other(tag, request.items.len(), false, async move {
                     batch::renew(&backend, &caller, request).await
                 });
@@ -385,7 +388,8 @@ impl Pipeline {
         let waits = matches!(&command, Command::AcquireLease(acquire) if acquire.wait.get() > 0);
         let lags_behind_grant = backend.is_new_here(command.token_needed());
         if waits || drawn.is_some() || lags_behind_grant {
-            let (backend, caller) = (backend.clone(), self.caller.clone());
+            let backend = backend.clone();
+            let caller = self.caller.clone();
             return self.other(tag, 1, waits, async move {
                 let reply = backend.propose_for(&caller, actor, command, drawn).await;
                 R::response(reply?)

@@ -21,25 +21,36 @@ pub async fn preview_change(
     let ids = balance::invoice_ids(&wanted).map_err(out_of_bounds)?;
     let mut command = command(request.change, &|| backend.draw_id()).map_err(out_of_bounds)?;
     let read = backend.read(wanted.stale_ok, Ledger::clone).await?;
-    let (mut copy, applied_index) = (read.value, read.applied_index);
+    let mut copy = read.value;
+    let applied_index = read.applied_index;
 
-    let mut numbers = BTreeSet::from_iter(copy.records_needed(&command));
+    let mut numbers: BTreeSet<_> = copy.records_needed(&command).collect();
     numbers.extend(ids.iter().filter_map(|id| copy.archived_number(id)));
     let mut stored = Vec::new();
     if !numbers.is_empty() {
-        let records = backend.node.archive_copies().records(numbers).await;
-        let records = records.map_err(disk_failed)?;
-        stored.extend(records.iter().map(|it| (it.number, it.record.clone())));
+        let records = backend
+            .node
+            .archive_copies()
+            .records(numbers)
+            .await
+            .map_err(disk_failed)?;
+        stored.extend(
+            records
+                .iter()
+                .map(|record| (record.number, record.record.clone())),
+        );
         command = Command::WithRecords(Box::new(WithRecords { records, command }));
     }
     let show = |ledger: &Ledger, stored: &[(u64, Vec<u8>)]| {
-        let views = ids.iter().filter_map(|id| {
-            ledger.invoice_view(id).or_else(|| {
-                let number = ledger.archived_number(id)?;
-                ledger.archived_view(&stored.iter().find(|it| it.0 == number)?.1)
+        ids.iter()
+            .filter_map(|id| {
+                ledger.invoice_view(id).or_else(|| {
+                    let number = ledger.archived_number(id)?;
+                    ledger.archived_view(&stored.iter().find(|row| row.0 == number)?.1)
+                })
             })
-        });
-        Vec::from_iter(views.map(|view| balance::to_wire(view, applied_index)))
+            .map(|view| balance::to_wire(view, applied_index))
+            .collect::<Vec<_>>()
     };
 
     let mut response = v1::PreviewChangeResponse::default();
@@ -55,7 +66,7 @@ pub async fn preview_change(
     }
     // The same log entry can archive the invoice that it has settled.
     let archived = applied.archived.into_iter();
-    stored.extend(archived.map(|it| (it.number, it.record)));
+    stored.extend(archived.map(|invoice| (invoice.number, invoice.record)));
     response.after = show(&copy, &stored);
     Ok(response)
 }
@@ -63,19 +74,19 @@ pub async fn preview_change(
 /// Reads the request as its own call does.
 fn command(change: Option<Change>, draw_id: &dyn Fn() -> [u8; 16]) -> Result<Command, OutOfBounds> {
     match change {
-        Some(Change::RecordEntry(it)) => it.command(draw_id),
-        Some(Change::ResolveCharge(it)) => it.command(draw_id),
-        Some(Change::StrikePayment(it)) => it.command(draw_id),
-        Some(Change::SplitPayment(it)) => it.command(draw_id),
-        Some(Change::CancelInvoice(it)) => it.command(draw_id),
-        Some(Change::WithdrawInvoice(it)) => it.command(draw_id),
-        Some(Change::RequeueInvoice(it)) => it.command(draw_id),
-        Some(Change::RetryInvoice(it)) => it.command(draw_id),
-        Some(Change::RetryWithDefaultMethod(it)) => it.command(draw_id),
-        Some(Change::ForceRelease(it)) => it.command(draw_id),
-        Some(Change::StateDebts(it)) => only(debt::statements(it)?),
-        Some(Change::ReportRows(it)) => {
-            only(balance::rows(it)?).map(|row| Command::ReportRow(Box::new(row)))
+        Some(Change::RecordEntry(request)) => request.command(draw_id),
+        Some(Change::ResolveCharge(request)) => request.command(draw_id),
+        Some(Change::StrikePayment(request)) => request.command(draw_id),
+        Some(Change::SplitPayment(request)) => request.command(draw_id),
+        Some(Change::CancelInvoice(request)) => request.command(draw_id),
+        Some(Change::WithdrawInvoice(request)) => request.command(draw_id),
+        Some(Change::RequeueInvoice(request)) => request.command(draw_id),
+        Some(Change::RetryInvoice(request)) => request.command(draw_id),
+        Some(Change::RetryWithDefaultMethod(request)) => request.command(draw_id),
+        Some(Change::ForceRelease(request)) => request.command(draw_id),
+        Some(Change::StateDebts(request)) => only(debt::statements(request)?),
+        Some(Change::ReportRows(request)) => {
+            only(balance::rows(request)?).map(|row| Command::ReportRow(Box::new(row)))
         }
         _ => Err(OutOfBounds::new("change", "set")),
     }

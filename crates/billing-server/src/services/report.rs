@@ -40,15 +40,19 @@ impl ReportService for Reports {
             };
             let currencies = sums.currencies().into_iter();
             (
-                Vec::from_iter(currencies.map(|it| (it, declined(it)))),
+                currencies
+                    .map(|currency| (currency, declined(currency)))
+                    .collect::<Vec<_>>(),
                 sums,
             )
         };
-        let read = self.0.read(request.stale_ok, |ledger| match ledger.sums() {
-            Some(sums) => Ok(show(ledger, sums)),
-            None => Err(Box::new(ledger.clone())),
-        });
-        let read = read.await?;
+        let read = self
+            .0
+            .read(request.stale_ok, |ledger| match ledger.sums() {
+                Some(sums) => Ok(show(ledger, sums)),
+                None => Err(Box::new(ledger.clone())),
+            })
+            .await?;
         let (currencies, sums) = match read.value {
             Ok(shown) => shown,
             // Only the first report after a start or an installed snapshot reads the disk.
@@ -64,7 +68,7 @@ impl ReportService for Reports {
             let to_wire = |view| balance::to_wire(view, read.applied_index);
             let mut report = v1::CurrencyReport::default();
             report.currency = currency.to_string();
-            report.totals = Group::ALL.map(|it| total(&sums, currency, it)).into();
+            report.totals = Group::ALL.map(|group| total(&sums, currency, group)).into();
             report.largest_declined = declined.into_iter().map(to_wire).collect();
             response.currencies.push(report);
         }
@@ -76,8 +80,9 @@ impl ReportService for Reports {
         request: Request<v1::ListGroupRequest>,
     ) -> Result<Response<v1::ListBalancesResponse>, Status> {
         let request = request.into_inner();
-        let mut groups = Group::ALL.into_iter();
-        let group = groups.find(|group| group_to_wire(*group) == request.group());
+        let group = Group::ALL
+            .into_iter()
+            .find(|group| group_to_wire(*group) == request.group());
         let unknown = || out_of_bounds(OutOfBounds::new("group", "a ReportGroup above 0"));
         let currency = Currency::new(&request.currency).map_err(out_of_bounds)?;
         let filter = InvoiceFilter {
@@ -126,12 +131,11 @@ impl ReportService for Reports {
         response.newest = damage.newest;
         // Without this flag, the `doctor` of version 0.3 calls any damage repaired.
         response.repairing = damage.repairing || damage.log_damaged;
-        response.obstacle = match damage.log_damaged {
-            true => {
-                let node = self.0.node.status().node;
-                format!("the log of node {node} is damaged: {REPLACE_NODE}")
-            }
-            false => (damage.obstacle.map(|it| it.to_string())).unwrap_or_default(),
+        response.obstacle = if damage.log_damaged {
+            let node = self.0.node.status().node;
+            format!("the log of node {node} is damaged: {REPLACE_NODE}")
+        } else {
+            (damage.obstacle.map(|obstacle| obstacle.to_string())).unwrap_or_default()
         };
         Ok(Response::new(response))
     }
@@ -139,8 +143,13 @@ impl ReportService for Reports {
 
 impl Reports {
     async fn check_indexed(&self, last: u64) -> Result<(), Status> {
-        let indexed = self.0.node.archivist().check_indexed(last).await;
-        let indexed = indexed.map_err(disk_failed)?;
+        let indexed = self
+            .0
+            .node
+            .archivist()
+            .check_indexed(last)
+            .await
+            .map_err(disk_failed)?;
         indexed.map_err(|lags| status::not_applied(lags.to_string()))
     }
 }

@@ -47,7 +47,7 @@ pub async fn check_grants(
     if !has_late_grant(node, called_at, replies) {
         return;
     }
-    let granted = Vec::from_iter(replies.iter().filter_map(granted_lease).cloned());
+    let granted: Vec<_> = replies.iter().filter_map(granted_lease).cloned().collect();
     let mut current = read_again(node, &granted).await.map(Vec::into_iter);
     for reply in replies {
         let Ok(Reply::Leased(leased)) = reply else {
@@ -56,7 +56,8 @@ pub async fn check_grants(
         match current.as_mut().and_then(Iterator::next) {
             Some(Some(lease)) => leased.lease = lease,
             Some(None) => {
-                let (invoice, token) = (leased.lease.invoice.clone(), leased.lease.token);
+                let invoice = leased.lease.invoice.clone();
+                let token = leased.lease.token;
                 *reply = Err(Failure::Rejected(Rejection::LeaseEnded { invoice, token }));
             }
             None => {
@@ -89,12 +90,12 @@ fn granted_lease(reply: &Result<Reply, Failure>) -> Option<&LeaseView> {
 /// old or lacks one of them, so that a lease usually passes to its waiter without another round trip.
 async fn read_again(node: &Node, granted: &[LeaseView]) -> Option<Vec<Option<LeaseView>>> {
     let look = |ledger: &Ledger| {
-        let current = |it: &LeaseView| {
+        let current = |view: &LeaseView| {
             ledger
-                .lease(&it.invoice)
-                .filter(|now| now.token == it.token)
+                .lease(&view.invoice)
+                .filter(|now| now.token == view.token)
         };
-        let mut leases = Vec::from_iter(granted.iter().map(current));
+        let mut leases: Vec<_> = granted.iter().map(current).collect();
         let lag_ms = node.lag_ms_max(ledger);
         // Without a known lag the time still holds from the request, which is older than the grant.
         shorten(leases.iter_mut().flatten(), lag_ms.unwrap_or(0));

@@ -101,7 +101,8 @@ struct Watch {
 impl Watch {
     /// The next messages, at least one, or the error that ends the watch.
     async fn parts(&mut self) -> Result<Vec<v1::WatchLeasesResponse>, Status> {
-        let (stopping, node) = (self.backend.stopping(), self.backend.node.clone());
+        let stopping = self.backend.stopping();
+        let node = self.backend.node.clone();
         tokio::select! {
             biased;
             () = stopping => Err(status::not_applied(
@@ -157,7 +158,8 @@ impl Watch {
 
     /// Reads the next records. Fails with IndexPurged when the client has fallen too far behind.
     async fn read(&mut self) -> Result<LeaseEvents, Status> {
-        let (next, lag_max) = (self.next, self.backend.watchers.lag_max);
+        let next = self.next;
+        let lag_max = self.backend.watchers.lag_max;
         self.read_at = Some(self.backend.watchers.clock.monotonic());
         let page = self
             .backend
@@ -173,12 +175,16 @@ impl Watch {
     /// Turns a page of records into messages for the client.
     fn take(&mut self, page: LeaseEvents) -> Vec<v1::WatchLeasesResponse> {
         self.next = page.next_index;
-        let wanted = page.events.into_iter().filter(|event| {
-            self.invoice
-                .as_ref()
-                .is_none_or(|invoice| *invoice == event.invoice)
-        });
-        let mut parts: Vec<v1::WatchLeasesResponse> = wanted.map(event_message).collect();
+        let mut parts: Vec<v1::WatchLeasesResponse> = page
+            .events
+            .into_iter()
+            .filter(|event| {
+                self.invoice
+                    .as_ref()
+                    .is_none_or(|invoice| *invoice == event.invoice)
+            })
+            .map(event_message)
+            .collect();
         if !parts.is_empty() {
             self.note_reported();
         } else if self.next - self.reported >= PROGRESS_RECORDS {

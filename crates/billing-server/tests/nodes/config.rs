@@ -59,7 +59,11 @@ fn an_operator_who_raised_the_election_timeout_keeps_a_patient_cluster() -> Resu
     ] {
         let settings = load("", &format!("--node-id 1 --data-dir d {flags}"))?.settings;
         let timeout = settings.leader_timeout_in_force();
-        assert_eq!(timeout.map(|it| it.as_millis()), timeout_ms, "{flags}");
+        assert_eq!(
+            timeout.map(|timeout| timeout.as_millis()),
+            timeout_ms,
+            "{flags}"
+        );
     }
     Ok(())
 }
@@ -166,7 +170,9 @@ fn every_setting_has_a_flag_and_a_variable_of_its_name_and_a_help() {
         assert_eq!(setting.get_long(), Some(key.replace('_', "-").as_str()));
         assert_eq!(setting.get_env(), Some(OsStr::new(&variable)));
         assert!(setting.get_help().is_some(), "{key}");
-        let is_argument = billingd.get_arguments().any(|it| it.get_id() == key);
+        let is_argument = billingd
+            .get_arguments()
+            .any(|argument| argument.get_id() == key);
         assert!(is_argument, "billingd has no argument {key}");
     }
 }

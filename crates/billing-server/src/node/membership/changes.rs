@@ -145,7 +145,8 @@ impl MembershipChanges {
         let left = self.peers.node.members();
         for (&id, peer) in &before.nodes {
             if !left.contains_key(&id) {
-                let (peers, peer) = (self.peers.clone(), peer.clone());
+                let peers = self.peers.clone();
+                let peer = peer.clone();
                 spawn(async move { peers.farewell(id, &peer).await });
             }
         }

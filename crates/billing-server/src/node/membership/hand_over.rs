@@ -42,8 +42,10 @@ pub(super) async fn hand_over(
     // applied. So the proposer waits, with its queue, until the transfer has ended.
     let _paused = in_flight.pause();
     let late = || CallError::not_applied("commands in flight did not finish in time");
-    let quiet = node.within(patience, in_flight.all_but_the_proposers());
-    let quiet = quiet.await.ok_or_else(late)?;
+    let quiet = node
+        .within(patience, in_flight.all_but_the_proposers())
+        .await
+        .ok_or_else(late)?;
     if node
         .raft
         .trigger()

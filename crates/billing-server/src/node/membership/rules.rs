@@ -342,9 +342,10 @@ impl ClusterView {
     /// length of their logs, then by how recently each was heard from. Only a present voter can be
     /// elected.
     pub fn successors(&self, wanted: &BTreeSet<u64>) -> Vec<u64> {
-        let voters = wanted.intersection(&self.voters).copied();
-        let others = voters.filter(|&id| id != self.me);
-        let mut successors: Vec<u64> = others
+        let mut successors: Vec<u64> = wanted
+            .intersection(&self.voters)
+            .copied()
+            .filter(|&id| id != self.me)
             .filter(|&id| self.check_caught_up(id).is_ok())
             .collect();
         successors.sort_by_key(|id| (Reverse(self.matched.get(id)), self.heard.get(id)));
@@ -415,8 +416,11 @@ impl ClusterView {
     }
 
     fn check_quorum(&self, node: u64, which: &str, voters: &BTreeSet<u64>) -> Result<(), Refusal> {
-        let reached = voters.iter().copied();
-        let reached: BTreeSet<u64> = reached.filter(|id| self.heard.contains_key(id)).collect();
+        let reached: BTreeSet<u64> = voters
+            .iter()
+            .copied()
+            .filter(|id| self.heard.contains_key(id))
+            .collect();
         let needed = voters.len() / 2 + 1;
         if reached.len() >= needed {
             return Ok(());

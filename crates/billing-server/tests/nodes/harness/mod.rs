@@ -301,7 +301,8 @@ impl Cluster {
 
     /// Waits until one of `ids` leads and the others of them follow it.
     pub async fn leader_among(&self, ids: &[u64]) -> Result<u64> {
-        let follows = |id, leader| self.node(id).leader_hint().map(|it| it.node) == Some(leader);
+        let follows =
+            |id, leader| self.node(id).leader_hint().map(|hint| hint.node) == Some(leader);
         wait_for("the nodes agree on a leader", TIMEOUT, async || {
             let leads = |id: &u64| self.node(*id).status().role == Role::Leader;
             let leader = ids.iter().copied().find(leads);
@@ -326,8 +327,10 @@ impl Cluster {
     pub async fn until_replicated(&self, leader: u64) -> Result<()> {
         until("all logs are equally long", || {
             let status = self.node(leader).status();
-            let mut members = status.members.iter();
-            members.all(|member| member.matched == status.last_log)
+            status
+                .members
+                .iter()
+                .all(|member| member.matched == status.last_log)
         })
         .await
     }
@@ -335,7 +338,7 @@ impl Cluster {
     /// Waits until all running nodes have applied the same entries, and compares their states.
     pub async fn same_state(&self) -> Result<()> {
         let hashes = wait_for("all nodes have applied equally far", TIMEOUT, async || {
-            let hashes = Vec::from_iter(self.statuses().map(|status| status.state_hash));
+            let hashes: Vec<_> = self.statuses().map(|status| status.state_hash).collect();
             let equally_far = hashes.iter().all(|hash| hash.index == hashes[0].index);
             Ok(equally_far.then_some(hashes))
         })
@@ -358,7 +361,8 @@ impl Cluster {
     pub async fn purge_log(&self, id: u64) -> Result<()> {
         /// A node purges no fewer entries than this.
         const PURGED_AT_ONCE: u64 = 256;
-        let (node, before) = (self.node(id), self.node(id).status().purged);
+        let node = self.node(id);
+        let before = self.node(id).status().purged;
         let leader = self.node(self.leader().await?);
         for _ in 0..PURGED_AT_ONCE + self.config(id).log_kept {
             leader.propose(Actor::ledger(), Command::Tick).await??;

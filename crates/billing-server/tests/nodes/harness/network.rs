@@ -103,7 +103,7 @@ impl Network {
             Some(Fault::LostAfter(marker)) => (marker, true),
             fault => return fault != Some(Fault::RequestsLost),
         };
-        let is_marked = (bytes.windows(marker.len())).any(|it| it == marker.as_bytes());
+        let is_marked = (bytes.windows(marker.len())).any(|window| window == marker.as_bytes());
         if is_marked {
             self.set(link.0, link.1, Fault::RequestsLost);
         }
@@ -128,7 +128,8 @@ impl Network {
             } else if link.0 != CLIENTS {
                 sleep(LATENCY).await;
             }
-            self.until(link, |it| it != Some(&Fault::Stalled)).await;
+            self.until(link, |fault| fault != Some(&Fault::Stalled))
+                .await;
             if read == 0 {
                 return to.shutdown().await;
             }
@@ -157,15 +158,18 @@ struct ProcessNet {
 
 impl ProcessNet {
     fn open(&self, address: &str) -> io::Result<BoxIo> {
-        let (network, exit) = (self.network.clone(), self.exit.clone());
-        let port = network.listeners.lock().get(address).cloned();
-        let port = port.filter(|port| !port.exit.is_cancelled());
-        let port = port.ok_or(ErrorKind::ConnectionRefused)?;
+        let network = self.network.clone();
+        let exit = self.exit.clone();
+        let listening = network.listeners.lock().get(address).cloned();
+        let port = listening
+            .filter(|port| !port.exit.is_cancelled())
+            .ok_or(ErrorKind::ConnectionRefused)?;
         let link = (self.machine, port.machine);
         if exit.is_cancelled() || network.fault(link) == Some(Fault::Cut) {
             return Err(ErrorKind::HostUnreachable.into());
         }
-        let ((client, near), (server, far)) = (duplex(BUFFER_BYTES), duplex(BUFFER_BYTES));
+        let (client, near) = duplex(BUFFER_BYTES);
+        let (server, far) = duplex(BUFFER_BYTES);
         let origin = SocketAddr::from(([127, 0, 0, self.machine as u8], 0));
         if network.fault(link) == Some(Fault::Refused)
             || port.backlog.send((Box::new(server), origin)).is_err()
@@ -173,14 +177,15 @@ impl ProcessNet {
             return Err(ErrorKind::ConnectionRefused.into());
         }
         tokio::spawn(async move {
-            let ((from_client, to_client), (from_server, to_server)) = (split(near), split(far));
+            let (from_client, to_client) = split(near);
+            let (from_server, to_server) = split(far);
             let requests = network.carry(link, Direction::Requests, from_client, to_server);
             let answers = network.carry(link, Direction::Answers, from_server, to_client);
             tokio::select! {
                 biased;
                 () = exit.cancelled() => {}
                 () = port.exit.cancelled() => {}
-                () = network.until(link, |it| matches!(it, Some(Fault::Cut | Fault::Refused))) => {}
+                () = network.until(link, |fault| matches!(fault, Some(Fault::Cut | Fault::Refused))) => {}
                 _ = futures::future::join(requests, answers) => {}
             }
         });

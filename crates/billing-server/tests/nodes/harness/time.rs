@@ -68,7 +68,8 @@ impl Clock for ProcessClock {
     }
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        let (sleeping, exit) = (sleep(duration), self.exit.clone());
+        let sleeping = sleep(duration);
+        let exit = self.exit.clone();
         Box::pin(async move {
             if exit.run_until_cancelled(sleeping).await.is_none() {
                 sleep(Duration::from_millis(1)).await;

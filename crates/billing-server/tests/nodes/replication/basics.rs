@@ -65,8 +65,9 @@ async fn answers_of_many_commands_are_positional() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let node = cluster.node(cluster.follower().await?);
     open_session(node).await?;
-    let commands = (1..=300).map(|seq| Ok((actor(), acquire(seq)?)));
-    let commands = commands.collect::<Result<_>>()?;
+    let commands = (1..=300)
+        .map(|seq| Ok((actor(), acquire(seq)?)))
+        .collect::<Result<_>>()?;
     for (seq, answer) in (1..).zip(node.propose_many(commands).await) {
         let invoice = leased(answer??)?.invoice;
         ensure!(invoice.as_str() == format!("inv-{seq}"), "{invoice}");

@@ -30,7 +30,8 @@ async fn a_stopping_leader_hands_over_to_a_live_voter() -> Result<()> {
     // Among equally long logs, the leader chooses the follower that answered last.
     cluster.until_replicated(leader).await?;
     let others = cluster.others(leader);
-    let (live, dead) = (others[0], others[1]);
+    let live = others[0];
+    let dead = others[1];
     cluster.kill(dead).await?;
     // After the kill, so that the live follower's answer is the more recent one.
     let read = cluster
@@ -52,7 +53,8 @@ async fn a_stopping_leader_hands_over_to_a_live_voter() -> Result<()> {
 async fn a_successor_that_cannot_be_reached_is_passed_over() -> Result<()> {
     let mut cluster = Cluster::tuned(3, patient_with_heirs).await?;
     let (leader, others) = cluster.leader_and_followers().await?;
-    let (lost, able) = (others[0], others[1]);
+    let lost = others[0];
+    let able = others[1];
     cluster.until_replicated(leader).await?;
     // The leader does not learn how long the log of `able` is, so it asks `lost` first, which
     // cannot be reached by then.
@@ -92,9 +94,10 @@ const QUEUED: usize = 2_500;
 async fn all_is_answered(at_leader: bool) -> Result<()> {
     let mut cluster = Cluster::tuned(3, patient).await?;
     let (leader, followers) = cluster.leader_and_followers().await?;
-    let (goes, in_flight_max) = match at_leader {
-        true => (leader, ENTRIES_IN_FLIGHT_MAX),
-        false => (followers[0], FORWARDS_IN_FLIGHT_MAX),
+    let (goes, in_flight_max) = if at_leader {
+        (leader, ENTRIES_IN_FLIGHT_MAX)
+    } else {
+        (followers[0], FORWARDS_IN_FLIGHT_MAX)
     };
     cluster.until_replicated(leader).await?;
     for &follower in &followers {

@@ -33,8 +33,9 @@ async fn add(at: &Node, node: u64) -> Result<Result<Changed, Rejection>> {
 
 /// Waits until a node knows that it was removed. Asserts that it was told these words.
 async fn removed(node: &Node, words: &str) -> Result<()> {
-    let told = tokio::time::timeout(TIMEOUT, node.removed()).await;
-    let told = told.context("it was never told that it was removed")?;
+    let told = tokio::time::timeout(TIMEOUT, node.removed())
+        .await
+        .context("it was never told that it was removed")?;
     ensure!(told.contains(words), "`{words}` is not in: {told}");
     Ok(())
 }
@@ -332,11 +333,11 @@ async fn a_change_that_a_dead_leader_left_half_made_is_finished_by_the_next() ->
     // to send it again.
     until("both followers have caught up", || {
         let status = node.status();
-        let mut followers = status
+        status
             .members
             .iter()
-            .filter(|it| [other, 4].contains(&it.node));
-        followers.all(|follower| follower.matched == status.last_log)
+            .filter(|member| [other, 4].contains(&member.node))
+            .all(|follower| follower.matched == status.last_log)
     })
     .await?;
     // The other nodes cannot reach the leader, so they cannot replace it while it lives.

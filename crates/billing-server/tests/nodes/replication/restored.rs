@@ -33,7 +33,8 @@ struct Site {
 
 impl Site {
     fn new() -> Result<Site> {
-        let (cluster, folder) = (Cluster::new(3)?, tempfile::tempdir()?);
+        let cluster = Cluster::new(3)?;
+        let folder = tempfile::tempdir()?;
         let site = Site { cluster, folder };
         write_backup(&site.backup())?;
         Ok(site)
@@ -48,8 +49,11 @@ impl Site {
         let peers: Vec<String> = (self.cluster.members.iter())
             .map(|(id, peer)| format!("{id}={}/{}", peer.client, peer.raft))
             .collect();
-        let (file, data) = (self.backup(), self.cluster.folder(node));
-        let (file, data, peers) = (file.display(), data.display(), peers.join(","));
+        let file = self.backup();
+        let data = self.cluster.folder(node);
+        let file = file.display();
+        let data = data.display();
+        let peers = peers.join(",");
         let line =
             format!("billingd restore {file} --node-id={node} --data-dir={data} --peers={peers}");
         let words = line.split(' ').chain(more.iter().copied());

@@ -30,13 +30,15 @@ async fn a_leader_that_hears_no_majority_lets_the_others_elect_another() -> Resu
 async fn a_silent_leader_sends_again_when_only_it_can_lead() -> Result<()> {
     let (mut cluster, leader) = with_session(defaults).await?;
     let others = cluster.others(leader);
-    let (dead, behind) = (others[0], others[1]);
+    let dead = others[0];
+    let behind = others[1];
     cluster
         .network
         .set(leader, behind, Fault::LostFrom("inv-1".into()));
     cluster.network.set(leader, dead, Fault::Cut);
     // Only the leader has this entry.
-    let (node, acquire) = (cluster.node(leader).clone(), acquire(1)?);
+    let node = cluster.node(leader).clone();
+    let acquire = acquire(1)?;
     let asked = tokio::spawn(async move { node.propose(actor(), acquire).await });
     let is_ahead = |cluster: &Cluster| {
         cluster.node(leader).status().last_log > cluster.node(behind).status().last_log

@@ -110,8 +110,10 @@ async fn a_node_that_gets_no_snapshot_from_the_others_ends_and_says_what_to_do()
     let (mut cluster, hurt) = without_snapshots().await?;
     cluster.tune = |config| config.lost_snapshot_patience = std::time::Duration::ZERO;
     let started = cluster.restart(hurt).await;
-    let refused = started.err().map(|error| error.to_string());
-    let refused = refused.unwrap_or_default();
+    let refused = started
+        .err()
+        .map(|error| error.to_string())
+        .unwrap_or_default();
     assert!(refused.contains("no whole snapshot reaches"), "{refused}");
     assert!(
         refused.contains("never reused"),

@@ -56,8 +56,10 @@ async fn an_archived_invoice_is_found_and_never_charged_again() -> Result<()> {
     }
     submit(&cluster, vec![invoice("inv-1", 500)]).await?;
     let status = cluster.status(1).await?;
-    let paid = status.invoices.iter();
-    let mut paid = paid.filter(|count| count.status() == v1::InvoiceStatus::Paid);
+    let mut paid = status
+        .invoices
+        .iter()
+        .filter(|count| count.status() == v1::InvoiceStatus::Paid);
     assert_eq!(paid.next().map(|paid| paid.count), Some(5));
     cluster.stop_all().await
 }
@@ -137,8 +139,11 @@ async fn archived_audit_records_are_read_and_verified() -> Result<()> {
     assert_eq!(records.first().map(|first| first.index), Some(1));
     verify_chain(&records, CHAIN_START)?;
     let mut invoices = cluster.invoices(1);
-    let history = invoices.get_invoice_history(history("first")).await?;
-    let history = history.into_inner().records;
+    let history = invoices
+        .get_invoice_history(history("first"))
+        .await?
+        .into_inner()
+        .records;
     assert_eq!(history.len(), 1, "{history:?}");
     let same = records
         .iter()
@@ -169,11 +174,14 @@ async fn a_search_that_runs_out_of_time_continues_on_the_next_page() -> Result<(
         }
     }
     let cancel = |id: String| {
-        let (invoice, reason) = (InvoiceId::new(&id)?, None);
+        let invoice = InvoiceId::new(&id)?;
+        let reason = None;
         Ok(Command::CancelInvoice(CancelInvoice { invoice, reason }))
     };
-    let others = ids.filter(|id| !wanted.contains(&&**id));
-    let cancels = others.map(cancel).collect::<Result<Vec<_>>>()?;
+    let cancels = ids
+        .filter(|id| !wanted.contains(&&**id))
+        .map(cancel)
+        .collect::<Result<Vec<_>>>()?;
     cluster.apply_all(1, cancels.into_iter()).await?;
     // Each log entry archives a limited number of invoices.
     wait_until("the invoices are archived", TIMEOUT, async || {

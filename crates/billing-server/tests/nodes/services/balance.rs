@@ -73,10 +73,11 @@ fn payment(invoice: &str, token: u64, amount_minor: i64) -> v1::BeginPaymentRequ
 }
 
 fn ids(shown: &[v1::InvoiceBalance]) -> Vec<&str> {
-    let invoices = shown
+    shown
         .iter()
-        .filter_map(|it| it.invoice.as_ref()?.invoice.as_ref());
-    invoices.map(|invoice| &*invoice.invoice_id).collect()
+        .filter_map(|shown_invoice| shown_invoice.invoice.as_ref()?.invoice.as_ref())
+        .map(|invoice| &*invoice.invoice_id)
+        .collect()
 }
 
 #[tokio::test]
@@ -96,19 +97,26 @@ async fn the_remainder_of_a_part_payment_is_charged_through_a_follower() -> Resu
     assert_eq!(cluster.note("inv-1").await?, "still due: 50.00 EUR");
 
     let claim = cluster.first_claim("").await?;
-    let mut claimed = balances
+    let claimed = balances
         .claim_work(claim.clone())
         .await?
         .into_inner()
-        .claimed;
-    let claimed = claimed.pop().context("nothing was claimed")?;
-    assert_eq!(claimed.invoice.map(|it| it.amount_minor), Some(5_000));
+        .claimed
+        .pop()
+        .context("nothing was claimed")?;
+    assert_eq!(
+        claimed.invoice.map(|invoice| invoice.amount_minor),
+        Some(5_000)
+    );
     let token = claimed.lease.context("a lease")?.token;
-    let repeated = balances.claim_work(claim).await?.into_inner().claimed;
-    let repeated = repeated
+    let repeated = balances
+        .claim_work(claim)
+        .await?
+        .into_inner()
+        .claimed
         .into_iter()
-        .map(|it| Some((it.lease?.token, it.invoice?.amount_minor)));
-    assert_eq!(Vec::from_iter(repeated), [Some((token, 5_000))]);
+        .map(|claimed| Some((claimed.lease?.token, claimed.invoice?.amount_minor)));
+    assert_eq!(repeated.collect::<Vec<_>>(), [Some((token, 5_000))]);
 
     let whole = payment("inv-1", token, 8_000);
     let released_call = whole.begin.clone().context("a request")?;
@@ -143,9 +151,9 @@ async fn the_remainder_of_a_part_payment_is_charged_through_a_follower() -> Resu
     let entries = balance
         .entries
         .iter()
-        .map(|it| (it.kind(), it.amount_minor, it.own));
+        .map(|entry| (entry.kind(), entry.amount_minor, entry.own));
     assert_eq!(
-        Vec::from_iter(entries),
+        entries.collect::<Vec<_>>(),
         [
             (EntryKind::Transfer, 3_000, false),
             (EntryKind::Payment, 5_000, true)
@@ -188,8 +196,8 @@ async fn archived_invoices_have_balances_and_take_entries() -> Result<()> {
     assert_eq!(ids(&shown), ["inv-4", "inv-2", "inv-1", "inv-2"]);
     let mut balances = shown
         .iter()
-        .map(|it| it.balance.clone().unwrap_or_default());
-    assert!(balances.all(|it| it.paid_minor == 8_000 && it.entries[0].at.is_some()));
+        .map(|shown_invoice| shown_invoice.balance.clone().unwrap_or_default());
+    assert!(balances.all(|balance| balance.paid_minor == 8_000 && balance.entries[0].at.is_some()));
 
     let mut list = v1::ListBalancesRequest::default();
     list.reference = "pi_inv-2".into();
@@ -234,8 +242,8 @@ async fn rows_go_only_to_a_worker_with_their_table() -> Result<()> {
     let refused = answer
         .refused
         .iter()
-        .map(|it| (&*it.invoice_id, it.position));
-    assert_eq!(Vec::from_iter(refused), [("inv-2", 1), ("inv-3", 2)]);
+        .map(|refusal| (&*refusal.invoice_id, refusal.position));
+    assert_eq!(refused.collect::<Vec<_>>(), [("inv-2", 1), ("inv-3", 2)]);
     assert_eq!(balances.report_rows(report).await?.get_ref().unchanged, 2);
     assert_eq!(cluster.shown(1, &["inv-1"]).await?[0].source, "shop");
 
@@ -257,7 +265,8 @@ async fn rows_go_only_to_a_worker_with_their_table() -> Result<()> {
 async fn the_objects_of_closed_invoices_are_listed_until_they_are_cancelled() -> Result<()> {
     use v1::settle_charge_request::{Cancelled, Outcome};
     let cluster = Cluster::start(1).await?;
-    let (mut balances, mut charges) = (cluster.balances(1), cluster.charges(1));
+    let mut balances = cluster.balances(1);
+    let mut charges = cluster.charges(1);
     let all = ["inv-1", "inv-2", "inv-3"];
     submit(&cluster, all.map(|id| invoice(id, 8_000)).into()).await?;
     for id in all {
@@ -278,7 +287,8 @@ async fn the_objects_of_closed_invoices_are_listed_until_they_are_cancelled() ->
 
     let mut list = async |account, page_token: &str| {
         let mut request = v1::ListObjectsToCloseRequest::default();
-        (request.account, request.page_size) = (account, 2);
+        request.account = account;
+        request.page_size = 2;
         request.page_token = page_token.into();
         anyhow::Ok(balances.list_objects_to_close(request).await?.into_inner())
     };
@@ -313,40 +323,45 @@ async fn a_value_out_of_bounds_is_refused_with_the_name_of_its_field() -> Result
     check_bounds(
         &entry("inv-1", "cash", EntryKind::Transfer, 100),
         &[
-            ("invoice_id", |it| it.invoice_id.clear()),
-            ("entry_id", |it| it.entry_id = "a\nb".into()),
-            ("kind", |it| it.kind = 0),
-            ("kind", |it| it.kind = 99),
-            ("amount_minor", |it| it.amount_minor = -100),
-            ("amount_minor", |it| it.amount_minor = i64::MAX),
-            ("currency", |it| it.currency = "EURO".into()),
-            ("at", |it| it.at.get_or_insert_default().seconds = -1),
-            ("payment_id", |it| it.payment_id = "pi_1".into()),
-            ("payment_id", |it| it.set_kind(EntryKind::Refund)),
-            ("test", |it| it.test = true),
-            ("owner", |it| it.awaited.get_or_insert_default().owner = 99),
-            ("other_invoice_ids", |it| {
-                it.other_invoice_ids = vec!["inv-2".into(); 17]
+            ("invoice_id", |entry| entry.invoice_id.clear()),
+            ("entry_id", |entry| entry.entry_id = "a\nb".into()),
+            ("kind", |entry| entry.kind = 0),
+            ("kind", |entry| entry.kind = 99),
+            ("amount_minor", |entry| entry.amount_minor = -100),
+            ("amount_minor", |entry| entry.amount_minor = i64::MAX),
+            ("currency", |entry| entry.currency = "EURO".into()),
+            ("at", |entry| entry.at.get_or_insert_default().seconds = -1),
+            ("payment_id", |entry| entry.payment_id = "pi_1".into()),
+            ("payment_id", |entry| entry.set_kind(EntryKind::Refund)),
+            ("test", |entry| entry.test = true),
+            ("owner", |entry| {
+                entry.awaited.get_or_insert_default().owner = 99
             }),
-            ("idempotency_key", |it| {
-                it.idempotency_key = "tests.1.inv-1".into()
+            ("other_invoice_ids", |entry| {
+                entry.other_invoice_ids = vec!["inv-2".into(); 17]
             }),
-            ("idempotency_key", |it| {
-                it.set_kind(EntryKind::Payment);
-                it.idempotency_key = "tests.1.inv-2".into();
+            ("idempotency_key", |entry| {
+                entry.idempotency_key = "tests.1.inv-1".into()
+            }),
+            ("idempotency_key", |entry| {
+                entry.set_kind(EntryKind::Payment);
+                entry.idempotency_key = "tests.1.inv-2".into();
             }),
         ],
         async |request| balances.record_entry(request).await,
     )
     .await;
     let mut report = v1::ReportRowsRequest::default();
-    (report.source, report.rows) = ("shop".into(), vec![v1::Row::default()]);
+    report.source = "shop".into();
+    report.rows = vec![v1::Row::default()];
     check_bounds(
         &report,
         &[
-            ("source", |it| it.source.clear()),
-            ("rows", |it| it.rows.clear()),
-            ("rows", |it| it.rows = vec![v1::Row::default(); 1_001]),
+            ("source", |request| request.source.clear()),
+            ("rows", |request| request.rows.clear()),
+            ("rows", |request| {
+                request.rows = vec![v1::Row::default(); 1_001]
+            }),
         ],
         async |request| balances.report_rows(request).await,
     )
@@ -354,10 +369,12 @@ async fn a_value_out_of_bounds_is_refused_with_the_name_of_its_field() -> Result
     check_bounds(
         &cluster.first_claim("").await?,
         &[
-            ("claim", |it| it.claim = None),
-            ("account", |it| it.account = None),
-            ("provider", |it| it.account = Some(Default::default())),
-            ("source", |it| it.source = "my shop".into()),
+            ("claim", |request| request.claim = None),
+            ("account", |request| request.account = None),
+            ("provider", |request| {
+                request.account = Some(Default::default())
+            }),
+            ("source", |request| request.source = "my shop".into()),
         ],
         async |request| balances.claim_work(request).await,
     )
@@ -365,8 +382,8 @@ async fn a_value_out_of_bounds_is_refused_with_the_name_of_its_field() -> Result
     check_bounds(
         &payment("inv-1", 1, 8_000),
         &[
-            ("begin", |it| it.begin = None),
-            ("amount_minor", |it| it.amount_minor = 0),
+            ("begin", |request| request.begin = None),
+            ("amount_minor", |request| request.amount_minor = 0),
         ],
         async |request| balances.begin_payment(request).await,
     )
@@ -392,7 +409,8 @@ async fn a_preview_changes_nothing_and_shows_what_the_call_then_does() -> Result
         let mut read = v1::GetBalancesRequest::default();
         read.invoice_ids = vec!["a".into()];
         let mut request = v1::PreviewChangeRequest::default();
-        (request.read, request.change) = (Some(read), Some(Change::RecordEntry(entry)));
+        request.read = Some(read);
+        request.change = Some(Change::RecordEntry(entry));
         let mut debts = DebtServiceClient::new(cluster.channel(1));
         debts.preview_change(request).await
     };

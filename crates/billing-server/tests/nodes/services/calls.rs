@@ -40,7 +40,8 @@ pub(crate) use assert_refused;
 impl Cluster {
     /// A new connection to node `at`. The node can send only 64 KiB of a stream that is not read.
     pub fn channel(&self, at: u64) -> Channel {
-        let (net, address) = (self.client_env().net, peer(at).client);
+        let net = self.client_env().net;
+        let address = peer(at).client;
         let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address");
         let connect = move |_| net.connect(&address).map_ok(TokioIo::new).err_into();
         let connector = Connector::new(tower::service_fn(connect));
@@ -146,8 +147,10 @@ impl Cluster {
         let request = v1::ReadAuditLogRequest { from_index, limit };
         let log = self.operators(at).read_audit_log(request).await?;
         let answers: Vec<_> = log.into_inner().try_collect().await?;
-        let records = answers.into_iter().map(|it| it.record.context("a record"));
-        records.collect()
+        answers
+            .into_iter()
+            .map(|answer| answer.record.context("a record"))
+            .collect()
     }
 
     /// A backup from this node, as the content of its file.
@@ -182,9 +185,12 @@ impl Cluster {
             assert!(page.invoices.len() <= page_size as usize, "too many rows");
             Ok((page.invoices, page.next_page_token))
         });
-        let rows = pages.await?.into_iter().flatten();
-        let ids = rows.filter_map(|row| Some(row.invoice?.invoice_id));
-        Ok(ids.collect())
+        Ok(pages
+            .await?
+            .into_iter()
+            .flatten()
+            .filter_map(|row| Some(row.invoice?.invoice_id))
+            .collect())
     }
 
     /// Waits until node 1 knows of `count` acquires that wait for an invoice.
@@ -193,7 +199,7 @@ impl Cluster {
         wait_until(&format!("{id} has {count} waiters"), TIMEOUT, async || {
             let view = self
                 .node(1)
-                .read(Consistency::Stale, |it| it.invoice_view(&id));
+                .read(Consistency::Stale, |ledger| ledger.invoice_view(&id));
             Ok(view.await?.0.map_or(0, |view| view.waiters) == count)
         })
         .await
@@ -204,7 +210,8 @@ impl Cluster {
 pub async fn pages<T>(
     mut page: impl AsyncFnMut(String) -> Result<(Vec<T>, String)>,
 ) -> Result<Vec<Vec<T>>> {
-    let (mut pages, mut token) = (Vec::new(), String::new());
+    let mut pages = Vec::new();
+    let mut token = String::new();
     while pages.is_empty() || !token.is_empty() {
         let (rows, next) = page(token).await?;
         pages.push(rows);
@@ -262,7 +269,7 @@ pub fn with_request_id(id: u8, request: v1::AcquireLeaseRequest) -> v1::AcquireL
 }
 
 pub fn batch(items: impl IntoIterator<Item = v1::AcquireLeaseRequest>) -> v1::AcquireLeasesRequest {
-    let items = Vec::from_iter(items);
+    let items: Vec<_> = items.into_iter().collect();
     v1::AcquireLeasesRequest { items }
 }
 
@@ -371,8 +378,10 @@ pub async fn send(
     cluster: &Cluster,
     invoices: Vec<v1::Invoice>,
 ) -> Result<v1::SubmitInvoicesResponse, Status> {
-    let invoices = invoices.into_iter().map(Some);
-    let requests = invoices.map(|invoice| v1::SubmitInvoicesRequest { invoice });
+    let requests = invoices
+        .into_iter()
+        .map(Some)
+        .map(|invoice| v1::SubmitInvoicesRequest { invoice });
     let mut client = cluster.invoices(1);
     let answer = client.submit_invoices(futures::stream::iter(requests));
     Ok(answer.await?.into_inner())

@@ -87,8 +87,10 @@ async fn a_charge_without_terms_uses_the_manual_profile_and_an_operator_resolves
     let unknown = settle::Outcome::Unknown(settle::Unknown {
         detail: "timeout".into(),
     });
-    let doubtful = charges.settle_charge(settle(&held, &attempt, unknown));
-    let doubtful = doubtful.await?.into_inner();
+    let doubtful = charges
+        .settle_charge(settle(&held, &attempt, unknown))
+        .await?
+        .into_inner();
     assert_eq!(doubtful.status(), v1::InvoiceStatus::InDoubt);
 
     let resolve = |word| v1::ResolveChargeRequest {

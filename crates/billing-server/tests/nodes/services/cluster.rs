@@ -38,8 +38,10 @@ async fn the_status_describes_node_ledger_disk_and_clock() -> Result<()> {
         (v1::InvoiceStatus::Processing, 1),
         (v1::InvoiceStatus::Paid, 0),
     ] {
-        let mut counts = status.invoices.iter();
-        let found = counts.find(|count| count.status() == wanted);
+        let found = status
+            .invoices
+            .iter()
+            .find(|count| count.status() == wanted);
         assert_eq!(found.map(|found| found.count), Some(count), "{wanted:?}");
     }
 
@@ -88,7 +90,8 @@ async fn a_forced_release_ends_the_lease_and_its_token() -> Result<()> {
 #[tokio::test]
 async fn no_charge_begins_while_its_provider_is_paused() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let (mut charges, mut operators) = (cluster.charges(1), cluster.operators(1));
+    let mut charges = cluster.charges(1);
+    let mut operators = cluster.operators(1);
     submit(&cluster, vec![invoice("inv-7", 100)]).await?;
     let held = cluster.leased(1, "inv-7", "ana").await?;
     let pause = |paused| v1::PauseProviderRequest {
@@ -191,8 +194,10 @@ async fn a_stopping_node_is_not_serving_and_ends_the_calls_that_wait() -> Result
     let mut cluster = Cluster::start(1).await?;
     cluster.leased(1, "inv-7", "ana").await?;
     let mut health = HealthClient::new(cluster.channel(1));
-    let said = health.watch(HealthCheckRequest::default()).await?;
-    let mut said = said.into_inner();
+    let mut said = health
+        .watch(HealthCheckRequest::default())
+        .await?
+        .into_inner();
     assert_eq!(
         said.message().await?.context("first word")?.status(),
         ServingStatus::Serving
@@ -297,8 +302,12 @@ async fn every_service_for_clients_reads_compressed_requests() -> Result<()> {
         message_request: Some(MessageRequest::ListServices(String::new())),
     };
     let mut reflection = ServerReflectionClient::new(cluster.channel(1)).send_compressed(gzip);
-    let listed = reflection.server_reflection_info(futures::stream::iter([files]));
-    let listed = listed.await?.into_inner().message().await?;
+    let listed = reflection
+        .server_reflection_info(futures::stream::iter([files]))
+        .await?
+        .into_inner()
+        .message()
+        .await?;
     assert!(listed.is_some());
     cluster.stop_all().await
 }

@@ -86,27 +86,30 @@ async fn answers(cluster: &Cluster, at: u64) -> Result<String, Status> {
         };
         let page = cluster.invoices(at).list_invoices(request).await?;
         let rows = page.into_inner().invoices.into_iter();
-        lists.push(Vec::from_iter(rows.map(|row| row.invoice)));
+        lists.push(rows.map(|row| row.invoice).collect::<Vec<_>>());
     }
     let mut reports = cluster.reports(at);
     let mut request = v1::GetReportRequest::default();
     request.stale_ok = true;
     let report = reports.get_report(request).await?;
     let mut request = v1::ListCustomersRequest::default();
-    (request.prefix, request.stale_ok) = ("cus".into(), true);
+    request.prefix = "cus".into();
+    request.stale_ok = true;
     let customers = reports.list_customers(request).await?.into_inner();
     let request = v1::GetInvoiceHistoryRequest {
         stale_ok: true,
         ..history(&id(7))
     };
     let history = cluster.invoices(at).get_invoice_history(request).await?;
-    let (sums, history) = (report.into_inner().currencies, history.into_inner());
+    let sums = report.into_inner().currencies;
+    let history = history.into_inner();
     Ok(format!("{lists:?} {sums:?} {customers:?} {history:?}"))
 }
 
 /// The number of records and audit chunks in a verified backup from this node.
 async fn back_up(cluster: &Cluster, at: u64) -> Result<usize> {
-    let (mut file, mut count) = (cluster.backup(at).await?, 0);
+    let mut file = cluster.backup(at).await?;
+    let mut count = 0;
     backup::verify_with(&mut file, |_| {}, &mut |_| {
         count += 1;
         Ok(())
@@ -120,12 +123,11 @@ fn damage(cluster: &Cluster, at: u64) -> Damage {
 
 /// Waits until each node has checked its files as they are now, and has repaired them.
 async fn until_healed(cluster: &Cluster) -> Result<()> {
-    let before = Vec::from_iter(
-        cluster
-            .ids()
-            .into_iter()
-            .map(|at| (at, damage(cluster, at))),
-    );
+    let before: Vec<_> = cluster
+        .ids()
+        .into_iter()
+        .map(|at| (at, damage(cluster, at)))
+        .collect();
     for (at, before) in before {
         let healed = |now: &Damage| now.checks >= before.checks + 2 && !now.repairing;
         until_damage(cluster, at, healed).await?;
@@ -154,10 +156,13 @@ fn overwrite(path: &Path, at: usize, bytes: &[u8]) -> Result<()> {
 /// Flips a bit in each copy of the invoice's record.
 fn damage_record(cluster: &Cluster, at: u64, nth: usize) -> Result<()> {
     let path = cluster.folder(at).join("archive");
-    let (bytes, text) = (fs::read(&path)?, reference(nth));
-    let places = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(text.as_bytes()));
+    let bytes = fs::read(&path)?;
+    let text = reference(nth);
     // In the index an `r` comes before the reference.
-    let places = Vec::from_iter(places.filter(|at| bytes[at - 1] != b'r'));
+    let places: Vec<_> = (0..bytes.len())
+        .filter(|at| bytes[*at..].starts_with(text.as_bytes()))
+        .filter(|at| bytes[at - 1] != b'r')
+        .collect();
     ensure!(!places.is_empty(), "the record is not archived");
     let flip = |at: usize| overwrite(&path, at, &[bytes[at] ^ 1]);
     places.into_iter().try_for_each(flip)
@@ -166,7 +171,8 @@ fn damage_record(cluster: &Cluster, at: u64, nth: usize) -> Result<()> {
 #[tokio::test]
 async fn three_nodes_with_different_damaged_records_repair_each_other() -> Result<()> {
     let cluster = archived(3, checked).await?;
-    let (right, records) = (answers(&cluster, 1).await?, back_up(&cluster, 1).await?);
+    let right = answers(&cluster, 1).await?;
+    let records = back_up(&cluster, 1).await?;
     ensure!(records > INVOICES, "no audit records are archived");
     (1..=3).try_for_each(|at| damage_record(&cluster, at, 6 + at as usize))?;
     until_healed(&cluster).await?;
@@ -216,7 +222,8 @@ async fn lose_a_record_everywhere(nodes: u64) -> Result<()> {
 
 /// Replaces the value of an invoice's record, under a valid checksum. Returns the old value.
 fn replace_record(cluster: &Cluster, at: u64, nth: usize, value: Vec<u8>) -> Result<Vec<u8>> {
-    let (archive, table) = (cluster.node(at).archive(), ArchiveTable::Invoices);
+    let archive = cluster.node(at).archive();
+    let table = ArchiveTable::Invoices;
     let names = archive.names(None, b"", None, INVOICES)?.found;
     let found = names
         .into_iter()
@@ -326,16 +333,21 @@ async fn reads_backups_and_joins_that_meet_damage_use_another_copy() -> Result<(
 
 /// Changes a random place of the node's archive, of its checksums or of its newest snapshot.
 fn damage_randomly(folder: &Path, below: &mut impl FnMut(usize) -> usize) -> Result<String> {
-    let snapshots = fs::read_dir(folder.join("snapshots"))?.map(|entry| Ok(entry?.path()));
-    let snapshots = snapshots.collect::<Result<Vec<_>>>()?.into_iter();
-    let snapshots = snapshots.filter(|path| path.extension().is_some_and(|it| it == "snap"));
+    let snapshots = fs::read_dir(folder.join("snapshots"))?
+        .map(|entry| Ok(entry?.path()))
+        .collect::<Result<Vec<_>>>()?
+        .into_iter()
+        .filter(|path| {
+            path.extension()
+                .is_some_and(|extension| extension == "snap")
+        });
     let path = match below(8) {
         0 => snapshots.max().context("the snapshot was not replaced")?,
         1 => folder.join("archive.sums"),
         _ => folder.join("archive"),
     };
     let bytes = fs::read(&path)?;
-    let used = Vec::from_iter((0..bytes.len()).filter(|at| bytes[*at] != 0));
+    let used: Vec<_> = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
     let [at, other] = [(); 2].map(|()| used[below(used.len())]);
     let block = |at: usize| at - at % BLOCK..bytes.len().min(at - at % BLOCK + BLOCK);
     let (how, from, new) = match below(5) {
@@ -367,7 +379,8 @@ async fn random_damage_changes_no_answer() -> Result<()> {
         u32::from_le_bytes(bytes) as usize % end
     };
     let cluster = archived(3, checked).await?;
-    let (right, records) = (answers(&cluster, 1).await?, back_up(&cluster, 1).await?);
+    let right = answers(&cluster, 1).await?;
+    let records = back_up(&cluster, 1).await?;
     // Two nodes at a time, so that the third has every record.
     for round in 0..damages / 2 {
         let nodes = [round % 3 + 1, (round + 1) % 3 + 1];

@@ -32,7 +32,12 @@ async fn only_the_leader_reports_how_far_each_log_reaches() -> Result<()> {
     let (leader, followers) = cluster.leader_and_followers().await?;
     let matched = async |at| {
         let members = cluster.status(at).await?.members;
-        anyhow::Ok(Vec::from_iter(members.iter().map(|one| one.matched_index)))
+        anyhow::Ok(
+            members
+                .iter()
+                .map(|one| one.matched_index)
+                .collect::<Vec<_>>(),
+        )
     };
     cluster.until_replicated(leader).await?;
     let last = cluster.status(leader).await?.last_log_index;
@@ -74,7 +79,7 @@ async fn every_node_answers_and_every_answer_names_the_leader() -> Result<()> {
         assert_eq!(cluster.lease_of(at, "inv-7").await?, None, "node {at}");
     }
     let records = cluster.audit_log(followers[0], 0, 0).await?;
-    let actors = Vec::from_iter(records.into_iter().map(|record| record.actor));
+    let actors: Vec<_> = records.into_iter().map(|record| record.actor).collect();
     assert!(
         actors.contains(&"ana@127.0.0.100".to_owned()),
         "the audit log names the client, not the follower that forwarded: {actors:?}"

@@ -80,7 +80,8 @@ async fn a_stream_with_too_many_refused_invoices_ends() -> Result<()> {
 #[tokio::test]
 async fn a_claim_leases_due_invoices_by_priority_and_its_repeat_returns_the_same() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let (mut leases, mut invoices) = (cluster.leases(1), cluster.invoices(1));
+    let mut leases = cluster.leases(1);
+    let mut invoices = cluster.invoices(1);
     let due = Some(prost_types::Timestamp {
         seconds: 1_700_000_000,
         nanos: 0,
@@ -109,8 +110,12 @@ async fn a_claim_leases_due_invoices_by_priority_and_its_repeat_returns_the_same
         (&next, &["low"]),
     ] {
         let answer = invoices.claim_invoices(claim.clone()).await?.into_inner();
-        let leases = answer.claimed.into_iter().filter_map(|one| one.lease);
-        let ids: Vec<String> = leases.map(|lease| lease.invoice_id).collect();
+        let ids: Vec<String> = answer
+            .claimed
+            .into_iter()
+            .filter_map(|one| one.lease)
+            .map(|lease| lease.invoice_id)
+            .collect();
         assert_eq!(ids, expected);
     }
     let held = cluster.view(1, "mid").await?;
@@ -222,12 +227,16 @@ async fn a_history_of_any_length_is_read_in_pages_and_the_first_has_the_newest_r
 
     // A client of the first release knows no pages and reads only this response.
     let mut invoices = cluster.invoices(1);
-    let first = invoices.get_invoice_history(history("inv-7")).await?;
-    let first = first.into_inner().records;
+    let first = invoices
+        .get_invoice_history(history("inv-7"))
+        .await?
+        .into_inner()
+        .records;
     assert!(first.len() > 1_000, "only {} records", first.len());
     assert_eq!(first.last().context("a record")?.what, "requeued");
 
     for (page_size, pages_wanted) in [(0, 2), (1_000, 3), (100, 23)] {
+        // The newest page comes first.
         let pages = pages(async |page_token| {
             let request = v1::GetInvoiceHistoryRequest {
                 page_size,
@@ -236,9 +245,8 @@ async fn a_history_of_any_length_is_read_in_pages_and_the_first_has_the_newest_r
             };
             let page = invoices.get_invoice_history(request).await?.into_inner();
             Ok((page.records, page.next_page_token))
-        });
-        // The newest page comes first.
-        let pages = pages.await?;
+        })
+        .await?;
         assert_eq!(pages.len(), pages_wanted, "pages of {page_size}");
         let records: Vec<_> = pages.into_iter().rev().flatten().collect();
         assert_eq!(records.len(), 2_201);

@@ -32,8 +32,12 @@ fn in_session(id: u8, seq: u64, invoice: &str) -> v1::AcquireLeaseRequest {
 async fn a_session_lives_while_it_is_kept_alive_and_its_end_ends_its_leases() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let mut leases = cluster.leases(1);
-    let opened = leases.open_session(session(1, "ana")).await?;
-    let opened = opened.into_inner().session.context("session")?;
+    let opened = leases
+        .open_session(session(1, "ana"))
+        .await?
+        .into_inner()
+        .session
+        .context("session")?;
     assert_eq!((opened.holder.as_str(), opened.ttl_ms), ("ana", 30_000));
     assert_eq!(cluster.new_session("ben").await?.len(), 16);
 
@@ -86,8 +90,10 @@ async fn many_sessions_share_a_keep_alive_stream_and_answers_name_their_tag() ->
         (14, vec![1; 3]),
     ]
     .map(|(tag, session_id)| v1::KeepAliveRequest { tag, session_id });
-    let answers = leases.keep_alive(futures::stream::iter(requests)).await?;
-    let mut answers = answers.into_inner();
+    let mut answers = leases
+        .keep_alive(futures::stream::iter(requests))
+        .await?
+        .into_inner();
     let mut heard = Vec::new();
     while let Some(answer) = answers.message().await? {
         let word = match answer.result.context("a result")? {
@@ -166,8 +172,10 @@ async fn leases_are_listed_in_pages_and_filtered_by_holder() -> Result<()> {
     let mut leases = cluster.leases(1);
     let invoices: Vec<String> = (0..25).map(|n| format!("inv-{n:02}")).collect();
     let holders = ["ana", "ben", "ben", "ben", "ben"].into_iter().cycle();
-    let items = invoices.iter().zip(holders);
-    let items = items.map(|(invoice, holder)| acquire(invoice, holder));
+    let items = invoices
+        .iter()
+        .zip(holders)
+        .map(|(invoice, holder)| acquire(invoice, holder));
     leases.acquire_leases(batch(items)).await?;
     let mut list = async |holder: &str, page_size: u32| {
         let pages = pages(async |page_token| {
@@ -265,8 +273,11 @@ async fn leader_and_follower_refuse_a_token_that_was_never_granted() -> Result<(
     out_of_bounds(begun, "token");
 
     let items = vec![release(&wrong), release(&held)];
-    let released = leases.release_leases(v1::ReleaseLeasesRequest { items });
-    let released = released.await?.into_inner().items;
+    let released = leases
+        .release_leases(v1::ReleaseLeasesRequest { items })
+        .await?
+        .into_inner()
+        .items;
     use v1::release_leases_response::item::Result as Released;
     assert_matches!(
         &released[0].result,

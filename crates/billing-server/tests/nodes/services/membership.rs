@@ -57,8 +57,11 @@ fn refused_for<T: Debug>(
 }
 
 fn voters(members: &[v1::Member]) -> Vec<u64> {
-    let voters = members.iter().filter(|member| member.voter);
-    voters.map(|member| member.node_id).collect()
+    members
+        .iter()
+        .filter(|member| member.voter)
+        .map(|member| member.node_id)
+        .collect()
 }
 
 async fn members(cluster: &Cluster, at: u64) -> Result<Vec<v1::Member>> {
@@ -108,7 +111,8 @@ async fn transferred(cluster: &Cluster, at: u64, to: u64) -> Result<u64> {
 async fn a_follower_adds_promotes_and_removes_a_node() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
     let (_, followers) = cluster.leader_and_followers().await?;
-    let (asked, replaced) = (followers[0], followers[1]);
+    let asked = followers[0];
+    let replaced = followers[1];
     cluster.launch_empty(4).await?;
     let comes = add_learner(4);
     let mut operators = cluster.operators(asked);
@@ -117,9 +121,11 @@ async fn a_follower_adds_promotes_and_removes_a_node() -> Result<()> {
     assert!(added.last_log_index > 0, "{added:?}");
     // The same request again changes nothing.
     operators.add_learner(comes.clone()).await?;
-    let learner = members(&cluster, asked).await?;
-    let learner = learner.iter().find(|member| member.node_id == 4);
-    let learner = learner.context("a member")?;
+    let listed = members(&cluster, asked).await?;
+    let learner = listed
+        .iter()
+        .find(|member| member.node_id == 4)
+        .context("a member")?;
     assert!(!learner.voter);
     assert_eq!(
         (&learner.client_address, &learner.raft_address),
@@ -129,8 +135,11 @@ async fn a_follower_adds_promotes_and_removes_a_node() -> Result<()> {
     let expected: Vec<u64> = (1..=4).filter(|&id| id != replaced).collect();
     assert_eq!(voters(&now), expected);
     assert_eq!(now.len(), 3, "the replaced node has left: {now:?}");
-    let left = operators.remove_member(remove(4, true)).await?;
-    let left = left.into_inner().members;
+    let left = operators
+        .remove_member(remove(4, true))
+        .await?
+        .into_inner()
+        .members;
     assert_eq!(left.len(), 2, "{left:?}");
     assert!(left.iter().all(|member| member.node_id != 4), "{left:?}");
     cluster.stop_all().await
@@ -223,7 +232,8 @@ async fn a_request_outside_its_bounds_is_refused_by_field() -> Result<()> {
 async fn a_voter_that_the_majority_needs_cannot_be_removed() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
     let (leader, followers) = cluster.leader_and_followers().await?;
-    let (dead, needed) = (followers[1], followers[0]);
+    let dead = followers[1];
+    let needed = followers[0];
     let mut operators = cluster.operators(leader);
     let at_follower = cluster.operators(followers[0]);
     cluster.stop(followers[1]).await?;

@@ -27,7 +27,10 @@ fn bill(shown: &v1::InvoiceBalance) -> v1::Invoice {
 }
 
 fn ids<'a>(shown: impl IntoIterator<Item = &'a v1::InvoiceBalance>) -> Vec<String> {
-    shown.into_iter().map(|it| bill(it).invoice_id).collect()
+    shown
+        .into_iter()
+        .map(|listed| bill(listed).invoice_id)
+        .collect()
 }
 
 async fn report(cluster: &Cluster, at: u64, max: u32) -> Result<v1::GetReportResponse, Status> {
@@ -44,7 +47,8 @@ async fn customers(
     max: u32,
 ) -> Result<(Vec<String>, bool), Status> {
     let mut request = v1::ListCustomersRequest::default();
-    (request.prefix, request.max) = (prefix.into(), max);
+    request.prefix = prefix.into();
+    request.max = max;
     let mut reports = cluster.reports(at);
     let found = reports.list_customers(request).await?.into_inner();
     Ok((found.customer_ids, found.more))
@@ -93,7 +97,8 @@ async fn members(
         let mut request = v1::ListGroupRequest::default();
         request.set_group(group);
         request.currency = currency.into();
-        (request.page_size, request.page_token) = (page_size, page_token);
+        request.page_size = page_size;
+        request.page_token = page_token;
         let mut reports = cluster.reports(at);
         Ok(reports.list_group(request).await?.into_inner())
     });
@@ -118,32 +123,43 @@ async fn groups(cluster: &Cluster, at: u64) -> Result<Groups> {
 }
 
 fn expected(groups: &[(&str, ReportGroup, &str, i64)]) -> Groups {
-    let groups = groups.iter().map(|(currency, group, ids, amount)| {
-        let ids = ids.split(' ').map(String::from).collect();
-        ((currency.to_string(), *group), (ids, *amount))
-    });
-    groups.collect()
+    groups
+        .iter()
+        .map(|(currency, group, ids, amount)| {
+            let ids = ids.split(' ').map(String::from).collect();
+            ((currency.to_string(), *group), (ids, *amount))
+        })
+        .collect()
 }
 
 async fn check_lists(cluster: &Cluster, at: u64) -> Result<()> {
     let all = list(cluster, at, "", "").await?;
     ensure!(all.len() == INVOICES.len(), "{:?}", ids(&all));
     for customer in ["ana", "anabel", "ben", "an"] {
-        let wanted = all.iter().filter(|it| bill(it).customer_id == customer);
+        let wanted = all
+            .iter()
+            .filter(|listed| bill(listed).customer_id == customer);
         assert_eq!(ids(&list(cluster, at, customer, "").await?), ids(wanted));
     }
     for reference in ["cash", "pi_test", "pi_live", "wrong", "right", "ana"] {
-        let wanted = all.iter().filter(|it| {
-            let mut references = it.invoice.iter().flat_map(|it| &it.charge_references);
-            references.any(|it| it == reference)
+        let wanted = all.iter().filter(|listed| {
+            listed
+                .invoice
+                .iter()
+                .flat_map(|invoice| &invoice.charge_references)
+                .any(|known| known == reference)
         });
         assert_eq!(ids(&list(cluster, at, "", reference).await?), ids(wanted));
     }
     let mut invoices = cluster.invoices(at);
     let history = invoices.get_invoice_history(history("a-cash")).await?;
-    let words = history.into_inner().records.into_iter().map(|it| it.what);
-    let words = words.filter(|word| ["submitted", "marked paid"].contains(&&**word));
-    assert_eq!(Vec::from_iter(words), ["submitted", "marked paid"]);
+    let words = history
+        .into_inner()
+        .records
+        .into_iter()
+        .map(|record| record.what)
+        .filter(|word| ["submitted", "marked paid"].contains(&&**word));
+    assert_eq!(words.collect::<Vec<_>>(), ["submitted", "marked paid"]);
     Ok(())
 }
 
@@ -324,9 +340,11 @@ async fn sums_and_lists_follow_the_invoices_into_the_archive_and_back() -> Resul
     check_corrected(&cluster, 1).await?;
 
     let currencies = report(&cluster, 1, 2).await?.currencies;
-    let declined = currencies.iter().map(|it| ids(&it.largest_declined));
+    let declined = currencies
+        .iter()
+        .map(|currency| ids(&currency.largest_declined));
     let wanted = [vec!["j-retried", "c-live"], vec![]];
-    assert_eq!(Vec::from_iter(declined), wanted, "by the amount due");
+    assert_eq!(declined.collect::<Vec<_>>(), wanted, "by the amount due");
     for (max, more) in [(2, true), (3, false)] {
         let found = customers(&cluster, 1, "a", max).await?;
         assert_eq!((found.0.len(), found.1), (max as usize, more));
@@ -386,7 +404,8 @@ async fn a_node_that_joins_and_a_restored_one_have_the_same_answers() -> Result<
         client,
         raft,
     }];
-    let (env, id) = (cluster.client_env(), RestoreId([7; RestoreId::BYTES]));
+    let env = cluster.client_env();
+    let id = RestoreId([7; RestoreId::BYTES]);
     let source = Source::read(file, id, &env).map_err(anyhow::Error::msg)?;
     let disk = billing_store::create(&cluster.folder(1), &source.identity(1, &peers, &env))?;
     source.fill(&disk, 1, &peers, &env).await?;
@@ -408,12 +427,14 @@ async fn restart(cluster: &mut Cluster, change: fn(&Path) -> Result<()>) -> Resu
 /// Rewrites the archive as earlier releases wrote it: the same rows, and no index.
 fn remove_index(folder: &Path, change: fn(&mut ArchiveRow)) -> Result<()> {
     let old = billing_store::open(folder, 1, None)?.archive;
-    let (position, mut rows) = (old.position()?, Vec::new());
+    let position = old.position()?;
+    let mut rows = Vec::new();
     for table in ArchiveTable::ALL {
         for (number, value) in old.scan(table, 0, u64::MAX, usize::MAX)? {
             let read = billing_core::ArchivedInvoice::read(number, value.clone());
-            let named = read.map(|it| (it.invoice.as_str().into(), it.status as u8));
-            let (name, tag) = named.unwrap_or_default();
+            let (name, tag) = read
+                .map(|view| (view.invoice.as_str().into(), view.status as u8))
+                .unwrap_or_default();
             rows.push(ArchiveRow {
                 table,
                 number,

@@ -29,8 +29,9 @@ async fn watch(
 }
 
 async fn part(parts: &mut Parts) -> Result<Part> {
-    let message = tokio::time::timeout(TIMEOUT, parts.message()).await;
-    let message = message.context("no message")??;
+    let message = tokio::time::timeout(TIMEOUT, parts.message())
+        .await
+        .context("no message")??;
     message
         .and_then(|message| message.part)
         .context("the watch ended")
@@ -153,8 +154,10 @@ async fn a_list_and_a_watch_from_its_index_miss_nothing() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let before = cluster.leased(1, "inv-1", "ana").await?;
     let mut leases = cluster.leases(1);
-    let list = leases.list_leases(v1::ListLeasesRequest::default());
-    let list = list.await?.into_inner();
+    let list = leases
+        .list_leases(v1::ListLeasesRequest::default())
+        .await?
+        .into_inner();
     assert_eq!(list.leases.len(), 1);
     let free = leases.get_lease(get_lease("inv-2")).await?.into_inner();
     assert_eq!(free.watch_index, list.watch_index, "nothing was in between");
