@@ -194,7 +194,7 @@ impl Archivist {
             let written =
                 self.blocking(move |archive| archive.append_and_index(&rows, position, derive));
             let index_lags = written.await?;
-            // Wakes `room`.
+            // Wakes `wait_for_queue_space`.
             self.0.written.send_modify(|_| {});
             if left == 0 {
                 return Ok(index_lags);
@@ -243,7 +243,7 @@ impl Archivist {
     }
 
     /// Waits while too many records are queued.
-    pub async fn room(&self) {
+    pub async fn wait_for_queue_space(&self) {
         while self.0.waiting.lock().bytes > WAITING_BYTES_MAX && !self.0.fail_stop.is_tripped() {
             let mut written = self.0.written.subscribe();
             written.mark_unchanged();

@@ -58,7 +58,7 @@ pub const NODE_CONNECTIONS_MAX: usize = 128;
 /// The default time-out of a call: `NotApplied` for a queued command, `Unknown` for a proposed one.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Wall clocks and state hashes are compared at least this often.
-pub const GREETING_EVERY: Duration = Duration::from_secs(60);
+pub const HELLO_EVERY: Duration = Duration::from_secs(60);
 /// A wall clock may differ this much from the members' median. If it differs more, the node stamps
 /// the median and raises an alarm.
 pub const WALL_OFF_MAX_MS: u64 = 30_000;

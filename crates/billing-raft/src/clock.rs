@@ -42,7 +42,7 @@ pub struct LeaderClock {
 
 /// Both clocks of this machine at one instant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Reading {
+pub struct ClockReading {
     wall: WallTime,
     at: MonoTime,
 }
@@ -50,7 +50,7 @@ pub struct Reading {
 #[derive(Debug, Clone, Copy)]
 struct Anchor {
     /// The agreed time. Without an agreement, the other time that may be right.
-    reading: Reading,
+    reading: ClockReading,
     /// No new comparison is asked for before this.
     doubt_from: MonoTime,
 }
@@ -148,22 +148,22 @@ impl LeaderClock {
 
     /// Read this before the other nodes are asked: if the clock is set while they answer, their
     /// answers do not apply to the new time.
-    pub fn reading(&self) -> Reading {
-        Reading {
+    pub fn reading(&self) -> ClockReading {
+        ClockReading {
             wall: WallTime(self.clock.wall_ms()),
             at: self.clock.monotonic(),
         }
     }
 
     /// Sets the result of a comparison in which a majority agreed.
-    pub fn correct_wall(&self, correction_ms: i64, read: Reading) {
+    pub fn correct_wall(&self, correction_ms: i64, read: ClockReading) {
         self.compared_as(correction_ms, correction_ms, read);
     }
 
     /// Sets the result of a comparison without a majority. The node stamps the end of the range
     /// that is nearer to its stamps so far, and each stamp also carries the distance to the other
     /// end.
-    pub fn doubt_wall(&self, low_ms: i64, high_ms: i64, read: Reading) {
+    pub fn doubt_wall(&self, low_ms: i64, high_ms: i64, read: ClockReading) {
         let before = self.wall_correction_ms();
         if before.abs_diff(low_ms) <= before.abs_diff(high_ms) {
             self.compared_as(low_ms, high_ms, read)
@@ -172,11 +172,11 @@ impl LeaderClock {
         }
     }
 
-    fn compared_as(&self, stamped_ms: i64, other_ms: i64, read: Reading) {
+    fn compared_as(&self, stamped_ms: i64, other_ms: i64, read: ClockReading) {
         let mut anchor = self.anchor.lock();
         self.wall_correction_ms.store(stamped_ms, Ordering::Relaxed);
         *anchor = Some(Anchor {
-            reading: Reading {
+            reading: ClockReading {
                 wall: WallTime(read.wall.0.saturating_add_signed(other_ms)),
                 at: read.at,
             },
@@ -207,7 +207,7 @@ impl LeaderClock {
 
 /// The result of a comparison of wall clocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Compared {
+pub enum WallComparison {
     /// To be added to this machine's wall clock: the distance to the median of all clocks, or 0
     /// within the tolerance.
     Agree { correction_ms: i64 },
@@ -217,7 +217,7 @@ pub enum Compared {
 }
 
 /// `offsets` are the other members' clocks minus this one.
-pub fn compare(offsets: &[i64], off_max_ms: u64) -> Compared {
+pub fn compare(offsets: &[i64], off_max_ms: u64) -> WallComparison {
     let mut all: Vec<i64> = offsets.iter().copied().chain([0]).collect();
     all.sort_unstable();
     let middle = all.len() / 2;
@@ -227,12 +227,12 @@ pub fn compare(offsets: &[i64], off_max_ms: u64) -> Compared {
         let low_ms = all[middle - 1];
         let high_ms = all[middle];
         if high_ms.abs_diff(low_ms) > off_max_ms && rule!(SplitWallClocksBothCount) {
-            return Compared::Split { low_ms, high_ms };
+            return WallComparison::Split { low_ms, high_ms };
         }
         low_ms.midpoint(high_ms)
     };
     let off = median.unsigned_abs() > off_max_ms;
-    Compared::Agree {
+    WallComparison::Agree {
         correction_ms: if off { median } else { 0 },
     }
 }
@@ -319,21 +319,21 @@ mod tests {
     #[test]
     fn a_jump_of_the_wall_clock_is_stamped_until_the_next_comparison() {
         let (hand, clock, own) = leading();
-        let told = || {
+        let wall_and_jump = || {
             let stamp = clock.stamp(own)?;
             Some((stamp.wall.0, stamp.wall_jumped_ms))
         };
         hand.1.store(5_000, Ordering::Relaxed);
-        assert_eq!(told(), Some((1_005_000, 0)), "never compared");
+        assert_eq!(wall_and_jump(), Some((1_005_000, 0)), "never compared");
         clock.correct_wall(-5_000, clock.reading());
         hand.advance(Duration::from_secs(7));
-        assert_eq!(told(), Some((1_007_000, 0)), "as the others say");
+        assert_eq!(wall_and_jump(), Some((1_007_000, 0)), "as the others say");
         hand.1.store(65_000, Ordering::Relaxed);
-        assert_eq!(told(), Some((1_067_000, 60_000)), "ahead");
+        assert_eq!(wall_and_jump(), Some((1_067_000, 60_000)), "ahead");
         hand.1.store(-25_000, Ordering::Relaxed);
-        assert_eq!(told(), Some((977_000, -30_000)), "back");
+        assert_eq!(wall_and_jump(), Some((977_000, -30_000)), "back");
         clock.correct_wall(0, clock.reading());
-        assert_eq!(told(), Some((982_000, 0)), "a majority went along");
+        assert_eq!(wall_and_jump(), Some((982_000, 0)), "a majority went along");
     }
 
     #[test]
@@ -373,8 +373,8 @@ mod tests {
     #[test]
     fn only_a_clock_off_by_more_than_the_bound_is_corrected() {
         let agree = |offsets: &[i64]| match compare(offsets, 30_000) {
-            Compared::Agree { correction_ms } => Some(correction_ms),
-            Compared::Split { .. } => None,
+            WallComparison::Agree { correction_ms } => Some(correction_ms),
+            WallComparison::Split { .. } => None,
         };
         assert_eq!(agree(&[20_000, 29_000]), Some(0));
         assert_eq!(agree(&[100_000, 101_000]), Some(100_000));
@@ -394,7 +394,7 @@ mod tests {
 
     #[test]
     fn two_clocks_that_differ_are_not_corrected() {
-        let split = |low_ms, high_ms| Compared::Split { low_ms, high_ms };
+        let split = |low_ms, high_ms| WallComparison::Split { low_ms, high_ms };
         assert_eq!(compare(&[100_000], 30_000), split(0, 100_000));
         assert_eq!(compare(&[-100_000], 30_000), split(-100_000, 0));
         assert_eq!(compare(&[0, 100_000, 100_000], 30_000), split(0, 100_000));

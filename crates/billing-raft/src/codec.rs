@@ -16,11 +16,11 @@ const FORMAT_OLDEST: u8 = Formats::OLDEST.log_entry;
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
 pub enum CodecError {
     #[error(
-        "{what} has format {found}, this billingd reads format {FORMAT}: upgrade this binary before it meets newer ones"
+        "{label} has format {found}, this billingd reads format {FORMAT}: upgrade this binary before it meets newer ones"
     )]
-    Newer { what: &'static str, found: u8 },
-    #[error("{what} cannot be read: {why}")]
-    Broken { what: &'static str, why: String },
+    Newer { label: &'static str, found: u8 },
+    #[error("{label} cannot be read: {why}")]
+    Broken { label: &'static str, why: String },
 }
 
 impl From<CodecError> for std::io::Error {
@@ -29,9 +29,9 @@ impl From<CodecError> for std::io::Error {
     }
 }
 
-/// `what` names the value in errors.
-pub fn encode<T: Serialize>(what: &'static str, value: &T) -> Result<Bytes, CodecError> {
-    encode_as(FORMAT_OLDEST, what, value)
+/// `label` names the value in errors.
+pub fn encode<T: Serialize>(label: &'static str, value: &T) -> Result<Bytes, CodecError> {
+    encode_as(FORMAT_OLDEST, label, value)
 }
 
 /// Encodes a log entry in the oldest version that has all its commands.
@@ -48,7 +48,7 @@ pub fn encode_entry(entry: &Entry) -> Result<Bytes, CodecError> {
     if release > Some(RELEASE) {
         // This node must not apply the end of an upgrade to a release that it does not know.
         return Err(CodecError::Newer {
-            what: "log entry",
+            label: "log entry",
             found: FORMAT + 1,
         });
     }
@@ -61,20 +61,24 @@ pub fn encode_commands(commands: &BatchBytes) -> Bytes {
     [&[FORMAT_OLDEST], commands.as_slice()].concat().into()
 }
 
-fn encode_as<T: Serialize>(format: u8, what: &'static str, value: &T) -> Result<Bytes, CodecError> {
+fn encode_as<T: Serialize>(
+    format: u8,
+    label: &'static str,
+    value: &T,
+) -> Result<Bytes, CodecError> {
     postcard::to_extend(value, vec![format])
         .map(Bytes::from)
-        .map_err(|error| broken(what, error))
+        .map_err(|error| broken(label, error))
 }
 
 /// Reads bytes that [`encode`] wrote. Bytes left over are an error.
-pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T, CodecError> {
+pub fn decode<T: DeserializeOwned>(label: &'static str, bytes: &[u8]) -> Result<T, CodecError> {
     let (&version, body) = bytes
         .split_first()
-        .ok_or_else(|| broken(what, "it is empty"))?;
+        .ok_or_else(|| broken(label, "it is empty"))?;
     if version > FORMAT {
         return Err(CodecError::Newer {
-            what,
+            label,
             found: version,
         });
     }
@@ -82,19 +86,19 @@ pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T
         let why = format!(
             "it has format {version}, which no released billingd wrote: begin with a new data folder"
         );
-        return Err(broken(what, why));
+        return Err(broken(label, why));
     }
-    let (value, rest) = postcard::take_from_bytes(body).map_err(|error| broken(what, error))?;
+    let (value, rest) = postcard::take_from_bytes(body).map_err(|error| broken(label, error))?;
     if rest.is_empty() {
         Ok(value)
     } else {
-        Err(broken(what, format!("{} bytes are left over", rest.len())))
+        Err(broken(label, format!("{} bytes are left over", rest.len())))
     }
 }
 
-fn broken(what: &'static str, why: impl std::fmt::Display) -> CodecError {
+fn broken(label: &'static str, why: impl std::fmt::Display) -> CodecError {
     CodecError::Broken {
-        what,
+        label,
         why: why.to_string(),
     }
 }
@@ -203,7 +207,7 @@ mod tests {
         assert_eq!(
             error,
             Some(CodecError::Newer {
-                what: "vote",
+                label: "vote",
                 found: FORMAT + 1
             })
         );

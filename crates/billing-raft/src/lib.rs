@@ -5,28 +5,28 @@
 //! took longer to compile than billing-server itself. Generic functions and `async fn`s are
 //! compiled again in each crate that calls them, so [`build`] is neither.
 
+pub mod acknowledgements;
 mod archive_index;
 pub mod archivist;
 pub mod bounds;
 pub mod clock;
 pub mod codec;
-pub mod disk_room;
 pub mod error;
 pub mod fail_stop;
 pub mod folders;
+pub mod free_space;
 pub mod links;
 pub mod log;
 pub mod messages;
 pub mod network;
 pub mod pieces;
 mod progress;
-pub mod reached;
 mod replay;
 pub mod replica;
 pub mod restore;
 pub mod runtime;
 pub mod snapshot;
-pub mod snapshot_room;
+pub mod snapshot_schedule;
 pub mod state_machine;
 pub mod succession;
 pub mod transfers;

@@ -58,7 +58,7 @@ pub struct Introduction {
 pub enum Lane {
     Entries,
     /// Heartbeats and votes.
-    Pulse,
+    Heartbeats,
     Snapshots,
     /// Forwarded commands, read indexes, greetings.
     Calls,
@@ -282,14 +282,14 @@ pub fn release(metadata: &MetadataMap) -> u32 {
 }
 
 /// `value` as the body of a message.
-pub fn payload<T: Serialize>(what: &'static str, value: &T) -> Result<Payload, Status> {
-    let body = codec::encode(what, value).map_err(|error| Status::internal(error.to_string()))?;
+pub fn payload<T: Serialize>(label: &'static str, value: &T) -> Result<Payload, Status> {
+    let body = codec::encode(label, value).map_err(|error| Status::internal(error.to_string()))?;
     Ok(Payload { body })
 }
 
 /// The value in the body of a message.
-pub fn body<T: DeserializeOwned>(what: &'static str, payload: &Payload) -> Result<T, Status> {
-    codec::decode(what, &payload.body).map_err(|error| Status::invalid_argument(error.to_string()))
+pub fn body<T: DeserializeOwned>(label: &'static str, payload: &Payload) -> Result<T, Status> {
+    codec::decode(label, &payload.body).map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
 /// The caller's introduction.

@@ -108,9 +108,9 @@ impl LogStore {
     }
 
     fn unreadable(&self, error: CodecError) -> io::Error {
-        let told = io::Error::other(error.to_string());
+        let for_openraft = io::Error::other(error.to_string());
         self.fail_stop.trip(error);
-        told
+        for_openraft
     }
 
     fn cached(&self, range: &Range<u64>) -> Option<Vec<Entry>> {
@@ -133,7 +133,7 @@ impl LogStore {
                     Ok(entry)
                 } else {
                     Err(self.unreadable(CodecError::Broken {
-                        what: "log entry",
+                        label: "log entry",
                         why: format!(
                             "it says index {} and lies at {}",
                             entry.log_id.index, stored.index
@@ -158,11 +158,11 @@ impl LogStore {
 
     fn optional<T: serde::de::DeserializeOwned>(
         &self,
-        what: &'static str,
+        label: &'static str,
         bytes: Option<Bytes>,
     ) -> io::Result<Option<T>> {
         bytes
-            .map(|bytes| codec::decode(what, &bytes).map_err(|error| self.unreadable(error)))
+            .map(|bytes| codec::decode(label, &bytes).map_err(|error| self.unreadable(error)))
             .transpose()
     }
 }
@@ -448,9 +448,9 @@ mod tests {
 
     async fn appended(log: &LogStore, indexes: Range<u64>) -> io::Result<()> {
         let entries = indexes.map(entry).collect::<io::Result<Vec<_>>>()?;
-        let (told, durable) = tokio::sync::oneshot::channel();
+        let (sender, durable) = tokio::sync::oneshot::channel();
         let done = Box::new(move |result: Result<(), StoreError>| {
-            let _ = told.send(result);
+            let _ = sender.send(result);
         });
         log.disk.append(entries, done).await?;
         Ok(durable.await.map_err(io::Error::other)??)

@@ -24,12 +24,12 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::sleep;
 use tonic::{Code, Response, Status};
 
-use super::disk_room::DiskRooms;
+use super::acknowledgements::{Acknowledgement, Acknowledgements};
 use super::fail_stop::FailStop;
+use super::free_space::PeerFreeSpace;
 use super::links::{Lane, Link, Links, body, payload};
 use super::messages::{AppendAnswer, VoteMessage};
-use super::reached::{Acknowledged, Reached};
-use super::snapshot::{Description, Snapshot, SnapshotFile, SnapshotHeader};
+use super::snapshot::{Snapshot, SnapshotDescription, SnapshotFile, SnapshotHeader};
 use super::transfers::Transfers;
 use super::types::{Peer, SnapshotMeta, TypeConfig, Vote};
 
@@ -59,8 +59,8 @@ pub struct Network {
     /// An append stream without an answer for this long is given up and opened again.
     pub patience: Duration,
     pub transfers: Transfers,
-    pub acknowledged: Acknowledged,
-    pub disk_rooms: DiskRooms,
+    pub acknowledged: Acknowledgements,
+    pub peer_free_space: PeerFreeSpace,
     pub silence: Silence,
     pub fail_stop: FailStop,
 }
@@ -71,16 +71,16 @@ pub struct Network {
 pub struct Silence(Arc<AtomicBool>);
 
 impl Silence {
-    pub fn keep(&self, silent: bool) {
+    pub fn set(&self, silent: bool) {
         self.0.store(silent, Ordering::Relaxed);
     }
 
-    fn is_kept(&self) -> bool {
+    fn is_on(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 
     fn check(&self) -> Rpc<()> {
-        if self.is_kept() {
+        if self.is_on() {
             let kept =
                 Status::unavailable("this node heard no majority, and is silent for a while");
             return Err(failure(kept));
@@ -108,7 +108,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &Peer) -> PeerClient {
-        self.client(target, node, Lane::Pulse)
+        self.client(target, node, Lane::Heartbeats)
     }
 
     async fn new_snapshot_client(&mut self, target: u64, node: &Peer) -> PeerClient {
@@ -157,16 +157,16 @@ impl PeerClient {
         let mut request = link.request(requests);
         let acknowledged = &self.network.acknowledged;
         acknowledged
-            .remind(self.target, &mut request)
+            .add_to_request(self.target, &mut request)
             .map_err(failure)?;
-        let rooms = &self.network.disk_rooms;
+        let free_by_node = &self.network.peer_free_space;
         match link.client.append(request).await {
             Ok(response) => {
-                rooms.answered(self.target, response.metadata());
+                free_by_node.answered(self.target, response.metadata());
                 Ok(response.into_inner())
             }
             Err(status) => {
-                rooms.did_not_answer(self.target);
+                free_by_node.did_not_answer(self.target);
                 Err(failure(status))
             }
         }
@@ -176,7 +176,7 @@ impl PeerClient {
     async fn unary<Q, A, F, Fut>(
         &self,
         action: RPCTypes,
-        what: &'static str,
+        label: &'static str,
         request: &Q,
         option: &RPCOption,
         call: F,
@@ -188,10 +188,10 @@ impl PeerClient {
         Fut: Future<Output = Result<Response<Payload>, Status>>,
     {
         let link = self.link()?;
-        let request = link.request(payload(what, request).map_err(failure)?);
+        let request = link.request(payload(label, request).map_err(failure)?);
         let answer = async { call(link, request).await.map_err(failure) };
         let response = self.within(option.soft_ttl(), action, answer).await?;
-        body(what, response.get_ref()).map_err(failure)
+        body(label, response.get_ref()).map_err(failure)
     }
 }
 
@@ -314,9 +314,7 @@ impl NetStreamAppend<TypeConfig> for PeerClient {
             // the follower's log.
             let silence = self.network.silence.clone();
             let requests = requests
-                .take_while(move |request| {
-                    std::future::ready(request.is_ok() && !silence.is_kept())
-                })
+                .take_while(move |request| std::future::ready(request.is_ok() && !silence.is_on()))
                 .filter_map(|request| std::future::ready(request.ok()));
             let opened = self.within(limit, RPCTypes::AppendEntries, self.open(requests));
             let answers = opened.await?;
@@ -342,7 +340,7 @@ impl NetStreamAppend<TypeConfig> for PeerClient {
                         let result = append_answer(next);
                         if let (Ok(Ok(Some(matching))), Some(&vote)) = (&result, vote.get()) {
                             let index = matching.index;
-                            acknowledged.record(target, Reached { vote, index });
+                            acknowledged.record(target, Acknowledgement { vote, index });
                         }
                         let goes_on = matches!(result, Ok(Ok(_)));
                         return Some((result, goes_on.then_some((answers, answered + 1))));
@@ -435,11 +433,11 @@ impl PeerClient {
         // A disk that cannot be read ends this node. openraft would treat it as a network error and
         // try for ever.
         let unreadable = |error: billing_store::StoreError| {
-            let told = NetworkError::new(&error);
+            let for_openraft = NetworkError::new(&error);
             if error.is_fatal() && billing_core::rule!(UnreadableSnapshotStopsNode) {
                 self.network.fail_stop.trip(error);
             }
-            RPCError::Network(told)
+            RPCError::Network(for_openraft)
         };
         let mut reader = self
             .network
@@ -449,7 +447,7 @@ impl PeerClient {
             .map_err(unreadable)?;
         let header = SnapshotHeader {
             vote,
-            what: Description {
+            description: SnapshotDescription {
                 meta,
                 ids_used: (*file.ids_used).clone(),
             },

@@ -30,7 +30,7 @@ pub struct StateHash {
 }
 
 /// The ledger, and how far the log is applied to it.
-pub struct State {
+pub struct AppliedState {
     pub ledger: Ledger,
     pub applied: Option<LogId>,
     pub membership: Membership,
@@ -46,9 +46,9 @@ pub struct State {
     hash_due: watch::Sender<u64>,
 }
 
-impl State {
-    fn new() -> State {
-        State {
+impl AppliedState {
+    fn new() -> AppliedState {
+        AppliedState {
             ledger: Ledger::new(billing_core::Config::default()),
             applied: None,
             membership: Membership::default(),
@@ -126,7 +126,7 @@ fn keep(hashes: &mut VecDeque<StateHash>, hash: StateHash, at_most: usize) {
 /// This node's copy of the replicated state.
 pub struct Replica {
     /// A lock of the standard library, because its poisoning reveals a panic during an apply.
-    state: RwLock<State>,
+    state: RwLock<AppliedState>,
     applied: watch::Sender<Option<u64>>,
     pub waiters: Waiters,
     pub clock: LeaderClock,
@@ -136,7 +136,7 @@ pub struct Replica {
 impl Replica {
     pub fn new(clock: LeaderClock, fail_stop: FailStop) -> Replica {
         Replica {
-            state: RwLock::new(State::new()),
+            state: RwLock::new(AppliedState::new()),
             applied: watch::Sender::new(None),
             waiters: Waiters::default(),
             clock,
@@ -145,13 +145,13 @@ impl Replica {
     }
 
     /// Locks the state for reading. Applies wait meanwhile, so release it soon.
-    pub fn state(&self) -> RwLockReadGuard<'_, State> {
+    pub fn state(&self) -> RwLockReadGuard<'_, AppliedState> {
         let state = self.state.read();
         state.unwrap_or_else(|poisoned| self.apply_panicked(poisoned))
     }
 
     /// Only the state machine may call this.
-    pub fn state_mut(&self) -> RwLockWriteGuard<'_, State> {
+    pub fn state_mut(&self) -> RwLockWriteGuard<'_, AppliedState> {
         let state = self.state.write();
         state.unwrap_or_else(|poisoned| self.apply_panicked(poisoned))
     }
@@ -203,21 +203,21 @@ mod tests {
     use super::*;
     use crate::types::log_id_at;
 
-    fn applied(state: &mut State, indexes: impl IntoIterator<Item = u64>) {
+    fn applied(state: &mut AppliedState, indexes: impl IntoIterator<Item = u64>) {
         for index in indexes {
             state.applied = Some(log_id_at(index));
             state.note_hash();
         }
     }
 
-    fn known(state: &State) -> Vec<u64> {
+    fn known(state: &AppliedState) -> Vec<u64> {
         let hashes = state.known_hashes();
         hashes.iter().map(|state| state.index).collect()
     }
 
     #[test]
     fn a_comparison_is_due_at_every_published_hash() {
-        let mut state = State::new();
+        let mut state = AppliedState::new();
         let due = state.hash_due.subscribe();
         applied(&mut state, 0..=HASH_EVERY + 5);
         assert_eq!(*due.borrow(), HASH_EVERY);
@@ -230,7 +230,7 @@ mod tests {
 
     #[test]
     fn an_installed_snapshot_is_compared_and_clears_the_old_hashes() {
-        let mut state = State::new();
+        let mut state = AppliedState::new();
         let mut due = state.hash_due.subscribe();
         applied(&mut state, 0..=100);
         assert!(due.has_changed().is_ok_and(|changed| !changed), "no jump");

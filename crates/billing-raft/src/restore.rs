@@ -10,7 +10,7 @@ use super::codec;
 use super::error::SnapshotError;
 use super::folders::{FolderId, Folders, FoldersError};
 use super::pieces::Offload;
-use super::snapshot::{self, Description};
+use super::snapshot::{self, SnapshotDescription};
 use super::types::{LeaderId, LogId, Membership, Peer, SnapshotMeta, Vote};
 
 /// The term of the snapshot's last entry. The first election is in the next term. The entry is from
@@ -48,14 +48,14 @@ pub async fn fill(
     let voters: BTreeSet<u64> = members.keys().copied().collect();
     let membership = openraft::Membership::new(vec![voters.clone()], members)
         .map_err(|error| RestoreError::Members(error.to_string()))?;
-    let what = Description {
+    let description = SnapshotDescription {
         meta: SnapshotMeta {
             last_log_id: Some(last),
             last_membership: Membership::new(Some(last), membership),
         },
         ids_used: voters,
     };
-    snapshot::write(&*disk.snapshots, &what, ledger, Offload::Inline).await?;
+    snapshot::write(&*disk.snapshots, &description, ledger, Offload::Inline).await?;
     let marker = codec::encode("purge marker", &last).map_err(SnapshotError::Codec)?;
     let purged = disk.log.purge_through(index, marker).await;
     purged.map_err(SnapshotError::Store)?;

@@ -41,18 +41,18 @@ pub type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, Snapsho
 /// The part of a snapshot before the ledger: openraft's metadata, and the ids that openraft does
 /// not remember.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Description {
+pub struct SnapshotDescription {
     pub meta: SnapshotMeta,
     /// Also the ids of removed members, because no id is used again.
     pub ids_used: BTreeSet<u64>,
 }
 
-impl Description {
+impl SnapshotDescription {
     pub fn encode(&self) -> Result<Bytes, CodecError> {
         codec::encode("snapshot header", self)
     }
 
-    pub fn decode(bytes: &[u8]) -> Result<Description, CodecError> {
+    pub fn decode(bytes: &[u8]) -> Result<SnapshotDescription, CodecError> {
         codec::decode("snapshot header", bytes)
     }
 }
@@ -61,7 +61,7 @@ impl Description {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct SnapshotHeader {
     pub vote: Vote,
-    pub what: Description,
+    pub description: SnapshotDescription,
     pub bytes: u64,
     pub crc32c: u32,
 }
@@ -69,18 +69,18 @@ pub struct SnapshotHeader {
 /// Writes `ledger` piece by piece. Resolves when the snapshot is durable.
 pub async fn write(
     store: &dyn SnapshotStore,
-    what: &Description,
+    description: &SnapshotDescription,
     ledger: Ledger,
     offload: Offload,
 ) -> Result<SnapshotFile, SnapshotError> {
-    let index = what.meta.last_log_id.map_or(0, |last| last.index);
-    let mut writer = store.create(index, what.encode()?).await?;
+    let index = description.meta.last_log_id.map_or(0, |last| last.index);
+    let mut writer = store.create(index, description.encode()?).await?;
     let mut pieces = Pieces::of_ledger(ledger, offload, SNAPSHOT_CHUNK_BYTES)?;
     while let Some(piece) = pieces.next().await? {
         writer.write(piece).await?;
     }
     let info = writer.finish(None).await?;
-    Ok(SnapshotFile::new(&info, what.ids_used.clone()))
+    Ok(SnapshotFile::new(&info, description.ids_used.clone()))
 }
 
 /// Reads a snapshot. Every byte has been compared with its checksum when this resolves.
@@ -110,10 +110,10 @@ pub async fn newest(
             }
             known.insert(info.id);
         }
-        let what = Description::decode(&info.meta)?;
+        let description = SnapshotDescription::decode(&info.meta)?;
         return Ok(Some(Snapshot {
-            meta: what.meta,
-            snapshot: SnapshotFile::new(&info, what.ids_used),
+            meta: description.meta,
+            snapshot: SnapshotFile::new(&info, description.ids_used),
         }));
     }
     Ok(None)

@@ -18,9 +18,9 @@ use super::fail_stop::FailStop;
 use super::pieces::{self, Offload};
 use super::progress::Progress;
 use super::replay;
-use super::replica::{Replica, State};
-use super::snapshot::{self, Description, Snapshot, SnapshotFile};
-use super::snapshot_room::{SnapshotRoom, nothing_written};
+use super::replica::{AppliedState, Replica};
+use super::snapshot::{self, Snapshot, SnapshotDescription, SnapshotFile};
+use super::snapshot_schedule::{SnapshotSchedule, nothing_written};
 use super::transfers::Transfers;
 use super::types::{BatchResults, Entry, LogId, Membership, SnapshotMeta, TypeConfig};
 
@@ -45,7 +45,7 @@ pub struct StateMachine {
     known: Arc<tokio::sync::Mutex<BTreeSet<SnapshotId>>>,
     offload: Offload,
     transfers: Transfers,
-    room: SnapshotRoom,
+    schedule: SnapshotSchedule,
     replay: Arc<Mutex<Replay>>,
     fail_stop: FailStop,
 }
@@ -67,7 +67,7 @@ impl StateMachine {
         storage: Storage,
         offload: Offload,
         transfers: Transfers,
-        room: SnapshotRoom,
+        schedule: SnapshotSchedule,
         fail_stop: FailStop,
     ) -> StateMachine {
         StateMachine {
@@ -78,18 +78,18 @@ impl StateMachine {
             known: Arc::default(),
             offload,
             transfers,
-            room,
+            schedule,
             replay: Arc::new(Mutex::new(Replay::NotBegun)),
             fail_stop,
         }
     }
 
     fn failed(&self, error: SnapshotError) -> io::Error {
-        let told = io::Error::other(error.to_string());
+        let for_openraft = io::Error::other(error.to_string());
         if error.is_fatal() {
             self.fail_stop.trip(error);
         }
-        told
+        for_openraft
     }
 
     /// Copies the current state for a snapshot. The copy shares its memory with the running ledger,
@@ -97,7 +97,7 @@ impl StateMachine {
     fn copy(&self) -> Builder {
         let state = self.replica.state();
         Builder {
-            what: Description {
+            description: SnapshotDescription {
                 meta: SnapshotMeta {
                     last_log_id: state.applied,
                     last_membership: state.membership.clone(),
@@ -106,7 +106,7 @@ impl StateMachine {
             },
             ledger: Some(state.ledger.clone()),
             archived: self.archivist.queued(),
-            applied_cost: self.room.applied_cost(),
+            applied_cost: self.schedule.applied_cost(),
             machine: self.clone(),
         }
     }
@@ -166,7 +166,7 @@ impl StateMachine {
         let mut answers = Vec::new();
         let outcome = {
             let mut state = self.replica.state_mut();
-            let state: &mut State = &mut state;
+            let state: &mut AppliedState = &mut state;
             let audit_before = state.ledger.audit_last_index();
             let outcome = match entry.payload {
                 EntryPayload::Blank => BatchResults::default(),
@@ -208,7 +208,7 @@ impl StateMachine {
                 }
             };
             let audit_records = state.ledger.audit_last_index() - audit_before;
-            self.room
+            self.schedule
                 .add_applied(replay::cost(outcome.results.len(), audit_records));
             state.applied = Some(log_id);
             state.note_hash();
@@ -245,7 +245,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 responder.send(outcome);
             }
             self.log_replay(log_id.index)?;
-            self.archivist.room().await;
+            self.archivist.wait_for_queue_space().await;
         }
         Ok(())
     }
@@ -255,10 +255,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let applied = self.replica.state().applied_index().unwrap_or(0);
         let entries = applied.saturating_sub(newest);
         // After `None`, openraft asks again when another `snapshot_every` entries have come.
-        if !force && !self.room.is_worth() {
+        if !force && !self.schedule.should_write() {
             return None;
         }
-        let overdue = entries.saturating_sub(self.room.entries_until_due_max());
+        let overdue = entries.saturating_sub(self.schedule.entries_until_due_max());
         if !force && self.transfers.hold(overdue) {
             tracing::info!(
                 entries,
@@ -266,9 +266,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             );
             return None;
         }
-        let fits = self.room.check(&self.replica.state().ledger);
+        let fits = self.schedule.check(&self.replica.state().ledger);
         if !force && let Err(error) = fits {
-            self.room.postpone(&error);
+            self.schedule.postpone(&error);
             return None;
         }
         Some(self.copy())
@@ -285,9 +285,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     ) -> Result<(), io::Error> {
         // openraft ends after any error here. Without its true reason, the exit would look like a bug.
         let ends = |error: SnapshotError| {
-            let told = io::Error::other(error.to_string());
+            let for_openraft = io::Error::other(error.to_string());
             self.fail_stop.trip(error);
-            told
+            for_openraft
         };
         let ledger = snapshot::read(&*self.snapshots, snapshot.id, self.offload)
             .await
@@ -305,7 +305,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             old
         };
         pieces::discard(old, self.offload);
-        self.room.replaced(self.room.applied_cost());
+        self.schedule.replaced(self.schedule.applied_cost());
         // The state jumped. A leadership of this node needs a new base, and the answers to some
         // waiters may have been skipped.
         self.replica.clock.discard();
@@ -322,7 +322,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
 /// A copy of the ledger that is about to be written as a snapshot.
 pub struct Builder {
-    what: Description,
+    description: SnapshotDescription,
     /// `None` once it was written. It is dropped early, because dropping it takes a while.
     ledger: Option<Ledger>,
     /// How much of the archive belongs to it.
@@ -337,14 +337,19 @@ impl Builder {
         let machine = &self.machine;
         let ledger = self.ledger.take().ok_or(SnapshotError::BuiltTwice)?;
         machine.archivist.written(self.archived).await;
-        let file =
-            snapshot::write(&*machine.snapshots, &self.what, ledger, machine.offload).await?;
+        let file = snapshot::write(
+            &*machine.snapshots,
+            &self.description,
+            ledger,
+            machine.offload,
+        )
+        .await?;
         machine.known.lock().await.insert(file.id);
-        machine.room.replaced(self.applied_cost);
-        machine.room.written();
+        machine.schedule.replaced(self.applied_cost);
+        machine.schedule.written();
         tracing::info!(snapshot = %file.id, bytes = file.sum.bytes, "snapshot written");
         Ok(Snapshot {
-            meta: self.what.meta.clone(),
+            meta: self.description.meta.clone(),
             snapshot: file,
         })
     }
@@ -356,7 +361,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let built = self.build().await;
         if let Err(SnapshotError::Store(error @ StoreError::NoRoomForSnapshot { .. })) = &built {
-            self.machine.room.postpone(error);
+            self.machine.schedule.postpone(error);
             return Ok(nothing_written());
         }
         built.map_err(|error| self.machine.failed(error))

@@ -19,7 +19,7 @@ use crate::folders::{FolderId, Folders};
 use crate::log::LogStore;
 use crate::pieces::Offload;
 use crate::replica::Replica;
-use crate::snapshot_room::SnapshotRoom;
+use crate::snapshot_schedule::SnapshotSchedule;
 use crate::state_machine::{StateMachine, Storage};
 use crate::transfers::Transfers;
 use crate::types::TypeConfig;
@@ -68,7 +68,7 @@ impl Folder {
             storage,
             Offload::Inline,
             Transfers::default(),
-            SnapshotRoom::new(self.disk.snapshots.clone()),
+            SnapshotSchedule::new(self.disk.snapshots.clone()),
             fail_stop(),
         )
     }

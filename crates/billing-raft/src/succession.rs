@@ -1,5 +1,5 @@
 //! Notes that the leader is gone: its port refuses connections, or it answers no probe. Answers vote
-//! requests accordingly. `node/succession.rs` in billing-server watches the leader and decides when
+//! requests accordingly. `node/election/succession.rs` in billing-server watches the leader and decides when
 //! to campaign. See docs/internals/elections.md.
 
 use std::sync::Arc;
@@ -30,17 +30,17 @@ impl Succession {
         refused_by.or(*self.0.silent.lock())
     }
 
-    pub fn saw(&self, refused_by: Option<Vote>) {
+    pub fn set_refusing_leader(&self, refused_by: Option<Vote>) {
         *self.0.refused_by.lock() = refused_by;
     }
 
-    pub fn missed(&self, silent: Option<Vote>) {
+    pub fn set_silent_leader(&self, silent: Option<Vote>) {
         *self.0.silent.lock() = silent;
     }
 
     /// Call this when the node stops following a leader.
     pub fn moved_on(&self) {
-        self.saw(None);
+        self.set_refusing_leader(None);
         if let Some(silent) = self.0.silent.lock().take() {
             *self.0.ended_silent.lock() = Some(silent);
         }

@@ -37,7 +37,7 @@ struct Waiting {
 }
 
 /// The registration of one caller. Dropping it ends the registration.
-pub struct WaiterPlace {
+pub struct WaiterRegistration {
     waiters: Waiters,
     slot: Slot,
     number: u64,
@@ -47,7 +47,7 @@ pub struct WaiterPlace {
 impl Waiters {
     /// Registers for the answer to (session, seq). Call this before the acquire is proposed: the
     /// answer may be applied before the proposer knows that the acquire was queued.
-    pub fn register(&self, slot: Slot) -> Result<WaiterPlace, CallError> {
+    pub fn register(&self, slot: Slot) -> Result<WaiterRegistration, CallError> {
         let (answer, heard) = oneshot::channel();
         let mut waiting = self.waiting.lock();
         if waiting.count >= WAITERS_MAX {
@@ -64,7 +64,7 @@ impl Waiters {
             .entry(slot)
             .or_default()
             .push((number, answer));
-        Ok(WaiterPlace {
+        Ok(WaiterRegistration {
             waiters: self.clone(),
             slot,
             number,
@@ -103,7 +103,7 @@ impl Waiters {
     }
 }
 
-impl Drop for WaiterPlace {
+impl Drop for WaiterRegistration {
     fn drop(&mut self) {
         let mut waiting = self.waiters.waiting.lock();
         let Some(callers) = waiting.slots.get_mut(&self.slot) else {

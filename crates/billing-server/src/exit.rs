@@ -39,7 +39,7 @@ pub enum Fatal {
     #[error(
         "{0}. --bootstrap creates a new cluster, once; from the second start on leave --bootstrap and --no-prior-charges out"
     )]
-    FoundedAlready(StoreError),
+    AlreadyBootstrapped(StoreError),
     /// `billingd restore` into a folder that is not empty.
     #[error("{0}. A restore makes a new folder and never overwrites one; nothing was changed")]
     RestoreOver(StoreError),
@@ -116,7 +116,7 @@ impl Fatal {
     pub fn code(&self) -> u8 {
         match self {
             Self::Store(error)
-            | Self::FoundedAlready(error)
+            | Self::AlreadyBootstrapped(error)
             | Self::RestoreOver(error)
             | Self::NothingThere(error) => store_code(error),
             Self::Unreadable(_) => DAMAGED,

@@ -14,13 +14,13 @@ use crate::cli::Cli;
 use crate::config::Config;
 use crate::node::error::CallError;
 use crate::node::membership::rules::{Change, ChangeAnswer};
-use crate::node::peers::{Greeted, Greeting};
-use crate::node::proposals::Answer;
+use crate::node::peers::{HelloRequest, HelloResponse};
+use crate::node::write::proposals::Answer;
 use crate::raft::codec;
 use crate::raft::folders::Record;
 use crate::raft::links::Introduction;
 use crate::raft::messages::{AppendAnswer, VoteMessage};
-use crate::raft::snapshot::{Description, SnapshotHeader};
+use crate::raft::snapshot::{SnapshotDescription, SnapshotHeader};
 use crate::raft::types::{Entry, LogId, TypeConfig};
 use crate::services::{caller, page};
 
@@ -38,8 +38,8 @@ fn round_trip<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 /// Messages between nodes.
 pub fn peers(bytes: &[u8]) {
     round_trip::<Introduction>(bytes);
-    round_trip::<Greeting>(bytes);
-    round_trip::<Greeted>(bytes);
+    round_trip::<HelloRequest>(bytes);
+    round_trip::<HelloResponse>(bytes);
     round_trip::<AppendEntriesRequest<TypeConfig>>(bytes);
     round_trip::<AppendAnswer>(bytes);
     round_trip::<VoteMessage>(bytes);
@@ -59,11 +59,13 @@ pub fn kept(bytes: &[u8]) {
     round_trip::<Entry>(bytes);
     round_trip::<LogId>(bytes);
     round_trip::<Record>(bytes);
-    if let Ok(what) = Description::decode(bytes) {
-        let written = what.encode().expect("a decoded value can be encoded");
-        let again = Description::decode(&written).expect("an encoded value can be decoded");
-        assert_eq!(again.ids_used, what.ids_used);
-        assert_eq!(again.meta, what.meta);
+    if let Ok(description) = SnapshotDescription::decode(bytes) {
+        let written = description
+            .encode()
+            .expect("a decoded value can be encoded");
+        let again = SnapshotDescription::decode(&written).expect("an encoded value can be decoded");
+        assert_eq!(again.ids_used, description.ids_used);
+        assert_eq!(again.meta, description.meta);
     }
 }
 
@@ -231,8 +233,8 @@ mod tests {
             .collect()
     }
 
-    fn description() -> Description {
-        Description {
+    fn description() -> SnapshotDescription {
+        SnapshotDescription {
             meta: SnapshotMeta {
                 last_log_id: Some(log_id(9)),
                 last_membership: Membership::new(Some(log_id(2)), membership()),
@@ -263,15 +265,15 @@ mod tests {
         };
         let header = SnapshotHeader {
             vote: Vote::new(3, 2),
-            what: description(),
+            description: description(),
             bytes: u64::MAX,
             crc32c: 7,
         };
-        let greeting = Greeting {
-            founding: Some(members()),
-            farewell: false,
+        let hello = HelloRequest {
+            initial_members: Some(members()),
+            removal_notice: false,
         };
-        let greeted = Greeted {
+        let answer = HelloResponse {
             folder: FolderId([1; 8]),
             wall_ms: 1_795_366_800_000,
             hashes: vec![crate::raft::StateHash {
@@ -292,8 +294,8 @@ mod tests {
             packed(&introduction),
             packed(&append),
             packed(&header),
-            packed(&greeting),
-            packed(&greeted),
+            packed(&hello),
+            packed(&answer),
             packed(&commands()),
             packed(&answers),
             packed(&change),
@@ -330,7 +332,7 @@ mod tests {
         seeds.push(packed(&description()));
         let mut old = packed(&description());
         old[0] = 2;
-        assert!(Description::decode(&old).is_err(), "never released");
+        assert!(SnapshotDescription::decode(&old).is_err(), "never released");
         seeds.push(old);
         let decoder = Decoder {
             name: "server_kept",
@@ -424,8 +426,11 @@ mod tests {
         let batch = v1::AcquireLeasesRequest {
             items: vec![full; ITEMS_MAX],
         };
-        let room = MESSAGE_BYTES_MAX - batch.encoded_len();
-        assert!(room > 64 * 1024, "a Pipeline adds its tag: {room}");
+        let bytes_left = MESSAGE_BYTES_MAX - batch.encoded_len();
+        assert!(
+            bytes_left > 64 * 1024,
+            "a Pipeline adds its tag: {bytes_left}"
+        );
         // Two bytes each.
         let empty = b"\x0a\0".repeat(MESSAGE_BYTES_MAX / 2);
         let (read, peak) =

@@ -50,21 +50,21 @@ fn raise_limit(wanted: u64) -> u64 {
 }
 
 fn connections_within(connections: u32, files: u64) -> Result<u32, Fatal> {
-    let room = u32::try_from(files.saturating_sub(NODE_FILES)).unwrap_or(u32::MAX);
-    if room == 0 {
+    let available = u32::try_from(files.saturating_sub(NODE_FILES)).unwrap_or(u32::MAX);
+    if available == 0 {
         return Err(Fatal::Settings(format!(
             "this process may open {files} files, and a node needs {NODE_FILES} beside its clients' connections: raise the limit (`ulimit -n {}`, or LimitNOFILE= in its unit)",
             u64::from(connections) + NODE_FILES
         )));
     }
-    if room < connections {
+    if available < connections {
         tracing::warn!(
             connections_max = connections,
             files,
-            "only {room} client connections fit under the limit of open files; further ones are closed at once: raise the limit (LimitNOFILE= in a unit), or lower connections_max"
+            "only {available} client connections fit under the limit of open files; further ones are closed at once: raise the limit (LimitNOFILE= in a unit), or lower connections_max"
         );
     }
-    Ok(room.min(connections))
+    Ok(available.min(connections))
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ use crate::exit::Fatal;
 use crate::http::Http;
 use crate::join::{self, JoinArgs};
 use crate::memory;
-use crate::node::{EndReason, FailStop, Founding, Node, NodeConfig};
+use crate::node::{BootstrapConfig, EndReason, FailStop, Node, NodeConfig};
 use crate::open_files;
 use crate::raft::Peer;
 use crate::recorded_address::recorded_address;
@@ -113,7 +113,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
     let mut http = Http::start(&config, &env, tls.as_ref()).await?;
     let members = members(&config, &*client_listener, &*node_listener);
     let own = members.get(&settings.node_id).cloned();
-    let (disk, founding) = match (opened, &join, &own) {
+    let (disk, bootstrap_config) = match (opened, &join, &own) {
         (Some(disk), _, _) => (disk, None),
         (None, Some(join), Some(own)) => (
             join::enter(join, &config, &env, tls.as_ref(), own).await?,
@@ -122,7 +122,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
         (None, _, _) => open_folder(&config, &env).await?,
     };
     let ledger = String::from_utf8_lossy(&disk.identity.cluster).into_owned();
-    if join.is_none() && founding.is_none() && disk.log.state()?.last.is_none() {
+    if join.is_none() && bootstrap_config.is_none() && disk.log.state()?.last.is_none() {
         tracing::warn!(
             "this folder holds no log entry yet: if its cluster was never bootstrapped, start every initial node with --bootstrap again"
         );
@@ -130,7 +130,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
     let roles = access.finish(settings, &env)?;
     let fail_stop = fail_stop(&disk);
     let node = NodeConfig {
-        founding,
+        bootstrap: bootstrap_config,
         tls,
         heartbeat: settings.heartbeat,
         election_timeout_min: settings.election_timeout_min,
@@ -256,7 +256,7 @@ fn members(
 
 /// Opens the data folder, or creates it for a new cluster. Blocks while the log is read; nothing
 /// else runs yet.
-async fn open_folder(config: &Config, env: &Env) -> Result<(Disk, Option<Founding>), Fatal> {
+async fn open_folder(config: &Config, env: &Env) -> Result<(Disk, Option<BootstrapConfig>), Fatal> {
     let settings = &config.settings;
     let path = settings.data_dir.as_path();
     let node = settings.node_id;
@@ -297,7 +297,7 @@ async fn open_folder(config: &Config, env: &Env) -> Result<(Disk, Option<Foundin
             // met: it goes on founding.
             let disk = open()?;
             if disk.log.state()?.last.is_some() {
-                return Err(Fatal::FoundedAlready(error));
+                return Err(Fatal::AlreadyBootstrapped(error));
             }
             let found = String::from_utf8_lossy(&disk.identity.cluster).into_owned();
             let found = LedgerId::new(&found).map_err(|error| Fatal::Bug(error.to_string()))?;
@@ -308,12 +308,12 @@ async fn open_folder(config: &Config, env: &Env) -> Result<(Disk, Option<Foundin
     if named.is_none() {
         println!("ledger id: {ledger_id}");
     }
-    let founding = Founding {
+    let bootstrap_config = BootstrapConfig {
         ledger_id,
         no_prior_charges: bootstrap.no_prior_charges,
         ttl_max: bootstrap.ttl_max,
     };
-    Ok((disk, Some(founding)))
+    Ok((disk, Some(bootstrap_config)))
 }
 
 /// Draws a ledger id for a single node whose operator chose none.

@@ -3,9 +3,9 @@
 pub use billing_raft::{HASH_EVERY, Offload, Peer, StateHash, bounds, error, seed_this_thread};
 
 pub(crate) use billing_raft::{
-    Raft, archivist, build, clock, codec, disk_room, fail_stop, folders, links, log, messages,
-    network, pieces, reached, replica, restore, runtime, snapshot, snapshot_room, state_machine,
-    succession, transfers, types, waiters,
+    Raft, acknowledgements, archivist, build, clock, codec, fail_stop, folders, free_space, links,
+    log, messages, network, pieces, replica, restore, runtime, snapshot, snapshot_schedule,
+    state_machine, succession, transfers, types, waiters,
 };
 
 /// The version of all formats on disk and between nodes. An older binary refuses a newer one.

@@ -8,7 +8,7 @@ use crate::exit::Fatal;
 use crate::raft::Peer;
 use crate::raft::codec;
 use crate::raft::log::APPEND_BYTES_MAX;
-use crate::raft::snapshot::Description;
+use crate::raft::snapshot::SnapshotDescription;
 use crate::raft::types::Entry;
 
 /// `None`: the folder knows no other member, so no node has to find this one.
@@ -17,7 +17,9 @@ pub async fn recorded_address(disk: &Disk, node: u64) -> Result<Option<Peer>, Fa
     let snapshot_index = snapshot.as_ref().map_or(0, |info| info.id.index);
     let mut address = match snapshot {
         Some(info) => {
-            let membership = Description::decode(&info.meta)?.meta.last_membership;
+            let membership = SnapshotDescription::decode(&info.meta)?
+                .meta
+                .last_membership;
             address_in(membership.membership(), node)
         }
         None => None,

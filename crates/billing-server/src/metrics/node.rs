@@ -3,7 +3,7 @@
 use billing_observe::Scrape;
 
 use crate::node::{Node, NodeStatus, Role};
-use crate::raft::disk_room::DiskRoom;
+use crate::raft::free_space::FreeSpace;
 
 pub(super) fn add(scrape: &mut Scrape, node: &Node) {
     let status = node.status();
@@ -120,7 +120,7 @@ fn add_disk(scrape: &mut Scrape, node: &Node) {
         "Time of a sync of the log",
         node.sync_seconds(),
     );
-    let snapshots = node.snapshot_room();
+    let snapshots = node.snapshot_schedule();
     scrape.counter(
         "billingd_snapshots_total",
         "Snapshots that this node has written",
@@ -145,7 +145,7 @@ fn add_disk(scrape: &mut Scrape, node: &Node) {
     scrape.gauge(
         "billingd_disk_full",
         "1 while the disk has no room for new work",
-        DiskRoom::of(disk.space) < DiskRoom::Enough,
+        FreeSpace::of(disk.space) < FreeSpace::Enough,
     );
     if let Some(space) = disk.space {
         scrape.gauge("billingd_disk_free_bytes", "Free space", space.free as f64);

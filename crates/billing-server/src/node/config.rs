@@ -17,7 +17,7 @@ pub struct NodeConfig {
     /// membership counts instead.
     pub members: BTreeMap<u64, Peer>,
     /// Set at the first start of every founding member.
-    pub founding: Option<Founding>,
+    pub bootstrap: Option<BootstrapConfig>,
     /// For all ports, and for calls to other nodes. `None`: plain text.
     pub tls: Option<Tls>,
     pub heartbeat: Duration,
@@ -51,7 +51,7 @@ impl NodeConfig {
         NodeConfig {
             node,
             members,
-            founding: None,
+            bootstrap: None,
             tls: None,
             heartbeat: Duration::from_millis(225),
             election_timeout_min: Duration::from_millis(1_000),
@@ -73,7 +73,7 @@ impl NodeConfig {
 /// Founds the cluster, together with every other founding member. An operator asks for it
 /// explicitly, once.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Founding {
+pub struct BootstrapConfig {
     pub ledger_id: LedgerId,
     /// The operator states that no invoice was ever charged under this ledger id.
     pub no_prior_charges: bool,

@@ -7,7 +7,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
 use super::Node;
-use crate::raft::snapshot_room::SnapshotRoom;
+use crate::raft::snapshot_schedule::SnapshotSchedule;
 
 /// Events since the node started.
 pub(crate) struct NodeCounters {
@@ -61,8 +61,8 @@ impl Node {
     }
 
     /// Knows the number and the size of this node's snapshots.
-    pub fn snapshot_room(&self) -> &SnapshotRoom {
-        &self.running.snapshot_room
+    pub fn snapshot_schedule(&self) -> &SnapshotSchedule {
+        &self.running.snapshot_schedule
     }
 
     /// Bytes of memory above which a leader refuses new invoices.

@@ -1,46 +1,30 @@
-//! One node of the cluster, as the gRPC services and the process see it. Commands, reads,
-//! membership changes and the node's start and end each have a file of their own. The rules about
-//! money are in `billing-core`, and no type of the consensus library leaves this crate.
+//! One node of the cluster, as the gRPC services and the process see it. The rules about money are
+//! in `billing-core`, and no type of the consensus library leaves this crate.
+//!
+//! - `write/` takes a command from its caller into the log, and brings the answer back.
+//! - `read/` serves linearizable reads and backups.
+//! - `election/` detects a failed leader, and replaces it.
+//! - `membership/` adds and removes members, and hands the leadership over.
+//! - `peers/` calls the other nodes, answers them, and checks who they are.
+//! - `disk/` watches the free space, and finds and repairs damage.
+//! - `bootstrap/` starts a new cluster, or one that was restored from a backup.
+//! - `upgrade/` keeps nodes of different releases working together.
+//!
+//! `start.rs` creates these parts. They share the state in `raft_node.rs`.
 
-pub(crate) mod acquire_waiting;
-pub(crate) mod backup;
-mod cluster_room;
-mod commands;
+mod bootstrap;
 mod config;
-mod copies;
 mod counters;
-mod cut_off;
-mod damage;
-mod divergence;
-mod forward;
-mod founding;
-mod full_disk;
-mod greetings;
-mod log_growth;
-mod lost_snapshot;
+mod disk;
+mod election;
 pub(crate) mod membership;
-mod memory_room;
 pub(crate) mod peers;
-mod probe;
-pub(crate) mod proposals;
-mod proposer;
 mod raft_node;
-mod reach;
-mod reads;
-mod recall;
-mod relay;
-mod releases;
-mod repair;
-mod restore_meeting;
-mod scrub;
-mod service;
-mod silence;
+pub(crate) mod read;
 mod start;
 mod status;
-mod succession;
-mod ticks;
-pub(crate) mod token_check;
 mod upgrade;
+pub(crate) mod write;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -55,19 +39,23 @@ pub use crate::raft::bounds::{BATCH_BYTES_MAX, NODE_CONNECTIONS_MAX};
 pub use crate::raft::error::CallError;
 pub use crate::raft::fail_stop::{EndReason, FailStop};
 pub use crate::raft::{bounds, error};
-pub use backup::TakenSnapshot;
-pub use config::{Founding, NodeConfig};
-pub use damage::Damage;
+pub use config::{BootstrapConfig, NodeConfig};
+pub use disk::damage::Damage;
 pub use membership::rules::{Change, Changed};
-pub use proposals::Answer;
 pub use raft_node::LeaderHint;
+pub use read::backup::TakenSnapshot;
 pub use start::StartError;
 pub use status::{Member, NodeStatus, Receiving, Role};
+pub use write::proposals::Answer;
 
 use crate::raft::archivist::Archivist;
 use crate::raft::pieces::Pieces;
-use proposals::PendingAnswer;
+use disk::peer_archives::PeerArchives;
+use election::cut_off;
+use read::{backup, linearizable};
 use start::RunningNode;
+use write::proposals::{self, PendingAnswer};
+use write::token_check;
 
 /// What a read may return.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -188,7 +176,7 @@ impl Node {
     /// How far the time of `ledger` may be behind the cluster time. `None`: no leader has told this
     /// node its time.
     pub(crate) fn lag_ms_max(&self, ledger: &Ledger) -> Option<u64> {
-        let time_max = reads::cluster_time_max(&self.running.node)?;
+        let time_max = linearizable::cluster_time_max(&self.running.node)?;
         Some(ledger.now().ms_until(time_max))
     }
 
@@ -285,14 +273,19 @@ impl Node {
     }
 
     /// Archived records, from this node's disk or another one's.
-    pub(crate) fn archive_copies(&self) -> &copies::Copies {
+    pub(crate) fn peer_archives(&self) -> &PeerArchives {
         &self.running.archive
     }
 
     /// Makes a snapshot of the applied state, unless there is one. Returns when it is durable.
     pub async fn take_snapshot(&self) -> Result<TakenSnapshot, CallError> {
         let running = &self.running;
-        backup::take_snapshot(&running.node, &*running.snapshots, &running.snapshot_room).await
+        backup::take_snapshot(
+            &running.node,
+            &*running.snapshots,
+            &running.snapshot_schedule,
+        )
+        .await
     }
 
     pub(crate) fn now(&self) -> MonoTime {
@@ -320,7 +313,7 @@ pub(crate) mod tests {
     use billing_env::{Net, RealNet};
     use billing_store::Identity;
 
-    use super::peers::Greeting;
+    use super::peers::{HelloRequest, hello_rounds};
     use super::*;
     use crate::raft::Peer;
 
@@ -355,11 +348,11 @@ pub(crate) mod tests {
         let (node, own) = start_without_leader(folder.path(), fail_stop.clone()).await?;
         let peers = &node.running.changes.peers;
         let removal = &node.running.removal;
-        let refused = peers.greet(2, &own, &Greeting::default()).await;
+        let refused = peers.send_hello(2, &own, &HelloRequest::default()).await;
         let status = refused.err().ok_or("it took itself for another node")?;
         assert_eq!(status.code(), tonic::Code::FailedPrecondition, "{status:?}");
         assert!(status.message().contains("reached itself"), "{status:?}");
-        greetings::greet_all(peers, removal).await;
+        hello_rounds::hello_round(peers, removal).await;
         assert!(!fail_stop.is_tripped());
         node.shutdown().await;
         Ok(())

@@ -14,9 +14,9 @@ use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
+use super::bootstrap::restore_meeting::RestoreMeeting;
 use super::config::NodeConfig;
 use super::counters::NodeCounters;
-use super::restore_meeting::RestoreMeeting;
 use crate::raft::fail_stop::FailStop;
 use crate::raft::links::OwnIntroduction;
 use crate::raft::replica::Replica;

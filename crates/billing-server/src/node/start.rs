@@ -14,43 +14,45 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 
-use super::cluster_room::ClusterRoom;
-use super::commands::Commands;
+use super::bootstrap::restore_meeting::RestoreMeeting;
+use super::bootstrap::{new_cluster, restored_cluster};
 use super::config::NodeConfig;
-use super::copies::Copies;
-use super::log_growth::{self, LogGrowth};
-use super::lost_snapshot::LostSnapshot;
+use super::disk::log_growth::{self, LogGrowth};
+use super::disk::lost_snapshot::LostSnapshot;
+use super::disk::peer_archives::PeerArchives;
+use super::disk::scrub::Scrub;
+use super::disk::{full_disk, repair};
+use super::election::{cut_off, silence, succession};
 use super::membership::changes::MembershipChanges;
 use super::membership::hand_over;
 use super::membership::removal::RemovalWatch;
-use super::memory_room::MemoryRoom;
 use super::peers::Peers;
-use super::proposals::proposal_queue;
-use super::proposer::EntriesInFlight;
+use super::peers::service::PeerService;
+use super::peers::{divergence, hello_rounds};
 use super::raft_node::{RaftNode, until_true};
-use super::reads::ReadIndexQueue;
-use super::recall::Recall;
-use super::restore_meeting::RestoreMeeting;
-use super::scrub::Scrub;
-use super::service::PeerService;
+use super::read::linearizable::{self, ReadIndexQueue};
 use super::status::Receiving;
-use super::{
-    cut_off, divergence, forward, founding, full_disk, greetings, proposer, reads, repair, silence,
-    succession, ticks, upgrade,
-};
+use super::upgrade;
+use super::write::commands::Commands;
+use super::write::disk_limit::DiskLimit;
+use super::write::memory_limit::MemoryLimit;
+use super::write::proposals::proposal_queue;
+use super::write::proposer::EntriesInFlight;
+use super::write::record_retry::RecordRetry;
+use super::write::{forward, proposer, ticks};
+use crate::raft::acknowledgements::Acknowledgements;
 use crate::raft::archivist::Archivist;
 use crate::raft::bounds::{BATCH_BYTES_MAX, COPIES_MAX, NODE_CONNECTIONS_MAX};
 use crate::raft::clock::LeaderClock;
-use crate::raft::disk_room::DiskRooms;
 use crate::raft::fail_stop::{EndReason, FailStop};
 use crate::raft::folders::{FolderId, Folders, FoldersError};
+use crate::raft::free_space::PeerFreeSpace;
 use crate::raft::links::{Links, OwnIntroduction, PEER_MESSAGE_BYTES_MAX};
 use crate::raft::log::{APPEND_BYTES_MAX, LogStore};
 use crate::raft::network::{Network, Silence};
-use crate::raft::reached::Acknowledged;
 use crate::raft::replica::Replica;
 use crate::raft::runtime::spawn;
-use crate::raft::snapshot_room::SnapshotRoom;
+use crate::raft::snapshot_schedule::SnapshotSchedule;
 use crate::raft::state_machine::{StateMachine, Storage};
 use crate::raft::succession::Succession;
 use crate::raft::transfers::Transfers;
@@ -85,12 +87,12 @@ pub(super) struct RunningNode {
     pub log: Arc<dyn LogDisk>,
     pub log_check: Option<Arc<LogCheck>>,
     pub snapshots: Arc<dyn SnapshotStore>,
-    pub archive: Copies,
-    pub snapshot_room: SnapshotRoom,
+    pub archive: PeerArchives,
+    pub snapshot_schedule: SnapshotSchedule,
     /// Places for copies of the ledger on their way out.
     pub copies: Arc<Semaphore>,
     /// True once the listener for other nodes is to close.
-    deaf: Arc<watch::Sender<bool>>,
+    listener_closing: Arc<watch::Sender<bool>>,
     /// The proposer and the forwarder. They end by themselves once the queues are answered.
     queues: Mutex<Vec<JoinHandle<()>>>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
@@ -120,16 +122,16 @@ pub(super) async fn start(
     let succession = Succession::default();
     let transfers = Transfers::default();
     let silence = Silence::default();
-    let disk_rooms = DiskRooms::default();
-    let snapshot_room = SnapshotRoom::new(disk.snapshots.clone());
+    let peer_free_space = PeerFreeSpace::default();
+    let snapshot_schedule = SnapshotSchedule::new(disk.snapshots.clone());
     let network = Network {
         links: links.clone(),
         me: config.node,
         snapshots: disk.snapshots.clone(),
         patience: config.election_timeout_min,
         transfers: transfers.clone(),
-        acknowledged: Acknowledged::default(),
-        disk_rooms: disk_rooms.clone(),
+        acknowledged: Acknowledgements::default(),
+        peer_free_space: peer_free_space.clone(),
         silence: silence.clone(),
         fail_stop: fail_stop.clone(),
     };
@@ -145,7 +147,7 @@ pub(super) async fn start(
         },
         config.offload,
         transfers,
-        snapshot_room.clone(),
+        snapshot_schedule.clone(),
         fail_stop.clone(),
     );
     let lost = LostSnapshot {
@@ -162,7 +164,7 @@ pub(super) async fn start(
     let restore_meeting = RestoreMeeting::due(config.node, &replica, &folders);
     // Set before openraft runs, because it may stand for election at once.
     raft.runtime_config().elect(restore_meeting.is_over());
-    let founding = config.founding.clone();
+    let bootstrap = config.bootstrap.clone();
     let (role_sender, role_changed) = watch::channel(());
     let node = Arc::new(RaftNode {
         config,
@@ -190,7 +192,7 @@ pub(super) async fn start(
     });
     let (proposals, proposed) = proposal_queue();
     let (forwards, forwarded) = proposal_queue();
-    let (reads, pending_reads) = reads::read_index_queue();
+    let (reads, pending_reads) = linearizable::read_index_queue();
     let in_flight = Arc::new(EntriesInFlight::new());
     let removal = Arc::new(RemovalWatch::default());
     let receiving = Arc::new(watch::Sender::new(None));
@@ -204,7 +206,7 @@ pub(super) async fn start(
         in_flight: in_flight.clone(),
         changing: Arc::default(),
     });
-    let deaf = Arc::new(watch::Sender::new(false));
+    let listener_closing = Arc::new(watch::Sender::new(false));
     let service = PeerService {
         peers: peers.clone(),
         archivist: archivist.clone(),
@@ -213,33 +215,33 @@ pub(super) async fn start(
         removal: removal.clone(),
         receiving: receiving.clone(),
         succession: succession.clone(),
-        deaf: deaf.subscribe(),
+        listener_closing: listener_closing.subscribe(),
         log: disk.log.clone(),
         snapshots: disk.snapshots.clone(),
     };
-    let room = ClusterRoom {
+    let disk_limit = DiskLimit {
         log: disk.log.clone(),
-        others: disk_rooms.clone(),
+        others: peer_free_space.clone(),
     };
     let growth = LogGrowth {
         node: node.clone(),
         log: disk.log.clone(),
         snapshots: disk.snapshots.clone(),
-        snapshot_room: snapshot_room.clone(),
+        snapshot_schedule: snapshot_schedule.clone(),
     };
-    let archive = Copies {
+    let archive = PeerArchives {
         peers: peers.clone(),
         archivist: archivist.clone(),
     };
-    let memory = MemoryRoom::new(node.config.memory_max);
+    let memory_limit = MemoryLimit::new(node.config.memory_max);
     let queues = vec![
         spawn(proposer::run(
             node.clone(),
             in_flight,
-            room,
-            memory.clone(),
+            disk_limit,
+            memory_limit.clone(),
             proposed,
-            Recall {
+            RecordRetry {
                 copies: archive.clone(),
                 proposals,
             },
@@ -248,8 +250,8 @@ pub(super) async fn start(
     ];
     let mut tasks = vec![
         archiving,
-        spawn(memory.watch(node.env.clock.clone())),
-        spawn(reads::run(peers.clone(), pending_reads)),
+        spawn(memory_limit.watch(node.env.clock.clone())),
+        spawn(linearizable::run(peers.clone(), pending_reads)),
         spawn(ticks::run(commands.clone())),
         spawn(watch_disk(node.clone(), disk.log.clone())),
         spawn(watch_consensus(node.clone(), role_sender)),
@@ -257,16 +259,21 @@ pub(super) async fn start(
         spawn(full_disk::watch(
             changes.clone(),
             disk.log.clone(),
-            disk_rooms,
+            peer_free_space,
         )),
-        spawn(greetings::run(peers.clone(), removal.clone())),
-        spawn(changes.clone().finish_begun()),
+        spawn(hello_rounds::run(peers.clone(), removal.clone())),
+        spawn(changes.clone().finish_joint_membership()),
         spawn(succession::run(peers.clone(), succession)),
         spawn(silence::run(peers.clone(), silence)),
         spawn(cut_off::run(node.clone())),
         spawn(divergence::run(peers.clone())),
-        spawn(serve(node.clone(), service, listener, deaf.clone())),
-        spawn(founding::restore(commands.clone())),
+        spawn(serve(
+            node.clone(),
+            service,
+            listener,
+            listener_closing.clone(),
+        )),
+        spawn(restored_cluster::run(commands.clone())),
         spawn(upgrade::run(peers.clone(), commands.clone())),
         spawn(repair::run(archive.clone())),
     ];
@@ -276,13 +283,13 @@ pub(super) async fn start(
             archivist,
             log_check: disk.log_check.clone(),
             snapshots: disk.snapshots.clone(),
-            snapshot_room: snapshot_room.clone(),
+            snapshot_schedule: snapshot_schedule.clone(),
             every,
         };
         tasks.push(spawn(scrub.run()));
     }
-    if let Some(founding) = founding {
-        tasks.push(spawn(founding::found(peers, commands.clone(), founding)));
+    if let Some(bootstrap) = bootstrap {
+        tasks.push(spawn(new_cluster::run(peers, commands.clone(), bootstrap)));
     }
     Ok(RunningNode {
         node,
@@ -295,9 +302,9 @@ pub(super) async fn start(
         log_check: disk.log_check,
         snapshots: disk.snapshots,
         archive,
-        snapshot_room,
+        snapshot_schedule,
         copies: Arc::new(Semaphore::new(COPIES_MAX)),
-        deaf,
+        listener_closing,
         queues: Mutex::new(queues),
         tasks: Mutex::new(tasks),
     })
@@ -310,11 +317,11 @@ impl RunningNode {
         self.node.closing.send_replace(true);
         self.answer_queued().await;
         hand_over::before_stopping(&self.node).await;
-        self.deaf.send_replace(true);
+        self.listener_closing.send_replace(true);
         if let Err(error) = self.node.raft.shutdown().await {
             tracing::warn!(%error, "the consensus ended in disorder");
         }
-        for task in taken(&self.tasks) {
+        for task in take_tasks(&self.tasks) {
             task.abort();
         }
         if let Err(error) = self.log.close().await {
@@ -325,7 +332,7 @@ impl RunningNode {
     /// Resolves when every queued command is answered, or after [`CLOSE_PATIENCE`]. No command
     /// leaves after that.
     async fn answer_queued(&self) {
-        let mut queues = taken(&self.queues);
+        let mut queues = take_tasks(&self.queues);
         let all = futures::future::join_all(&mut queues);
         if self.node.within(CLOSE_PATIENCE, all).await.is_none() {
             tracing::warn!("what was queued did not go out in time; what is left is refused");
@@ -336,7 +343,7 @@ impl RunningNode {
     }
 }
 
-fn taken(tasks: &Mutex<Vec<JoinHandle<()>>>) -> Vec<JoinHandle<()>> {
+fn take_tasks(tasks: &Mutex<Vec<JoinHandle<()>>>) -> Vec<JoinHandle<()>> {
     std::mem::take(&mut *tasks.lock())
 }
 
@@ -379,9 +386,9 @@ async fn serve(
     node: Arc<RaftNode>,
     service: PeerService,
     listener: Box<dyn Listener>,
-    deaf: Arc<watch::Sender<bool>>,
+    listener_closing: Arc<watch::Sender<bool>>,
 ) {
-    let mut closes = deaf.subscribe();
+    let mut closes = listener_closing.subscribe();
     let clock = node.env.clock.clone();
     let acceptor = Acceptor::new(listener, clock, "node", NODE_CONNECTIONS_MAX);
     let served = serve_nodes(

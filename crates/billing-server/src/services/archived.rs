@@ -48,7 +48,7 @@ async fn matching(
     if !numbers.is_empty() {
         let records = backend
             .node
-            .archive_copies()
+            .peer_archives()
             .records(numbers)
             .await
             .map_err(disk_failed)?;

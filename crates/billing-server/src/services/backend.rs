@@ -18,7 +18,9 @@ use super::commands::LedgerRequest;
 use super::failures::{call_failed, out_of_bounds, reply_to};
 use super::watchers::Watchers;
 use super::{caller::Caller, time_left, tokens};
-use crate::node::{Consistency, Node, acquire_waiting, token_check::TokenCheck};
+use crate::node::write::acquire_waiting;
+use crate::node::write::token_check::TokenCheck;
+use crate::node::{Consistency, Node};
 
 /// Shared by all services of a node. Cheap to clone.
 #[derive(Clone)]

@@ -59,7 +59,7 @@ pub async fn stream(
         .map_err(|error| Status::internal(error.to_string()))?;
     // The permit is held until the stream is dropped. It bounds how many copies of the ledger are
     // in memory.
-    let permit = copy.place;
+    let permit = copy.permit;
     let rest = stream::try_unfold((Some(composer), pieces, permit), |state| async move {
         let (Some(composer), pieces, permit) = state else {
             return Ok(None);

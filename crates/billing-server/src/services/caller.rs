@@ -70,8 +70,8 @@ pub fn actor(name: &str, extensions: &Extensions) -> Actor {
 /// Cuts the name short where both together would be too long.
 fn joined(name: &str, address: Option<String>) -> Actor {
     let address = address.unwrap_or_default();
-    let room = TEXT_BYTES_MAX.saturating_sub(address.len());
-    let mut end = name.len().min(room);
+    let bytes_left = TEXT_BYTES_MAX.saturating_sub(address.len());
+    let mut end = name.len().min(bytes_left);
     while !name.is_char_boundary(end) {
         end -= 1;
     }

@@ -18,7 +18,7 @@ use super::commands::command_calls;
 use super::{audit, backup, membership};
 use crate::node::Role;
 use crate::raft::FORMAT;
-use crate::raft::disk_room::DiskRoom;
+use crate::raft::free_space::FreeSpace;
 use crate::readiness::Readiness;
 
 /// Records of the audit log that one read copies. The next read follows once the client has taken
@@ -209,7 +209,7 @@ impl Cluster {
             disk_free_bytes: disk.space.map_or(0, |space| space.free),
             disk_size_bytes: disk.space.map_or(0, |space| space.size),
             disk_full_in_s: disk.full_in.map_or(0, |left| left.as_secs().max(1)),
-            disk_full: DiskRoom::of(disk.space) < DiskRoom::Enough,
+            disk_full: FreeSpace::of(disk.space) < FreeSpace::Enough,
             not_ready: self.1.borrow().err().unwrap_or_default().to_owned(),
             ..read.value
         })

@@ -28,7 +28,7 @@ use super::caller::Caller;
 use super::commands::LedgerRequest;
 use super::failures::{call_failed, reply_to};
 use super::{batch, reads, time_left};
-use crate::node::proposals::PendingAnswer;
+use crate::node::write::proposals::PendingAnswer;
 
 /// Requests of one stream that may be in progress, without the acquires that wait; a batch counts
 /// once for each item. At this number the stream is not read, and HTTP/2 flow control holds the

@@ -30,7 +30,7 @@ pub async fn preview_change(
     if !numbers.is_empty() {
         let records = backend
             .node
-            .archive_copies()
+            .peer_archives()
             .records(numbers)
             .await
             .map_err(disk_failed)?;

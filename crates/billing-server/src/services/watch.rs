@@ -26,7 +26,7 @@ pub type Events = BoxStream<v1::WatchLeasesResponse>;
 const RECORDS_PER_READ: usize = 256;
 /// Shortest time between two reads of a watch that is up to date. Under load one read then covers
 /// many log entries.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const CHECK_EVERY: Duration = Duration::from_millis(10);
 /// After this many records, or this long, without an event, the client is sent the index that the
 /// watch has reached.
 const PROGRESS_RECORDS: u64 = 1_000;
@@ -137,7 +137,7 @@ impl Watch {
                             return Err(status::not_applied("this node ends"));
                         }
                         let since = self.read_at.map(|at| clock.monotonic().since(at));
-                        let early = since.and_then(|since| LOOK_EVERY.checked_sub(since));
+                        let early = since.and_then(|since| CHECK_EVERY.checked_sub(since));
                         clock.sleep(early.unwrap_or_default()).await;
                         continue;
                     }

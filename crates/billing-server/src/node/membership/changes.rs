@@ -16,11 +16,11 @@ use tokio::sync::Mutex;
 
 use super::hand_over::{first_answering, hand_over};
 use super::rules::{Change, ChangeAnswer, Changed, ClusterView, Decision, Refusal};
-use crate::node::forward;
 use crate::node::peers::Peers;
-use crate::node::proposer::{EntriesInFlight, ready_leadership};
 use crate::node::raft_node::{RaftNode, until_true};
 use crate::node::status::status_of;
+use crate::node::write::forward;
+use crate::node::write::proposer::{EntriesInFlight, ready_leadership};
 use crate::raft::Peer;
 use crate::raft::error::CallError;
 use crate::raft::runtime::spawn;
@@ -70,7 +70,7 @@ impl MembershipChanges {
     /// The leader's answer. The change goes on when its caller stops waiting.
     pub async fn change_as_leader(self: &Arc<Self>, change: Change) -> ChangeAnswer {
         let node = &self.peers.node;
-        let Ok(turn) = self.changing.clone().try_lock_owned() else {
+        let Ok(guard) = self.changing.clone().try_lock_owned() else {
             let refusal = Refusal(
                 change.subject().unwrap_or(node.config.node),
                 MembershipReason::InProgress,
@@ -82,7 +82,7 @@ impl MembershipChanges {
             let changes = self.clone();
             spawn(async move {
                 let answer = changes.make(change).await;
-                drop(turn);
+                drop(guard);
                 answer
             })
         };
@@ -147,14 +147,14 @@ impl MembershipChanges {
             if !left.contains_key(&id) {
                 let peers = self.peers.clone();
                 let peer = peer.clone();
-                spawn(async move { peers.farewell(id, &peer).await });
+                spawn(async move { peers.send_removal_notice(id, &peer).await });
             }
         }
     }
 
     /// Finishes a change of the voters that an earlier leader began: the cluster must not stay
     /// between two sets of voters.
-    pub async fn finish_begun(self: Arc<Self>) {
+    pub async fn finish_joint_membership(self: Arc<Self>) {
         let node = &*self.peers.node;
         let mut closing = node.closing.subscribe();
         let mut role = node.role_changes();
@@ -162,7 +162,7 @@ impl MembershipChanges {
         loop {
             if node.leadership().is_some() && joint() {
                 let finished = match self.changing.try_lock() {
-                    Ok(_turn) if joint() => self.finish().await,
+                    Ok(_guard) if joint() => self.finish().await,
                     Ok(_) => true,
                     // `make` is at work on a change, and finishes it.
                     Err(_) => false,
@@ -204,7 +204,7 @@ impl MembershipChanges {
 async fn ask_members(peers: &Peers, view: &mut ClusterView) {
     let mut others = view.nodes.clone();
     others.remove(&view.me);
-    for (id, answer) in peers.greet_each(&others).await {
+    for (id, answer) in peers.send_hello_to_each(&others).await {
         match answer {
             Ok(_) => {
                 view.heard.entry(id).or_insert(Duration::ZERO);

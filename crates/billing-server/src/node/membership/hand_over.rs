@@ -2,9 +2,9 @@
 //! and when this node stops.
 
 use super::rules::ClusterView;
-use crate::node::peers::{Greeting, Peers};
-use crate::node::proposer::EntriesInFlight;
+use crate::node::peers::{HelloRequest, Peers};
 use crate::node::raft_node::RaftNode;
+use crate::node::write::proposer::EntriesInFlight;
 use crate::raft::error::CallError;
 
 /// The first of `successors` that answers now. One that was heard from within an election timeout
@@ -15,13 +15,16 @@ pub(super) async fn first_answering(
     view: &ClusterView,
     successors: &[u64],
 ) -> Option<u64> {
-    for &heir in successors {
-        let peer = view.nodes.get(&heir)?;
-        match peers.greet(heir, peer, &Greeting::default()).await {
-            Ok(_) => return Some(heir),
+    for &successor in successors {
+        let peer = view.nodes.get(&successor)?;
+        match peers
+            .send_hello(successor, peer, &HelloRequest::default())
+            .await
+        {
+            Ok(_) => return Some(successor),
             Err(status) => {
                 tracing::warn!(
-                    heir,
+                    heir = successor,
                     reason = status.message(),
                     "it cannot lead: it does not answer"
                 );
@@ -43,7 +46,7 @@ pub(super) async fn hand_over(
     let _paused = in_flight.pause();
     let late = || CallError::not_applied("commands in flight did not finish in time");
     let quiet = node
-        .within(patience, in_flight.all_but_the_proposers())
+        .within(patience, in_flight.until_drained())
         .await
         .ok_or_else(late)?;
     if node
@@ -92,12 +95,18 @@ pub(crate) async fn before_stopping(node: &RaftNode) {
     // themselves. The next one is asked before that.
     let patience = node.config.election_timeout_min / 2;
     let view = ClusterView::current(node);
-    for heir in view.successors(&view.voters) {
+    for successor in view.successors(&view.voters) {
         if node.leadership().is_none() {
             return;
         }
-        tracing::info!(heir, "handing the leadership over");
-        if node.raft.trigger().transfer_leader(heir).await.is_err() {
+        tracing::info!(heir = successor, "handing the leadership over");
+        if node
+            .raft
+            .trigger()
+            .transfer_leader(successor)
+            .await
+            .is_err()
+        {
             return;
         }
         // This node votes for the successor, and goes on until the successor leads: if this node's
@@ -107,7 +116,7 @@ pub(crate) async fn before_stopping(node: &RaftNode) {
             biased;
             _ = another_leads(node) => return,
             () = node.env.clock.sleep(patience) => {
-                tracing::info!(heir, "the other node did not take the leadership over in time; the remaining nodes hold an election");
+                tracing::info!(heir = successor, "the other node did not take the leadership over in time; the remaining nodes hold an election");
             }
         }
     }

@@ -10,11 +10,11 @@ pub(crate) struct RemovalWatch {
     removed: watch::Sender<Option<String>>,
     appends: AtomicU64,
     /// The leader that removed this node says so: the node asks every member.
-    pub farewell: Notify,
+    pub removal_notice: Notify,
 }
 
 impl RemovalWatch {
-    pub fn append_came(&self) {
+    pub fn count_append(&self) {
         self.appends.fetch_add(1, Ordering::Relaxed);
     }
 

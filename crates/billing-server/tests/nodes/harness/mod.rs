@@ -14,7 +14,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use billing_core::{Actor, Command, LedgerId, TtlMs};
 use billing_env::Env;
-use billing_server::node::{FailStop, Founding, Node, NodeConfig, NodeStatus, Role};
+use billing_server::node::{BootstrapConfig, FailStop, Node, NodeConfig, NodeStatus, Role};
 use billing_server::raft::{Offload, Peer};
 use billing_server::server::{ClientLimits, Serving};
 use billing_store::{Identity, LogDisk};
@@ -116,7 +116,7 @@ impl Cluster {
         // Only the node that starts last reaches all others at once. So the first election has one
         // candidate, and needs no second round after an election timeout.
         for id in self.members.clone().into_keys().rev() {
-            self.launch(id, self.founding_config(id)?).await?;
+            self.launch(id, self.bootstrap_config(id)?).await?;
             settle().await;
         }
         self.until_ready().await?;
@@ -133,9 +133,9 @@ impl Cluster {
     }
 
     /// The settings of a node that starts with `--bootstrap`.
-    pub fn founding_config(&self, id: u64) -> Result<NodeConfig> {
+    pub fn bootstrap_config(&self, id: u64) -> Result<NodeConfig> {
         let mut config = self.config(id);
-        config.founding = Some(Founding {
+        config.bootstrap = Some(BootstrapConfig {
             ledger_id: LedgerId::new(NAME)?,
             no_prior_charges: true,
             ttl_max: TtlMs::MAX,

@@ -14,7 +14,7 @@ use super::commands::*;
 use crate::harness::{Cluster, Fault, assert_matches, settle, until};
 
 /// Like [`patient`], but a successor must take over within seconds.
-fn patient_with_heirs(config: &mut NodeConfig) {
+fn patient_with_successors(config: &mut NodeConfig) {
     patient(config);
     config.election_timeout_min = Duration::from_secs(8);
 }
@@ -25,7 +25,7 @@ async fn leads(node: &Node) -> Result<()> {
 
 #[tokio::test]
 async fn a_stopping_leader_hands_over_to_a_live_voter() -> Result<()> {
-    let mut cluster = Cluster::tuned(3, patient_with_heirs).await?;
+    let mut cluster = Cluster::tuned(3, patient_with_successors).await?;
     let leader = cluster.leader().await?;
     // Among equally long logs, the leader chooses the follower that answered last.
     cluster.until_replicated(leader).await?;
@@ -51,7 +51,7 @@ async fn a_stopping_leader_hands_over_to_a_live_voter() -> Result<()> {
 
 #[tokio::test]
 async fn a_successor_that_cannot_be_reached_is_passed_over() -> Result<()> {
-    let mut cluster = Cluster::tuned(3, patient_with_heirs).await?;
+    let mut cluster = Cluster::tuned(3, patient_with_successors).await?;
     let (leader, others) = cluster.leader_and_followers().await?;
     let lost = others[0];
     let able = others[1];

@@ -13,7 +13,9 @@ async fn a_node_that_lost_its_disk_never_votes_again() -> Result<()> {
     cluster.kill(lost).await?;
     std::fs::remove_dir_all(cluster.folder(lost))?;
     // Like a unit file that always passes --bootstrap.
-    cluster.launch(lost, cluster.founding_config(lost)?).await?;
+    cluster
+        .launch(lost, cluster.bootstrap_config(lost)?)
+        .await?;
     let reason = cluster.why_ended(lost).await?;
     assert!(reason.contains("data folder"), "{reason}");
     assert!(
@@ -38,10 +40,10 @@ async fn a_node_that_lost_its_disk_never_votes_again() -> Result<()> {
 }
 
 #[tokio::test]
-async fn founding_members_must_agree_who_they_are() -> Result<()> {
+async fn initial_members_must_agree_who_they_are() -> Result<()> {
     let mut cluster = Cluster::new(3)?;
     for id in 1..=3 {
-        let mut config = cluster.founding_config(id)?;
+        let mut config = cluster.bootstrap_config(id)?;
         if let Some(own) = config.members.get_mut(&id).filter(|_| id == 3) {
             own.client = peer(9).client;
         }
@@ -66,7 +68,7 @@ async fn a_second_node_with_the_same_id_is_refused() -> Result<()> {
     // Another machine with the id of a running node: the same list of peers, but an address of its
     // own.
     let elsewhere = 9;
-    let mut config = cluster.founding_config(twin_of)?;
+    let mut config = cluster.bootstrap_config(twin_of)?;
     config.members.insert(twin_of, peer(elsewhere));
     cluster.launch(elsewhere, config).await?;
     let reason = cluster.why_ended(elsewhere).await?;

@@ -33,10 +33,10 @@ async fn add(at: &Node, node: u64) -> Result<Result<Changed, Rejection>> {
 
 /// Waits until a node knows that it was removed. Asserts that it was told these words.
 async fn removed(node: &Node, words: &str) -> Result<()> {
-    let told = tokio::time::timeout(TIMEOUT, node.removed())
+    let advice = tokio::time::timeout(TIMEOUT, node.removed())
         .await
         .context("it was never told that it was removed")?;
-    ensure!(told.contains(words), "`{words}` is not in: {told}");
+    ensure!(advice.contains(words), "`{words}` is not in: {advice}");
     Ok(())
 }
 

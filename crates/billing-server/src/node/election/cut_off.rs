@@ -1,0 +1,46 @@
+//! Notices that this node has heard no majority for longer than an election takes. The node then
+//! ends its waits and open calls, so that their clients move to a node that can answer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use billing_core::rule;
+use openraft::Instant as _;
+
+use crate::node::raft_node::RaftNode;
+
+/// Why a cut-off node ends a call.
+pub(crate) const NO_MAJORITY: &str = "this node hears no majority: try another one";
+
+/// The other nodes elect a leader within one election timeout of silence. This node waits for a
+/// second one, in which it would hear that leader.
+pub(crate) async fn run(node: Arc<RaftNode>) {
+    let step = node.config.heartbeat;
+    let patience = node.config.election_timeout_max;
+    // Counted in steps, so that a pause of this process counts as one step.
+    let mut overdue = Duration::ZERO;
+    loop {
+        node.env.clock.sleep(step).await;
+        overdue = match majority_heard_ago(&node).await {
+            Some(ago) if ago <= patience => Duration::ZERO,
+            Some(_) | None => overdue + step,
+        };
+        if overdue >= patience && rule!(CutOffNodeEndsCalls) {
+            node.cut_off.notify_waiters();
+        }
+    }
+}
+
+/// A follower hears the majority through its leader, which falls silent without one. `None`: this
+/// node follows no leader, or its consensus is stuck.
+async fn majority_heard_ago(node: &RaftNode) -> Option<Duration> {
+    if node.leadership().is_some() {
+        return node.heard_ago();
+    }
+    let heard = node.raft.with_raft_state(|state| {
+        let follows = state.vote_ref().committed;
+        state.vote_last_modified().filter(|_| follows)
+    });
+    let heard = node.within(node.config.heartbeat, heard).await?;
+    Some(heard.ok()??.elapsed())
+}

@@ -1,0 +1,125 @@
+//! Makes a leader that hears no majority stop sending for a while. If its link is cut in one
+//! direction only, its heartbeats still arrive, and the followers would never elect a leader that
+//! can commit.
+//!
+//! The silence is long enough for an election. Meanwhile the leader asks the voters, outside of the
+//! consensus, whether it can hear them again, and ends the silence as soon as a majority answers:
+//! they may be unable to elect another leader, for example when this node has the longest log. If
+//! no majority answers, the leader sends again now and then. This costs no safety: a message that
+//! is not sent is like a lost one, and an entry still needs a quorum.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use billing_env::MonoTime;
+use futures::future::join_all;
+
+use crate::node::peers::{HelloRequest, Peers};
+use crate::node::raft_node::{RaftNode, is_majority};
+use crate::raft::network::Silence;
+use crate::raft::types::LeaderId;
+
+/// In election timeouts. The followers wait one for the leader's lease to pass. An election without
+/// a winner is repeated after another one at most, and again after a third. The fourth is for slow
+/// machines.
+const SILENT_TIMEOUTS: u32 = 4;
+
+pub(crate) async fn run(peers: Arc<Peers>, silence: Silence) {
+    let node = &*peers.node;
+    let patience = node.config.election_timeout_max;
+    let mut role = node.role_changes();
+    let mut began: Option<(LeaderId, MonoTime)> = None;
+    loop {
+        let Some(leadership) = node.leadership() else {
+            if role.changed().await.is_err() {
+                return;
+            }
+            continue;
+        };
+        let now = node.env.clock.monotonic();
+        let since = match began {
+            Some((known, since)) if known == leadership => since,
+            _ => now,
+        };
+        began = Some((leadership, since));
+        let left = patience.saturating_sub(unheard_for(node, since));
+        if !left.is_zero() {
+            node.env.clock.sleep(left).await;
+            continue;
+        }
+        // If a majority answers here, this process was paused for a while, or the others are slow.
+        // Silence helps in neither case.
+        if !majority_answers(&peers).await {
+            be_silent(&peers, &silence, leadership, since).await;
+        }
+        // Leaves time for answers to the heartbeats that are sent from here on.
+        node.env.clock.sleep(patience).await;
+    }
+}
+
+/// How long no majority was heard. If none was heard in this leadership, the time since it began.
+fn unheard_for(node: &RaftNode, since: MonoTime) -> Duration {
+    let never = || node.env.clock.monotonic().since(since);
+    node.heard_ago().unwrap_or_else(never)
+}
+
+async fn be_silent(peers: &Peers, silence: &Silence, leadership: LeaderId, since: MonoTime) {
+    let node = &*peers.node;
+    tracing::warn!(
+        unheard_for_ms = unheard_for(node, since).as_millis() as u64,
+        "this node leads and hears no majority: it is silent for a while, so that the others can elect another leader"
+    );
+    silence.set(true);
+    tokio::select! {
+        biased;
+        () = lost(node, leadership) => {}
+        () = heard_again(peers) => {}
+        () = node.env.clock.sleep(SILENT_TIMEOUTS * node.config.election_timeout_max) => {}
+    }
+    silence.set(false);
+}
+
+/// Resolves when this leadership has ended.
+async fn lost(node: &RaftNode, leadership: LeaderId) {
+    let mut role = node.role_changes();
+    while node.leadership() == Some(leadership) {
+        if role.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn heard_again(peers: &Peers) {
+    loop {
+        let node = &peers.node;
+        node.env.clock.sleep(node.config.heartbeat).await;
+        if majority_answers(peers).await {
+            return;
+        }
+    }
+}
+
+/// Asks all voters by a greeting, which does not keep followers from electing a leader. Waits for
+/// one heartbeat interval, the time that a heartbeat's answer may take.
+async fn majority_answers(peers: &Peers) -> bool {
+    let node = &*peers.node;
+    let membership = node.membership();
+    let members = node.other_members();
+    let voters: Vec<u64> = membership.voter_ids().collect();
+    let answers = voters
+        .iter()
+        .filter_map(|&id| Some((id, members.get(&id)?)));
+    let answers = join_all(answers.map(async |(id, peer)| {
+        let hello = HelloRequest::default();
+        let answer = peers.send_hello(id, peer, &hello);
+        let answer = node.within(node.config.heartbeat, answer).await;
+        answer?.ok().map(|_| id)
+    }));
+    let heard = answers
+        .await
+        .into_iter()
+        .flatten()
+        .chain([node.config.node])
+        .collect();
+    is_majority(&heard, membership.membership().get_joint_config())
+}

@@ -1,0 +1,84 @@
+//! Refuses new invoices before the leader's memory is full. Open invoices are in memory on every
+//! node, so otherwise all nodes of a cluster would end at the same time.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use billing_core::Command;
+use billing_env::Clock;
+
+use super::proposals::{QueuedCommand, refuse};
+use crate::memory;
+use crate::node::raft_node::RaftNode;
+use crate::raft::error::CallError;
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// The limit, and whether the leader's memory is above it. Clones share both.
+#[derive(Clone)]
+pub(crate) struct MemoryLimit {
+    /// `None`: no limit, as in a simulation.
+    max: Option<u64>,
+    is_full: Arc<AtomicBool>,
+}
+
+impl MemoryLimit {
+    pub fn new(max: Option<u64>) -> MemoryLimit {
+        MemoryLimit {
+            max,
+            is_full: Arc::default(),
+        }
+    }
+
+    /// Compares the memory of this process with the limit again and again.
+    pub async fn watch(self, clock: Arc<dyn Clock>) {
+        let Some(max) = self.max else {
+            return;
+        };
+        while let Some(used) = memory::used() {
+            let is_full = used > max;
+            if self.is_full.swap(is_full, Ordering::Relaxed) != is_full {
+                if is_full {
+                    tracing::warn!(
+                        used,
+                        max,
+                        "new invoices are refused: this node uses too much memory"
+                    )
+                } else {
+                    tracing::info!(used, max, "new invoices are accepted again")
+                }
+            }
+            clock.sleep(CHECK_EVERY).await;
+        }
+    }
+
+    /// Refuses the new invoices of a batch while the memory is full, and returns the other commands.
+    pub fn refuse_if_full(&self, node: &RaftNode, batch: Vec<QueuedCommand>) -> Vec<QueuedCommand> {
+        let Some(max) = self.max.filter(|_| self.is_full.load(Ordering::Relaxed)) else {
+            return batch;
+        };
+        let is_unknown = |id: &billing_core::InvoiceId| {
+            let ledger = &node.replica.state().ledger;
+            ledger.invoice_view(id).is_none() && ledger.archived_number(id).is_none()
+        };
+        let is_new = |queued: &QueuedCommand| match &queued.command {
+            Command::SubmitInvoice(_) | Command::SubmitOrCorrect(_) => true,
+            // A worker must be able to lower and close known invoices, or it cannot charge them.
+            Command::ReportRow(row) => is_unknown(&row.submit.invoice),
+            Command::StateDebt(debt) => is_unknown(&debt.submit.invoice),
+            Command::RequestAmount(asked) => is_unknown(&asked.request.submit.invoice),
+            Command::RequestCharge(request) => is_unknown(&request.submit.invoice),
+            // Payments, settlements and cancellations pass for unknown ids, too. If a payment of 80
+            // or a cancellation were lost, a worker would charge the 80 once the debt is stated.
+            _ => false,
+        };
+        let (refused, passed): (Vec<_>, Vec<_>) = batch.into_iter().partition(is_new);
+        let error = CallError::Overloaded {
+            bound: "bytes of memory in use on the leader, so new invoices are refused until others are paid".to_owned(),
+            max,
+        };
+        refuse(refused, &error);
+        passed
+    }
+}
