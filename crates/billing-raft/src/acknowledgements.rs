@@ -18,8 +18,8 @@ use tonic::{Request, Status};
 use super::codec;
 use super::types::Vote;
 
-/// The gRPC metadata of an append stream with a [`Acknowledgement`]. The first release neither sends nor
-/// reads it.
+/// The gRPC metadata of an append stream with a [`Acknowledgement`]. The first release neither
+/// sends nor reads it.
 const ACKNOWLEDGEMENT_KEY: &str = "billing-reached-bin";
 
 /// The last entry that a node acknowledged to the leader with this vote.
@@ -34,7 +34,7 @@ pub struct Acknowledgement {
 pub struct Acknowledgements(Arc<Mutex<BTreeMap<u64, Acknowledgement>>>);
 
 impl Acknowledgements {
-    /// Call this when `node` has acknowledged entries up to `said.index`.
+    /// Remembers how far `node` has acknowledged the log.
     pub fn record(&self, node: u64, said: Acknowledgement) {
         let mut all = self.0.lock();
         let kept = all.entry(node).or_insert(said);

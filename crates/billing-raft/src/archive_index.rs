@@ -17,7 +17,8 @@ const CUSTOMER: &str = "c";
 /// The name of the sum that counts all invoice records.
 const RECORDS: &[u8] = b"";
 
-/// No key has a zero byte, because ids and references have no control characters.
+/// Returns the bytes under which the index stores `key`. No key has a zero byte, because ids and
+/// references have no control characters.
 pub fn invoice_key(key: &SearchKey) -> Vec<u8> {
     match key {
         SearchKey::Customer(customer) => [CUSTOMER, customer.as_str()].concat(),
@@ -32,6 +33,8 @@ pub fn audit_key(invoice: &InvoiceId) -> Vec<u8> {
     ["a", invoice.as_str()].concat().into_bytes()
 }
 
+/// Computes the keys and sums under which the archive indexes a row. `None`: the row cannot be
+/// decoded.
 pub fn derive(table: ArchiveTable, value: &[u8]) -> Option<Derived> {
     match table {
         ArchiveTable::Invoices => {

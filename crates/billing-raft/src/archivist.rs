@@ -1,6 +1,7 @@
-//! Moves the records that the ledger archives to this node's disk, in the background, and reads them
-//! back. A snapshot waits for it, because the log entries that archived the records are purged
-//! afterwards. After a restart, a node applies the other entries again and archives the same records.
+//! Moves the records that the ledger archives to this node's disk, in the background, and reads
+//! them back. A snapshot waits for it, because the log entries that archived the records are purged
+//! afterwards. After a restart, a node applies the other entries again and archives the same
+//! records.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -133,13 +134,13 @@ impl Archivist {
         }))
     }
 
-    /// Its calls may block: see [`Archivist::blocking`].
+    /// Returns this node's archive. Its calls may block: see [`Archivist::blocking`].
     pub fn archive(&self) -> &Archive {
         &self.0.archive
     }
 
-    /// Queues the records that one log entry has archived. Call it before the ledger is unlocked, so
-    /// that a copy of the ledger never lacks records.
+    /// Queues the records that one log entry has archived. Call it before the ledger is unlocked,
+    /// so that a copy of the ledger never lacks records.
     pub fn push(&self, invoices: Vec<ArchivedInvoice>, audit: Vec<ArchivedAudit>) {
         if invoices.is_empty() && audit.is_empty() {
             return;
@@ -156,7 +157,8 @@ impl Archivist {
         self.wake();
     }
 
-    /// Counts a batch, which may be empty. [`Archivist::run`] then writes it and continues the index.
+    /// Counts a batch, which may be empty. [`Archivist::run`] then writes it and continues the
+    /// index.
     fn wake(&self) {
         self.0.queued.send_modify(|queued| *queued += 1);
     }
@@ -498,6 +500,7 @@ pub struct ArchiveCopy<'a> {
 }
 
 impl ArchiveCopy<'_> {
+    /// Begins to fill `archive`.
     pub fn to(archive: &Archive) -> ArchiveCopy<'_> {
         ArchiveCopy {
             archive,
@@ -506,6 +509,7 @@ impl ArchiveCopy<'_> {
         }
     }
 
+    /// Adds records of the backup. They are written many at a time.
     pub fn add(&mut self, archived: Archived) -> std::io::Result<()> {
         let rows = rows_of(archived);
         self.bytes += rows.iter().map(ArchiveRow::bytes).sum::<usize>();
@@ -522,7 +526,7 @@ impl ArchiveCopy<'_> {
             .append(&std::mem::take(&mut self.rows), position)
     }
 
-    /// Call this after the last record.
+    /// Writes the remaining records, and marks the archive as complete for `ledger`.
     pub fn finish(mut self, ledger: &Ledger) -> Result<(), StoreError> {
         self.append(ArchivePosition {
             invoices: ledger.archive_last(),

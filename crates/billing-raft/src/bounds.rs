@@ -26,16 +26,16 @@ pub const WATCHERS_MAX: usize = 1_024;
 /// Audit records that a watcher may lag behind. More: the watch ends with IndexPurged.
 pub const WATCH_LAG_MAX: u64 = 500_000;
 
-/// While a leader sends a snapshot, it delays its next one by up to this many entries. More: they are
-/// purged, and the receiving node needs another snapshot.
+/// While a leader sends a snapshot, it delays its next one by up to this many entries. More: they
+/// are purged, and the receiving node needs another snapshot.
 pub const LOG_HELD_MAX: u64 = 500_000;
 /// A node writes a snapshot when its log has grown by this much since the last one, or by the size
 /// of the last one if that is more. A large ledger is then written less often.
 pub const LOG_GROWTH_MIN: u64 = 64 * 1024 * 1024;
 /// The same while a disk is tight, before a snapshot no longer fits on it.
 pub const LOG_GROWTH_MIN_TIGHT: u64 = 4 * 1024 * 1024;
-/// A snapshot of up to this size is written after `snapshot_every` entries. A larger one waits until
-/// the replay of the log costs as much as loading it.
+/// A snapshot of up to this size is written after `snapshot_every` entries. A larger one waits
+/// until the replay of the log costs as much as loading it.
 pub const SNAPSHOT_BYTES_CHEAP: u64 = 16 * 1024 * 1024;
 /// Bytes of log entries that a node keeps although its snapshot has them, for followers that lag a
 /// little. None while the disk is tight.

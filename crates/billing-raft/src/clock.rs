@@ -68,9 +68,9 @@ impl LeaderClock {
         }
     }
 
-    /// Call this after an entry of `leadership` was applied, with the ledger's time. This node's
-    /// first entry in a leadership fixes the base. Later entries must not: they are applied after
-    /// they were stamped, and a new base would lose that time.
+    /// Takes the ledger's `time` as the base of this node's leadership, at its first applied entry.
+    /// Call this after each entry of `leadership`. Later entries must not move the base: they are
+    /// applied after they were stamped, and a new base would lose that time.
     pub fn own_entry_applied(&self, leadership: LeaderId, time: ClusterTime) {
         if leadership.node_id != self.node {
             return;
@@ -89,7 +89,8 @@ impl LeaderClock {
         }
     }
 
-    /// Call this after a snapshot was installed. The next leadership takes a new base.
+    /// Forgets the base, so that the next leadership takes a new one. Call this after a snapshot
+    /// was installed.
     pub fn discard(&self) {
         *self.base.lock() = None;
         self.ready.send_replace(None);
@@ -146,8 +147,8 @@ impl LeaderClock {
         self.wall_correction_ms.load(Ordering::Relaxed)
     }
 
-    /// Read this before the other nodes are asked: if the clock is set while they answer, their
-    /// answers do not apply to the new time.
+    /// Reads the wall clock and the monotonic clock together. Call this before the other nodes are
+    /// asked: if the clock is set while they answer, their answers do not apply to the new time.
     pub fn reading(&self) -> ClockReading {
         ClockReading {
             wall: WallTime(self.clock.wall_ms()),
@@ -199,7 +200,7 @@ impl LeaderClock {
         self.anchor.lock().is_some()
     }
 
-    /// Changes when a leadership gets its base.
+    /// Returns a channel with the leadership for which this clock can stamp entries.
     pub fn ready(&self) -> watch::Receiver<Option<LeaderId>> {
         self.ready.subscribe()
     }
@@ -216,7 +217,8 @@ pub enum WallComparison {
     Split { low_ms: i64, high_ms: i64 },
 }
 
-/// `offsets` are the other members' clocks minus this one.
+/// Compares this machine's wall clock with the median of all members'. `offsets` are the other
+/// members' clocks minus this one, and `off_max_ms` is the tolerance.
 pub fn compare(offsets: &[i64], off_max_ms: u64) -> WallComparison {
     let mut all: Vec<i64> = offsets.iter().copied().chain([0]).collect();
     all.sort_unstable();

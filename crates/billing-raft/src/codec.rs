@@ -8,8 +8,8 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::types::{BatchBytes, Entry};
 
-/// The newest version that this program reads. Only a log entry has a version above the oldest: that
-/// of the first release that can read all its commands.
+/// The newest version that this program reads. Only a log entry has a version above the oldest:
+/// that of the first release that can read all its commands.
 pub const FORMAT: u8 = Formats::NEWEST.log_entry;
 const FORMAT_OLDEST: u8 = Formats::OLDEST.log_entry;
 
@@ -29,7 +29,7 @@ impl From<CodecError> for std::io::Error {
     }
 }
 
-/// `label` names the value in errors.
+/// Encodes `value` as a version byte and postcard. `label` names the value in errors.
 pub fn encode<T: Serialize>(label: &'static str, value: &T) -> Result<Bytes, CodecError> {
     encode_as(FORMAT_OLDEST, label, value)
 }

@@ -23,7 +23,7 @@ pub enum CallError {
     /// A queue is full and the command was not taken. Try again later.
     #[error("overloaded: more than {max} {bound}")]
     Overloaded { bound: String, max: u64 },
-    /// The disks have no room for it, and nothing was changed.
+    /// The disks have no space for it, and nothing was changed.
     #[error("{reason}")]
     DiskFull { reason: String },
 }
@@ -41,6 +41,7 @@ impl CallError {
         }
     }
 
+    /// Returns the error for a full queue of commands.
     pub fn proposals_full() -> CallError {
         CallError::Overloaded {
             bound: "proposals queued".to_owned(),
@@ -48,6 +49,7 @@ impl CallError {
         }
     }
 
+    /// Returns the error for too many copies of the ledger at once.
     pub fn copies_full() -> CallError {
         CallError::Overloaded {
             bound: "copies of the ledger on their way".to_owned(),

@@ -80,6 +80,7 @@ impl FailStop {
         }
     }
 
+    /// Whether [`FailStop::trip`] was called, so that the node is about to end.
     pub fn is_tripped(&self) -> bool {
         self.tripped.load(Ordering::SeqCst)
     }

@@ -96,10 +96,12 @@ impl Folders {
         Ok(folders)
     }
 
+    /// Returns the id of this node's data folder.
     pub fn own(&self) -> FolderId {
         self.with(|record| record.own)
     }
 
+    /// Returns the last vote that is durable.
     pub fn vote(&self) -> Option<Vote> {
         self.with(|record| record.vote)
     }

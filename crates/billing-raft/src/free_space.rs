@@ -1,6 +1,6 @@
-//! Tells the leader which followers have little room on their disks. A follower says so in the
-//! gRPC metadata of its answers to appends. Heartbeats are appends, so the leader knows within one
-//! heartbeat.
+//! Tells the leader which followers have little free space on their disks. A follower says so in
+//! the gRPC metadata of its answers to appends. Heartbeats are appends, so the leader knows within
+//! one heartbeat.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,8 +9,8 @@ use billing_store::DiskSpace;
 use parking_lot::Mutex;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
-/// The metadata of an answer. Absent: there is enough room. The first releases neither send nor
-/// read it.
+/// The metadata of an answer. Absent: there is enough free space. The first releases neither send
+/// nor read it.
 const FREE_SPACE_KEY: &str = "billing-disk-room";
 const LOW: &str = "low";
 const NONE: &str = "none";
@@ -20,13 +20,14 @@ const NONE: &str = "none";
 pub enum FreeSpace {
     /// Only the log's reserve is left. The node needs it for entries in flight, and to start again.
     None,
-    /// The log has room for commands that end work, and not for new work.
+    /// The log has space for commands that end work, and not for new work.
     Low,
     Enough,
 }
 
 impl FreeSpace {
-    /// A disk that does not tell its size counts as large enough.
+    /// Classifies the free space of a disk. A disk that does not tell its size counts as large
+    /// enough.
     pub fn of(space: Option<DiskSpace>) -> FreeSpace {
         let Some(space) = space else {
             return FreeSpace::Enough;
@@ -40,7 +41,7 @@ impl FreeSpace {
         }
     }
 
-    /// Adds this node's room to its answer to an append.
+    /// Adds this level to the metadata of an answer to an append.
     pub fn announce(self, metadata: &mut MetadataMap) {
         let word = match self {
             FreeSpace::None => NONE,
@@ -59,29 +60,29 @@ impl FreeSpace {
     }
 }
 
-/// The room of the other nodes, as each of them said last. Clones share it.
+/// The free space that each other node has reported last. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub struct PeerFreeSpace(Arc<Mutex<BTreeMap<u64, Option<FreeSpace>>>>);
 
 impl PeerFreeSpace {
-    /// Call this with the metadata of each answer to an append.
+    /// Records the free space that `node` named in its answer to an append.
     pub fn answered(&self, node: u64, metadata: &MetadataMap) {
         self.0
             .lock()
             .insert(node, Some(FreeSpace::announced(metadata)));
     }
 
-    /// Call this when `node` did not answer an append.
+    /// Records that `node` did not answer an append.
     pub fn did_not_answer(&self, node: u64) {
         self.0.lock().insert(node, None);
     }
 
-    /// The room of each node that was sent an append. `None`: it does not answer.
+    /// Returns the free space of each node that was sent an append. `None`: it does not answer.
     pub fn known(&self) -> BTreeMap<u64, Option<FreeSpace>> {
         self.0.lock().clone()
     }
 
-    /// Whether any node said that it has little room.
+    /// Whether any node has reported less than enough free space.
     pub fn any_lacks(&self) -> bool {
         let lacks = |free: &Option<FreeSpace>| free.is_some_and(|free| free < FreeSpace::Enough);
         self.0.lock().values().any(lacks)

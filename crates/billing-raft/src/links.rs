@@ -28,8 +28,8 @@ use super::folders::{FolderId, Folders};
 pub const PEER_MESSAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The gRPC metadata with a caller's introduction.
 pub const INTRODUCTION: &str = "billing-introduction-bin";
-/// The gRPC metadata with the release of a caller, or of the node that answers a greeting. The
-/// first release ignores it and sends none.
+/// The gRPC metadata with the release of a caller, or of the node that answers a hello. The first
+/// release ignores it and sends none.
 const RELEASE: &str = "billing-release";
 const FIRST_RELEASE: u32 = 1;
 
@@ -60,7 +60,7 @@ pub enum Lane {
     /// Heartbeats and votes.
     Heartbeats,
     Snapshots,
-    /// Forwarded commands, read indexes, greetings.
+    /// Forwarded commands, read indexes, hellos.
     Calls,
 }
 
@@ -258,6 +258,7 @@ pub struct Link {
 }
 
 impl Link {
+    /// Wraps `message` in a request that carries this node's introduction.
     pub fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         request
@@ -268,7 +269,7 @@ impl Link {
     }
 }
 
-/// Says which release this program is.
+/// Adds this program's release to the metadata of a call or an answer.
 pub fn add_release(metadata: &mut MetadataMap) {
     metadata.insert(RELEASE, MetadataValue::from(limits::RELEASE));
 }
@@ -281,18 +282,18 @@ pub fn release(metadata: &MetadataMap) -> u32 {
         .unwrap_or(FIRST_RELEASE)
 }
 
-/// `value` as the body of a message.
+/// Encodes `value` as the body of a message. `label` names it in errors.
 pub fn payload<T: Serialize>(label: &'static str, value: &T) -> Result<Payload, Status> {
     let body = codec::encode(label, value).map_err(|error| Status::internal(error.to_string()))?;
     Ok(Payload { body })
 }
 
-/// The value in the body of a message.
+/// Decodes the body of a message. `label` names it in errors.
 pub fn body<T: DeserializeOwned>(label: &'static str, payload: &Payload) -> Result<T, Status> {
     codec::decode(label, &payload.body).map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
-/// The caller's introduction.
+/// Reads the caller's introduction from the metadata of its call.
 pub fn introduction(metadata: &MetadataMap) -> Result<Introduction, Status> {
     let bytes = metadata
         .get_bin(INTRODUCTION)

@@ -71,6 +71,7 @@ pub struct Network {
 pub struct Silence(Arc<AtomicBool>);
 
 impl Silence {
+    /// Stops this node's appends and heartbeats, or lets them go on.
     pub fn set(&self, silent: bool) {
         self.0.store(silent, Ordering::Relaxed);
     }

@@ -16,7 +16,8 @@ use super::progress::Progress;
 const PIECES_AHEAD: usize = 4;
 /// A smaller snapshot is read within a second.
 const PROGRESS_BYTES_MIN: u64 = 16 * 1024 * 1024;
-/// Of 19 at most. Serving goes first, and an idle core is still used.
+/// The nice value of background threads, of 19 at most. Requests go first, and an idle core is
+/// still used.
 const NICENESS: i32 = 10;
 
 /// Where long work is done.
@@ -70,7 +71,8 @@ enum PieceSource {
 }
 
 impl Pieces {
-    /// The ledger without what it has archived. Every piece but the last has `piece_bytes`.
+    /// Serializes the ledger without its archived records. Every piece but the last has
+    /// `piece_bytes`.
     pub fn of_ledger(
         ledger: Ledger,
         offload: Offload,
@@ -79,7 +81,7 @@ impl Pieces {
         Pieces::with_archived(ledger, std::iter::empty(), offload, piece_bytes)
     }
 
-    /// The ledger with what it has archived.
+    /// Serializes the ledger together with its archived records.
     pub fn with_archived(
         ledger: Ledger,
         archived: impl Iterator<Item = io::Result<Archived>> + Send + 'static,
@@ -122,7 +124,7 @@ impl Pieces {
         })
     }
 
-    /// `None` after the last piece.
+    /// Returns the next piece, or `None` after the last one.
     pub async fn next(&mut self) -> Result<Option<Bytes>, SnapshotError> {
         match &mut self.source {
             PieceSource::Memory(rest) => {

@@ -8,7 +8,8 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// `total` counts in the unit of the step, such as bytes or log entries.
+    /// Logs that a step begins. `total` counts in the unit of the step, such as bytes or log
+    /// entries.
     pub fn begin(doing: &'static str, total: u64) -> Progress {
         tracing::info!(percent = 0, "{doing}");
         Progress {
@@ -18,7 +19,8 @@ impl Progress {
         }
     }
 
-    /// Logs nothing after the step is complete.
+    /// Logs the progress whenever `done` reaches another tenth of the total. Logs nothing after the
+    /// step is complete.
     pub fn reach(&mut self, done: u64) {
         let tenths = done.min(self.total).saturating_mul(10) / self.total.max(1);
         if tenths > self.tenths {

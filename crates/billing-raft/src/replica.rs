@@ -73,7 +73,8 @@ impl AppliedState {
         self.applied.map(|applied| applied.index)
     }
 
-    /// Call this after every change of `applied`, under the same lock.
+    /// Keeps the state hash if the applied index is one at which nodes compare. Call this after
+    /// every change of `applied`, under the same lock.
     pub fn note_hash(&mut self) {
         let Some(index) = self.applied_index() else {
             return;
@@ -150,7 +151,7 @@ impl Replica {
         state.unwrap_or_else(|poisoned| self.apply_panicked(poisoned))
     }
 
-    /// Only the state machine may call this.
+    /// Locks the state for writing. Only the state machine may call this.
     pub fn state_mut(&self) -> RwLockWriteGuard<'_, AppliedState> {
         let state = self.state.write();
         state.unwrap_or_else(|poisoned| self.apply_panicked(poisoned))
@@ -163,6 +164,7 @@ impl Replica {
         poisoned.into_inner()
     }
 
+    /// Returns the cluster time of the last applied entry.
     pub fn now(&self) -> ClusterTime {
         self.state().ledger.now()
     }
@@ -187,6 +189,7 @@ impl Replica {
             .await;
     }
 
+    /// Returns a channel with the index of the last applied entry.
     pub fn applied(&self) -> watch::Receiver<Option<u64>> {
         self.applied.subscribe()
     }

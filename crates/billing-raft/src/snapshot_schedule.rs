@@ -1,5 +1,5 @@
-//! Decides when a snapshot is worth its cost, and postpones one that does not fit on the disk. The
-//! node keeps its log meanwhile.
+//! Decides when a snapshot is due, and postpones one that does not fit on the disk. The node keeps
+//! its log meanwhile.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub struct SnapshotSchedule {
 struct Shared {
     /// What the last attempt needed at least, if it did not fit.
     needed_min: AtomicU64,
-    /// The operator was told, and no snapshot was written since.
+    /// A snapshot did not fit, and none was written since.
     is_postponed: AtomicBool,
     written: AtomicU64,
     /// An operator, the scrub or the log's size limit has asked for the next snapshot.
@@ -68,12 +68,13 @@ impl SnapshotSchedule {
         self.snapshots.check_room(self.expected_bytes(ledger))
     }
 
-    /// Makes the next snapshot worth its cost. Call this before asking openraft for one.
+    /// Makes [`Self::should_write`] true until the next snapshot is written. Call this before
+    /// asking openraft for one.
     pub fn demand(&self) {
         self.shared.demanded.store(true, Ordering::Relaxed);
     }
 
-    /// Call this after each applied entry, with its [`replay::cost`].
+    /// Adds the [`replay::cost`] of an applied entry.
     pub(crate) fn add_applied(&self, cost: u64) {
         self.shared.applied_cost.fetch_add(cost, Ordering::Relaxed);
     }
@@ -83,13 +84,13 @@ impl SnapshotSchedule {
         self.shared.applied_cost.load(Ordering::Relaxed)
     }
 
-    /// Call this when a snapshot replaces the entries up to that [`Self::applied_cost`].
+    /// Records that a snapshot replaces the entries up to that [`Self::applied_cost`].
     pub(crate) fn replaced(&self, cost: u64) {
         self.shared.replaced_cost.fetch_max(cost, Ordering::Relaxed);
     }
 
-    /// Whether a start would take longer to replay the log than to load the newest snapshot. A short
-    /// replay never needs a snapshot.
+    /// Whether a start would take longer to replay the log than to load the newest snapshot. A
+    /// short replay never needs a snapshot.
     pub fn is_due(&self) -> bool {
         let replaced = self.shared.replaced_cost.load(Ordering::Relaxed);
         let replay = self.applied_cost().saturating_sub(replaced);
@@ -108,7 +109,7 @@ impl SnapshotSchedule {
             || self.is_due()
     }
 
-    /// Call this when a snapshot did not fit. Warns once until the next one is written.
+    /// Records that a snapshot did not fit on the disk. Warns once until the next one is written.
     pub fn postpone(&self, error: &StoreError) {
         if let StoreError::NoRoomForSnapshot { bytes, .. } = error {
             self.shared.needed_min.fetch_max(*bytes, Ordering::Relaxed);
@@ -118,7 +119,7 @@ impl SnapshotSchedule {
         }
     }
 
-    /// Call this when a snapshot was written.
+    /// Records that a snapshot was written, which meets all demands so far.
     pub fn written(&self) {
         // Callers repeat their demand while the snapshot is written.
         self.shared.demanded.store(false, Ordering::Relaxed);

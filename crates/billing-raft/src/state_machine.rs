@@ -283,7 +283,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         meta: &SnapshotMeta,
         snapshot: SnapshotFile,
     ) -> Result<(), io::Error> {
-        // openraft ends after any error here. Without its true reason, the exit would look like a bug.
+        // openraft ends after any error here. Without its true reason, the exit would look like a
+        // bug.
         let ends = |error: SnapshotError| {
             let for_openraft = io::Error::other(error.to_string());
             self.fail_stop.trip(error);
@@ -327,7 +328,7 @@ pub struct Builder {
     ledger: Option<Ledger>,
     /// How much of the archive belongs to it.
     archived: u64,
-    /// Of the entries that it replaces.
+    /// The replay cost of the entries that it replaces.
     applied_cost: u64,
     machine: StateMachine,
 }

@@ -1,6 +1,6 @@
-//! Notes that the leader is gone: its port refuses connections, or it answers no probe. Answers vote
-//! requests accordingly. `node/election/succession.rs` in billing-server watches the leader and decides when
-//! to campaign. See docs/internals/elections.md.
+//! Notes that the leader is gone: its port refuses connections, or it answers no probe. Answers
+//! vote requests accordingly. `node/election/succession.rs` in billing-server watches the leader
+//! and decides when to campaign. See docs/internals/elections.md.
 
 use std::sync::Arc;
 
@@ -30,15 +30,19 @@ impl Succession {
         refused_by.or(*self.0.silent.lock())
     }
 
+    /// Records the vote of the leader whose port has refused a connection. `None`: it did not
+    /// refuse.
     pub fn set_refusing_leader(&self, refused_by: Option<Vote>) {
         *self.0.refused_by.lock() = refused_by;
     }
 
+    /// Records the vote of the leader whose answer to a probe is overdue. `None`: no answer is
+    /// overdue.
     pub fn set_silent_leader(&self, silent: Option<Vote>) {
         *self.0.silent.lock() = silent;
     }
 
-    /// Call this when the node stops following a leader.
+    /// Forgets that the leader is gone. Call this when the node stops following it.
     pub fn moved_on(&self) {
         self.set_refusing_leader(None);
         if let Some(silent) = self.0.silent.lock().take() {

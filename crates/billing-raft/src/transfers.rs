@@ -16,6 +16,7 @@ pub struct Transfers(Arc<AtomicUsize>);
 pub struct Transfer(Transfers);
 
 impl Transfers {
+    /// Counts a snapshot as being sent until the returned guard is dropped.
     pub fn begin(&self) -> Transfer {
         self.0.fetch_add(1, Ordering::SeqCst);
         Transfer(self.clone())

@@ -31,7 +31,8 @@ pub struct Batch {
 pub struct BatchBytes(Vec<u8>);
 
 impl BatchBytes {
-    /// For `commands` commands. postcard writes a sequence as its length and then its items.
+    /// Begins the bytes of a batch of `commands` commands. postcard writes a sequence as its length
+    /// and then its items.
     pub fn for_commands(commands: usize) -> BatchBytes {
         BatchBytes(postcard_of(&commands))
     }

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::bounds::WAITERS_MAX;
 use super::error::CallError;
 
-/// What a waiting caller is told.
+/// What wakes a waiting caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WaiterNews {
     Answer(Result<Reply, Rejection>),

@@ -45,7 +45,7 @@ pub(crate) fn check(settings: &Settings) -> Result<(), (&'static str, String)> {
     }
 }
 
-/// The environment in which the node listens for other nodes, and calls them.
+/// Returns the environment in which the node listens for other nodes, and calls them.
 pub fn node_env(settings: &Settings, env: &Env) -> Env {
     let mut env = env.clone();
     if has_roles_without_tls(settings) {
@@ -74,6 +74,7 @@ pub struct AccessSetup {
 }
 
 impl AccessSetup {
+    /// Reads the token hashes and, if the operator token is on, binds the listener for it.
     pub fn begin(settings: &Settings, clients: &dyn Listener) -> Result<AccessSetup, Fatal> {
         let bind = || OperatorListener::bind(clients.local_addr()?);
         let operators = settings.access.operator_token.then(bind).transpose();
@@ -84,7 +85,8 @@ impl AccessSetup {
         })
     }
 
-    /// Call this once the data folder is open.
+    /// Opens or creates the operator token if it is on, and returns the role checks. Call this once
+    /// the data folder is open.
     pub fn finish(self, settings: &Settings, env: &Env) -> Result<RoleChecks, Fatal> {
         let open = || OperatorToken::open(&settings.data_dir, &*env.random);
         let token = settings

@@ -75,6 +75,7 @@ pub(crate) fn host_and_port(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
+/// Returns the text after the last colon of `address`, or an empty string.
 pub(crate) fn port_of(address: &str) -> &str {
     address.rsplit_once(':').map_or("", |(_, port)| port)
 }

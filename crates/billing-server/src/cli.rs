@@ -96,10 +96,10 @@ pub enum CliCommand {
     /// cluster, with the same file, the same --peers and the same restore id; then start all nodes,
     /// without --bootstrap
     ///
-    /// The whole file is verified first, and a folder that holds a node is refused. The ledger keeps
-    /// its id; the number of nodes and their addresses may differ from the old cluster's. After the
-    /// start, the cluster grants no lease before the longest TTL has passed, and charges nothing
-    /// before `billingctl cluster allow-charges`
+    /// The whole file is verified first, and a folder that holds a node is refused. The ledger
+    /// keeps its id; the number of nodes and their addresses may differ from the old cluster's.
+    /// After the start, the cluster grants no lease before the longest TTL has passed, and charges
+    /// nothing before `billingctl cluster allow-charges`
     ///
     /// No restored node works before it has met all others. To repeat a restore, repeat it for
     /// every node, with new folders and a new id

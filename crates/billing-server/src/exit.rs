@@ -113,6 +113,7 @@ impl Fatal {
         self.code()
     }
 
+    /// Returns the exit code of the process for this failure.
     pub fn code(&self) -> u8 {
         match self {
             Self::Store(error)

@@ -109,8 +109,8 @@ struct Members<'a> {
     credentials: Credentials,
     /// From `--cluster`.
     given: &'a [String],
-    /// The operator's addresses, then the client addresses from the members' status. From the joining
-    /// node's machine, a client address may lead to another cluster.
+    /// The operator's addresses, then the client addresses from the members' status. From the
+    /// joining node's machine, a client address may lead to another cluster.
     addresses: Vec<String>,
     /// The data folder of the last member that answered. `None` with nodes before version 0.4,
     /// whose addresses are called unchecked.

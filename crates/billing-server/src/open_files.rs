@@ -12,7 +12,7 @@ use crate::node::NODE_CONNECTIONS_MAX;
 const NODE_FILES: u64 = 256;
 const _: () = assert!(NODE_FILES >= NODE_CONNECTIONS_MAX as u64 + 128);
 const HTTP_CONNECTIONS_MAX: u64 = 256;
-/// [`NODE_FILES`] has room for this many.
+/// [`NODE_FILES`] has space for this many.
 const HTTP_CONNECTIONS_MIN: u64 = 32;
 
 /// Raises the soft limit for `connections` client connections, as far as the hard limit allows.

@@ -293,8 +293,8 @@ async fn open_folder(config: &Config, env: &Env) -> Result<(Disk, Option<Bootstr
     let (disk, ledger_id) = match billing_store::create(path, &identity) {
         Ok(disk) => (disk, ledger_id),
         Err(error @ StoreError::AlreadyMade { .. }) => {
-            // A folder without a log entry is from a node that ended before the founding nodes had
-            // met: it goes on founding.
+            // A folder without a log entry is from a node that ended before the initial nodes had
+            // met: it continues the bootstrap.
             let disk = open()?;
             if disk.log.state()?.last.is_some() {
                 return Err(Fatal::AlreadyBootstrapped(error));

@@ -160,7 +160,7 @@ impl Serving {
         self.api.clone()
     }
 
-    /// Follows the health service.
+    /// Returns a channel with this node's readiness, as the health service reports it.
     pub fn readiness(&self) -> watch::Receiver<Readiness> {
         self.readiness.subscribe()
     }

@@ -25,8 +25,8 @@ pub struct Settings {
     #[arg(long, value_name = "DIR", env = "BILLINGD_DATA_DIR")]
     pub data_dir: PathBuf,
 
-    /// Address for clients. A node with an entry in --peers takes its address from there by default,
-    /// and a node that has joined a cluster listens where the members know it
+    /// Address for clients. A node with an entry in --peers takes its address from there by
+    /// default, and a node that has joined a cluster listens where the members know it
     #[arg(long, value_name = "HOST:PORT", env = "BILLINGD_LISTEN", default_value = "127.0.0.1:7101",
           value_parser = host_and_port)]
     pub listen: String,
@@ -62,7 +62,8 @@ pub struct Settings {
     #[command(flatten)]
     pub tls: TlsSettings,
 
-    /// Without TLS, serve plain text beyond this machine. Anyone on that network can then move money
+    /// Without TLS, serve plain text beyond this machine. Anyone on that network can then move
+    /// money
     #[arg(long, env = "BILLINGD_INSECURE")]
     pub insecure: bool,
 
@@ -166,8 +167,9 @@ pub const LEADER_TIMEOUT: Duration = Duration::from_millis(300);
 const LEADER_LEASE: Duration = Duration::from_millis(1_300);
 
 impl Settings {
-    /// `None`: the leader's lease passes first, so probes are useless. An operator who has raised
-    /// the lease wants a patient cluster.
+    /// Returns how long a follower waits for a quiet leader before it campaigns. `None`: the
+    /// leader's lease passes first, so probes are useless. An operator who has raised the lease
+    /// wants a patient cluster.
     pub fn leader_timeout_in_force(&self) -> Option<Duration> {
         let default = (self.election_timeout_max <= LEADER_LEASE).then_some(LEADER_TIMEOUT);
         let timeout = self.leader_timeout.or(default);

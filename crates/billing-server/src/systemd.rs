@@ -10,17 +10,20 @@ use crate::node::{Node, NodeStatus, Role};
 
 const STATUS_EVERY: Duration = Duration::from_secs(1);
 
+/// Tells systemd that the node is starting.
 pub fn starting() {
     notify(&[NotifyState::Status("starting")]);
 }
 
-/// The node has read its folder and listens; a new node has also joined. This does not mean that
-/// there is a quorum: an operator starts the second node only after the first one is ready.
+/// Tells systemd that the node is ready. The node has read its folder and listens; a new node has
+/// also joined. This does not mean that there is a quorum: an operator starts the second node only
+/// after the first one is ready.
 pub fn ready(node: &Node) {
     let line = status_line(&node.status());
     notify(&[NotifyState::Ready, NotifyState::Status(&line)]);
 }
 
+/// Tells systemd that the node is shutting down.
 pub fn stopping() {
     notify(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
 }

@@ -4,6 +4,7 @@ use billing_core::Ledger;
 use billing_core::limits::ALL_PROVIDERS;
 use billing_observe::Scrape;
 
+/// Adds the metrics of `ledger` to a scrape.
 pub(super) fn add(scrape: &mut Scrape, ledger: &Ledger) {
     let counts = ledger
         .counts()

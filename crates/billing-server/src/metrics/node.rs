@@ -5,6 +5,7 @@ use billing_observe::Scrape;
 use crate::node::{Node, NodeStatus, Role};
 use crate::raft::free_space::FreeSpace;
 
+/// Adds this node's own metrics to a scrape.
 pub(super) fn add(scrape: &mut Scrape, node: &Node) {
     let status = node.status();
     let version = vec![("version", billing_env::VERSION.to_owned())];

@@ -1,4 +1,4 @@
-//! How one node is set up, and how a new cluster is founded.
+//! How one node is set up, and how a new cluster is bootstrapped.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use crate::raft::{Offload, Peer};
 #[derive(Debug, Clone)]
 pub struct NodeConfig {
     pub node: u64,
-    /// The founding members, this node among them. Once the cluster is founded, the replicated
+    /// The initial members, this node among them. Once the cluster is bootstrapped, the replicated
     /// membership counts instead.
     pub members: BTreeMap<u64, Peer>,
-    /// Set at the first start of every founding member.
+    /// Set at the first start of every initial member.
     pub bootstrap: Option<BootstrapConfig>,
     /// For all ports, and for calls to other nodes. `None`: plain text.
     pub tls: Option<Tls>,
@@ -29,8 +29,8 @@ pub struct NodeConfig {
     pub snapshot_every: u64,
     /// Entries kept in the log although a snapshot holds them, for followers that lag a little.
     pub log_kept: u64,
-    /// Settled invoices and audit records that stay in memory. The leader that finishes the upgrade, or
-    /// founds the cluster, sets both for all nodes.
+    /// Settled invoices and audit records that stay in memory. The leader that finishes the
+    /// upgrade, or bootstraps the cluster, sets both for all nodes.
     pub settled_kept: u32,
     pub audit_kept: u32,
     /// The memory in bytes above which the leader refuses new invoices. `None`: no limit.
@@ -45,8 +45,8 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
-    /// `billingd` replaces these values where there is a setting; the defaults of the settings are
-    /// in `settings.rs`.
+    /// Returns the default configuration. `billingd` replaces a value where there is a setting for
+    /// it; the defaults of the settings are in `settings.rs`.
     pub fn new(node: u64, members: BTreeMap<u64, Peer>) -> NodeConfig {
         NodeConfig {
             node,
@@ -70,8 +70,8 @@ impl NodeConfig {
     }
 }
 
-/// Founds the cluster, together with every other founding member. An operator asks for it
-/// explicitly, once.
+/// What a node needs to bootstrap a new cluster, together with the other initial members. An
+/// operator asks for that explicitly, once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BootstrapConfig {
     pub ledger_id: LedgerId,

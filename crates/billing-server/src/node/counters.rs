@@ -60,7 +60,7 @@ impl Node {
         self.running.log.sync_seconds()
     }
 
-    /// Knows the number and the size of this node's snapshots.
+    /// Returns the schedule of this node's snapshots, which knows their number and size.
     pub fn snapshot_schedule(&self) -> &SnapshotSchedule {
         &self.running.snapshot_schedule
     }

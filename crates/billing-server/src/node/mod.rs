@@ -117,7 +117,8 @@ impl Node {
         self.running.node.replica.state().ledger.token_last()
     }
 
-    /// Whether the lease with this token is another caller's. This node must have applied its grant.
+    /// Whether the lease with this token is another caller's. This node must have applied its
+    /// grant.
     pub(crate) fn is_foreign(
         &self,
         owner: billing_access::Owner,
@@ -216,8 +217,8 @@ impl Node {
         self.running.removal.removed().await
     }
 
-    /// Call this once clients are told to use another node: from then on, an acquire that ends
-    /// without an answer leaves its waiter in the queue.
+    /// Marks this node as leaving: from now on, an acquire that ends without an answer keeps its
+    /// waiter in the queue. Call this once clients are told to use another node.
     pub fn leave(&self) {
         self.running.node.leaving.store(true, Ordering::Relaxed);
     }
@@ -243,6 +244,7 @@ impl Node {
         (leader.node != node.config.node).then_some(leader.client)
     }
 
+    /// Returns the figures of the log's disk, for the status and the metrics.
     pub fn disk(&self) -> DiskFigures {
         self.running.log.figures()
     }
@@ -252,12 +254,12 @@ impl Node {
         billing_core::WallTime(self.running.node.env.clock.wall_ms())
     }
 
-    /// The index of the last applied entry, `None` before the first.
+    /// Returns a channel with the index of the last applied entry, `None` before the first.
     pub fn applied(&self) -> watch::Receiver<Option<u64>> {
         self.running.node.replica.applied()
     }
 
-    /// The ledger with what it has archived as bytes, in pieces of `piece_bytes`.
+    /// Serializes `ledger` with its archived records, in pieces of `piece_bytes`.
     pub(crate) fn pieces(
         &self,
         ledger: Ledger,
@@ -272,7 +274,8 @@ impl Node {
         &self.running.archive.archivist
     }
 
-    /// Archived records, from this node's disk or another one's.
+    /// Returns the reader for archived records, which asks other nodes if this node's copy is
+    /// damaged.
     pub(crate) fn peer_archives(&self) -> &PeerArchives {
         &self.running.archive
     }
@@ -288,6 +291,7 @@ impl Node {
         .await
     }
 
+    /// Returns the time of this node's monotonic clock.
     pub(crate) fn now(&self) -> MonoTime {
         self.running.node.env.clock.monotonic()
     }

@@ -135,6 +135,7 @@ impl RaftNode {
         members
     }
 
+    /// Returns the leader's id and addresses, as far as this node knows.
     pub fn leader(&self) -> Option<(u64, Peer)> {
         let receiver = self.raft.server_metrics();
         let metrics = receiver.borrow_watched();
@@ -149,6 +150,7 @@ impl RaftNode {
         Some((leader, peer.clone()))
     }
 
+    /// Returns the leader's id and its address for clients, as far as this node knows.
     pub fn leader_hint(&self) -> Option<LeaderHint> {
         self.leader().map(|(node, peer)| LeaderHint {
             node,
@@ -172,12 +174,14 @@ impl RaftNode {
         }
     }
 
+    /// Returns the error for a command that this node cannot pass to a leader.
     pub fn no_leader(&self) -> CallError {
         CallError::not_applied(self.why_no_leader())
     }
 }
 
-/// `voters` has one set, or two during a change of the voters. Then a majority of each is needed.
+/// Whether `nodes` are a quorum. `voters` has one set, or two in a joint configuration. Then a
+/// quorum is a majority of each.
 pub(crate) fn is_majority(nodes: &BTreeSet<u64>, voters: &[BTreeSet<u64>]) -> bool {
     !voters.is_empty()
         && voters

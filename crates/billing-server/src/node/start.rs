@@ -89,7 +89,7 @@ pub(super) struct RunningNode {
     pub snapshots: Arc<dyn SnapshotStore>,
     pub archive: PeerArchives,
     pub snapshot_schedule: SnapshotSchedule,
-    /// Places for copies of the ledger on their way out.
+    /// Permits for the copies of the ledger that are being sent as backups.
     pub copies: Arc<Semaphore>,
     /// True once the listener for other nodes is to close.
     listener_closing: Arc<watch::Sender<bool>>,

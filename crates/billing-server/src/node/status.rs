@@ -63,6 +63,7 @@ pub struct NodeStatus {
     pub wall_correction_ms: i64,
 }
 
+/// Collects the node's status from openraft's metrics and the applied state.
 pub(crate) fn status_of(node: &RaftNode, receiving: Option<Receiving>) -> NodeStatus {
     let metrics = node.raft.metrics().borrow_watched().clone();
     let me = node.config.node;

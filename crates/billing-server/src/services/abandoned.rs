@@ -20,6 +20,8 @@ pub struct DrawnIds {
 }
 
 impl DrawnIds {
+    /// Guards the session ids that this node drew, each with the position of its request. Dropping
+    /// the guard closes those sessions.
     pub fn new(node: Node, actor: Actor, drawn: Vec<(usize, SessionId)>) -> DrawnIds {
         DrawnIds { node, actor, drawn }
     }

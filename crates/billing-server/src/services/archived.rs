@@ -17,6 +17,7 @@ const NAMES_PER_CALL: usize = 1_000;
 /// Archived invoices that a list decodes while no log entry is applied.
 const SHOWN_AT_ONCE: usize = 256;
 
+/// Converts a failure to read the archive to UNAVAILABLE, so that the client asks another node.
 pub fn disk_failed(error: StoreError) -> Status {
     Status::unavailable(format!("this node cannot read its archive: {error}"))
 }

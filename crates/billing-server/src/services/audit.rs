@@ -34,7 +34,7 @@ pub async fn read(
     })
 }
 
-/// `previous` is the hash of the record before.
+/// Converts an audit record to its gRPC message. `previous` is the hash of the record before.
 pub fn to_wire(record: &AuditRecord, previous: ChainHash) -> v1::AuditRecord {
     v1::AuditRecord {
         index: record.index,

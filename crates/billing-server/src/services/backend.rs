@@ -38,8 +38,8 @@ pub struct Read<T> {
 }
 
 impl Backend {
-    /// `stop` is cancelled when the node shuts down; it ends calls that wait for a lease, and
-    /// streams.
+    /// Creates the backend that all services of a node share. `stop` is cancelled when the node
+    /// shuts down; it ends calls that wait for a lease, and streams.
     pub fn new(
         node: Node,
         random: Arc<dyn RandomSource>,
@@ -147,7 +147,8 @@ impl Backend {
         token != FencingToken::NONE && token > self.node.token_last()
     }
 
-    /// Returns `highest` if the cluster has granted tokens up to it, and otherwise the newest token.
+    /// Returns `highest` if the cluster has granted tokens up to it, and otherwise the newest
+    /// token.
     pub async fn tokens_granted(&self, highest: FencingToken) -> Result<FencingToken, Failure> {
         if !self.is_new_here(highest) {
             return Ok(highest);

@@ -15,6 +15,7 @@ use crate::raft::pieces::Pieces;
 
 pub type Parts = BoxStream<v1::BackupResponse>;
 
+/// Answers TakeSnapshot once this node has a durable snapshot of its applied state.
 pub async fn take_snapshot(
     backend: &Backend,
     _request: Request<v1::TakeSnapshotRequest>,
@@ -26,6 +27,7 @@ pub async fn take_snapshot(
     }))
 }
 
+/// Answers Backup with a stream of this node's ledger, including its archived records.
 pub async fn stream(
     backend: &Backend,
     _request: Request<v1::BackupRequest>,

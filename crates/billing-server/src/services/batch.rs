@@ -22,6 +22,7 @@ use crate::node::BATCH_BYTES_MAX;
 /// Bytes of a command beside its actor and its items: its kind and the number of items.
 const FRAME_BYTES: usize = 16;
 
+/// Answers AcquireLeases with a lease or an error for each item, in order.
 pub async fn acquire(
     backend: &Backend,
     caller: &Caller,
@@ -68,6 +69,7 @@ fn draw_ids(
     drawn
 }
 
+/// Answers RenewLeases with a result for each item, in order.
 pub async fn renew(
     backend: &Backend,
     caller: &Caller,
@@ -93,6 +95,7 @@ pub async fn renew(
     })
 }
 
+/// Answers ReleaseLeases with a result for each item, in order.
 pub async fn release(
     backend: &Backend,
     caller: &Caller,

@@ -26,6 +26,7 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// Reads who the caller is from the extensions of its request.
     pub fn new(extensions: &Extensions) -> Caller {
         Caller {
             address: extensions.get::<Origin>().map(|origin| origin.address.ip()),
@@ -34,7 +35,7 @@ impl Caller {
         }
     }
 
-    /// `None`: this node checks no roles.
+    /// Returns the authenticated caller. `None`: this node checks no roles.
     pub fn principal(&self) -> Option<&Principal> {
         self.principal.as_deref()
     }

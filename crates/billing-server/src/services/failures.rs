@@ -16,6 +16,8 @@ pub fn reply_to(answer: Answer) -> Result<Reply, Failure> {
     }
 }
 
+/// Converts an error of the node to the failure that tells a client whether its command may have
+/// been applied.
 pub fn call_failed(error: CallError) -> Failure {
     match error {
         CallError::NotApplied { reason } => Failure::NotApplied(status::not_applied(reason)),

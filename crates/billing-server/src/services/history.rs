@@ -19,6 +19,7 @@ const RECORD_FRAME_BYTES: usize = 4;
 /// Begins each page token. The index of the oldest record of the page before follows.
 const VERSION: &str = "1.";
 
+/// Answers GetInvoiceHistory with one page of the invoice's audit records.
 pub async fn get(
     backend: &Backend,
     request: v1::GetInvoiceHistoryRequest,

@@ -92,6 +92,7 @@ fn members(changed: Changed) -> Result<Vec<v1::Member>, Status> {
     }
 }
 
+/// Answers AddLearner: adds a member that receives the log and has no vote.
 pub async fn add_learner(
     backend: &Backend,
     request: Request<v1::AddLearnerRequest>,
@@ -111,6 +112,7 @@ pub async fn add_learner(
     }
 }
 
+/// Answers PromoteMember: gives a learner a vote.
 pub async fn promote(
     backend: &Backend,
     request: Request<v1::PromoteMemberRequest>,
@@ -132,6 +134,7 @@ pub async fn promote(
     Ok(Response::new(v1::PromoteMemberResponse { members }))
 }
 
+/// Answers RemoveMember: removes a member. Its id is never used again.
 pub async fn remove(
     backend: &Backend,
     request: Request<v1::RemoveMemberRequest>,
@@ -145,6 +148,7 @@ pub async fn remove(
     Ok(Response::new(v1::RemoveMemberResponse { members }))
 }
 
+/// Answers TransferLeader: hands the leadership to another voter.
 pub async fn transfer_leader(
     backend: &Backend,
     request: Request<v1::TransferLeaderRequest>,

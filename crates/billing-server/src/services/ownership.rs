@@ -1,7 +1,8 @@
 //! Keeps a caller to its own sessions and leases, on a node that checks roles.
 //!
 //! The node that receives a request does this before it proposes the command, or lets the leader do
-//! it (`node/write/token_check.rs`). The ledger knows no identities: a session's id names its owner.
+//! it (`node/write/token_check.rs`). The ledger knows no identities: a session's id names its
+//! owner.
 
 use billing_access::{Owner, Role};
 use billing_core::{Command, FencingToken, InvoiceId, NamesSessions, OutOfBounds};

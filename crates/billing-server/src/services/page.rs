@@ -19,6 +19,7 @@ pub struct PageRequest {
 }
 
 impl PageRequest {
+    /// Checks and parses the paging fields of a list request.
     pub fn read(size: u32, token: &str, stale_ok: bool) -> Result<PageRequest, Status> {
         Ok(PageRequest {
             rows: request::page_size(size).map_err(out_of_bounds)?,

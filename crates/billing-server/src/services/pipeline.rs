@@ -43,6 +43,7 @@ const TIMEOUT_CHECKS_PER_CALL: u32 = 10;
 
 pub type Responses = BoxStream<v1::PipelineResponse>;
 
+/// Answers Pipeline: returns the stream of responses to the client's stream of requests.
 pub fn serve(backend: Backend, request: Request<Streaming<v1::PipelineRequest>>) -> Responses {
     let (_, extensions, requests) = request.into_parts();
     Box::pin(Pipeline {

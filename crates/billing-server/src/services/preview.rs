@@ -13,6 +13,7 @@ use super::backend::Backend;
 use super::commands::LedgerRequest;
 use super::failures::out_of_bounds;
 
+/// Answers PreviewChange with the effect that a command would have. Changes nothing.
 pub async fn preview_change(
     backend: &Backend,
     request: v1::PreviewChangeRequest,

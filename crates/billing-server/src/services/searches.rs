@@ -32,6 +32,7 @@ impl Searches {
         }
     }
 
+    /// Waits until another search may run, and returns its permit.
     pub async fn admit(&self) -> SearchPermit<'_> {
         let arrived_at = self.clock.monotonic();
         let permit = self.free.acquire().await;
@@ -44,7 +45,8 @@ impl Searches {
 }
 
 impl SearchPermit<'_> {
-    /// The wait for the permit counts, so that a long queue moves quickly.
+    /// Whether this search has used up its time. The wait for the permit counts, so that a long
+    /// queue moves quickly.
     pub fn is_expired(&self) -> bool {
         self.searches.clock.monotonic().since(self.arrived_at) >= self.searches.time_max
     }

@@ -86,8 +86,9 @@ fn granted_lease(reply: &Result<Reply, Failure>) -> Option<&LeaseView> {
     }
 }
 
-/// Each lease as it is now, or `None` if it has ended. Asks the leader only if this node's ledger is
-/// old or lacks one of them, so that a lease usually passes to its waiter without another round trip.
+/// Each lease as it is now, or `None` if it has ended. Asks the leader only if this node's ledger
+/// is old or lacks one of them, so that a lease usually passes to its waiter without another round
+/// trip.
 async fn read_again(node: &Node, granted: &[LeaseView]) -> Option<Vec<Option<LeaseView>>> {
     let look = |ledger: &Ledger| {
         let current = |view: &LeaseView| {

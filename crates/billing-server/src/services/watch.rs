@@ -32,8 +32,8 @@ const CHECK_EVERY: Duration = Duration::from_millis(10);
 const PROGRESS_RECORDS: u64 = 1_000;
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
-/// The first message names the index from which the watch begins, so that a client whose stream
-/// breaks at once can continue.
+/// Answers WatchLeases with a stream of lease events. The first message names the index from which
+/// the watch begins, so that a client whose stream breaks at once can continue.
 pub async fn serve(
     backend: &Backend,
     request: Request<v1::WatchLeasesRequest>,

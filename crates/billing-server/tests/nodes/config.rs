@@ -97,8 +97,8 @@ fn check_refusals(load: impl Fn(&str) -> Result<Config>, lines: &str) {
     }
 }
 
-/// In a file, `bootstrap` would create a new cluster at every start. An empty list of peers must not
-/// make a cluster of one node.
+/// In a file, `bootstrap` would create a new cluster at every start. An empty list of peers must
+/// not make a cluster of one node.
 #[test]
 fn an_error_in_the_file_is_refused_with_its_line() {
     let third_line = |line: &str| format!("data_dir = 'd'\nsnapshot_every = 500\n{line}\n");

@@ -1,4 +1,4 @@
-//! Founds a new cluster, and proposes the first command of a new or a restored ledger.
+//! Bootstraps a new cluster: initialises openraft, and proposes the first command of the ledger.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,12 +15,12 @@ use crate::node::write::commands::Commands;
 use crate::raft::Peer;
 use crate::raft::fail_stop::EndReason;
 
-/// Pause before a step of the founding or of a restore is tried again.
+/// Pause before a step of the bootstrap is tried again.
 const RETRY_EVERY: Duration = Duration::from_millis(250);
 
-/// Founds the cluster, unless it was founded before. First every founding member greets every other
-/// one, so that a machine which lost its disk is recognised by the members that knew its old
-/// folder. Then each initialises openraft with the same members, which openraft allows.
+/// Bootstraps the cluster, unless that was done before. First every initial member sends a hello to
+/// every other one, so that a machine which lost its disk is recognised by the members that knew
+/// its old folder. Then each initialises openraft with the same members, which openraft allows.
 pub(crate) async fn run(peers: Arc<Peers>, commands: Arc<Commands>, config: BootstrapConfig) {
     let node = &*peers.node;
     let initialized = match node.raft.is_initialized().await {
@@ -84,7 +84,8 @@ pub(crate) async fn run(peers: Arc<Peers>, commands: Arc<Commands>, config: Boot
     propose_bootstrap(&commands, &config).await;
 }
 
-/// Before the bootstrap, so that no client of a new cluster is told to wait for an upgrade.
+/// Puts the new ledger on this release before its first command, so that no client of a new cluster
+/// has to wait for an upgrade.
 async fn finish_upgrade(commands: &Commands) {
     let node = &*commands.node;
     while !upgrade::is_finished(node) && !node.is_closing() {
@@ -98,7 +99,7 @@ async fn finish_upgrade(commands: &Commands) {
     }
 }
 
-/// Proposes the first command of a new ledger. Every founding member does, and the ledger accepts
+/// Proposes the first command of a new ledger. Every initial member does, and the ledger accepts
 /// the first one.
 async fn propose_bootstrap(commands: &Commands, config: &BootstrapConfig) {
     let bootstrap = billing_core::Bootstrap {

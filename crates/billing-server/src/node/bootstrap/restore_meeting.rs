@@ -1,6 +1,6 @@
 //! After a restore, a node takes part only once it has met every other node of the restore. Before
-//! that it neither votes nor stands for election nor accepts log entries; it only greets and is
-//! greeted. docs/internals/elections.md proves that this keeps a node id from voting twice.
+//! that it neither votes nor stands for election nor accepts log entries; it only sends and answers
+//! hellos. docs/internals/elections.md proves that this keeps a node id from voting twice.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,8 @@ pub(crate) struct RestoreMeeting {
 }
 
 impl RestoreMeeting {
-    /// Call this once the state is read from disk, and before openraft runs.
+    /// Finds out which nodes this node must meet: none, unless it starts from a restore. Call this
+    /// once the state is read from disk, and before openraft runs.
     pub fn due(node: u64, replica: &Replica, folders: &Folders) -> RestoreMeeting {
         let state = replica.state();
         // A node that joins later may get the snapshot of the restore too. It must not wait for the
@@ -36,6 +37,7 @@ impl RestoreMeeting {
         }
     }
 
+    /// Whether this node may vote and accept log entries.
     pub fn is_over(&self) -> bool {
         self.missing.lock().is_none()
     }
@@ -45,16 +47,19 @@ impl RestoreMeeting {
         self.missing().map(|missing| why(self.node, &missing))
     }
 
+    /// Returns the nodes that have not answered yet, or `None` once this node takes part.
     pub fn missing(&self) -> Option<BTreeSet<u64>> {
         self.missing.lock().clone()
     }
 
+    /// Records that node `other` has answered a hello.
     pub fn met(&self, other: u64) {
         if let Some(missing) = &mut *self.missing.lock() {
             missing.remove(&other);
         }
     }
 
+    /// Lets this node take part. Call this once it is durable that the node has met all others.
     pub fn end(&self) {
         *self.missing.lock() = None;
     }

@@ -7,7 +7,8 @@ use billing_store::{Archive, LogCursor, RepairObstacle, StoreError};
 
 use crate::node::Node;
 
-/// A failing disk can take minutes for a read. `doctor` must still hear of the damage that is known.
+/// A failing disk can take minutes for a read. `doctor` must still hear of the damage that is
+/// known.
 const CHECK_WAIT_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,6 +44,7 @@ impl Node {
         }
     }
 
+    /// Returns the damage that this node has found so far. Reads no file.
     pub fn damage(&self) -> Damage {
         let archive = self.archive().health().borrow().clone();
         let snapshots = self.running.snapshots.damaged();

@@ -1,5 +1,5 @@
-//! Keeps a node with a full disk alive while the others have room. It takes no new log entries
-//! until it has room again, and it does not lead.
+//! Keeps a node with a full disk alive while the others have free space. It takes no new log
+//! entries until it has free space again, and it does not lead.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ fn takes_entries(space: DiskSpace) -> bool {
     space.for_log >= space.log_reserve() / 2
 }
 
-/// Resolves when the log has room for entries of the leader. The leader sends them again after a
+/// Resolves when the log has space for entries of the leader. The leader sends them again after a
 /// time-out. Heartbeats do not wait for this.
 pub(crate) async fn until_log_has_space(log: &dyn LogDisk, clock: &dyn Clock) {
     while log.space().is_some_and(|space| !takes_entries(space)) {
@@ -27,8 +27,8 @@ pub(crate) async fn until_log_has_space(log: &dyn LogDisk, clock: &dyn Clock) {
     }
 }
 
-/// Warns while this node's disk is full, and hands its leadership to a voter that has room. Returns
-/// at once on a simulated disk.
+/// Warns while this node's disk is full, and hands its leadership to a voter that has free space.
+/// Returns at once on a simulated disk.
 pub(crate) async fn watch(
     changes: Arc<MembershipChanges>,
     log: Arc<dyn LogDisk>,
@@ -53,8 +53,8 @@ pub(crate) async fn watch(
     }
 }
 
-/// Asks the nodes that have room to lead, one after the other. A learner or a node that lags is
-/// refused.
+/// Asks the nodes that have free space to lead, one after the other. A learner or a node that lags
+/// is refused.
 async fn hand_over_to_node_with_space(changes: &Arc<MembershipChanges>, others: &PeerFreeSpace) {
     for (successor, free) in others.known() {
         if free == Some(FreeSpace::Enough) && changes.peers.node.leadership().is_some() {

@@ -12,7 +12,7 @@ use crate::raft::bounds::{LOG_GROWTH_MIN, LOG_GROWTH_MIN_TIGHT, LOG_KEPT_BYTES};
 use crate::raft::snapshot_schedule::SnapshotSchedule;
 
 const CHECK_EVERY: Duration = Duration::from_secs(2);
-/// A disk is tight with less free space than this many times the log's reserve, and room for the
+/// A disk is tight with less free space than this many times the log's reserve, plus space for the
 /// next two snapshots. A later snapshot might not fit any more.
 const RESERVES_WHEN_TIGHT: u64 = 3;
 
@@ -23,7 +23,8 @@ pub(crate) struct LogGrowth {
     pub snapshot_schedule: SnapshotSchedule,
 }
 
-/// Never returns. A simulated disk has no size, and needs none of this.
+/// Purges the log and asks for snapshots whenever the log has grown too large. Returns at once on a
+/// simulated disk, which has no size.
 pub(crate) async fn run(growth: LogGrowth) {
     while let Some(space) = growth.log.space() {
         growth.look(space).await;

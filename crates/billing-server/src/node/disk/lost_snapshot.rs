@@ -38,7 +38,8 @@ pub(in crate::node) struct LostSnapshot<'a> {
 }
 
 impl LostSnapshot<'_> {
-    /// Does nothing if the node has a snapshot. If none can be fetched, the start fails afterwards.
+    /// Fetches a snapshot from another node, unless this node has an intact one. If none can be
+    /// fetched, the start fails afterwards.
     pub async fn replace(mut self, machine: &StateMachine) {
         if self.config.lost_snapshot_patience.is_zero() {
             return;

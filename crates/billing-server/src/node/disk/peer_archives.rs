@@ -29,7 +29,7 @@ pub(in crate::node) type Rows = Vec<(u64, Vec<u8>)>;
 /// The request of `ReadRecords`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::node) struct WantedRows {
-    /// The place in [`ArchiveTable::ALL`].
+    /// The index in [`ArchiveTable::ALL`].
     table: u8,
     numbers: Vec<u64>,
 }
@@ -41,7 +41,8 @@ pub(crate) struct PeerArchives {
 }
 
 impl PeerArchives {
-    /// These archived invoices, from any node that has them.
+    /// Reads the archived invoices with these numbers from this node's disk, or else from any node
+    /// that has them.
     pub async fn records(&self, numbers: BTreeSet<u64>) -> Result<Vec<ArchivedRecord>, StoreError> {
         let archivist = &self.archivist;
         let table = ArchiveTable::Invoices;

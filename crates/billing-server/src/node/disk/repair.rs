@@ -21,11 +21,12 @@ use crate::raft::pieces;
 /// fetch looks at all numbers again.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// After a vain attempt, a large archive needs a longer pause: this much for each row that was looked
-/// up. The attempt's duration is no measure of its work, because it includes waits for other nodes.
+/// After an attempt that fetched nothing, a large archive needs a longer pause: this much for each
+/// row that was looked up. The attempt's duration is no measure of its work, because it includes
+/// waits for other nodes.
 const REST_MICROS_PER_ROW: u64 = 100;
 
-/// Runs until the node ends.
+/// Repairs the archive whenever it is damaged, one stage at a time, until the node ends.
 pub(in crate::node) async fn run(copies: PeerArchives) {
     let node = &copies.peers.node;
     let archive = copies.archivist.archive();
@@ -90,7 +91,8 @@ async fn index(copies: &PeerArchives) -> Stepped {
     Ok(None)
 }
 
-/// Sets `rest` if rows are lost and it has gained none.
+/// Fetches the rows that the archive lacks from other nodes. Sets `rest` to the pause before the
+/// next attempt if rows are still missing and none was fetched.
 async fn fetch(copies: &PeerArchives, found: u64, rest: &mut Duration) -> Stepped {
     let node = &copies.peers.node;
     let archivist = &copies.archivist;
@@ -195,8 +197,8 @@ impl Fetcher<'_> {
     }
 }
 
-/// How many of these ascending numbers are the current record of an invoice. A backup leaves out the
-/// other records, so a restored cluster has none of them.
+/// How many of these ascending numbers are the current record of an invoice. A backup leaves out
+/// the other records, so a restored cluster has none of them.
 fn count_in_use(ledger: &Ledger, numbers: &[u64]) -> usize {
     let Some(last) = numbers.last() else {
         return 0;

@@ -30,7 +30,8 @@ pub(in crate::node) struct Scrub {
 }
 
 impl Scrub {
-    /// The first check begins at once. Runs until the node ends.
+    /// Checks the log, the snapshots and the archive, at once and then after each pause, until the
+    /// node ends.
     pub async fn run(self) {
         loop {
             match self.check().await {

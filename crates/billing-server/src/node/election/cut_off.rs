@@ -12,8 +12,9 @@ use crate::node::raft_node::RaftNode;
 /// Why a cut-off node ends a call.
 pub(crate) const NO_MAJORITY: &str = "this node hears no majority: try another one";
 
-/// The other nodes elect a leader within one election timeout of silence. This node waits for a
-/// second one, in which it would hear that leader.
+/// Notifies `RaftNode::cut_off` again and again while this node hears no majority. The other nodes
+/// elect a leader within one election timeout of silence. This node waits for a second one, in
+/// which it would hear that leader.
 pub(crate) async fn run(node: Arc<RaftNode>) {
     let step = node.config.heartbeat;
     let patience = node.config.election_timeout_max;

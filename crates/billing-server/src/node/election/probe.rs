@@ -1,5 +1,5 @@
-//! Finds out whether a quiet leader still runs. The follower greets it, and the leader answers
-//! without its disk and outside of Raft. See docs/internals/elections.md.
+//! Finds out whether a quiet leader still runs. The follower sends it a hello, and the leader
+//! answers without its disk and outside of Raft. See docs/internals/elections.md.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,8 @@ pub(in crate::node) struct Prober {
 }
 
 impl Prober {
-    /// `timeout` covers the quiet time before a probe and the wait for its answer.
+    /// Creates a prober. `timeout` covers the quiet time before a probe and the wait for its
+    /// answer.
     pub fn new(peers: Arc<Peers>, timeout: Duration) -> Prober {
         Prober {
             peers,

@@ -24,6 +24,8 @@ use crate::raft::types::LeaderId;
 /// machines.
 const SILENT_TIMEOUTS: u32 = 4;
 
+/// Watches each leadership of this node, and stops its appends for a while when no majority
+/// answers.
 pub(crate) async fn run(peers: Arc<Peers>, silence: Silence) {
     let node = &*peers.node;
     let patience = node.config.election_timeout_max;
@@ -99,8 +101,8 @@ async fn heard_again(peers: &Peers) {
     }
 }
 
-/// Asks all voters by a greeting, which does not keep followers from electing a leader. Waits for
-/// one heartbeat interval, the time that a heartbeat's answer may take.
+/// Asks all voters by a hello, which does not keep followers from electing a leader. Waits for one
+/// heartbeat interval, the time that a heartbeat's answer may take.
 async fn majority_answers(peers: &Peers) -> bool {
     let node = &*peers.node;
     let membership = node.membership();

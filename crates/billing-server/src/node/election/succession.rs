@@ -171,8 +171,8 @@ async fn watch(peers: &Peers, succession: &Succession, followed: &FollowedLeader
     }
 }
 
-/// Probes the leader whenever it is quiet, and campaigns while the answer is overdue. Never returns.
-/// A rejected certificate counts as an answer, so it cannot look like a dead leader.
+/// Probes the leader whenever it is quiet, and campaigns while the answer is overdue. Never
+/// returns. A rejected certificate counts as an answer, so it cannot look like a dead leader.
 async fn probe(peers: &Peers, succession: &Succession, followed: &FollowedLeader, prober: &Prober) {
     let node = &*peers.node;
     let clock = &*node.env.clock;

@@ -67,7 +67,8 @@ impl MembershipChanges {
         }
     }
 
-    /// The leader's answer. The change goes on when its caller stops waiting.
+    /// Makes the change on this node, which leads. Refuses it while another change is being made.
+    /// The change goes on when its caller stops waiting.
     pub async fn change_as_leader(self: &Arc<Self>, change: Change) -> ChangeAnswer {
         let node = &self.peers.node;
         let Ok(guard) = self.changing.clone().try_lock_owned() else {

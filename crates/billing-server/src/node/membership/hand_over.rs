@@ -34,7 +34,8 @@ pub(super) async fn first_answering(
     None
 }
 
-/// Returns the node that leads instead of this one.
+/// Pauses the proposer, waits for the entries in flight, and transfers the leadership to
+/// `successor`. Returns the node that leads afterwards.
 pub(super) async fn hand_over(
     node: &RaftNode,
     in_flight: &EntriesInFlight,

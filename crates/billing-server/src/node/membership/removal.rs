@@ -9,11 +9,12 @@ use tokio::sync::{Notify, watch};
 pub(crate) struct RemovalWatch {
     removed: watch::Sender<Option<String>>,
     appends: AtomicU64,
-    /// The leader that removed this node says so: the node asks every member.
+    /// Notified when a leader says that it has removed this node. The node then asks every member.
     pub removal_notice: Notify,
 }
 
 impl RemovalWatch {
+    /// Counts an append request from a leader.
     pub fn count_append(&self) {
         self.appends.fetch_add(1, Ordering::Relaxed);
     }
@@ -23,7 +24,7 @@ impl RemovalWatch {
         self.appends.load(Ordering::Relaxed)
     }
 
-    /// Another member answered that this node was removed.
+    /// Records that another member has answered that this node was removed.
     pub fn was_removed(&self, why: &str) {
         let news = self.removed.send_if_modified(|removed| {
             let news = removed.is_none();

@@ -1,6 +1,6 @@
 //! Decides which change of the members or of the leadership is allowed. Every rule judges one
-//! [`ClusterView`] alone. Never lets a node id be used twice, and never lets a set of voters stand
-//! that could not elect a leader afterwards.
+//! [`ClusterView`] alone. Never lets a node id be used twice, and never allows a set of voters that
+//! could not elect a leader afterwards.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,7 +48,7 @@ impl Change {
     }
 }
 
-/// What a successful change came to.
+/// The result of a successful change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Changed {
     /// `last_log` is the last entry of the leader's log at that moment.
@@ -115,6 +115,7 @@ impl From<Refusal> for Rejection {
 }
 
 impl ClusterView {
+    /// Reads the view from this leader's metrics and applied state.
     pub fn current(node: &RaftNode) -> ClusterView {
         let metrics = node.raft.metrics().borrow_watched().clone();
         let me = node.config.node;
@@ -151,6 +152,7 @@ impl ClusterView {
         }
     }
 
+    /// Decides whether `change` is allowed, and what openraft must do for it.
     pub fn judge(&self, change: &Change) -> Result<Decision, Refusal> {
         if self.joint {
             return Err(Refusal(

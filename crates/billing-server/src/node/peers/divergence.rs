@@ -100,7 +100,7 @@ fn compare_hashes(
     newest
 }
 
-/// Compares whenever it is due, until the node stops.
+/// Compares the state hashes whenever a comparison is due, until the node stops.
 pub(crate) async fn run(peers: Arc<Peers>) {
     let node = &*peers.node;
     let mut closing = node.closing.subscribe();

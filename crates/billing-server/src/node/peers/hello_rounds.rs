@@ -1,6 +1,6 @@
-//! Greets the other members again and again, to learn whether the wall clocks agree, whether this
-//! node was removed, and whether its data folder is accepted. After a restore it greets every
-//! member before this node takes part.
+//! Sends a hello to the other members again and again, to learn whether the wall clocks agree,
+//! whether this node was removed, and whether its data folder is accepted. After a restore it sends
+//! one to every member before this node takes part.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use crate::node::raft_node::{RaftNode, until_true};
 use crate::raft::bounds::{HELLO_EVERY, WALL_OFF_MAX_MS};
 use crate::raft::clock::{ClockReading, WallComparison, compare};
 
-/// Pause before the members that did not answer are greeted again, while a restored node waits for
+/// Pause before the members that did not answer get another hello, while a restored node waits for
 /// them.
 const MEETING_RETRY: Duration = Duration::from_millis(250);
 
-/// Greets all members at once: after an election that this node won, every minute, when its wall
-/// clock was set, after a farewell, and when no leader sent to it for an election timeout, because
-/// it may have been removed.
+/// Sends a hello to all members at once: after an election that this node won, every minute, when
+/// its wall clock was set, after a removal notice, and when no leader sent to it for an election
+/// timeout, because it may have been removed.
 pub(crate) async fn run(peers: Arc<Peers>, removal: Arc<RemovalWatch>) {
     meet_all(&peers, &removal).await;
     let node = &*peers.node;
@@ -66,6 +66,8 @@ pub(crate) async fn run(peers: Arc<Peers>, removal: Arc<RemovalWatch>) {
     }
 }
 
+/// Sends a hello to every other member, and compares the wall clocks. Ends this node if it was
+/// removed, or if the others refuse its id or data folder.
 pub(in crate::node) async fn hello_round(peers: &Peers, removal: &RemovalWatch) {
     let node = &*peers.node;
     let mut others = node.members();
@@ -144,8 +146,8 @@ fn compare_wall(node: &RaftNode, offsets: &[i64], read: ClockReading) {
     node.replica.clock.correct_wall(correction, read);
 }
 
-/// Greets the other nodes of a restore until each has answered, then lets this node take part.
-/// Returns at once on a node that may take part already. See docs/internals/elections.md.
+/// Sends hellos to the other nodes of a restore until each has answered, then lets this node take
+/// part. Returns at once on a node that may take part already. See docs/internals/elections.md.
 async fn meet_all(peers: &Peers, removal: &RemovalWatch) {
     let node = &*peers.node;
     let mut closing = node.closing.subscribe();
@@ -168,8 +170,8 @@ async fn meet_all(peers: &Peers, removal: &RemovalWatch) {
     }
 }
 
-/// Greets the `missing` nodes once. False when this node must end. `last_reasons` holds the last
-/// refusal of each node, so that a repeated one is not logged again.
+/// Sends one hello to each of the `missing` nodes. False when this node must end. `last_reasons`
+/// holds the last refusal of each node, so that a repeated one is not logged again.
 async fn meet(
     peers: &Peers,
     removal: &RemovalWatch,

@@ -30,7 +30,7 @@ use crate::raft::folders::{FolderId, Folders};
 use crate::raft::links::{Introduction, Lane, Links, body, payload, release};
 use crate::raft::{Peer, StateHash};
 
-/// A greeting is small. A node that does not answer within this is asked again later.
+/// A hello is small. A node that does not answer within this is asked again later.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Advice while a restored ledger is not usable yet: there may be no leader that could admit a new
@@ -41,7 +41,7 @@ const RESTORE_ANEW: &str = "do not start this folder again: where the others fin
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct HelloRequest {
-    /// The members with which the caller is about to found a cluster.
+    /// The members with which the caller is about to bootstrap a cluster.
     pub initial_members: Option<BTreeMap<u64, Peer>>,
     /// The receiver was removed, and is to ask all other members whether that is true.
     pub removal_notice: bool,
@@ -61,12 +61,12 @@ pub(crate) struct Peers {
     pub links: Links,
 }
 
-/// This node must never speak again under its id.
+/// Whether another node's refusal means that this node must never use its id again.
 pub(super) fn is_banned(status: &Status) -> bool {
     status.code() == Code::PermissionDenied
 }
 
-/// This node was removed from the cluster.
+/// Whether another node's refusal says that this node was removed from the cluster.
 pub(super) fn is_removed(status: &Status) -> bool {
     status.code() == Code::NotFound
 }
@@ -77,8 +77,8 @@ pub(super) fn contradicted(status: &Status) -> EndReason {
 }
 
 impl Peers {
-    /// Greets node `to`. Returns its answer, and how far its wall clock is ahead of this one in
-    /// milliseconds.
+    /// Sends a hello to node `to`, and checks its data folder. Returns its answer, and how far its
+    /// wall clock is ahead of this one in milliseconds.
     pub async fn send_hello(
         &self,
         to: u64,
@@ -113,7 +113,8 @@ impl Peers {
         Ok((answer, offset))
     }
 
-    /// Greets these nodes at once, and returns their answers when all have answered or failed.
+    /// Sends a hello to these nodes at once, and returns their answers when all have answered or
+    /// failed.
     pub async fn send_hello_to_each(
         &self,
         members: &BTreeMap<u64, Peer>,
@@ -190,8 +191,8 @@ impl Peers {
                 who.from, known.raft, who.from, who.from_raft
             )));
         }
-        // The caller's folder is checked before this node's own, because the next check ends this
-        // node on the caller's word.
+        // The caller's folder is checked before this node's own, because the next check trusts the
+        // caller, and may end this node.
         self.admit(who.from, who.folder).await?;
         if let Some(meant) = who.to_folder
             && meant != self.folders.own()

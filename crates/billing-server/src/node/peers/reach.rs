@@ -1,4 +1,4 @@
-//! Finds out which members this node reaches, for the page. Raft cannot tell, because followers
+//! Finds out which members this node reaches, for the web UI. Raft cannot tell, because followers
 //! send nothing to each other. Nothing in the node depends on the result.
 
 use std::collections::BTreeMap;
@@ -11,12 +11,12 @@ use crate::node::Node;
 use crate::node::raft_node::until_true;
 
 const HELLO_PAUSE: Duration = Duration::from_secs(2);
-/// A member is unreachable after this many failed greetings in a row. A busy node may miss one.
+/// A member is unreachable after this many failed hellos in a row. A busy node may miss one.
 const FAILURES_MAX: u32 = 2;
 
 impl Node {
-    /// Spawns a task that greets the other members until this node shuts down. The map says for
-    /// each node id whether that member answers. It lacks a member until that is known.
+    /// Spawns a task that sends hellos to the other members until this node shuts down. The map
+    /// says for each node id whether that member answers. It lacks a member until that is known.
     pub(crate) fn watch_reach(&self) -> watch::Receiver<BTreeMap<u64, bool>> {
         let (sender, receiver) = watch::channel(BTreeMap::new());
         let peers = self.running.changes.peers.clone();

@@ -374,7 +374,8 @@ impl PeerService {
                 Err(status) if from_sender && status.code() != Code::DataLoss => {
                     return Err(status);
                 }
-                // The sender's archive is damaged. If another member's lags, a repair adds the rest.
+                // The sender's archive is damaged. If another member's lags, a repair adds the
+                // rest.
                 Err(status) => {
                     let Some((node, peer)) = others.next() else {
                         tracing::warn!(reason = status.message(), "no member can send its archive");

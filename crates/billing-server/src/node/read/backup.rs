@@ -22,7 +22,7 @@ pub(crate) struct LedgerCopy {
     pub node: u64,
     /// A majority's time, if this machine's clock is off.
     pub wall_ms: u64,
-    /// One of [`crate::raft::bounds::COPIES_MAX`] places, freed with the copy.
+    /// One of [`crate::raft::bounds::COPIES_MAX`] permits, freed with the copy.
     pub permit: OwnedSemaphorePermit,
 }
 
@@ -34,7 +34,7 @@ pub struct TakenSnapshot {
 }
 
 impl Node {
-    /// Copies the applied ledger. `Overloaded` while all places for copies are taken.
+    /// Copies the applied ledger. Fails with `Overloaded` while too many copies are in use.
     pub(crate) fn copy(&self) -> Result<LedgerCopy, CallError> {
         let node = &self.running.node;
         let permit = self
@@ -61,7 +61,7 @@ impl Node {
 }
 
 /// Makes a snapshot of the applied state, unless there is one. Returns when it is durable. Refuses
-/// if the disk has no room for it.
+/// if the disk has no space for it.
 pub(in crate::node) async fn take_snapshot(
     node: &RaftNode,
     snapshots: &dyn SnapshotStore,

@@ -30,6 +30,7 @@ type Confirmed = Result<(u64, Option<ClusterTime>), CallError>;
 pub(crate) struct ReadIndexQueue(mpsc::Sender<oneshot::Sender<Index>>);
 type PendingReads = mpsc::Receiver<oneshot::Sender<Index>>;
 
+/// Creates the queue of reads, and the receiving end for [`run`].
 pub(crate) fn read_index_queue() -> (ReadIndexQueue, PendingReads) {
     let (sender, receiver) = mpsc::channel(READS_WAITING_MAX); // Full: Overloaded, at once.
     (ReadIndexQueue(sender), receiver)
@@ -46,7 +47,7 @@ pub(crate) fn cluster_time_max(node: &RaftNode) -> Option<ClusterTime> {
 }
 
 impl ReadIndexQueue {
-    /// The index that must be applied before a read that begins now.
+    /// Returns the index that must be applied before a read that begins now.
     pub async fn index(&self) -> Index {
         let (reply, index) = oneshot::channel();
         self.0.try_send(reply).map_err(|refused| match refused {
@@ -62,6 +63,8 @@ impl ReadIndexQueue {
     }
 }
 
+/// Answers the queued reads with their read index, in rounds. One confirmation of the leader serves
+/// all reads of a round.
 pub(crate) async fn run(peers: Arc<Peers>, mut pending: PendingReads) {
     let node = &*peers.node;
     while let Some(first) = pending.recv().await {

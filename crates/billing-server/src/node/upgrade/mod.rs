@@ -17,7 +17,8 @@ use crate::node::write::proposals::Answer;
 /// Pause before the leader asks the members for their releases again.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
-/// Runs on every node until the upgrade is finished, so that the next leader continues.
+/// Proposes the end of the upgrade once this node leads and every member runs this release. Runs on
+/// every node until then, so that the next leader continues.
 pub(crate) async fn run(peers: Arc<Peers>, commands: Arc<Commands>) {
     let node = &*peers.node;
     let mut ready = node.replica.clock.ready();
@@ -28,7 +29,7 @@ pub(crate) async fn run(peers: Arc<Peers>, commands: Arc<Commands>) {
         if is_finished(node) {
             return;
         }
-        // The founding members finish the upgrade of a new cluster before its bootstrap.
+        // The initial members finish the upgrade of a new cluster before its bootstrap.
         if leads && node.replica.state().ledger.ledger_id().is_some() {
             let reason = match outdated_member(&peers).await {
                 Some(reason) => reason,
@@ -55,11 +56,12 @@ pub(crate) async fn run(peers: Arc<Peers>, commands: Arc<Commands>) {
     }
 }
 
+/// Whether the ledger uses this program's release.
 pub(crate) fn is_finished(node: &RaftNode) -> bool {
     node.replica.state().ledger.release_in_use() >= RELEASE
 }
 
-/// Call this only if every member runs this release.
+/// Proposes `StartRelease` for this release. Call this only if every member runs it.
 pub(crate) async fn propose(commands: &Commands) -> Answer {
     let config = &commands.node.config;
     let finish = Command::StartRelease(FinishUpgrade {

@@ -19,6 +19,7 @@ impl RaftNode {
         }
     }
 
+    /// Returns the release that `member` named last, if this node has heard from it.
     pub fn release_of(&self, member: u64) -> Option<u32> {
         self.releases.lock().get(&member).copied()
     }
@@ -51,8 +52,8 @@ pub(crate) fn as_every_node_understands(
     node: &RaftNode,
     batch: Vec<QueuedCommand>,
 ) -> Vec<QueuedCommand> {
-    // Only nodes that know every member's release propose the end of an upgrade. A
-    // founding member of version 0.2 may forward `FinishUpgrade`.
+    // Only nodes that know every member's release propose the end of an upgrade. An initial member
+    // of version 0.2 may forward `FinishUpgrade`.
     let is_checked = |command: &Command| {
         !matches!(
             command,
@@ -62,9 +63,9 @@ pub(crate) fn as_every_node_understands(
     in_release(node, batch, || node.release_in_use(), is_checked)
 }
 
-/// On a follower: the batch as it may be sent to this leader. A leader that understands the commands
-/// decides itself whether they may be proposed; this node may not know yet that the upgrade is
-/// finished.
+/// On a follower: the batch as it may be sent to this leader. A leader that understands the
+/// commands decides itself whether they may be proposed; this node may not know yet that the
+/// upgrade is finished.
 pub(crate) fn as_leader_understands(
     node: &RaftNode,
     leader: u64,

@@ -112,8 +112,8 @@ struct WaitingAcquire {
 }
 
 impl WaitingAcquire {
-    /// Call this before the acquire is proposed: the answer may be applied before the proposer
-    /// knows that the acquire was queued.
+    /// Registers the caller for the answer to its acquire. Call this before the acquire is
+    /// proposed: the answer may be applied before the proposer knows that the acquire was queued.
     fn register(
         node: &Node,
         actor: Actor,
@@ -145,7 +145,7 @@ impl WaitingAcquire {
         loop {
             let pause = match answer {
                 Ok(Ok(Reply::Queued)) => patience,
-                // The waiter has a place since an earlier answer, so the wait goes on.
+                // An earlier answer said that the waiter is queued, so the wait goes on.
                 Err(_) if queued => patience.min(PAUSE_AFTER_FAILURE),
                 answered => {
                     // After `Unknown` the waiter may be in the queue, so it is withdrawn.
@@ -175,7 +175,8 @@ impl WaitingAcquire {
         }
     }
 
-    /// `None`: the request must be repeated.
+    /// Waits until this node applies the answer, for `patience` at most. `None`: the request must
+    /// be repeated.
     async fn next_answer(&mut self, patience: Duration) -> Option<Answer> {
         let node = &self.commands.node;
         let mut closing = node.closing.subscribe();

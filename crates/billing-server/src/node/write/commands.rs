@@ -10,6 +10,7 @@ use crate::node::Node;
 use crate::node::raft_node::RaftNode;
 use crate::raft::error::CallError;
 
+/// The two queues for commands: `proposals` while this node leads, `forwards` while it follows.
 pub(crate) struct Commands {
     pub node: Arc<RaftNode>,
     pub proposals: ProposalQueue,
@@ -31,6 +32,7 @@ impl Commands {
         }
     }
 
+    /// Queues a command and waits for its answer, for one call time-out at most.
     pub async fn propose(&self, actor: Actor, command: Command) -> Answer {
         self.push(actor, command)?
             .answer(&self.node.env, self.node.config.call_timeout)
@@ -39,8 +41,8 @@ impl Commands {
 }
 
 impl Node {
-    /// On a follower: sends the command to the leader, which checks its fencing token first. `None`:
-    /// the command was not applied, perhaps because of the check.
+    /// On a follower: sends the command to the leader, which checks its fencing token first.
+    /// `None`: the command was not applied, perhaps because of the check.
     pub(crate) async fn forward_checked(
         &self,
         actor: &Actor,

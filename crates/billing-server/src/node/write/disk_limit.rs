@@ -1,6 +1,6 @@
-//! Refuses commands while the disks of a majority have no room for them. Otherwise these nodes
+//! Refuses commands while the disks of a majority have no space for them. Otherwise these nodes
 //! would stop at the same time, and no node could answer. A single node whose disk is full does not
-//! stop the others: see `full_disk.rs`.
+//! stop the others: see `disk/full_disk.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,8 @@ pub(crate) struct DiskLimit {
 }
 
 impl DiskLimit {
-    /// Refuses the commands of a batch for which there is no room, and returns the others.
+    /// Refuses the commands of a batch for which no majority has enough free space, and returns the
+    /// others.
     pub fn refuse_if_full(&self, node: &RaftNode, batch: Vec<QueuedCommand>) -> Vec<QueuedCommand> {
         let own = FreeSpace::of(self.log.space());
         if own == FreeSpace::Enough && !self.others.any_lacks() {
@@ -42,8 +43,8 @@ impl DiskLimit {
     }
 }
 
-/// The most room that a majority has. A node that does not answer has none. One that was not asked
-/// yet has enough.
+/// Returns the highest level of free space that a majority has. A node that does not answer counts
+/// as full. One that was not asked yet counts as having enough.
 fn free_space_of_majority(
     free_by_node: &BTreeMap<u64, Option<FreeSpace>>,
     voters: &[BTreeSet<u64>],

@@ -53,7 +53,8 @@ impl MemoryLimit {
         }
     }
 
-    /// Refuses the new invoices of a batch while the memory is full, and returns the other commands.
+    /// Refuses the new invoices of a batch while the memory is full, and returns the other
+    /// commands.
     pub fn refuse_if_full(&self, node: &RaftNode, batch: Vec<QueuedCommand>) -> Vec<QueuedCommand> {
         let Some(max) = self.max.filter(|_| self.is_full.load(Ordering::Relaxed)) else {
             return batch;

@@ -29,7 +29,7 @@ const WITHDRAWN: u8 = 2;
 
 /// Capacity for one encoded command. An acquire or a release fits without growing the buffer.
 const COMMAND_BYTES_USUAL: usize = 128;
-/// A batch stays open for this many turns of the scheduler at most; a turn usually takes some
+/// A batch stays open for this many yields to the scheduler at most; a yield usually takes some
 /// microseconds.
 const GATHER_YIELDS_MAX: usize = 8;
 
@@ -52,15 +52,16 @@ impl QueuedCommand {
         !self.reply.is_closed() && advance(&self.progress, HANDED_OVER)
     }
 
-    /// Puts another command into the place of this one, for the same caller.
+    /// Replaces the command, and keeps its caller.
     pub fn replace(&mut self, command: Command) -> Result<(), CallError> {
         self.encoded = encode(&self.actor, &command)?;
         self.command = command;
         Ok(())
     }
 
+    /// Sends the answer to the command's caller.
     pub fn answer(self, answer: Answer) {
-        // Fails when the caller has given up; it was told Unknown then.
+        // Fails when the caller has given up; it has received `Unknown` then.
         let _ = self.reply.send(answer);
     }
 }
@@ -84,8 +85,8 @@ impl PendingAnswer {
         answer.unwrap_or_else(|| Err(self.give_up("no answer in time")))
     }
 
-    /// For a caller that waits for many answers under one time-out. Must not be polled again after
-    /// it was ready.
+    /// Polls for the answer. For a caller that waits for many answers under one time-out. Must not
+    /// be polled again after it was ready.
     pub fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
         Pin::new(&mut self.reply)
             .poll(cx)
@@ -128,6 +129,7 @@ pub(crate) struct ProposalQueue {
     others: mpsc::Sender<QueuedCommand>,
 }
 
+/// Creates a queue of commands, and its reader.
 pub(crate) fn proposal_queue() -> (ProposalQueue, BatchReader) {
     let (sessions, session_commands) = mpsc::channel(PROPOSALS_QUEUED_MAX); // Full: Overloaded, at once.
     let (others, other_commands) = mpsc::channel(PROPOSALS_QUEUED_MAX); // Full: Overloaded, at once.
@@ -140,10 +142,13 @@ pub(crate) fn proposal_queue() -> (ProposalQueue, BatchReader) {
 }
 
 impl ProposalQueue {
+    /// Queues a command. Fails at once if the queue is full, the command is too large, or the node
+    /// stops.
     pub fn push(&self, actor: Actor, command: Command) -> Result<PendingAnswer, CallError> {
         self.push_checked(actor, command, None)
     }
 
+    /// Like [`ProposalQueue::push`], with a check of the fencing token that the leader is to make.
     pub fn push_checked(
         &self,
         actor: Actor,
@@ -241,7 +246,7 @@ impl BatchReader {
                     self.carried = Some(command);
                     break;
                 }
-                // Skips commands whose callers gave up: they were told NotApplied.
+                // Skips commands whose callers gave up: they have received `NotApplied`.
                 if command.hand_over() {
                     bytes += command.encoded.len();
                     batch.push(command);
@@ -272,9 +277,9 @@ impl BatchReader {
     }
 
     /// Yields to the runtime's other tasks, which may hold commands that arrived on other
-    /// connections at the same time: a log entry costs far more than a command. Ends after one turn
-    /// that brought no command, or after two in a row once a command came, because callers whose
-    /// answers left together send their next commands together. Never waits for I/O.
+    /// connections at the same time: a log entry costs far more than a command. Ends after one
+    /// yield that brought no command, or after two in a row once a command came, because callers
+    /// whose answers left together send their next commands together. Never waits for I/O.
     async fn let_others_join(&self) {
         let mut queued = 0;
         let mut patience = 1;
@@ -310,6 +315,7 @@ impl BatchReader {
     }
 }
 
+/// Answers every command of `batch` with `error`.
 pub(crate) fn refuse(batch: Vec<QueuedCommand>, error: &CallError) {
     for command in batch {
         command.answer(Err(error.clone()));

@@ -20,8 +20,8 @@ use crate::raft::error::CallError;
 use crate::raft::runtime::spawn;
 use crate::raft::types::{Batch, BatchBytes, BatchResults, LeaderId, Proposal};
 
-/// Places for the log entries that are proposed and not yet answered. A hand-over of the leadership
-/// pauses the proposer.
+/// Limits how many log entries are proposed and not yet answered: each holds a permit. A hand-over
+/// of the leadership pauses the proposer.
 pub(crate) struct EntriesInFlight {
     permits: Arc<Semaphore>,
     paused: watch::Sender<bool>,
@@ -48,6 +48,7 @@ impl EntriesInFlight {
         self.permits.clone().acquire_owned().await
     }
 
+    /// Stops the proposer from proposing until the returned guard is dropped.
     pub fn pause(&self) -> Paused<'_> {
         self.paused.send_replace(true);
         Paused(self)
@@ -58,7 +59,8 @@ impl EntriesInFlight {
         let _ = self.paused.subscribe().wait_for(|paused| !paused).await;
     }
 
-    /// Resolves when every entry is answered. Leaves one place out: a paused proposer holds it.
+    /// Resolves when every proposed entry is answered. Takes all permits but one, which the paused
+    /// proposer holds.
     pub async fn until_drained(&self) -> Result<SemaphorePermit<'_>, AcquireError> {
         let others = u32::try_from(ENTRIES_IN_FLIGHT_MAX - 1).unwrap_or(u32::MAX);
         self.permits.acquire_many(others).await
@@ -77,7 +79,7 @@ pub(crate) async fn run(
 ) {
     let mut closing = node.closing.subscribe();
     loop {
-        // The place first, then the batch: the batch grows while all places are taken.
+        // The permit is taken before the batch, so that the batch grows while no permit is free.
         let Ok(permit) = in_flight.permit().await else {
             return;
         };
@@ -236,8 +238,9 @@ fn answer_all(replies: Vec<oneshot::Sender<Answer>>, error: &CallError) {
     }
 }
 
-/// This node's leadership, once its clock has a base. Every error is `NotApplied`: the node does
-/// not lead, or has not heard from a quorum lately, so that openraft would refuse a proposal too.
+/// Returns this node's leadership once it can stamp entries with the cluster time. Every error is
+/// `NotApplied`: the node does not lead, or has not heard from a quorum lately, so that openraft
+/// would refuse a proposal too.
 pub(crate) async fn ready_leadership(
     node: &RaftNode,
     in_flight: &EntriesInFlight,
@@ -267,8 +270,8 @@ pub(crate) async fn ready_leadership(
     let late = || CallError::not_applied("this node was elected and could not begin to lead");
     let leadership = node.within(patience, ready).await.ok_or_else(late)??;
     if node.heard_ago().is_some_and(|ago| ago > patience) {
-        // After a stall the majority may be back, and the caller repeats its command before the next
-        // heartbeat is due. This fails only when openraft has ended.
+        // After a stall the majority may be back, and the caller repeats its command before the
+        // next heartbeat is due. This fails only when openraft has ended.
         let _ = node.raft.trigger().heartbeat().await;
         return Err(CallError::not_applied(
             "this node leads without having heard from a majority lately",
@@ -277,7 +280,7 @@ pub(crate) async fn ready_leadership(
     Ok(leadership)
 }
 
-/// Resolves when all `count` places are free.
+/// Resolves when all `count` permits are free.
 pub(crate) async fn until_all_permits_free(permits: &Semaphore, count: usize) {
     let all = u32::try_from(count).unwrap_or(u32::MAX);
     // `acquire_many` fails only on a closed semaphore. No caller closes one.

@@ -1,5 +1,6 @@
 //! Repeats commands on archived invoices together with the invoices' records, which the ledger does
-//! not have in memory. Only the leader does this: its disk has the records that every replica needs.
+//! not have in memory. Only the leader does this: its disk has the records that every replica
+//! needs.
 
 use std::collections::BTreeSet;
 

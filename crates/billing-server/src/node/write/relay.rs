@@ -1,6 +1,6 @@
-//! A follower's standing stream to the leader, for batches of commands and their answers. A call of
-//! its own would cost each batch HTTP/2 headers, trailers and a task on both nodes. This file never
-//! repeats a batch.
+//! A follower's standing stream to the leader, for batches of commands and their answers. A
+//! separate call would cost each batch HTTP/2 headers, trailers and a task on both nodes. This file
+//! never repeats a batch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,7 +43,8 @@ struct Unanswered {
 }
 
 impl Relay {
-    /// Resolves when the leader has accepted the stream. After an error no command was sent.
+    /// Opens a stream to the leader, and resolves when the leader has accepted it. After an error
+    /// no command was sent.
     pub async fn open(mut link: Link) -> Result<Relay, Status> {
         let (batches, queued) = mpsc::channel(FORWARDS_IN_FLIGHT_MAX); // Full: NotApplied, at once.
         let request = link.request(ReceiverStream::new(queued));
@@ -129,8 +130,8 @@ impl RelayState {
     }
 }
 
-/// The leader's end. `answer` makes the messages with the answers to one batch. A slow batch does
-/// not delay later ones. The stream ends at the first error.
+/// Serves a stream on the leader. `answer` makes the messages with the answers to one batch. A slow
+/// batch does not delay later ones. The stream ends at the first error.
 pub(in crate::node) fn serve(
     batches: impl Stream<Item = Result<Relayed, Status>> + Send + 'static,
     answer: impl Fn(Relayed) -> BoxFuture<'static, Result<Vec<Payload>, Status>> + Send + 'static,

@@ -15,6 +15,8 @@ pub(crate) struct TokenCheck {
 }
 
 impl TokenCheck {
+    /// Whether `ledger` has applied the grant of the command's token, and the lease is not another
+    /// caller's.
     pub(in crate::node) fn passes(self, ledger: &Ledger, command: &Command) -> bool {
         let is_foreign = |(owner, (invoice, token))| is_foreign(ledger, owner, invoice, token);
         command.token_needed() <= ledger.token_last()

@@ -55,7 +55,7 @@ pub fn peer(machine: u64) -> Peer {
 /// Changes of the public fields, except `network`, apply to the nodes that start afterwards.
 pub struct Cluster {
     pub network: Network,
-    /// The founding members.
+    /// The initial members.
     pub members: BTreeMap<u64, Peer>,
     pub tune: Tune,
     pub limits: ClientLimits,
@@ -111,7 +111,7 @@ impl Cluster {
         })
     }
 
-    /// Starts the founding members, and waits until they are ready for clients. Node 1 leads.
+    /// Starts the initial members, and waits until they are ready for clients. Node 1 leads.
     pub async fn bootstrap(mut self) -> Result<Cluster> {
         // Only the node that starts last reaches all others at once. So the first election has one
         // candidate, and needs no second round after an election timeout.

@@ -49,7 +49,8 @@ async fn initial_members_must_agree_who_they_are() -> Result<()> {
         }
         cluster.launch(id, config).await?;
     }
-    // Node 3 greets the others and is refused. No node founds the cluster, so there is no election.
+    // Node 3 sends a hello to the others and is refused. No node bootstraps the cluster, so there
+    // is no election.
     let quiet = tokio::time::timeout(std::time::Duration::from_secs(3), cluster.leader()).await;
     assert!(
         quiet.is_err(),

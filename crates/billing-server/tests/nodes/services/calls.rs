@@ -109,7 +109,8 @@ impl Cluster {
         tokio::spawn(async move { leases.acquire_lease(request).await })
     }
 
-    /// Opens a session at node 1 that outlives the test, and returns the id that the node has drawn.
+    /// Opens a session at node 1 that outlives the test, and returns the id that the node has
+    /// drawn.
     pub async fn new_session(&self, holder: &str) -> Result<Vec<u8>> {
         let open = v1::OpenSessionRequest {
             session_id: Vec::new(),

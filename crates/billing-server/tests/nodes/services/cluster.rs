@@ -231,8 +231,9 @@ async fn one_call_too_many_is_refused_at_once_and_health_still_answers() -> Resu
         status.metadata().contains_key("billing-leader-id"),
         "even a refusal names the leader"
     );
-    let mut health = HealthClient::new(cluster.channel(1));
-    let health = health.check(HealthCheckRequest::default()).await?;
+    let health = HealthClient::new(cluster.channel(1))
+        .check(HealthCheckRequest::default())
+        .await?;
     assert_eq!(health.get_ref().status(), ServingStatus::Serving);
     drop((requests, answers));
     let call = async || cluster.leased(1, "inv-7", "ana").await;

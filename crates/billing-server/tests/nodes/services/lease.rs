@@ -50,8 +50,12 @@ async fn a_session_lives_while_it_is_kept_alive_and_its_end_ends_its_leases() ->
     assert_refused!(reused, InvalidArgument, SeqReused);
 
     let renew = renew(&granted, 5_000);
-    let renewed = leases.renew_lease(renew.clone()).await?.into_inner();
-    let renewed = renewed.lease.context("lease")?;
+    let renewed = leases
+        .renew_lease(renew.clone())
+        .await?
+        .into_inner()
+        .lease
+        .context("lease")?;
     assert!(
         renewed.expires_in_ms <= 5_000,
         "its own ttl is the shorter one"
