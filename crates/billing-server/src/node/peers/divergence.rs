@@ -132,7 +132,7 @@ pub(crate) async fn run(peers: Arc<Peers>) {
     }
 }
 
-/// Asks every member for its hashes. Ignores refusals: `calls.rs` handles them.
+/// Asks every member for its hashes. Ignores refusals: `hello_rounds.rs` handles them.
 async fn compare_states(peers: &Peers) -> StateComparison {
     let node = &*peers.node;
     let members = node.other_members();
