@@ -17,7 +17,8 @@ const CUSTOMER: &str = "c";
 /// The name of the sum that counts all invoice records.
 const RECORDS: &[u8] = b"";
 
-/// No key has a zero byte, because ids and references have no control characters.
+/// Returns the bytes under which the index stores `key`. No key has a zero byte, because ids and
+/// references have no control characters.
 pub fn invoice_key(key: &SearchKey) -> Vec<u8> {
     match key {
         SearchKey::Customer(customer) => [CUSTOMER, customer.as_str()].concat(),
@@ -32,6 +33,8 @@ pub fn audit_key(invoice: &InvoiceId) -> Vec<u8> {
     ["a", invoice.as_str()].concat().into_bytes()
 }
 
+/// Computes the keys and sums under which the archive indexes a row. `None`: the row cannot be
+/// decoded.
 pub fn derive(table: ArchiveTable, value: &[u8]) -> Option<Derived> {
     match table {
         ArchiveTable::Invoices => {
@@ -80,15 +83,17 @@ pub fn customers(
 /// are read and subtracted.
 pub fn sums(archive: &Archive, ledger: &Ledger) -> Result<Sums, StoreError> {
     let stored = archive.sums()?;
-    let (mut sums, mut records) = (Sums::default(), 0);
+    let mut sums = Sums::default();
+    let mut records = 0;
     for (name, sum) in stored.by_name {
-        let (count, amount) = (sum.count, sum.amount);
+        let count = sum.count;
+        let amount = sum.amount;
         if name == RECORDS {
             records = count;
             continue;
         }
-        let group = postcard::from_bytes(&name);
-        let group = group.map_err(|_| archive.damaged("a sum has an unknown name"))?;
+        let group = postcard::from_bytes(&name)
+            .map_err(|_| archive.damaged("a sum has an unknown name"))?;
         sums.add([(group, Total { count, amount })]);
     }
     let mut not_in_use = 0;
@@ -102,8 +107,9 @@ pub fn sums(archive: &Archive, ledger: &Ledger) -> Result<Sums, StoreError> {
         sums.subtract(listing.totals());
         not_in_use += 1;
     }
-    match records == ledger.archived_count() + not_in_use {
-        true => Ok(sums),
-        false => Err(archive.damaged("its sums do not have every archived invoice once")),
+    if records == ledger.archived_count() + not_in_use {
+        Ok(sums)
+    } else {
+        Err(archive.damaged("its sums do not have every archived invoice once"))
     }
 }

@@ -42,7 +42,7 @@ pub struct LeaderClock {
 
 /// Both clocks of this machine at one instant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Reading {
+pub struct ClockReading {
     wall: WallTime,
     at: MonoTime,
 }
@@ -50,7 +50,7 @@ pub struct Reading {
 #[derive(Debug, Clone, Copy)]
 struct Anchor {
     /// The agreed time. Without an agreement, the other time that may be right.
-    reading: Reading,
+    reading: ClockReading,
     /// No new comparison is asked for before this.
     doubt_from: MonoTime,
 }
@@ -68,9 +68,9 @@ impl LeaderClock {
         }
     }
 
-    /// Call this after an entry of `leadership` was applied, with the ledger's time. This node's
-    /// first entry in a leadership fixes the base. Later entries must not: they are applied after
-    /// they were stamped, and a new base would lose that time.
+    /// Takes the ledger's `time` as the base of this node's leadership, at its first applied entry.
+    /// Call this after each entry of `leadership`. Later entries must not move the base: they are
+    /// applied after they were stamped, and a new base would lose that time.
     pub fn own_entry_applied(&self, leadership: LeaderId, time: ClusterTime) {
         if leadership.node_id != self.node {
             return;
@@ -89,7 +89,8 @@ impl LeaderClock {
         }
     }
 
-    /// Call this after a snapshot was installed. The next leadership takes a new base.
+    /// Forgets the base, so that the next leadership takes a new one. Call this after a snapshot
+    /// was installed.
     pub fn discard(&self) {
         *self.base.lock() = None;
         self.ready.send_replace(None);
@@ -146,42 +147,44 @@ impl LeaderClock {
         self.wall_correction_ms.load(Ordering::Relaxed)
     }
 
-    /// Read this before the other nodes are asked: if the clock is set while they answer, their
-    /// answers do not apply to the new time.
-    pub fn reading(&self) -> Reading {
-        Reading {
+    /// Reads the wall clock and the monotonic clock together. Call this before the other nodes are
+    /// asked: if the clock is set while they answer, their answers do not apply to the new time.
+    pub fn reading(&self) -> ClockReading {
+        ClockReading {
             wall: WallTime(self.clock.wall_ms()),
             at: self.clock.monotonic(),
         }
     }
 
     /// Sets the result of a comparison in which a majority agreed.
-    pub fn correct_wall(&self, correction_ms: i64, read: Reading) {
+    pub fn correct_wall(&self, correction_ms: i64, read: ClockReading) {
         self.compared_as(correction_ms, correction_ms, read);
     }
 
     /// Sets the result of a comparison without a majority. The node stamps the end of the range
     /// that is nearer to its stamps so far, and each stamp also carries the distance to the other
     /// end.
-    pub fn doubt_wall(&self, low_ms: i64, high_ms: i64, read: Reading) {
+    pub fn doubt_wall(&self, low_ms: i64, high_ms: i64, read: ClockReading) {
         let before = self.wall_correction_ms();
-        match before.abs_diff(low_ms) <= before.abs_diff(high_ms) {
-            true => self.compared_as(low_ms, high_ms, read),
-            false => self.compared_as(high_ms, low_ms, read),
+        if before.abs_diff(low_ms) <= before.abs_diff(high_ms) {
+            self.compared_as(low_ms, high_ms, read)
+        } else {
+            self.compared_as(high_ms, low_ms, read)
         }
     }
 
-    fn compared_as(&self, stamped_ms: i64, other_ms: i64, read: Reading) {
+    fn compared_as(&self, stamped_ms: i64, other_ms: i64, read: ClockReading) {
         let mut anchor = self.anchor.lock();
         self.wall_correction_ms.store(stamped_ms, Ordering::Relaxed);
         *anchor = Some(Anchor {
-            reading: Reading {
+            reading: ClockReading {
                 wall: WallTime(read.wall.0.saturating_add_signed(other_ms)),
                 at: read.at,
             },
-            doubt_from: match stamped_ms == other_ms {
-                true => read.at,
-                false => read.at + DOUBT_EVERY,
+            doubt_from: if stamped_ms == other_ms {
+                read.at
+            } else {
+                read.at + DOUBT_EVERY
             },
         });
     }
@@ -197,7 +200,7 @@ impl LeaderClock {
         self.anchor.lock().is_some()
     }
 
-    /// Changes when a leadership gets its base.
+    /// Returns a channel with the leadership for which this clock can stamp entries.
     pub fn ready(&self) -> watch::Receiver<Option<LeaderId>> {
         self.ready.subscribe()
     }
@@ -205,7 +208,7 @@ impl LeaderClock {
 
 /// The result of a comparison of wall clocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Compared {
+pub enum WallComparison {
     /// To be added to this machine's wall clock: the distance to the median of all clocks, or 0
     /// within the tolerance.
     Agree { correction_ms: i64 },
@@ -214,22 +217,24 @@ pub enum Compared {
     Split { low_ms: i64, high_ms: i64 },
 }
 
-/// `offsets` are the other members' clocks minus this one.
-pub fn compare(offsets: &[i64], off_max_ms: u64) -> Compared {
+/// Compares this machine's wall clock with the median of all members'. `offsets` are the other
+/// members' clocks minus this one, and `off_max_ms` is the tolerance.
+pub fn compare(offsets: &[i64], off_max_ms: u64) -> WallComparison {
     let mut all: Vec<i64> = offsets.iter().copied().chain([0]).collect();
     all.sort_unstable();
     let middle = all.len() / 2;
     let median = if all.len() % 2 == 1 {
         all[middle]
     } else {
-        let (low_ms, high_ms) = (all[middle - 1], all[middle]);
+        let low_ms = all[middle - 1];
+        let high_ms = all[middle];
         if high_ms.abs_diff(low_ms) > off_max_ms && rule!(SplitWallClocksBothCount) {
-            return Compared::Split { low_ms, high_ms };
+            return WallComparison::Split { low_ms, high_ms };
         }
         low_ms.midpoint(high_ms)
     };
     let off = median.unsigned_abs() > off_max_ms;
-    Compared::Agree {
+    WallComparison::Agree {
         correction_ms: if off { median } else { 0 },
     }
 }
@@ -274,7 +279,8 @@ mod tests {
 
     /// A clock that is set by hand, and a leader with it whose leadership began at cluster time 0.
     fn leading() -> (Arc<ByHand>, LeaderClock, LeaderId) {
-        let (hand, own) = (Arc::new(ByHand::default()), leadership(3, 1));
+        let hand = Arc::new(ByHand::default());
+        let own = leadership(3, 1);
         let clock = LeaderClock::new(1, hand.clone());
         clock.own_entry_applied(own, ClusterTime(0));
         (hand, clock, own)
@@ -315,21 +321,21 @@ mod tests {
     #[test]
     fn a_jump_of_the_wall_clock_is_stamped_until_the_next_comparison() {
         let (hand, clock, own) = leading();
-        let told = || {
+        let wall_and_jump = || {
             let stamp = clock.stamp(own)?;
             Some((stamp.wall.0, stamp.wall_jumped_ms))
         };
         hand.1.store(5_000, Ordering::Relaxed);
-        assert_eq!(told(), Some((1_005_000, 0)), "never compared");
+        assert_eq!(wall_and_jump(), Some((1_005_000, 0)), "never compared");
         clock.correct_wall(-5_000, clock.reading());
         hand.advance(Duration::from_secs(7));
-        assert_eq!(told(), Some((1_007_000, 0)), "as the others say");
+        assert_eq!(wall_and_jump(), Some((1_007_000, 0)), "as the others say");
         hand.1.store(65_000, Ordering::Relaxed);
-        assert_eq!(told(), Some((1_067_000, 60_000)), "ahead");
+        assert_eq!(wall_and_jump(), Some((1_067_000, 60_000)), "ahead");
         hand.1.store(-25_000, Ordering::Relaxed);
-        assert_eq!(told(), Some((977_000, -30_000)), "back");
+        assert_eq!(wall_and_jump(), Some((977_000, -30_000)), "back");
         clock.correct_wall(0, clock.reading());
-        assert_eq!(told(), Some((982_000, 0)), "a majority went along");
+        assert_eq!(wall_and_jump(), Some((982_000, 0)), "a majority went along");
     }
 
     #[test]
@@ -369,8 +375,8 @@ mod tests {
     #[test]
     fn only_a_clock_off_by_more_than_the_bound_is_corrected() {
         let agree = |offsets: &[i64]| match compare(offsets, 30_000) {
-            Compared::Agree { correction_ms } => Some(correction_ms),
-            Compared::Split { .. } => None,
+            WallComparison::Agree { correction_ms } => Some(correction_ms),
+            WallComparison::Split { .. } => None,
         };
         assert_eq!(agree(&[20_000, 29_000]), Some(0));
         assert_eq!(agree(&[100_000, 101_000]), Some(100_000));
@@ -390,7 +396,7 @@ mod tests {
 
     #[test]
     fn two_clocks_that_differ_are_not_corrected() {
-        let split = |low_ms, high_ms| Compared::Split { low_ms, high_ms };
+        let split = |low_ms, high_ms| WallComparison::Split { low_ms, high_ms };
         assert_eq!(compare(&[100_000], 30_000), split(0, 100_000));
         assert_eq!(compare(&[-100_000], 30_000), split(-100_000, 0));
         assert_eq!(compare(&[0, 100_000, 100_000], 30_000), split(0, 100_000));

@@ -28,8 +28,8 @@ use super::folders::{FolderId, Folders};
 pub const PEER_MESSAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The gRPC metadata with a caller's introduction.
 pub const INTRODUCTION: &str = "billing-introduction-bin";
-/// The gRPC metadata with the release of a caller, or of the node that answers a greeting. The
-/// first release ignores it and sends none.
+/// The gRPC metadata with the release of a caller, or of the node that answers a hello. The first
+/// release ignores it and sends none.
 const RELEASE: &str = "billing-release";
 const FIRST_RELEASE: u32 = 1;
 
@@ -58,9 +58,9 @@ pub struct Introduction {
 pub enum Lane {
     Entries,
     /// Heartbeats and votes.
-    Pulse,
+    Heartbeats,
     Snapshots,
-    /// Forwarded commands, read indexes, greetings.
+    /// Forwarded commands, read indexes, hellos.
     Calls,
 }
 
@@ -220,7 +220,8 @@ fn tls_connector(env: Env, tls: Tls, address: String) -> Connector {
     let warned = Arc::new(AtomicBool::new(false));
     Connector::new(tower::service_fn(move |_| {
         let connecting = tls.connect(&env, &address, CONNECT_TIMEOUT);
-        let (address, warned) = (address.clone(), warned.clone());
+        let address = address.clone();
+        let warned = warned.clone();
         async move {
             let io = connecting.await.map_err(|error| {
                 if HandshakeError::find(&error).is_some() && !warned.swap(true, Ordering::Relaxed) {
@@ -241,8 +242,9 @@ fn plain_connector(env: Env, address: String) -> Connector {
         // Not tonic's own connect time-out, because its error does not say that the call was never
         // sent.
         async move {
-            let connected = within(&*clock, CONNECT_TIMEOUT, connecting).await;
-            let connected = connected.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
+            let connected = within(&*clock, CONNECT_TIMEOUT, connecting)
+                .await
+                .unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
             Ok(TokioIo::new(connected.map_err(NotConnected)?))
         }
     }))
@@ -256,6 +258,7 @@ pub struct Link {
 }
 
 impl Link {
+    /// Wraps `message` in a request that carries this node's introduction.
     pub fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         request
@@ -266,7 +269,7 @@ impl Link {
     }
 }
 
-/// Says which release this program is.
+/// Adds this program's release to the metadata of a call or an answer.
 pub fn add_release(metadata: &mut MetadataMap) {
     metadata.insert(RELEASE, MetadataValue::from(limits::RELEASE));
 }
@@ -279,18 +282,18 @@ pub fn release(metadata: &MetadataMap) -> u32 {
         .unwrap_or(FIRST_RELEASE)
 }
 
-/// `value` as the body of a message.
-pub fn payload<T: Serialize>(what: &'static str, value: &T) -> Result<Payload, Status> {
-    let body = codec::encode(what, value).map_err(|error| Status::internal(error.to_string()))?;
+/// Encodes `value` as the body of a message. `label` names it in errors.
+pub fn payload<T: Serialize>(label: &'static str, value: &T) -> Result<Payload, Status> {
+    let body = codec::encode(label, value).map_err(|error| Status::internal(error.to_string()))?;
     Ok(Payload { body })
 }
 
-/// The value in the body of a message.
-pub fn body<T: DeserializeOwned>(what: &'static str, payload: &Payload) -> Result<T, Status> {
-    codec::decode(what, &payload.body).map_err(|error| Status::invalid_argument(error.to_string()))
+/// Decodes the body of a message. `label` names it in errors.
+pub fn body<T: DeserializeOwned>(label: &'static str, payload: &Payload) -> Result<T, Status> {
+    codec::decode(label, &payload.body).map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
-/// The caller's introduction.
+/// Reads the caller's introduction from the metadata of its call.
 pub fn introduction(metadata: &MetadataMap) -> Result<Introduction, Status> {
     let bytes = metadata
         .get_bin(INTRODUCTION)

@@ -30,7 +30,7 @@ pub struct StateHash {
 }
 
 /// The ledger, and how far the log is applied to it.
-pub struct State {
+pub struct AppliedState {
     pub ledger: Ledger,
     pub applied: Option<LogId>,
     pub membership: Membership,
@@ -38,19 +38,23 @@ pub struct State {
     pub ids_used: BTreeSet<u64>,
     /// The hashes at multiples of [`HASH_EVERY`], oldest first. An installed snapshot clears them.
     pub hashes: VecDeque<StateHash>,
+    /// How many attempts have failed the ledger's self-check since this process started. Not
+    /// replicated.
+    pub failed_self_checks: u64,
     samples: VecDeque<StateHash>,
     noted: Option<u64>,
     hash_due: watch::Sender<u64>,
 }
 
-impl State {
-    fn new() -> State {
-        State {
+impl AppliedState {
+    fn new() -> AppliedState {
+        AppliedState {
             ledger: Ledger::new(billing_core::Config::default()),
             applied: None,
             membership: Membership::default(),
             ids_used: BTreeSet::new(),
             hashes: VecDeque::new(),
+            failed_self_checks: 0,
             samples: VecDeque::new(),
             noted: None,
             hash_due: watch::Sender::new(0),
@@ -69,7 +73,8 @@ impl State {
         self.applied.map(|applied| applied.index)
     }
 
-    /// Call this after every change of `applied`, under the same lock.
+    /// Keeps the state hash if the applied index is one at which nodes compare. Call this after
+    /// every change of `applied`, under the same lock.
     pub fn note_hash(&mut self) {
         let Some(index) = self.applied_index() else {
             return;
@@ -103,8 +108,12 @@ impl State {
     /// All hashes by which this state can be compared, with the current one last. An index may
     /// appear twice.
     pub fn known_hashes(&self) -> Vec<StateHash> {
-        let kept = self.hashes.iter().chain(&self.samples).copied();
-        kept.chain(self.applied.map(|_| self.hash())).collect()
+        self.hashes
+            .iter()
+            .chain(&self.samples)
+            .copied()
+            .chain(self.applied.map(|_| self.hash()))
+            .collect()
     }
 }
 
@@ -118,7 +127,7 @@ fn keep(hashes: &mut VecDeque<StateHash>, hash: StateHash, at_most: usize) {
 /// This node's copy of the replicated state.
 pub struct Replica {
     /// A lock of the standard library, because its poisoning reveals a panic during an apply.
-    state: RwLock<State>,
+    state: RwLock<AppliedState>,
     applied: watch::Sender<Option<u64>>,
     pub waiters: Waiters,
     pub clock: LeaderClock,
@@ -128,7 +137,7 @@ pub struct Replica {
 impl Replica {
     pub fn new(clock: LeaderClock, fail_stop: FailStop) -> Replica {
         Replica {
-            state: RwLock::new(State::new()),
+            state: RwLock::new(AppliedState::new()),
             applied: watch::Sender::new(None),
             waiters: Waiters::default(),
             clock,
@@ -137,13 +146,13 @@ impl Replica {
     }
 
     /// Locks the state for reading. Applies wait meanwhile, so release it soon.
-    pub fn state(&self) -> RwLockReadGuard<'_, State> {
+    pub fn state(&self) -> RwLockReadGuard<'_, AppliedState> {
         let state = self.state.read();
         state.unwrap_or_else(|poisoned| self.apply_panicked(poisoned))
     }
 
-    /// Only the state machine may call this.
-    pub fn state_mut(&self) -> RwLockWriteGuard<'_, State> {
+    /// Locks the state for writing. Only the state machine may call this.
+    pub fn state_mut(&self) -> RwLockWriteGuard<'_, AppliedState> {
         let state = self.state.write();
         state.unwrap_or_else(|poisoned| self.apply_panicked(poisoned))
     }
@@ -155,6 +164,7 @@ impl Replica {
         poisoned.into_inner()
     }
 
+    /// Returns the cluster time of the last applied entry.
     pub fn now(&self) -> ClusterTime {
         self.state().ledger.now()
     }
@@ -179,6 +189,7 @@ impl Replica {
             .await;
     }
 
+    /// Returns a channel with the index of the last applied entry.
     pub fn applied(&self) -> watch::Receiver<Option<u64>> {
         self.applied.subscribe()
     }
@@ -195,21 +206,21 @@ mod tests {
     use super::*;
     use crate::types::log_id_at;
 
-    fn applied(state: &mut State, indexes: impl IntoIterator<Item = u64>) {
+    fn applied(state: &mut AppliedState, indexes: impl IntoIterator<Item = u64>) {
         for index in indexes {
             state.applied = Some(log_id_at(index));
             state.note_hash();
         }
     }
 
-    fn known(state: &State) -> Vec<u64> {
+    fn known(state: &AppliedState) -> Vec<u64> {
         let hashes = state.known_hashes();
         hashes.iter().map(|state| state.index).collect()
     }
 
     #[test]
     fn a_comparison_is_due_at_every_published_hash() {
-        let mut state = State::new();
+        let mut state = AppliedState::new();
         let due = state.hash_due.subscribe();
         applied(&mut state, 0..=HASH_EVERY + 5);
         assert_eq!(*due.borrow(), HASH_EVERY);
@@ -222,7 +233,7 @@ mod tests {
 
     #[test]
     fn an_installed_snapshot_is_compared_and_clears_the_old_hashes() {
-        let mut state = State::new();
+        let mut state = AppliedState::new();
         let mut due = state.hash_due.subscribe();
         applied(&mut state, 0..=100);
         assert!(due.has_changed().is_ok_and(|changed| !changed), "no jump");

@@ -19,7 +19,7 @@ use crate::folders::{FolderId, Folders};
 use crate::log::LogStore;
 use crate::pieces::Offload;
 use crate::replica::Replica;
-use crate::snapshot_room::SnapshotRoom;
+use crate::snapshot_schedule::SnapshotSchedule;
 use crate::state_machine::{StateMachine, Storage};
 use crate::transfers::Transfers;
 use crate::types::TypeConfig;
@@ -50,8 +50,9 @@ impl Folder {
     }
 
     async fn log(&self) -> LogStore {
-        let folders = Folders::open(self.disk.log.clone(), FolderId([1; 8])).await;
-        let folders = folders.expect("a new folder opens");
+        let folders = Folders::open(self.disk.log.clone(), FolderId([1; 8]))
+            .await
+            .expect("a new folder opens");
         LogStore::new(self.disk.log.clone(), folders, fail_stop())
     }
 
@@ -67,7 +68,7 @@ impl Folder {
             storage,
             Offload::Inline,
             Transfers::default(),
-            SnapshotRoom::new(self.disk.snapshots.clone()),
+            SnapshotSchedule::new(self.disk.snapshots.clone()),
             fail_stop(),
         )
     }
@@ -139,7 +140,8 @@ cases! {
 /// it has lost data. So the state machine gets another folder, and does not see the purges.
 #[tokio::test]
 async fn get_initial_state_log_ids() -> io::Result<()> {
-    let (folder, other) = (Folder::new()?, Folder::new()?);
+    let folder = Folder::new()?;
+    let other = Folder::new()?;
     Cases::get_initial_state_log_ids(folder.log().await, other.machine()).await
 }
 

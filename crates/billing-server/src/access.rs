@@ -22,8 +22,10 @@ pub(crate) fn check(settings: &Settings) -> Result<(), (&'static str, String)> {
         let why = "is for nodes without TLS: give the operator a certificate or a bearer token";
         return Err(("operator_token", why.to_owned()));
     }
-    let peers = settings.peers.iter().map(|peer| &peer.raft);
-    let remote = peers
+    let remote = settings
+        .peers
+        .iter()
+        .map(|peer| &peer.raft)
         .chain([&settings.raft_listen])
         .chain(operator_token.then_some(&settings.listen))
         .find(|address| loopback_or_insecure(address, false).is_err());
@@ -43,7 +45,7 @@ pub(crate) fn check(settings: &Settings) -> Result<(), (&'static str, String)> {
     }
 }
 
-/// The environment in which the node listens for other nodes, and calls them.
+/// Returns the environment in which the node listens for other nodes, and calls them.
 pub fn node_env(settings: &Settings, env: &Env) -> Env {
     let mut env = env.clone();
     if has_roles_without_tls(settings) {
@@ -72,6 +74,7 @@ pub struct AccessSetup {
 }
 
 impl AccessSetup {
+    /// Reads the token hashes and, if the operator token is on, binds the listener for it.
     pub fn begin(settings: &Settings, clients: &dyn Listener) -> Result<AccessSetup, Fatal> {
         let bind = || OperatorListener::bind(clients.local_addr()?);
         let operators = settings.access.operator_token.then(bind).transpose();
@@ -82,17 +85,22 @@ impl AccessSetup {
         })
     }
 
-    /// Call this once the data folder is open.
+    /// Opens or creates the operator token if it is on, and returns the role checks. Call this once
+    /// the data folder is open.
     pub fn finish(self, settings: &Settings, env: &Env) -> Result<RoleChecks, Fatal> {
         let open = || OperatorToken::open(&settings.data_dir, &*env.random);
-        let token = settings.access.operator_token.then(open).transpose();
-        let token = token.map_err(|error| {
-            Fatal::Settings(format!(
-                "cannot use the file operator-token in {}: {error}; without the file, the node \
+        let token = settings
+            .access
+            .operator_token
+            .then(open)
+            .transpose()
+            .map_err(|error| {
+                Fatal::Settings(format!(
+                    "cannot use the file operator-token in {}: {error}; without the file, the node \
                  makes a new token",
-                settings.data_dir.display()
-            ))
-        })?;
+                    settings.data_dir.display()
+                ))
+            })?;
         let hashes = &settings.access.token_hashes;
         let access = Arc::new(match (&token, hashes.is_some() || settings.tls.is_on()) {
             (token, true) => Access::new(self.tokens, token.as_ref()),

@@ -12,7 +12,7 @@ use crate::node::NODE_CONNECTIONS_MAX;
 const NODE_FILES: u64 = 256;
 const _: () = assert!(NODE_FILES >= NODE_CONNECTIONS_MAX as u64 + 128);
 const HTTP_CONNECTIONS_MAX: u64 = 256;
-/// [`NODE_FILES`] has room for this many.
+/// [`NODE_FILES`] has space for this many.
 const HTTP_CONNECTIONS_MIN: u64 = 32;
 
 /// Raises the soft limit for `connections` client connections, as far as the hard limit allows.
@@ -50,21 +50,21 @@ fn raise_limit(wanted: u64) -> u64 {
 }
 
 fn connections_within(connections: u32, files: u64) -> Result<u32, Fatal> {
-    let room = u32::try_from(files.saturating_sub(NODE_FILES)).unwrap_or(u32::MAX);
-    if room == 0 {
+    let available = u32::try_from(files.saturating_sub(NODE_FILES)).unwrap_or(u32::MAX);
+    if available == 0 {
         return Err(Fatal::Settings(format!(
             "this process may open {files} files, and a node needs {NODE_FILES} beside its clients' connections: raise the limit (`ulimit -n {}`, or LimitNOFILE= in its unit)",
             u64::from(connections) + NODE_FILES
         )));
     }
-    if room < connections {
+    if available < connections {
         tracing::warn!(
             connections_max = connections,
             files,
-            "only {room} client connections fit under the limit of open files; further ones are closed at once: raise the limit (LimitNOFILE= in a unit), or lower connections_max"
+            "only {available} client connections fit under the limit of open files; further ones are closed at once: raise the limit (LimitNOFILE= in a unit), or lower connections_max"
         );
     }
-    Ok(room.min(connections))
+    Ok(available.min(connections))
 }
 
 #[cfg(test)]
@@ -84,8 +84,9 @@ mod tests {
     #[test]
     fn a_node_with_too_few_files_does_not_start_and_names_the_limit_to_raise() {
         for files in [0, 100, NODE_FILES] {
-            let message = connections_within(4_096, files).map_err(|fatal| fatal.to_string());
-            let message = message.expect_err("refused");
+            let message = connections_within(4_096, files)
+                .map_err(|fatal| fatal.to_string())
+                .expect_err("refused");
             assert!(
                 message.contains(&format!("may open {files} files")),
                 "{message}"

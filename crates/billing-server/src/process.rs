@@ -22,7 +22,7 @@ use crate::exit::Fatal;
 use crate::http::Http;
 use crate::join::{self, JoinArgs};
 use crate::memory;
-use crate::node::{EndReason, FailStop, Founding, Node, NodeConfig};
+use crate::node::{BootstrapConfig, EndReason, FailStop, Node, NodeConfig};
 use crate::open_files;
 use crate::raft::Peer;
 use crate::recorded_address::recorded_address;
@@ -58,9 +58,10 @@ pub fn run(config: Config, join: Option<JoinArgs>) -> Result<(), Fatal> {
         .map_err(|error| Fatal::Bug(format!("the runtime cannot start: {error}")))?;
     // A node that joins without a token presents the operator token of the member that it calls.
     let lacks_token = join.as_ref().is_some_and(|join| join.token_file.is_none());
-    let env = match settings.access.operator_token && lacks_token {
-        true => billing_access::OperatorNet::around(&Env::real()),
-        false => Env::real(),
+    let env = if settings.access.operator_token && lacks_token {
+        billing_access::OperatorNet::around(&Env::real())
+    } else {
+        Env::real()
     };
     runtime.block_on(live(config, join, env))
 }
@@ -71,9 +72,11 @@ pub fn run(config: Config, join: Option<JoinArgs>) -> Result<(), Fatal> {
 fn end_on_panic() {
     std::panic::set_hook(Box::new(|info| {
         let payload = info.payload();
-        let message = payload.downcast_ref::<&str>().copied();
-        let message = message.or_else(|| payload.downcast_ref::<String>().map(String::as_str));
-        let message = message.unwrap_or("no reason given");
+        let message = payload
+            .downcast_ref::<&str>()
+            .copied()
+            .or_else(|| payload.downcast_ref::<String>().map(String::as_str))
+            .unwrap_or("no reason given");
         let message = match info.location() {
             Some(at) => format!("{message} ({}:{})", at.file(), at.line()),
             None => message.to_owned(),
@@ -92,9 +95,10 @@ fn end_on_panic() {
 
 async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<(), Fatal> {
     let mut signals = Signals::new()?;
-    let opened = match join.is_none() && config.lacks_address() {
-        true => Some(open_for_address(&mut config, &env).await?),
-        false => None,
+    let opened = if join.is_none() && config.lacks_address() {
+        Some(open_for_address(&mut config, &env).await?)
+    } else {
+        None
     };
     let settings = &config.settings;
     let tls = settings.tls.load(match join {
@@ -109,7 +113,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
     let mut http = Http::start(&config, &env, tls.as_ref()).await?;
     let members = members(&config, &*client_listener, &*node_listener);
     let own = members.get(&settings.node_id).cloned();
-    let (disk, founding) = match (opened, &join, &own) {
+    let (disk, bootstrap_config) = match (opened, &join, &own) {
         (Some(disk), _, _) => (disk, None),
         (None, Some(join), Some(own)) => (
             join::enter(join, &config, &env, tls.as_ref(), own).await?,
@@ -118,7 +122,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
         (None, _, _) => open_folder(&config, &env).await?,
     };
     let ledger = String::from_utf8_lossy(&disk.identity.cluster).into_owned();
-    if join.is_none() && founding.is_none() && disk.log.state()?.last.is_none() {
+    if join.is_none() && bootstrap_config.is_none() && disk.log.state()?.last.is_none() {
         tracing::warn!(
             "this folder holds no log entry yet: if its cluster was never bootstrapped, start every initial node with --bootstrap again"
         );
@@ -126,7 +130,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
     let roles = access.finish(settings, &env)?;
     let fail_stop = fail_stop(&disk);
     let node = NodeConfig {
-        founding,
+        bootstrap: bootstrap_config,
         tls,
         heartbeat: settings.heartbeat,
         election_timeout_min: settings.election_timeout_min,
@@ -252,9 +256,10 @@ fn members(
 
 /// Opens the data folder, or creates it for a new cluster. Blocks while the log is read; nothing
 /// else runs yet.
-async fn open_folder(config: &Config, env: &Env) -> Result<(Disk, Option<Founding>), Fatal> {
+async fn open_folder(config: &Config, env: &Env) -> Result<(Disk, Option<BootstrapConfig>), Fatal> {
     let settings = &config.settings;
-    let (path, node) = (settings.data_dir.as_path(), settings.node_id);
+    let path = settings.data_dir.as_path();
+    let node = settings.node_id;
     let named = settings.ledger_id.as_ref();
     let open = || {
         let found = billing_store::inspect(path)?;
@@ -288,11 +293,11 @@ async fn open_folder(config: &Config, env: &Env) -> Result<(Disk, Option<Foundin
     let (disk, ledger_id) = match billing_store::create(path, &identity) {
         Ok(disk) => (disk, ledger_id),
         Err(error @ StoreError::AlreadyMade { .. }) => {
-            // A folder without a log entry is from a node that ended before the founding nodes had
-            // met: it goes on founding.
+            // A folder without a log entry is from a node that ended before the initial nodes had
+            // met: it continues the bootstrap.
             let disk = open()?;
             if disk.log.state()?.last.is_some() {
-                return Err(Fatal::FoundedAlready(error));
+                return Err(Fatal::AlreadyBootstrapped(error));
             }
             let found = String::from_utf8_lossy(&disk.identity.cluster).into_owned();
             let found = LedgerId::new(&found).map_err(|error| Fatal::Bug(error.to_string()))?;
@@ -303,12 +308,12 @@ async fn open_folder(config: &Config, env: &Env) -> Result<(Disk, Option<Foundin
     if named.is_none() {
         println!("ledger id: {ledger_id}");
     }
-    let founding = Founding {
+    let bootstrap_config = BootstrapConfig {
         ledger_id,
         no_prior_charges: bootstrap.no_prior_charges,
         ttl_max: bootstrap.ttl_max,
     };
-    Ok((disk, Some(founding)))
+    Ok((disk, Some(bootstrap_config)))
 }
 
 /// Draws a ledger id for a single node whose operator chose none.

@@ -10,17 +10,20 @@ use crate::node::{Node, NodeStatus, Role};
 
 const STATUS_EVERY: Duration = Duration::from_secs(1);
 
+/// Tells systemd that the node is starting.
 pub fn starting() {
     notify(&[NotifyState::Status("starting")]);
 }
 
-/// The node has read its folder and listens; a new node has also joined. This does not mean that
-/// there is a quorum: an operator starts the second node only after the first one is ready.
+/// Tells systemd that the node is ready. The node has read its folder and listens; a new node has
+/// also joined. This does not mean that there is a quorum: an operator starts the second node only
+/// after the first one is ready.
 pub fn ready(node: &Node) {
     let line = status_line(&node.status());
     notify(&[NotifyState::Ready, NotifyState::Status(&line)]);
 }
 
+/// Tells systemd that the node is shutting down.
 pub fn stopping() {
     notify(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
 }
@@ -44,7 +47,8 @@ pub async fn report_status(node: &Node) -> Infallible {
 fn status_line(status: &NodeStatus) -> String {
     let node = status.node;
     if let Some(snapshot) = status.receiving {
-        let (received, all) = (snapshot.received >> 20, snapshot.bytes >> 20);
+        let received = snapshot.received >> 20;
+        let all = snapshot.bytes >> 20;
         return format!("node {node} receives a snapshot: {received} of {all} MiB");
     }
     if status.members.is_empty() {

@@ -3,8 +3,9 @@
 use billing_observe::Scrape;
 
 use crate::node::{Node, NodeStatus, Role};
-use crate::raft::disk_room::DiskRoom;
+use crate::raft::free_space::FreeSpace;
 
+/// Adds this node's own metrics to a scrape.
 pub(super) fn add(scrape: &mut Scrape, node: &Node) {
     let status = node.status();
     let version = vec![("version", billing_env::VERSION.to_owned())];
@@ -103,6 +104,11 @@ fn add_counters(scrape: &mut Scrape, node: &Node) {
         counters.commit_failures.get(),
     );
     scrape.counter(
+        "billingd_self_check_failures_total",
+        "Attempts that the ledger began although it should have refused them",
+        node.failed_self_checks(),
+    );
+    scrape.counter(
         "billingd_leader_changes_total",
         "Elected leaders that this node has seen",
         counters.leader_changes.get(),
@@ -115,7 +121,7 @@ fn add_disk(scrape: &mut Scrape, node: &Node) {
         "Time of a sync of the log",
         node.sync_seconds(),
     );
-    let snapshots = node.snapshot_room();
+    let snapshots = node.snapshot_schedule();
     scrape.counter(
         "billingd_snapshots_total",
         "Snapshots that this node has written",
@@ -140,7 +146,7 @@ fn add_disk(scrape: &mut Scrape, node: &Node) {
     scrape.gauge(
         "billingd_disk_full",
         "1 while the disk has no room for new work",
-        DiskRoom::of(disk.space) < DiskRoom::Enough,
+        FreeSpace::of(disk.space) < FreeSpace::Enough,
     );
     if let Some(space) = disk.space {
         scrape.gauge("billingd_disk_free_bytes", "Free space", space.free as f64);

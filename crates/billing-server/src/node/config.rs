@@ -1,4 +1,4 @@
-//! How one node is set up, and how a new cluster is founded.
+//! How one node is set up, and how a new cluster is bootstrapped.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,11 +13,11 @@ use crate::raft::{Offload, Peer};
 #[derive(Debug, Clone)]
 pub struct NodeConfig {
     pub node: u64,
-    /// The founding members, this node among them. Once the cluster is founded, the replicated
+    /// The initial members, this node among them. Once the cluster is bootstrapped, the replicated
     /// membership counts instead.
     pub members: BTreeMap<u64, Peer>,
-    /// Set at the first start of every founding member.
-    pub founding: Option<Founding>,
+    /// Set at the first start of every initial member.
+    pub bootstrap: Option<BootstrapConfig>,
     /// For all ports, and for calls to other nodes. `None`: plain text.
     pub tls: Option<Tls>,
     pub heartbeat: Duration,
@@ -29,8 +29,8 @@ pub struct NodeConfig {
     pub snapshot_every: u64,
     /// Entries kept in the log although a snapshot holds them, for followers that lag a little.
     pub log_kept: u64,
-    /// Settled invoices and audit records that stay in memory. The leader that finishes the upgrade, or
-    /// founds the cluster, sets both for all nodes.
+    /// Settled invoices and audit records that stay in memory. The leader that finishes the
+    /// upgrade, or bootstraps the cluster, sets both for all nodes.
     pub settled_kept: u32,
     pub audit_kept: u32,
     /// The memory in bytes above which the leader refuses new invoices. `None`: no limit.
@@ -45,13 +45,13 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
-    /// `billingd` replaces these values where there is a setting; the defaults of the settings are
-    /// in `settings.rs`.
+    /// Returns the default configuration. `billingd` replaces a value where there is a setting for
+    /// it; the defaults of the settings are in `settings.rs`.
     pub fn new(node: u64, members: BTreeMap<u64, Peer>) -> NodeConfig {
         NodeConfig {
             node,
             members,
-            founding: None,
+            bootstrap: None,
             tls: None,
             heartbeat: Duration::from_millis(225),
             election_timeout_min: Duration::from_millis(1_000),
@@ -70,10 +70,10 @@ impl NodeConfig {
     }
 }
 
-/// Founds the cluster, together with every other founding member. An operator asks for it
-/// explicitly, once.
+/// What a node needs to bootstrap a new cluster, together with the other initial members. An
+/// operator asks for that explicitly, once.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Founding {
+pub struct BootstrapConfig {
     pub ledger_id: LedgerId,
     /// The operator states that no invoice was ever charged under this ledger id.
     pub no_prior_charges: bool,

@@ -7,7 +7,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
 use super::Node;
-use crate::raft::snapshot_room::SnapshotRoom;
+use crate::raft::snapshot_schedule::SnapshotSchedule;
 
 /// Events since the node started.
 pub(crate) struct NodeCounters {
@@ -50,14 +50,19 @@ impl Node {
         &self.running.node.counters
     }
 
+    /// How many attempts have failed the ledger's self-check since this node started.
+    pub fn failed_self_checks(&self) -> u64 {
+        self.running.node.replica.state().failed_self_checks
+    }
+
     /// The durations of all syncs of the log.
     pub fn sync_seconds(&self) -> Histogram {
         self.running.log.sync_seconds()
     }
 
-    /// Knows the number and the size of this node's snapshots.
-    pub fn snapshot_room(&self) -> &SnapshotRoom {
-        &self.running.snapshot_room
+    /// Returns the schedule of this node's snapshots, which knows their number and size.
+    pub fn snapshot_schedule(&self) -> &SnapshotSchedule {
+        &self.running.snapshot_schedule
     }
 
     /// Bytes of memory above which a leader refuses new invoices.

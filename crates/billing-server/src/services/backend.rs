@@ -18,7 +18,9 @@ use super::commands::LedgerRequest;
 use super::failures::{call_failed, out_of_bounds, reply_to};
 use super::watchers::Watchers;
 use super::{caller::Caller, time_left, tokens};
-use crate::node::{Consistency, Node, acquire_waiting, token_check::TokenCheck};
+use crate::node::write::acquire_waiting;
+use crate::node::write::token_check::TokenCheck;
+use crate::node::{Consistency, Node};
 
 /// Shared by all services of a node. Cheap to clone.
 #[derive(Clone)]
@@ -36,8 +38,8 @@ pub struct Read<T> {
 }
 
 impl Backend {
-    /// `stop` is cancelled when the node shuts down; it ends calls that wait for a lease, and
-    /// streams.
+    /// Creates the backend that all services of a node share. `stop` is cancelled when the node
+    /// shuts down; it ends calls that wait for a lease, and streams.
     pub fn new(
         node: Node,
         random: Arc<dyn RandomSource>,
@@ -145,7 +147,8 @@ impl Backend {
         token != FencingToken::NONE && token > self.node.token_last()
     }
 
-    /// Returns `highest` if the cluster has granted tokens up to it, and otherwise the newest token.
+    /// Returns `highest` if the cluster has granted tokens up to it, and otherwise the newest
+    /// token.
     pub async fn tokens_granted(&self, highest: FencingToken) -> Result<FencingToken, Failure> {
         if !self.is_new_here(highest) {
             return Ok(highest);
@@ -255,14 +258,16 @@ pub fn merge(
     unreadable: Vec<Option<OutOfBounds>>,
     mut replies: impl Iterator<Item = Result<Reply, Failure>>,
 ) -> Vec<Result<Reply, Failure>> {
-    let results = unreadable.into_iter().map(|out| match out {
-        Some(out) => Err(Failure::Rejected(out.into())),
-        None => replies.next().unwrap_or_else(|| {
-            let missing = status::outcome_unknown("an answer is missing");
-            Err(Failure::Unknown(missing))
-        }),
-    });
-    results.collect()
+    unreadable
+        .into_iter()
+        .map(|out| match out {
+            Some(out) => Err(Failure::Rejected(out.into())),
+            None => replies.next().unwrap_or_else(|| {
+                let missing = status::outcome_unknown("an answer is missing");
+                Err(Failure::Unknown(missing))
+            }),
+        })
+        .collect()
 }
 
 /// The client then withdraws its request by seq, or repeats it with the same request_id at another

@@ -15,6 +15,7 @@ use crate::raft::pieces::Pieces;
 
 pub type Parts = BoxStream<v1::BackupResponse>;
 
+/// Answers TakeSnapshot once this node has a durable snapshot of its applied state.
 pub async fn take_snapshot(
     backend: &Backend,
     _request: Request<v1::TakeSnapshotRequest>,
@@ -26,6 +27,7 @@ pub async fn take_snapshot(
     }))
 }
 
+/// Answers Backup with a stream of this node's ledger, including its archived records.
 pub async fn stream(
     backend: &Backend,
     _request: Request<v1::BackupRequest>,
@@ -36,9 +38,11 @@ pub async fn stream(
     has_all.map_err(disk_failed)?;
     let copy = backend.node.copy().map_err(call_failed)?;
     archivist.written(archivist.queued()).await;
-    let ledger_id = copy.ledger.ledger_id();
     // A follower may be behind. A rejection would be final, so the client would not ask again.
-    let ledger_id = ledger_id.ok_or_else(|| not_applied("this node has no ledger yet"))?;
+    let ledger_id = copy
+        .ledger
+        .ledger_id()
+        .ok_or_else(|| not_applied("this node has no ledger yet"))?;
     let header = v1::BackupHeader {
         format: 0,
         ledger_format: u32::from(copy.ledger.format()),
@@ -57,7 +61,7 @@ pub async fn stream(
         .map_err(|error| Status::internal(error.to_string()))?;
     // The permit is held until the stream is dropped. It bounds how many copies of the ledger are
     // in memory.
-    let permit = copy.place;
+    let permit = copy.permit;
     let rest = stream::try_unfold((Some(composer), pieces, permit), |state| async move {
         let (Some(composer), pieces, permit) = state else {
             return Ok(None);
@@ -76,8 +80,10 @@ async fn next(
     mut composer: Composer,
     mut pieces: Pieces,
 ) -> Result<(v1::BackupResponse, Option<Composer>, Pieces), Status> {
-    let piece = pieces.next().await;
-    let piece = piece.map_err(|error| Status::internal(error.to_string()))?;
+    let piece = pieces
+        .next()
+        .await
+        .map_err(|error| Status::internal(error.to_string()))?;
     Ok(match piece {
         Some(piece) => (composer.chunk(piece.into()), Some(composer), pieces),
         None => (composer.end(), None, pieces),

@@ -26,6 +26,7 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// Reads who the caller is from the extensions of its request.
     pub fn new(extensions: &Extensions) -> Caller {
         Caller {
             address: extensions.get::<Origin>().map(|origin| origin.address.ip()),
@@ -34,7 +35,7 @@ impl Caller {
         }
     }
 
-    /// `None`: this node checks no roles.
+    /// Returns the authenticated caller. `None`: this node checks no roles.
     pub fn principal(&self) -> Option<&Principal> {
         self.principal.as_deref()
     }
@@ -70,8 +71,8 @@ pub fn actor(name: &str, extensions: &Extensions) -> Actor {
 /// Cuts the name short where both together would be too long.
 fn joined(name: &str, address: Option<String>) -> Actor {
     let address = address.unwrap_or_default();
-    let room = TEXT_BYTES_MAX.saturating_sub(address.len());
-    let mut end = name.len().min(room);
+    let bytes_left = TEXT_BYTES_MAX.saturating_sub(address.len());
+    let mut end = name.len().min(bytes_left);
     while !name.is_char_boundary(end) {
         end -= 1;
     }

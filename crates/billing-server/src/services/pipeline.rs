@@ -28,7 +28,7 @@ use super::caller::Caller;
 use super::commands::LedgerRequest;
 use super::failures::{call_failed, reply_to};
 use super::{batch, reads, time_left};
-use crate::node::proposals::PendingAnswer;
+use crate::node::write::proposals::PendingAnswer;
 
 /// Requests of one stream that may be in progress, without the acquires that wait; a batch counts
 /// once for each item. At this number the stream is not read, and HTTP/2 flow control holds the
@@ -43,6 +43,7 @@ const TIMEOUT_CHECKS_PER_CALL: u32 = 10;
 
 pub type Responses = BoxStream<v1::PipelineResponse>;
 
+/// Answers Pipeline: returns the stream of responses to the client's stream of requests.
 pub fn serve(backend: Backend, request: Request<Streaming<v1::PipelineRequest>>) -> Responses {
     let (_, extensions, requests) = request.into_parts();
     Box::pin(Pipeline {
@@ -334,7 +335,8 @@ impl Pipeline {
             Message::AttachProviderObject(request) => self.command(tag, request, 0, now),
             Message::SettleCharge(request) => self.command(tag, request, 0, now),
             Message::AcquireLeases(request) => {
-                let (backend, caller) = (self.backend.clone(), self.caller.clone());
+                let backend = self.backend.clone();
+                let caller = self.caller.clone();
                 let items = request.items.len();
                 let waits = request.items.iter().any(|item| item.wait_ms != 0);
                 self.other(tag, items, waits, async move {
@@ -342,13 +344,15 @@ impl Pipeline {
                 });
             }
             Message::ReleaseLeases(request) => {
-                let (backend, caller) = (self.backend.clone(), self.caller.clone());
+                let backend = self.backend.clone();
+                let caller = self.caller.clone();
                 self.other(tag, request.items.len(), false, async move {
                     batch::release(&backend, &caller, request).await
                 });
             }
             Message::RenewLeases(request) => {
-                let (backend, caller) = (self.backend.clone(), self.caller.clone());
+                let backend = self.backend.clone();
+                let caller = self.caller.clone();
                 self.other(tag, request.items.len(), false, async move {
                     batch::renew(&backend, &caller, request).await
                 });
@@ -385,7 +389,8 @@ impl Pipeline {
         let waits = matches!(&command, Command::AcquireLease(acquire) if acquire.wait.get() > 0);
         let lags_behind_grant = backend.is_new_here(command.token_needed());
         if waits || drawn.is_some() || lags_behind_grant {
-            let (backend, caller) = (backend.clone(), self.caller.clone());
+            let backend = backend.clone();
+            let caller = self.caller.clone();
             return self.other(tag, 1, waits, async move {
                 let reply = backend.propose_for(&caller, actor, command, drawn).await;
                 R::response(reply?)

@@ -26,14 +26,14 @@ pub type Events = BoxStream<v1::WatchLeasesResponse>;
 const RECORDS_PER_READ: usize = 256;
 /// Shortest time between two reads of a watch that is up to date. Under load one read then covers
 /// many log entries.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const CHECK_EVERY: Duration = Duration::from_millis(10);
 /// After this many records, or this long, without an event, the client is sent the index that the
 /// watch has reached.
 const PROGRESS_RECORDS: u64 = 1_000;
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
-/// The first message names the index from which the watch begins, so that a client whose stream
-/// breaks at once can continue.
+/// Answers WatchLeases with a stream of lease events. The first message names the index from which
+/// the watch begins, so that a client whose stream breaks at once can continue.
 pub async fn serve(
     backend: &Backend,
     request: Request<v1::WatchLeasesRequest>,
@@ -101,7 +101,8 @@ struct Watch {
 impl Watch {
     /// The next messages, at least one, or the error that ends the watch.
     async fn parts(&mut self) -> Result<Vec<v1::WatchLeasesResponse>, Status> {
-        let (stopping, node) = (self.backend.stopping(), self.backend.node.clone());
+        let stopping = self.backend.stopping();
+        let node = self.backend.node.clone();
         tokio::select! {
             biased;
             () = stopping => Err(status::not_applied(
@@ -136,7 +137,7 @@ impl Watch {
                             return Err(status::not_applied("this node ends"));
                         }
                         let since = self.read_at.map(|at| clock.monotonic().since(at));
-                        let early = since.and_then(|since| LOOK_EVERY.checked_sub(since));
+                        let early = since.and_then(|since| CHECK_EVERY.checked_sub(since));
                         clock.sleep(early.unwrap_or_default()).await;
                         continue;
                     }
@@ -157,7 +158,8 @@ impl Watch {
 
     /// Reads the next records. Fails with IndexPurged when the client has fallen too far behind.
     async fn read(&mut self) -> Result<LeaseEvents, Status> {
-        let (next, lag_max) = (self.next, self.backend.watchers.lag_max);
+        let next = self.next;
+        let lag_max = self.backend.watchers.lag_max;
         self.read_at = Some(self.backend.watchers.clock.monotonic());
         let page = self
             .backend
@@ -173,12 +175,16 @@ impl Watch {
     /// Turns a page of records into messages for the client.
     fn take(&mut self, page: LeaseEvents) -> Vec<v1::WatchLeasesResponse> {
         self.next = page.next_index;
-        let wanted = page.events.into_iter().filter(|event| {
-            self.invoice
-                .as_ref()
-                .is_none_or(|invoice| *invoice == event.invoice)
-        });
-        let mut parts: Vec<v1::WatchLeasesResponse> = wanted.map(event_message).collect();
+        let mut parts: Vec<v1::WatchLeasesResponse> = page
+            .events
+            .into_iter()
+            .filter(|event| {
+                self.invoice
+                    .as_ref()
+                    .is_none_or(|invoice| *invoice == event.invoice)
+            })
+            .map(event_message)
+            .collect();
         if !parts.is_empty() {
             self.note_reported();
         } else if self.next - self.reported >= PROGRESS_RECORDS {

@@ -1,6 +1,6 @@
 //! Decides which change of the members or of the leadership is allowed. Every rule judges one
-//! [`ClusterView`] alone. Never lets a node id be used twice, and never lets a set of voters stand
-//! that could not elect a leader afterwards.
+//! [`ClusterView`] alone. Never lets a node id be used twice, and never allows a set of voters that
+//! could not elect a leader afterwards.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,7 +48,7 @@ impl Change {
     }
 }
 
-/// What a successful change came to.
+/// The result of a successful change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Changed {
     /// `last_log` is the last entry of the leader's log at that moment.
@@ -115,6 +115,7 @@ impl From<Refusal> for Rejection {
 }
 
 impl ClusterView {
+    /// Reads the view from this leader's metrics and applied state.
     pub fn current(node: &RaftNode) -> ClusterView {
         let metrics = node.raft.metrics().borrow_watched().clone();
         let me = node.config.node;
@@ -151,6 +152,7 @@ impl ClusterView {
         }
     }
 
+    /// Decides whether `change` is allowed, and what openraft must do for it.
     pub fn judge(&self, change: &Change) -> Result<Decision, Refusal> {
         if self.joint {
             return Err(Refusal(
@@ -342,9 +344,10 @@ impl ClusterView {
     /// length of their logs, then by how recently each was heard from. Only a present voter can be
     /// elected.
     pub fn successors(&self, wanted: &BTreeSet<u64>) -> Vec<u64> {
-        let voters = wanted.intersection(&self.voters).copied();
-        let others = voters.filter(|&id| id != self.me);
-        let mut successors: Vec<u64> = others
+        let mut successors: Vec<u64> = wanted
+            .intersection(&self.voters)
+            .copied()
+            .filter(|&id| id != self.me)
             .filter(|&id| self.check_caught_up(id).is_ok())
             .collect();
         successors.sort_by_key(|id| (Reverse(self.matched.get(id)), self.heard.get(id)));
@@ -415,8 +418,11 @@ impl ClusterView {
     }
 
     fn check_quorum(&self, node: u64, which: &str, voters: &BTreeSet<u64>) -> Result<(), Refusal> {
-        let reached = voters.iter().copied();
-        let reached: BTreeSet<u64> = reached.filter(|id| self.heard.contains_key(id)).collect();
+        let reached: BTreeSet<u64> = voters
+            .iter()
+            .copied()
+            .filter(|id| self.heard.contains_key(id))
+            .collect();
         let needed = voters.len() / 2 + 1;
         if reached.len() >= needed {
             return Ok(());

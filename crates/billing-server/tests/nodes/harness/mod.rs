@@ -14,7 +14,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use billing_core::{Actor, Command, LedgerId, TtlMs};
 use billing_env::Env;
-use billing_server::node::{FailStop, Founding, Node, NodeConfig, NodeStatus, Role};
+use billing_server::node::{BootstrapConfig, FailStop, Node, NodeConfig, NodeStatus, Role};
 use billing_server::raft::{Offload, Peer};
 use billing_server::server::{ClientLimits, Serving};
 use billing_store::{Identity, LogDisk};
@@ -55,7 +55,7 @@ pub fn peer(machine: u64) -> Peer {
 /// Changes of the public fields, except `network`, apply to the nodes that start afterwards.
 pub struct Cluster {
     pub network: Network,
-    /// The founding members.
+    /// The initial members.
     pub members: BTreeMap<u64, Peer>,
     pub tune: Tune,
     pub limits: ClientLimits,
@@ -111,12 +111,12 @@ impl Cluster {
         })
     }
 
-    /// Starts the founding members, and waits until they are ready for clients. Node 1 leads.
+    /// Starts the initial members, and waits until they are ready for clients. Node 1 leads.
     pub async fn bootstrap(mut self) -> Result<Cluster> {
         // Only the node that starts last reaches all others at once. So the first election has one
         // candidate, and needs no second round after an election timeout.
         for id in self.members.clone().into_keys().rev() {
-            self.launch(id, self.founding_config(id)?).await?;
+            self.launch(id, self.bootstrap_config(id)?).await?;
             settle().await;
         }
         self.until_ready().await?;
@@ -133,9 +133,9 @@ impl Cluster {
     }
 
     /// The settings of a node that starts with `--bootstrap`.
-    pub fn founding_config(&self, id: u64) -> Result<NodeConfig> {
+    pub fn bootstrap_config(&self, id: u64) -> Result<NodeConfig> {
         let mut config = self.config(id);
-        config.founding = Some(Founding {
+        config.bootstrap = Some(BootstrapConfig {
             ledger_id: LedgerId::new(NAME)?,
             no_prior_charges: true,
             ttl_max: TtlMs::MAX,
@@ -301,7 +301,8 @@ impl Cluster {
 
     /// Waits until one of `ids` leads and the others of them follow it.
     pub async fn leader_among(&self, ids: &[u64]) -> Result<u64> {
-        let follows = |id, leader| self.node(id).leader_hint().map(|it| it.node) == Some(leader);
+        let follows =
+            |id, leader| self.node(id).leader_hint().map(|hint| hint.node) == Some(leader);
         wait_for("the nodes agree on a leader", TIMEOUT, async || {
             let leads = |id: &u64| self.node(*id).status().role == Role::Leader;
             let leader = ids.iter().copied().find(leads);
@@ -326,8 +327,10 @@ impl Cluster {
     pub async fn until_replicated(&self, leader: u64) -> Result<()> {
         until("all logs are equally long", || {
             let status = self.node(leader).status();
-            let mut members = status.members.iter();
-            members.all(|member| member.matched == status.last_log)
+            status
+                .members
+                .iter()
+                .all(|member| member.matched == status.last_log)
         })
         .await
     }
@@ -335,7 +338,7 @@ impl Cluster {
     /// Waits until all running nodes have applied the same entries, and compares their states.
     pub async fn same_state(&self) -> Result<()> {
         let hashes = wait_for("all nodes have applied equally far", TIMEOUT, async || {
-            let hashes = Vec::from_iter(self.statuses().map(|status| status.state_hash));
+            let hashes: Vec<_> = self.statuses().map(|status| status.state_hash).collect();
             let equally_far = hashes.iter().all(|hash| hash.index == hashes[0].index);
             Ok(equally_far.then_some(hashes))
         })
@@ -358,7 +361,8 @@ impl Cluster {
     pub async fn purge_log(&self, id: u64) -> Result<()> {
         /// A node purges no fewer entries than this.
         const PURGED_AT_ONCE: u64 = 256;
-        let (node, before) = (self.node(id), self.node(id).status().purged);
+        let node = self.node(id);
+        let before = self.node(id).status().purged;
         let leader = self.node(self.leader().await?);
         for _ in 0..PURGED_AT_ONCE + self.config(id).log_kept {
             leader.propose(Actor::ledger(), Command::Tick).await??;
