@@ -1,4 +1,5 @@
-//! The JSON of the API's requests and responses. Their comments are the text of the OpenAPI file.
+//! The JSON of the API's requests and responses. The doc comments of the types and their fields are
+//! text of the OpenAPI file.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use utoipa::ToSchema;
 
 use crate::api::time;
 
-/// No cache may keep an answer: it can have a client secret.
+/// Returns a JSON response that no cache may keep, because it can have a client secret.
 pub fn json(status: StatusCode, body: &impl Serialize) -> Response {
     let headers = [
         (CONTENT_TYPE, "application/json"),
@@ -184,12 +185,11 @@ pub struct Entry {
 }
 
 impl Invoice {
-    /// `now_ms`: the Unix time at which it was read.
+    /// Converts the ledger's answer into the API's JSON. `now_ms` is the Unix time of the read,
+    /// which turns waits into dates.
     pub fn new(state: v1::InvoiceBalance, now_ms: u64) -> Invoice {
-        let (read, sums) = (
-            state.invoice.unwrap_or_default(),
-            state.balance.unwrap_or_default(),
-        );
+        let read = state.invoice.unwrap_or_default();
+        let sums = state.balance.unwrap_or_default();
         let (status, next_in_ms) = match read.status() {
             InvoiceStatus::Paid => (Status::Paid, 0),
             InvoiceStatus::Failed => (Status::Failed, 0),
@@ -221,8 +221,8 @@ impl Invoice {
             payment: read.charge_references.last().cloned(),
             payment_intent: text(state.provider_object),
             decline_code: decline
-                .filter(|it| refusal_kind(&it.code, it.counted) == RefusalKind::Bank)
-                .map(|it| it.code),
+                .filter(|decline| refusal_kind(&decline.code, decline.counted) == RefusalKind::Bank)
+                .map(|decline| decline.code),
             reason: text(if status == Status::Review {
                 read.note
             } else {

@@ -1,5 +1,5 @@
-//! Reads a job's `POST /v1/payment_intents` as a charge call. Only listed parameters pass: those here,
-//! and those of `ChargeDetails`. One answer names all that is wrong.
+//! Parses the form of a `POST /v1/payment_intents` into a charge call. It accepts only the
+//! parameters that this file or `ChargeDetails` lists. A refusal names every wrong parameter.
 
 use std::fmt::Display;
 
@@ -11,10 +11,12 @@ use crate::api::{ChargeCall, Mandate};
 
 const INVOICE_ID: &str = "metadata[invoice_id]";
 
+/// The warning at the end of a refusal, for a caller who might send the request to Stripe instead.
 pub const LEAVES_GUARANTEE: &str =
     "A payment through a second Stripe client leaves billingd's guarantee: it can be charged twice";
 
-/// Parameters that are not sent on, each with its allowed values. An empty list allows all.
+/// Parameters that are accepted but not forwarded, each with its allowed values. An empty list
+/// allows all values.
 const DROPPED: [(&str, &[&str]); 9] = [
     // Stripe's defaults.
     ("capture_method", &["automatic", "automatic_async"]),
@@ -33,7 +35,7 @@ const DROPPED: [(&str, &[&str]); 9] = [
     ("automatic_payment_methods[enabled]", &[]),
 ];
 
-/// Bank payments, with their only currencies.
+/// The types of bank payment, each with the only currencies that it supports.
 const LOCAL_TYPES: [(&str, &[&str]); 7] = [
     ("acss_debit", &["CAD", "USD"]),
     ("au_becs_debit", &["AUD"]),
@@ -44,13 +46,16 @@ const LOCAL_TYPES: [(&str, &[&str]); 7] = [
     ("us_bank_account", &["USD"]),
 ];
 
-/// The parameters that are not read yet, and the faults of the others.
+/// A form that is being parsed.
 struct Form {
+    /// The name and value of each parameter that is not read yet.
     pairs: Vec<(String, String)>,
+    /// The name of each wrong parameter, and what is wrong with it.
     faults: Vec<(String, String)>,
 }
 
-/// Also returns the query for the `expand` parameters. `invoice_key`: that of the worker's settings.
+/// Parses the form into a call for an exact amount, which only the caller retries. Also returns the
+/// `expand` parameters as a URL query. `invoice_key` is the value of `--invoice-metadata-key`.
 pub fn charge_call(
     body: &[u8],
     invoice_key: Option<&MetadataKey>,
@@ -59,12 +64,12 @@ pub fn charge_call(
         pairs: form_urlencoded::parse(body).into_owned().collect(),
         faults: Vec::new(),
     };
-    form.need("confirm", |it| one_of(it, &["true"]));
-    form.need("off_session", |it| {
-        one_of(it, &["true", "recurring", "one_off"])
+    form.need("confirm", |value| one_of(value, &["true"]));
+    form.need("off_session", |value| {
+        one_of(value, &["true", "recurring", "one_off"])
     });
-    let currency = form.need("currency", |it| Currency::new(&it.to_ascii_uppercase()));
-    let amount = form.need("amount", |it| amount_in(currency, it));
+    let currency = form.need("currency", |code| Currency::new(&code.to_ascii_uppercase()));
+    let amount = form.need("amount", |text| amount_in(currency, text));
     let mut details = ChargeDetails::default();
     let invoice = form.invoice(invoice_key, &mut details);
     let customer = form.need("customer", CustomerId::new);
@@ -73,7 +78,8 @@ pub fn charge_call(
         "metadata[customer_id]",
         customer.as_ref().map_or("", CustomerId::as_str),
     );
-    form.pairs.retain(|it| (&*it.0, &*it.1) != own);
+    form.pairs
+        .retain(|(name, value)| (name.as_str(), value.as_str()) != own);
     let method = form.take("payment_method", MethodId::new);
     let mandate = form.take("mandate", Mandate::new);
     if let Some(currency) = currency {
@@ -83,28 +89,33 @@ pub fn charge_call(
     match (invoice, customer, amount, currency) {
         (Some(invoice), Some(customer), Some(amount), Some(currency)) if form.faults.is_empty() => {
             let mut call = ChargeCall::new(invoice, customer, amount, currency);
-            (call.method, call.mandate, call.details) = (method, mandate, details);
-            (call.caller_retries, call.exact_amount) = (true, true);
+            call.method = method;
+            call.mandate = mandate;
+            call.details = details;
+            call.caller_retries = true;
+            call.exact_amount = true;
             Ok((call, expand))
         }
         _ => Err(form.refusal()),
     }
 }
 
-/// Ignores case, because Python's library used to send `True`.
+/// Fails unless the value is allowed. Ignores case, because Python's library used to send `True`.
 fn one_of(value: &str, allowed: &[&str]) -> Result<(), OutOfBounds> {
-    match allowed.iter().any(|it| it.eq_ignore_ascii_case(value)) {
-        true => Ok(()),
-        false => Err(must_be(format!("`{}`", allowed.join("` or `")))),
+    if allowed.iter().any(|word| word.eq_ignore_ascii_case(value)) {
+        Ok(())
+    } else {
+        Err(must_be(format!("`{}`", allowed.join("` or `"))))
     }
 }
 
+/// Converts an amount in Stripe's unit of the currency into the minor unit of ISO 4217.
 fn amount_in(currency: Option<Currency>, text: &str) -> Result<AmountMinor, OutOfBounds> {
     let currency = currency.as_ref().map_or("USD", Currency::as_str);
     let minor = text
         .parse()
         .ok()
-        .and_then(|it| amount_from_stripe(it, currency));
+        .and_then(|amount| amount_from_stripe(amount, currency));
     AmountMinor::new(minor.ok_or_else(|| must_be("a whole amount in its currency".to_owned()))?)
 }
 
@@ -120,13 +131,20 @@ impl Form {
         self.faults.push((name.to_owned(), format!("{name} {why}")));
     }
 
-    /// An empty value counts as none, as at Stripe.
+    /// Whether the form has this parameter. An empty value counts as none, as at Stripe.
     fn has(&self, name: &str) -> bool {
-        self.pairs.iter().any(|it| it.0 == name && !it.1.is_empty())
+        self.pairs
+            .iter()
+            .any(|(given, value)| given == name && !value.is_empty())
     }
 
+    /// Removes an optional parameter from the form, and parses it. Notes a fault if it is invalid
+    /// or repeated.
     fn take<T>(&mut self, name: &str, read: impl Fn(&str) -> Result<T, OutOfBounds>) -> Option<T> {
-        let taken = Vec::from_iter(self.pairs.extract_if(.., |it| it.0 == name));
+        let taken: Vec<_> = self
+            .pairs
+            .extract_if(.., |(given, _)| given == name)
+            .collect();
         let result = match &taken[..] {
             [] => return None,
             [(_, value)] if value.is_empty() => return None,
@@ -138,6 +156,7 @@ impl Form {
             .ok()
     }
 
+    /// As [`Form::take`], and also notes a fault if the parameter is missing.
     fn need<T>(&mut self, name: &str, read: impl Fn(&str) -> Result<T, OutOfBounds>) -> Option<T> {
         if !self.has(name) {
             self.fault(name, "is missing");
@@ -145,6 +164,7 @@ impl Form {
         self.take(name, read)
     }
 
+    /// Takes the invoice's id from `metadata[invoice_id]`, or else from the metadata under `key`.
     fn invoice(
         &mut self,
         key: Option<&MetadataKey>,
@@ -169,12 +189,18 @@ impl Form {
         }
     }
 
-    /// Two calls for 80 have one `order_id` and two values of `invoice_id`. They may be two runs
-    /// for one debt of 80, or two instalments of 160.
+    /// Notes a fault if the metadata under `key` names another invoice than `id`.
+    ///
+    /// For example, two calls for 80 have one `order_id` and two values of `invoice_id`. The worker
+    /// cannot tell whether they are two runs for one debt of 80, or two instalments of 160.
     fn check_same_invoice(&mut self, key: &MetadataKey, id: &InvoiceId) {
         let name = format!("metadata[{}]", key.as_str());
         let differs = |value: &str| !value.is_empty() && value != id.as_str();
-        if self.pairs.iter().any(|it| it.0 == name && differs(&it.1)) {
+        if self
+            .pairs
+            .iter()
+            .any(|(given, value)| *given == name && differs(value))
+        {
             let why = format!(
                 "and {name} name different invoices (keep the key that names this invoice in every run, and rename the other)"
             );
@@ -182,26 +208,37 @@ impl Form {
         }
     }
 
-    /// Stripe skips an allowed type that does not fit the currency. The gate's API version has only
-    /// `payment_method_types`, where such a type is an error. An empty list would allow all types.
+    /// Removes the allowed payment method types that do not support the currency, unless none would
+    /// remain: an empty list would allow all types.
+    ///
+    /// Stripe skips such a type in `allowed_payment_method_types`. But the gate's version of the
+    /// API has only `payment_method_types`, where it is an error.
     fn narrow_allowed_types(&mut self, currency: Currency) {
         let is_type = |name: &str| name.starts_with("allowed_payment_method_types[");
         let fits = |kind: &str| {
-            let local = LOCAL_TYPES.iter().find(|it| it.0 == kind);
-            local.is_none_or(|it| it.1.contains(&currency.as_str()))
+            LOCAL_TYPES
+                .iter()
+                .find(|(local, _)| *local == kind)
+                .is_none_or(|(_, currencies)| currencies.contains(&currency.as_str()))
         };
-        if self.pairs.iter().any(|it| is_type(&it.0) && fits(&it.1)) {
-            self.pairs.retain(|it| !is_type(&it.0) || fits(&it.1));
+        if self
+            .pairs
+            .iter()
+            .any(|(name, kind)| is_type(name) && fits(kind))
+        {
+            self.pairs
+                .retain(|(name, kind)| !is_type(name) || fits(kind));
         }
     }
 
+    /// Adds a parameter to those that the gate sends to Stripe, or notes why it may not.
     fn pass_on(&mut self, details: &mut ChargeDetails, name: &str, value: &str) {
         if let Err(bad) = details.set(name, value) {
             self.fault(name, bad.why);
         }
     }
 
-    /// Reads all other parameters. Returns the query for `expand`.
+    /// Reads all remaining parameters. Returns the `expand` parameters as a URL query.
     fn rest(&mut self, details: &mut ChargeDetails) -> String {
         for (name, allowed) in DROPPED {
             self.take(name, |value| match allowed {
@@ -216,8 +253,12 @@ impl Form {
                 _ => self.pass_on(details, &name, &value),
             }
         }
-        let query = Some(expand.finish()).filter(|query| !query.is_empty());
-        query.map(|query| format!("?{query}")).unwrap_or_default()
+        let query = expand.finish();
+        if query.is_empty() {
+            query
+        } else {
+            format!("?{query}")
+        }
     }
 
     fn refusal(self) -> Problem {

@@ -10,18 +10,19 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
-use super::guard::is_for_stripe;
+use super::stripe::is_for_stripe;
 use crate::api::Api;
 
 type Label = (&'static str, &'static str);
 
+/// The number and the duration of the API's calls, by route.
 #[derive(Clone)]
 pub struct ApiMetrics {
     calls: Family<[Label; 2], Counter>,
     seconds: Family<[Label; 1], Histogram>,
 }
 
-/// Counts its call when it is dropped, so also if the caller hangs up.
+/// A call that is running. It is counted when it is dropped, so also if the caller hangs up.
 pub struct CountedCall {
     metrics: ApiMetrics,
     route: Label,
@@ -39,6 +40,8 @@ impl ApiMetrics {
         }
     }
 
+    /// Starts to time a request. It counts as `abandoned`, unless [`CountedCall::answered`]
+    /// follows.
     pub fn begin(&self, request: &Request, clock: Arc<dyn Clock>) -> CountedCall {
         let route = ("route", route_of(request));
         // Prometheus sees the first increase only of a series that has been 0.
@@ -56,6 +59,7 @@ impl ApiMetrics {
         }
     }
 
+    /// Adds the API's metrics to a scrape.
     pub fn add_to(&self, scrape: &mut Scrape, api: &Api) {
         scrape.add(
             "billingd_api_calls_total",
@@ -78,6 +82,7 @@ impl ApiMetrics {
 }
 
 impl CountedCall {
+    /// Counts the call with the result that this HTTP status stands for.
     pub fn answered(mut self, status: u16) {
         self.result = match status {
             ..400 => "ok",
@@ -100,8 +105,9 @@ impl Drop for CountedCall {
     }
 }
 
+/// Returns the label `route` of a request. The labels `job_*` are for Stripe's libraries.
 fn route_of(request: &Request) -> &'static str {
-    let segments = Vec::from_iter(request.uri().path().split('/').skip(2));
+    let segments: Vec<&str> = request.uri().path().split('/').skip(2).collect();
     match (request.method(), &segments[..]) {
         (&Method::POST, ["payment_intents"]) => "job_charge",
         _ if is_for_stripe(request) => "job_other",

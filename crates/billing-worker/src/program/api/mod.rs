@@ -1,5 +1,5 @@
-//! The HTTP side of the API: its flags and its port. `guard.rs` admits a request, `routes.rs` has the
-//! JSON API and `stripe.rs` the route for Stripe's libraries. See docs/clients/http.md.
+//! The HTTP side of the API: its flags and its port. `guard.rs` checks the caller, `routes.rs` has
+//! the JSON API, and `stripe.rs` answers Stripe's libraries. See docs/clients/http.md.
 
 #![allow(clippy::result_large_err, reason = "a `Problem` is a whole response")]
 
@@ -8,30 +8,36 @@ mod guard;
 mod job_form;
 mod metrics;
 mod problem;
+mod request_body;
 mod routes;
 mod stripe;
+#[cfg(test)]
+mod tests;
 
 use std::future::ready;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
+use axum::Router;
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use axum::response::IntoResponse;
 use billing_access::{Access, TokenFile};
 use billing_env::loopback_or_insecure;
+use billing_gate::MetadataKey;
 use billing_observe::{HttpServer, probes};
 use billing_rpc::Acceptor;
 use billing_tls::{Port, Tls};
 
+use self::guard::Caller;
 pub use self::metrics::ApiMetrics;
 use super::http::readiness;
-use crate::api::CALLS_MAX;
+use crate::api::{Api, CALLS_MAX};
 use crate::worker::Handle;
 
-/// One more connection is closed at once. Charges and cancellations that wait for the provider
-/// leave 128 for other calls.
+/// The most open connections. The server closes one more at once. Charges and cancellations that
+/// wait for the provider can take `CALLS_MAX` each, which leaves 128 for other calls.
 const CONNECTIONS_MAX: usize = 2 * CALLS_MAX + 128;
 
 #[derive(Debug, clap::Args)]
@@ -63,11 +69,12 @@ pub struct ApiArgs {
 }
 
 impl ApiArgs {
+    /// Whether the worker serves the API.
     pub fn is_on(&self) -> bool {
         self.api_listen.is_some()
     }
 
-    /// Returns None without `--api-listen`.
+    /// Starts the API's server, with the probes. Returns `None` without `--api-listen`.
     pub async fn start(
         &self,
         worker: Handle,
@@ -81,49 +88,41 @@ impl ApiArgs {
         let clock = worker.client.env().clock.clone();
         let mut callers = None;
         if let Some(path) = &self.api_token_hashes {
-            let tokens = TokenFile::read(path);
-            let tokens =
-                tokens.with_context(|| format!("--api-token-hashes {}", path.display()))?;
+            let tokens = TokenFile::read(path)
+                .with_context(|| format!("--api-token-hashes {}", path.display()))?;
             let access = Arc::new(Access::new(tokens, None));
             tokio::spawn(access.clone().follow(path.clone(), clock.clone()));
             callers = Some(access);
         }
-        let files = self.api_cert.as_ref().zip(self.api_key.as_ref());
         // Only a token proves a caller, so the certificate may stand in for the CA of callers.
-        let tls = files.map(|(cert, key)| Tls::mutual(cert, cert, key));
-        let tls = tls.transpose().context("--api-cert")?;
+        let tls = self
+            .api_cert
+            .as_ref()
+            .zip(self.api_key.as_ref())
+            .map(|(cert, key)| Tls::mutual(cert, cert, key))
+            .transpose()
+            .context("--api-cert")?;
         let scheme = if tls.is_some() { "https" } else { "http" };
 
-        let routes = routes::router(api.clone())?;
-        let gate = worker.gate.clone();
-        let admit = move |request: Request, next: Next| {
-            let counted = metrics.begin(&request, api.clock.clone());
-            let admitted = guard::admit(callers.as_deref(), &request);
-            let (api, key) = (api.clone(), gate.looks().invoice_key.clone());
-            async move {
-                let response = match (guard::is_for_stripe(&request), admitted) {
-                    (true, admitted) => stripe::answer(&api, key.as_ref(), admitted, request).await,
-                    (false, Ok(())) => next.run(request).await,
-                    (false, Err(problem)) => problem.into_response(),
-                };
-                counted.answered(response.status().as_u16());
-                response
-            }
-        };
+        let invoice_key = worker.gate.looks().invoice_key.clone();
         let is_ready = move || ready(readiness(&worker.tally, None));
-        let router = routes.layer(from_fn(admit)).merge(probes(is_ready));
+        let router = router(api, callers, invoice_key, metrics)?.merge(probes(is_ready));
         let accept = move |listener| {
-            let acceptor = Acceptor::new(listener, clock, "API", CONNECTIONS_MAX);
-            acceptor.tls(tls, Port::Http).with_origins()
+            Acceptor::new(listener, clock, "API", CONNECTIONS_MAX)
+                .tls(tls, Port::Http)
+                .with_origins()
         };
-        let server = HttpServer::start(address, CONNECTIONS_MAX, accept, router).await;
-        let server = server.with_context(|| {
-            format!("--api-listen {address}: give a free HOST:PORT, such as 127.0.0.1:7300")
-        })?;
+        let server = HttpServer::start(address, CONNECTIONS_MAX, accept, router)
+            .await
+            .with_context(|| {
+                format!("--api-listen {address}: give a free HOST:PORT, such as 127.0.0.1:7300")
+            })?;
         tracing::info!("serving the API at {scheme}://{}", server.address());
         Ok(Some(server))
     }
 
+    /// Fails if the flags would allow live or remote calls without a token, or let tokens cross the
+    /// network in plain text without `--insecure`.
     fn check(&self, address: &str, live: bool, insecure: bool) -> Result<()> {
         const CREATE: &str = "run `billingctl token create --hashes FILE --name shop --roles application`, and pass --api-token-hashes FILE";
         let is_local = loopback_or_insecure(address, false).is_ok();
@@ -142,4 +141,37 @@ impl ApiArgs {
         );
         Ok(())
     }
+}
+
+/// Returns the whole API. It counts each request and identifies its caller. Then it passes the
+/// request to `stripe.rs` or to a route of the JSON API, which check the caller's role.
+fn router(
+    api: Api,
+    access: Option<Arc<Access>>,
+    invoice_key: Option<MetadataKey>,
+    metrics: ApiMetrics,
+) -> Result<Router> {
+    let routes = routes::router(api.clone())?;
+    let dispatch = move |mut request: Request, next: Next| {
+        let counted = metrics.begin(&request, api.clock.clone());
+        let caller = Caller::identify(access.as_deref(), request.headers());
+        let api = api.clone();
+        let invoice_key = invoice_key.clone();
+        async move {
+            let response = if stripe::is_for_stripe(&request) {
+                stripe::answer(&api, invoice_key.as_ref(), caller, request).await
+            } else {
+                match caller {
+                    Ok(caller) => {
+                        request.extensions_mut().insert(caller);
+                        next.run(request).await
+                    }
+                    Err(problem) => problem.into_response(),
+                }
+            };
+            counted.answered(response.status().as_u16());
+            response
+        }
+    };
+    Ok(routes.layer(from_fn(dispatch)))
 }

@@ -1,4 +1,5 @@
-//! Errors as RFC 9457 describes them, with the status and the code of each reason.
+//! The API's error responses, as RFC 9457 describes them. The doc comments of `Problem` and its
+//! fields are text of the OpenAPI file.
 
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
@@ -14,10 +15,12 @@ use crate::api::{ApiError, NextStep, Reason, time};
 /// Why a call has not succeeded. Programs decide by `status`, `code` and `next_step`.
 #[derive(Serialize, ToSchema)]
 pub struct Problem {
+    #[serde(skip)]
+    pub kind: ProblemKind,
     /// The name of the status.
     title: &'static str,
     /// The HTTP status. 503 means: repeat this call.
-    pub status: u16,
+    status: u16,
     /// Such as `declined` or `invoice_differs`. A later release may add codes.
     pub code: &'static str,
     /// For people.
@@ -49,19 +52,71 @@ pub struct Problem {
     pub invoice: Option<Box<Invoice>>,
 }
 
+/// What went wrong. It decides the status and the code of a [`Problem`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProblemKind {
+    Unauthorized,
+    Forbidden,
+    UnknownPath,
+    MethodNotAllowed,
+    TooLarge,
+    UnsupportedMediaType,
+    /// The call is invalid, or has not succeeded.
+    Call(Reason),
+}
+
+impl ProblemKind {
+    fn status_and_code(self) -> (StatusCode, &'static str) {
+        match self {
+            Self::Unauthorized => (StatusCode::UNAUTHORIZED, "unauthorized"),
+            Self::Forbidden => (StatusCode::FORBIDDEN, "forbidden"),
+            Self::UnknownPath => (StatusCode::NOT_FOUND, "not_found"),
+            Self::MethodNotAllowed => (StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed"),
+            Self::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too_large"),
+            Self::UnsupportedMediaType => {
+                (StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported_media_type")
+            }
+            Self::Call(reason) => status_and_code_of(reason),
+        }
+    }
+}
+
+fn status_and_code_of(reason: Reason) -> (StatusCode, &'static str) {
+    let conflict = |code| (StatusCode::CONFLICT, code);
+    match reason {
+        Reason::InvalidRequest => (StatusCode::BAD_REQUEST, "invalid_request"),
+        Reason::NoPaymentMethod => (StatusCode::BAD_REQUEST, "no_payment_method"),
+        Reason::PaymentRejected => (StatusCode::BAD_REQUEST, "payment_rejected"),
+        Reason::Declined => (StatusCode::PAYMENT_REQUIRED, "declined"),
+        Reason::NotFound => (StatusCode::NOT_FOUND, "not_found"),
+        Reason::InvoiceDiffers => conflict("invoice_differs"),
+        Reason::AmountNotDue => conflict("amount_not_due"),
+        Reason::AlreadyPaid => conflict("invoice_already_paid"),
+        Reason::Cancelled => conflict("invoice_cancelled"),
+        Reason::InReview => conflict("invoice_in_review"),
+        Reason::NotDue => conflict("invoice_not_due"),
+        Reason::PaymentReturned => conflict("payment_returned"),
+        Reason::PaymentProcessing => conflict("payment_processing"),
+        Reason::InvoiceFromTable => conflict("invoice_from_table"),
+        Reason::OtherAccount => conflict("other_account"),
+        Reason::TooManyAttempts => conflict("too_many_attempts"),
+        Reason::EntryRefused => conflict("entry_refused"),
+        Reason::CursorGone => (StatusCode::GONE, "cursor_gone"),
+        Reason::Unresolved => (StatusCode::SERVICE_UNAVAILABLE, "unresolved"),
+        Reason::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+    }
+}
+
 impl Problem {
-    /// For a request that is wrong in itself.
-    pub fn new(status: StatusCode, code: &'static str, why: impl Into<String>) -> Problem {
-        Problem::with_step(status, code, &why.into(), NextStep::FixRequest)
+    /// Returns a problem that advises the caller to correct the request.
+    pub fn new(kind: ProblemKind, why: impl Into<String>) -> Problem {
+        Problem::with_step(kind, &why.into(), NextStep::FixRequest)
     }
 
-    fn with_step(
-        status: StatusCode,
-        code: &'static str,
-        why: &str,
-        next_step: NextStep,
-    ) -> Problem {
+    fn with_step(kind: ProblemKind, why: &str, next_step: NextStep) -> Problem {
+        let (status, code) = kind.status_and_code();
         Problem {
+            kind,
             title: status.canonical_reason().unwrap_or_default(),
             status: status.as_u16(),
             code,
@@ -76,41 +131,21 @@ impl Problem {
         }
     }
 
+    /// Returns the problem `invalid_request`, with status 400.
     pub fn invalid(detail: impl Into<String>) -> Problem {
-        Problem::new(StatusCode::BAD_REQUEST, "invalid_request", detail)
+        Problem::new(ProblemKind::Call(Reason::InvalidRequest), detail)
     }
 
+    /// Names the parameter that was refused.
     pub fn with_param(self, param: Option<String>) -> Problem {
         Problem { param, ..self }
     }
 
-    /// `now_ms`: the Unix time, for the dates of the invoice.
+    /// Describes a call that has not succeeded. The provider's own message replaces ours, if the
+    /// error has one. `now_ms` is the Unix time, which turns waits into dates.
     pub fn of(error: ApiError, now_ms: u64) -> Problem {
-        let conflict = |code| (StatusCode::CONFLICT, code);
-        let (status, code) = match error.reason {
-            Reason::InvalidRequest => (StatusCode::BAD_REQUEST, "invalid_request"),
-            Reason::NoPaymentMethod => (StatusCode::BAD_REQUEST, "no_payment_method"),
-            Reason::PaymentRejected => (StatusCode::BAD_REQUEST, "payment_rejected"),
-            Reason::Declined => (StatusCode::PAYMENT_REQUIRED, "declined"),
-            Reason::NotFound => (StatusCode::NOT_FOUND, "not_found"),
-            Reason::InvoiceDiffers => conflict("invoice_differs"),
-            Reason::AmountNotDue => conflict("amount_not_due"),
-            Reason::AlreadyPaid => conflict("invoice_already_paid"),
-            Reason::Cancelled => conflict("invoice_cancelled"),
-            Reason::InReview => conflict("invoice_in_review"),
-            Reason::NotDue => conflict("invoice_not_due"),
-            Reason::PaymentReturned => conflict("payment_returned"),
-            Reason::PaymentProcessing => conflict("payment_processing"),
-            Reason::InvoiceFromTable => conflict("invoice_from_table"),
-            Reason::OtherAccount => conflict("other_account"),
-            Reason::TooManyAttempts => conflict("too_many_attempts"),
-            Reason::EntryRefused => conflict("entry_refused"),
-            Reason::CursorGone => (StatusCode::GONE, "cursor_gone"),
-            Reason::Unresolved => (StatusCode::SERVICE_UNAVAILABLE, "unresolved"),
-            Reason::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
-        };
         let (param, message, request_id) = match error.provider {
-            Some(it) => (it.param, it.message, it.request_id),
+            Some(provider) => (provider.param, provider.message, provider.request_id),
             None => (None, None, None),
         };
         let mut why = message
@@ -138,7 +173,7 @@ impl Problem {
             invoice: error
                 .invoice
                 .map(|state| Box::new(Invoice::new(*state, now_ms))),
-            ..Problem::with_step(status, code, &why, error.next_step)
+            ..Problem::with_step(ProblemKind::Call(error.reason), &why, error.next_step)
         }
     }
 }
@@ -158,7 +193,7 @@ impl From<BadDetail> for Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::SERVICE_UNAVAILABLE);
+        let (status, _) = self.kind.status_and_code();
         let mut response = json(status, &self);
         let mut set = |name, value| {
             response

@@ -1,4 +1,5 @@
-//! The routes of the JSON API, and its OpenAPI file.
+//! The routes of the JSON API, and its OpenAPI file. The doc comments of the handlers are text of
+//! that file.
 
 use axum::Router;
 use axum::extract::rejection::PathRejection;
@@ -15,12 +16,15 @@ use billing_env::VERSION;
 use serde::de::DeserializeOwned;
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{self, Content, InfoBuilder, OpenApi, Ref, ResponseBuilder};
-use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::bodies::*;
-use super::guard::body_of;
+use super::bodies::{
+    ChargeRequest, ChargeResponse, CreditKind, CreditRequest, DebtRequest, Invoice, PayNowResponse,
+    Retries, Status, json,
+};
+use super::guard::{GuardedRouter, RouteRole};
 use super::problem::Problem;
+use super::request_body::read_body;
 use crate::api::{Api, ApiError, ChargeCall, Debt, Events, Mandate};
 
 const EVENTS_DEFAULT: usize = 100;
@@ -38,37 +42,26 @@ struct InvoicePath {
     id: String,
 }
 
+/// Returns the routes of the JSON API, each with the role that it needs.
 pub fn router(api: Api) -> serde_json::Result<Router> {
-    let (router, description) = OpenApiRouter::new()
-        .routes(routes!(charge))
-        .routes(routes!(invoice, state_debt))
-        .routes(routes!(pay_now))
-        .routes(routes!(cancel))
-        .routes(routes!(credit))
-        .routes(routes!(events))
-        .split_for_parts();
-    let description = serde_json::to_string_pretty(&complete(description))? + "\n";
+    let routes = GuardedRouter::new()
+        .route(RouteRole::Application, routes!(charge))
+        .route(RouteRole::Reader, routes!(invoice))
+        .route(RouteRole::Application, routes!(state_debt))
+        .route(RouteRole::Application, routes!(pay_now))
+        .route(RouteRole::Application, routes!(cancel))
+        .route(RouteRole::Accounting, routes!(credit))
+        .route(RouteRole::Reader, routes!(events));
+    let description = with_common_parts(routes.description().clone());
+    let description = serde_json::to_string_pretty(&description)? + "\n";
     let description = ([(CONTENT_TYPE, "application/json")], description);
-    let not_found = async || {
-        Problem::new(
-            StatusCode::NOT_FOUND,
-            "not_found",
-            "/openapi.json lists the routes. A slash within an id is %2F",
-        )
-    };
-    let wrong_method = async || {
-        let why = "the header Allow lists the methods of this route";
-        Problem::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", why)
-    };
-    Ok(router
-        .route("/openapi.json", get(description))
-        .fallback(not_found)
-        .method_not_allowed_fallback(wrong_method)
-        .with_state(api))
+    Ok(routes
+        .unlisted_route(RouteRole::Reader, "/openapi.json", get(description))
+        .finish(api))
 }
 
-/// Adds what all routes have in common.
-fn complete(mut description: OpenApi) -> OpenApi {
+/// Adds the title, the bearer token and the error responses that all routes have in common.
+fn with_common_parts(mut description: OpenApi) -> OpenApi {
     let about = "Charges an invoice once. Every call is safe to repeat, at any worker.";
     let info = InfoBuilder::new().title("billingd").version(VERSION);
     description.info = info.description(Some(about)).build();
@@ -86,15 +79,17 @@ fn complete(mut description: OpenApi) -> OpenApi {
             "Repeat this call. It says nothing about whether money has moved.",
         ),
     ];
-    let items = description.paths.paths.values_mut();
-    for operation in items
-        .flat_map(|it| [&mut it.get, &mut it.post, &mut it.put])
-        .flatten()
-    {
+    let operations = description
+        .paths
+        .paths
+        .values_mut()
+        .flat_map(|path| [&mut path.get, &mut path.post, &mut path.put])
+        .flatten();
+    for operation in operations {
         for (status, text) in common {
             let content = Content::new(Some(Ref::from_schema_name("Problem")));
-            let response = ResponseBuilder::new().description(text);
-            let response = response
+            let response = ResponseBuilder::new()
+                .description(text)
                 .content("application/problem+json", content)
                 .build();
             let responses = &mut operation.responses.responses;
@@ -106,12 +101,13 @@ fn complete(mut description: OpenApi) -> OpenApi {
     description
 }
 
+/// Returns the parameters of the path, or fails with status 400.
 fn path<T>(id: Id<T>) -> Result<T, Problem> {
     Ok(id.map_err(|error| Problem::invalid(error.body_text()))?.0)
 }
 
 async fn read_json<T: DeserializeOwned>(request: Request) -> Result<T, Problem> {
-    let body = body_of(request, "application/json").await?;
+    let body = read_body(request, "application/json").await?;
     // serde would also read a struct from a list.
     if !body.trim_ascii_start().starts_with(b"{") {
         return Err(Problem::invalid("the body must be a JSON object"));
@@ -119,7 +115,7 @@ async fn read_json<T: DeserializeOwned>(request: Request) -> Result<T, Problem> 
     serde_json::from_slice(&body).map_err(|error| Problem::invalid(error.to_string()))
 }
 
-/// 202 while a payment may still succeed or fail.
+/// Returns 200 for a paid or cancelled invoice, and 202 while a payment may still succeed or fail.
 fn status_of(invoice: &Invoice) -> StatusCode {
     match invoice.status {
         Status::Paid | Status::Cancelled => StatusCode::OK,
@@ -127,6 +123,7 @@ fn status_of(invoice: &Invoice) -> StatusCode {
     }
 }
 
+/// Returns the conversion of a failed call into its response.
 fn problem(api: &Api) -> impl Fn(ApiError) -> Problem {
     |error| Problem::of(error, api.now_ms())
 }
@@ -152,6 +149,7 @@ async fn charge(State(api): State<Api>, id: Id, request: Request) -> Result<Resp
     Ok(json(status_of(&answer.invoice), &answer))
 }
 
+/// Validates the body of a charge request for the invoice `id`.
 fn charge_call(id: &str, asked: &ChargeRequest) -> Result<ChargeCall, Problem> {
     let mut call = ChargeCall::new(
         InvoiceId::new(id)?,
@@ -166,10 +164,10 @@ fn charge_call(id: &str, asked: &ChargeRequest) -> Result<ChargeCall, Problem> {
         .transpose()?;
     call.mandate = asked.mandate.as_deref().map(Mandate::new).transpose()?;
     call.caller_retries = asked.retries == Retries::Caller;
-    let after_attempt = asked
+    call.after_attempt = asked
         .after_attempt
-        .map(|number| AttemptNumber::new(number.into()));
-    call.after_attempt = after_attempt.transpose()?;
+        .map(|number| AttemptNumber::new(number.into()))
+        .transpose()?;
     for (name, value) in [
         ("description", &asked.description),
         ("receipt_email", &asked.receipt_email),
@@ -197,15 +195,18 @@ fn charge_call(id: &str, asked: &ChargeRequest) -> Result<ChargeCall, Problem> {
     (status = 415, description = "The body is not JSON.", body = Problem, content_type = "application/problem+json"),
 ))]
 async fn state_debt(State(api): State<Api>, id: Id, request: Request) -> Result<Response, Problem> {
-    let (id, asked) = (path(id)?, read_json::<DebtRequest>(request).await?);
+    let id = path(id)?;
+    let asked: DebtRequest = read_json(request).await?;
     let debt = Debt::new(
         InvoiceId::new(&id)?,
         CustomerId::new(&asked.customer)?,
         AmountMinor::new(asked.amount_minor)?,
         Currency::new(&asked.currency.to_ascii_uppercase())?,
     );
-    let stated = api.state_debt(debt, asked.replaces_revision.unwrap_or(0));
-    let state = stated.await.map_err(problem(&api))?;
+    let state = api
+        .state_debt(debt, asked.replaces_revision.unwrap_or(0))
+        .await
+        .map_err(problem(&api))?;
     Ok(json(StatusCode::OK, &Invoice::new(state, api.now_ms())))
 }
 
@@ -260,10 +261,13 @@ async fn cancel(
     id: Id,
     RawQuery(query): RawQuery,
 ) -> Result<Response, Problem> {
-    let (id, query) = (InvoiceId::new(&path(id)?)?, query.unwrap_or_default());
-    let pairs = form_urlencoded::parse(query.as_bytes());
-    let flags = pairs.filter(|(name, _)| name == "even_if_unknown");
-    let state = match Vec::from_iter(flags.map(|(_, value)| value.parse()))[..] {
+    let id = InvoiceId::new(&path(id)?)?;
+    let query = query.unwrap_or_default();
+    let flags: Vec<Result<bool, _>> = form_urlencoded::parse(query.as_bytes())
+        .filter(|(name, _)| name == "even_if_unknown")
+        .map(|(_, value)| value.parse())
+        .collect();
+    let state = match flags[..] {
         [] | [Ok(false)] => api.cancel(id, false).await,
         [Ok(true)] => api.cancel(id, true).await,
         _ => return Err(Problem::invalid("even_if_unknown must be true or false")),
@@ -290,7 +294,8 @@ async fn credit(
     ids: Id<(String, String)>,
     request: Request,
 ) -> Result<Response, Problem> {
-    let ((id, credit), asked) = (path(ids)?, read_json::<CreditRequest>(request).await?);
+    let (id, credit) = path(ids)?;
+    let asked: CreditRequest = read_json(request).await?;
     let kind = match asked.kind {
         CreditKind::Transfer => v1::EntryKind::Transfer,
         CreditKind::CreditNote => v1::EntryKind::CreditNote,
@@ -316,7 +321,8 @@ async fn credit(
     (status = 410, description = "A restore has lost the cursor's record.", body = Problem, content_type = "application/problem+json"),
 ))]
 async fn events(State(api): State<Api>, RawQuery(query): RawQuery) -> Result<Response, Problem> {
-    let (mut after, mut limit) = (String::new(), EVENTS_DEFAULT);
+    let mut after = String::new();
+    let mut limit = EVENTS_DEFAULT;
     for (name, value) in form_urlencoded::parse(query.unwrap_or_default().as_bytes()) {
         match (&*name, value.parse()) {
             ("after", _) => after = value.into_owned(),

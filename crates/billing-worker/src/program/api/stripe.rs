@@ -1,5 +1,6 @@
-//! Answers Stripe's libraries: `POST /v1/payment_intents` is a charge call, and some reads go on to
-//! Stripe. Refuses all else by name, because billingd could not keep its promise for it.
+//! Answers Stripe's libraries. `POST /v1/payment_intents` becomes a charge call, and some reads are
+//! forwarded to Stripe. Every other request is refused, because billingd could not make sure that
+//! it charges only once.
 
 use std::time::Duration;
 
@@ -11,29 +12,50 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::bodies::{Invoice, Status, json};
-use super::guard::body_of;
+use super::guard::{Caller, RouteRole};
 use super::job_form::{LEAVES_GUARANTEE, charge_call};
-use super::problem::Problem;
+use super::problem::{Problem, ProblemKind};
+use super::request_body::read_body;
 use crate::api::{Api, ApiError, NextStep, Reason};
 
+/// The role for all of these requests. It is needed for reads too, because Stripe's objects have
+/// more personal data than the ledger.
+const ROLE: RouteRole = RouteRole::Application;
+/// The resources whose reads the worker forwards to Stripe.
 const FORWARDED: [&str; 4] = ["customers", "payment_methods", "payment_intents", "charges"];
-/// These would make Stripe act for another account.
+/// Headers that would make Stripe act for another account.
 const REFUSED_HEADERS: [&str; 2] = ["stripe-account", "stripe-context"];
-/// For the reads after the charge. They and the charge fit into the server's minute.
+/// The time-out of the reads after a charge. With the charge, they fit into the minute that the
+/// server allows a request.
 const READ_WITHIN: Duration = Duration::from_secs(10);
 const REPLAYED: &str = "idempotent-replayed";
 
-/// `admitted`: what the guard has decided.
+/// Whether the request is one of Stripe's API, and not of the JSON API. Both have `/v1/invoices`
+/// and `/v1/events`, so for those paths the header of Stripe's libraries decides.
+pub fn is_for_stripe(request: &Request) -> bool {
+    let resource = request
+        .uri()
+        .path()
+        .strip_prefix("/v1/")
+        .and_then(|rest| rest.split('/').next());
+    request.headers().contains_key("x-stripe-client-user-agent")
+        || resource.is_some_and(|resource| !matches!(resource, "invoices" | "events"))
+}
+
+/// Checks the caller's role, and answers a request of Stripe's API. Every error has Stripe's
+/// format, also the one in `caller`. `invoice_key` is the value of `--invoice-metadata-key`.
 pub async fn answer(
     api: &Api,
     invoice_key: Option<&MetadataKey>,
-    admitted: Result<(), Problem>,
+    caller: Result<Caller, Problem>,
     request: Request,
 ) -> Response {
     let answered = async {
-        admitted?;
-        let mut refused = REFUSED_HEADERS.iter();
-        if let Some(name) = refused.find(|name| request.headers().contains_key(**name)) {
+        caller?.check_role(ROLE)?;
+        let refused = REFUSED_HEADERS
+            .into_iter()
+            .find(|name| request.headers().contains_key(*name));
+        if let Some(name) = refused {
             let why = format!("billingd does not support the header {name}. {LEAVES_GUARANTEE}");
             return Err(Problem::invalid(why));
         }
@@ -46,11 +68,13 @@ pub async fn answer(
                 let path = request
                     .uri()
                     .path_and_query()
-                    .map_or(path, |it| it.as_str());
+                    .map_or(path, |with_query| with_query.as_str());
                 let mut query = ReadQuery::new(path.to_owned());
                 query.version = version;
-                let read = api.read_at_provider(query).await;
-                let read = read.map_err(|error| Problem::of(error, api.now_ms()))?;
+                let read = api
+                    .read_at_provider(query)
+                    .await
+                    .map_err(|error| Problem::of(error, api.now_ms()))?;
                 Ok(json(read.status, &read.body))
             }
             (method, path) => Err(unsupported(method, path)),
@@ -61,6 +85,7 @@ pub async fn answer(
         .unwrap_or_else(|problem| error_response(problem, None))
 }
 
+/// Refuses a request, and says whether the caller can safely send it to Stripe instead.
 fn unsupported(method: &Method, path: &str) -> Problem {
     let resource = path.split('/').nth(2).unwrap_or_default();
     let takes_no_money = ["customers", "payment_methods", "setup_intents"].contains(&resource);
@@ -77,14 +102,15 @@ fn unsupported(method: &Method, path: &str) -> Problem {
     ))
 }
 
-/// No segment may lead to another resource, as `..` would.
+/// Whether the worker forwards a read of this path. It accepts only plain ids, because a segment
+/// such as `..` would lead to another resource.
 fn is_forwarded(path: &str) -> bool {
     let segments: Vec<_> = path.split('/').collect();
     let is_id = |id: &str| {
         !id.is_empty()
             && id
                 .bytes()
-                .all(|it| it.is_ascii_alphanumeric() || b"_-".contains(&it))
+                .all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
     };
     match segments[..] {
         ["", "v1", resource] => FORWARDED.contains(&resource),
@@ -95,21 +121,28 @@ fn is_forwarded(path: &str) -> bool {
     }
 }
 
+/// Makes the charge call of a `POST /v1/payment_intents`, and answers with the PaymentIntent as
+/// Stripe shows it now.
 async fn charge(
     api: &Api,
     invoice_key: Option<&MetadataKey>,
     request: Request,
     version: Option<HeaderValue>,
 ) -> Result<Response, Problem> {
-    let form = body_of(request, "application/x-www-form-urlencoded").await?;
+    let form = read_body(request, "application/x-www-form-urlencoded").await?;
     let (call, expand) = charge_call(&form, invoice_key)?;
-    let (asked, currency) = (call.debt.amount.get(), call.debt.currency);
+    let asked = call.debt.amount.get();
+    let currency = call.debt.currency;
     let charged = match api.charge(call).await {
         Ok(charged) => charged,
         Err(error) => {
             let problem = Problem::of(error, api.now_ms());
-            let declined = problem.invoice.as_ref().filter(|_| problem.status == 402);
-            let object = declined.and_then(|it| it.payment_intent.clone());
+            let is_declined = problem.kind == ProblemKind::Call(Reason::Declined);
+            let object = problem
+                .invoice
+                .as_ref()
+                .filter(|_| is_declined)
+                .and_then(|invoice| invoice.payment_intent.clone());
             let intent = read_intent(api, object, "", version).await;
             return Ok(error_response(problem, intent));
         }
@@ -123,15 +156,19 @@ async fn charge(
         ),
     };
     let refuse = |reason, why: &str| Err(Problem::of(ApiError::new(reason, why), api.now_ms()));
-    // A job may take every 200 for a success, and a debit may have failed since the last look.
+    // The caller may take every 200 for a success, and a debit may have failed since the gate last
+    // looked it up. So Stripe must confirm the status.
     let intent = read_intent(api, object, &expand, version).await;
-    let Some(intent) = intent.filter(|it| statuses.iter().any(|status| it["status"] == *status))
+    let Some(intent) =
+        intent.filter(|intent| statuses.iter().any(|status| intent["status"] == *status))
     else {
         let why = "Stripe does not show the payment as succeeded or processing now";
         return refuse(Reason::Unresolved, why);
     };
-    // A debit of the remaining 50 is running, and this call asks for all 80.
-    let (id, amount) = (&intent["id"], intent["amount"].as_u64().unwrap_or(0));
+    // Only a payment of the call's amount is a success. For example, a debit of the remaining 50 is
+    // running, and this call asks for all 80.
+    let id = &intent["id"];
+    let amount = intent["amount"].as_u64().unwrap_or(0);
     if amount_from_stripe(amount, currency.as_str()) != Some(asked) {
         let why = format!("the invoice's payment {id} has the amount {amount}");
         return refuse(Reason::PaymentProcessing, &why);
@@ -140,7 +177,8 @@ async fn charge(
     Ok((replayed, json(StatusCode::OK, &intent)).into_response())
 }
 
-/// Reads the PaymentIntent in the caller's version of Stripe's API.
+/// Reads the PaymentIntent in the caller's version of Stripe's API. Returns `None` without an id,
+/// or if Stripe does not return it in time.
 async fn read_intent(
     api: &Api,
     id: Option<String>,
@@ -165,17 +203,24 @@ async fn read_intent(
     (found.status == StatusCode::OK).then_some(found.body)
 }
 
-/// `intent`: the PaymentIntent of a decline.
+/// Returns the problem as an error of Stripe's API. `intent` is the PaymentIntent of a decline.
 fn error_response(problem: Problem, intent: Option<Value>) -> Response {
     let decline = problem.decline_code.as_deref();
-    let (status, kind, code) = match (problem.status, problem.code) {
-        (402, _) => (StatusCode::PAYMENT_REQUIRED, "card_error", "card_declined"),
-        (503, code) => (StatusCode::SERVICE_UNAVAILABLE, "api_error", code),
-        (401, code) => (StatusCode::UNAUTHORIZED, "invalid_request_error", code),
-        (403, code) => (StatusCode::FORBIDDEN, "invalid_request_error", code),
-        // Stripe's libraries would repeat a 409.
-        (_, code @ "invoice_differs") => (StatusCode::BAD_REQUEST, "idempotency_error", code),
-        (_, code) => (
+    let code = problem.code;
+    let (status, kind, code) = match problem.kind {
+        ProblemKind::Call(Reason::Declined) => {
+            (StatusCode::PAYMENT_REQUIRED, "card_error", "card_declined")
+        }
+        ProblemKind::Call(Reason::Unresolved | Reason::Unavailable) => {
+            (StatusCode::SERVICE_UNAVAILABLE, "api_error", code)
+        }
+        ProblemKind::Unauthorized => (StatusCode::UNAUTHORIZED, "invalid_request_error", code),
+        ProblemKind::Forbidden => (StatusCode::FORBIDDEN, "invalid_request_error", code),
+        // The rest gets status 400, also a conflict: Stripe's libraries would retry after a 409.
+        ProblemKind::Call(Reason::InvoiceDiffers) => {
+            (StatusCode::BAD_REQUEST, "idempotency_error", code)
+        }
+        _ => (
             StatusCode::BAD_REQUEST,
             "invalid_request_error",
             decline.unwrap_or(code),
@@ -189,7 +234,8 @@ fn error_response(problem: Problem, intent: Option<Value>) -> Response {
         error["retry_at"] = json!(problem.retry_at);
     }
     if let Some(intent) = intent {
-        // Stripe's own account of the decline, if the PaymentIntent still shows this one.
+        // Copies Stripe's own description of the decline, if the PaymentIntent still shows this
+        // one.
         let last = &intent["last_payment_error"];
         if [&last["decline_code"], &last["code"]].contains(&&json!(decline)) {
             for (name, value) in last.as_object().into_iter().flatten() {
