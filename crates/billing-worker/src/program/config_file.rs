@@ -5,7 +5,7 @@ use std::any::TypeId;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, anyhow};
+use anyhow::anyhow;
 use billing_gate::SecretKey;
 use billing_settings::{ConfigError, Values};
 use clap::builder::Resettable;
@@ -20,7 +20,8 @@ use super::commands::Cli;
 pub struct FromFile(Values);
 
 impl FromFile {
-    /// Messages name flags. This adds the file's line for each such flag that the file has set.
+    /// Returns `message` as an error. For each flag that it names and the file has set, it adds the
+    /// file's line.
     pub fn explain(&self, message: &str) -> anyhow::Error {
         let mut explained = message.to_owned();
         for (key, value) in &self.0 {
@@ -34,8 +35,27 @@ impl FromFile {
     }
 }
 
-/// `words` begin with the program's name. Wrong flags and `--help` give a [`clap::Error`].
-pub fn parse(command: Command, mut words: Vec<OsString>) -> Result<(Cli, FromFile)> {
+/// Why the arguments give no command to run.
+#[derive(Debug, thiserror::Error)]
+pub enum ArgsError {
+    /// A flag is wrong, or asks for the help or the version. clap prints it, and sets the exit
+    /// code.
+    #[error(transparent)]
+    Usage(#[from] clap::Error),
+    /// The file of `--config` is wrong, or conflicts with a flag.
+    #[error(transparent)]
+    File(anyhow::Error),
+}
+
+impl From<ConfigError> for ArgsError {
+    fn from(error: ConfigError) -> ArgsError {
+        ArgsError::File(error.into())
+    }
+}
+
+/// Parses the command line together with the file of `--config`. `words` begin with the program's
+/// name.
+pub fn parse(command: Command, mut words: Vec<OsString>) -> Result<(Cli, FromFile), ArgsError> {
     // A flag may require another one, which the file sets.
     let lenient = command
         .clone()
@@ -64,13 +84,14 @@ pub fn parse(command: Command, mut words: Vec<OsString>) -> Result<(Cli, FromFil
             _ => {
                 let message = error.to_string();
                 let first_paragraph = message.split("\n\n").next().unwrap_or_default();
-                from_file.explain(first_paragraph.trim_start_matches("error: "))
+                ArgsError::File(from_file.explain(first_paragraph.trim_start_matches("error: ")))
             }
         }),
     }
 }
 
-/// Paths become relative to the file's folder, like those in `billing.toml`.
+/// Reads the file's settings, and refuses a secret. Paths become relative to the file's folder,
+/// like those in `billing.toml`.
 fn read(command: &Command, path: &Path) -> Result<Values, ConfigError> {
     let mut values = billing_settings::read_file(command, path)?;
     let folder = path.parent().unwrap_or(path);
@@ -108,7 +129,7 @@ fn read(command: &Command, path: &Path) -> Result<Values, ConfigError> {
 /// Whether `text` looks like a private key, a token or one of Stripe's secrets, and not like a file
 /// that is named after one.
 fn is_secret(text: &str) -> bool {
-    let is_hex = |rest: &str| rest.len() >= 16 && rest.bytes().all(|it| it.is_ascii_hexdigit());
+    let is_hex = |rest: &str| rest.len() >= 16 && rest.bytes().all(|byte| byte.is_ascii_hexdigit());
     let is_token = text.strip_prefix("billingd_").is_some_and(is_hex);
     let is_stripes = SecretKey::new(text).is_ok() || text.starts_with("whsec_");
     is_token || text.contains("-----BEGIN") || is_stripes && !text.contains('.')

@@ -28,6 +28,7 @@ use tracing_subscriber::{EnvFilter, prelude::*};
 
 use self::args::Args;
 use self::commands::{Cli, Command};
+use self::config_file::ArgsError;
 
 const DONE: u8 = 0;
 const REFUSED_OR_UNFINISHED: u8 = 1;
@@ -36,19 +37,18 @@ const FAILED: u8 = 2;
 /// Runs the command of this process's arguments.
 pub fn main() -> ExitCode {
     let words = std::env::args_os().collect();
-    let result = config_file::parse(commands::command(), words).and_then(|(cli, from_file)| {
-        run(cli).map_err(|error| from_file.explain(&format!("{error:#}")))
-    });
+    let result = match config_file::parse(commands::command(), words) {
+        Ok((cli, from_file)) => run(cli).map_err(|error| from_file.explain(&format!("{error:#}"))),
+        Err(ArgsError::Usage(usage)) => usage.exit(),
+        Err(ArgsError::File(error)) => Err(error),
+    };
     ExitCode::from(result.unwrap_or_else(|error| {
-        if let Some(usage) = error.downcast_ref::<clap::Error>() {
-            usage.exit();
-        }
         eprintln!("billing-worker: {error:#}");
         FAILED
     }))
 }
 
-/// Returns the exit code.
+/// Runs the subcommand, or else a charge run. Returns the exit code.
 fn run(Cli { command, args, .. }: Cli) -> Result<u8> {
     let _traces = start_telemetry(&args)?;
     match command {
@@ -61,7 +61,7 @@ fn run(Cli { command, args, .. }: Cli) -> Result<u8> {
     }
 }
 
-/// One thread is enough: the worker mostly waits for the network.
+/// Builds a runtime with one thread. That is enough: the worker mostly waits for the network.
 fn runtime() -> std::io::Result<Runtime> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
