@@ -275,6 +275,7 @@ impl Args {
         })
     }
 
+    /// Returns the builder of a client for the cluster, with the credentials of the flags.
     pub fn cluster(&self) -> anyhow::Result<ClientBuilder> {
         let mut builder = Client::builder().endpoints(self.endpoints.iter().cloned());
         if self.otlp_endpoint.is_some() {
@@ -315,6 +316,7 @@ impl ProviderArgs {
         })
     }
 
+    /// Where the gate searches for earlier payments of an invoice.
     pub fn looks(&self) -> LookSettings {
         let mut looks = LookSettings::default();
         looks.invoice_key.clone_from(&self.invoice_metadata_key);
@@ -323,7 +325,8 @@ impl ProviderArgs {
         looks
     }
 
-    /// For a command that matches payments with invoices. The payers have Stripe's customer ids.
+    /// Returns the gate's settings for a command that matches payments with invoices. It reads the
+    /// payers for their Stripe customer ids, and goes on without them if that fails.
     pub fn comparing_gate(&self, payers_of_source: Option<&Path>) -> anyhow::Result<GateConfig> {
         match self.payers(payers_of_source) {
             Ok((payers, _)) => self.gate(payers),
@@ -334,7 +337,7 @@ impl ProviderArgs {
         }
     }
 
-    /// For a command that charges no customer, and so needs no payers.
+    /// Returns the gate's settings for a command that charges no customer, and so needs no payers.
     pub fn reading_gate(&self) -> anyhow::Result<GateConfig> {
         self.gate(self.same_payer_for_all())
     }
@@ -416,8 +419,10 @@ mod tests {
     #[test]
     fn plain_http_to_another_machine_needs_insecure() {
         let endpoint = |words: &[&str]| {
-            let read = args(words).provider.endpoint();
-            read.map(|endpoint| endpoint.address())
+            args(words)
+                .provider
+                .endpoint()
+                .map(|endpoint| endpoint.address())
                 .map_err(|error| error.to_string())
         };
         for (words, address) in [

@@ -18,10 +18,11 @@ use crate::stop::Stopper;
 use crate::tally::Totals;
 use crate::worker::Worker;
 
-/// Returns the exit code.
+/// Runs a worker with its HTTP ports until it ends. Returns the exit code.
 pub async fn run(args: &Args) -> Result<u8> {
     let worker = Worker::new(args.config()?, Env::real())?;
-    let (handle, calls) = (worker.handle(), ApiMetrics::new());
+    let handle = worker.handle();
+    let calls = ApiMetrics::new();
     // The probes must answer while a new source is read, which may take long.
     let http = args.http.start(handle.clone(), calls.clone()).await?;
     let insecure = args.provider.insecure;
@@ -36,8 +37,11 @@ pub async fn run(args: &Args) -> Result<u8> {
 /// Charges one invoice. Returns the exit code.
 pub async fn run_one(args: &Args) -> Result<u8> {
     let mut config = args.config()?;
-    (config.api, config.webhooks, config.calls_only) = (false, None, false);
-    (config.run.limit, config.run.until_empty) = (Some(1), true);
+    config.api = false;
+    config.webhooks = None;
+    config.calls_only = false;
+    config.run.limit = Some(1);
+    config.run.until_empty = true;
     work(Worker::new(config, Env::real())?, Vec::new()).await
 }
 

@@ -46,7 +46,7 @@ pub struct CheckProviderArgs {
 }
 
 impl CheckProviderArgs {
-    /// Returns the exit code. `worker` names the provider.
+    /// Checks the provider that `worker` names, and prints the report. Returns the exit code.
     pub fn run(self, worker: &Args) -> Result<u8> {
         let config = worker.provider.reading_gate()?;
         let mut options = CheckOptions::new(self.currency);
@@ -68,12 +68,12 @@ impl CheckProviderArgs {
             }
         })?;
         self.output.write(&mut std::io::stdout(), &report)?;
-        Ok(
-            match [Verdict::Fail, Verdict::Unknown].map(|it| report.count(it)) {
-                [0, 0] => DONE,
-                [0, _] => FAILED,
-                _ => REFUSED_OR_UNFINISHED,
-            },
-        )
+        Ok(if report.count(Verdict::Fail) > 0 {
+            REFUSED_OR_UNFINISHED
+        } else if report.count(Verdict::Unknown) > 0 {
+            FAILED
+        } else {
+            DONE
+        })
     }
 }

@@ -116,9 +116,16 @@ pub fn command() -> clap::Command {
         };
         flag.global(is_global)
     });
-    let shared = command.get_arguments().filter(|flag| flag.is_global_set());
-    let hidden: Vec<Arg> = shared.map(|flag| flag.clone().hide(true)).collect();
-    let names = Vec::from_iter(hidden.iter().filter_map(Arg::get_long)).join(", --");
+    let hidden: Vec<Arg> = command
+        .get_arguments()
+        .filter(|flag| flag.is_global_set())
+        .map(|flag| flag.clone().hide(true))
+        .collect();
+    let names = hidden
+        .iter()
+        .filter_map(Arg::get_long)
+        .collect::<Vec<_>>()
+        .join(", --");
     let note = format!("Global options (see `billing-worker --help`): --{names}");
     command.mut_subcommands(|subcommand| {
         let subcommand = subcommand.args(&hidden);

@@ -19,7 +19,7 @@ use super::{DONE, REFUSED_OR_UNFINISHED, progress, runtime};
 use crate::admission::other_ledger;
 use crate::reconcile::Steps;
 
-/// The two sides.
+/// The ledger and the provider that a command compares.
 pub struct Comparison {
     pub client: Client,
     pub gate: Gate,
@@ -28,7 +28,7 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    /// Connects to nothing yet.
+    /// Builds the client and the gate from the flags. Connects to nothing yet.
     pub fn new(worker: &Args, source: Option<&Config>) -> Result<Comparison> {
         let env = Env::real();
         let provider = &worker.provider;

@@ -29,7 +29,7 @@ pub struct HttpArgs {
 }
 
 impl HttpArgs {
-    /// Returns None without `--http-listen`.
+    /// Starts the server for probes and metrics. Returns `None` without `--http-listen`.
     pub async fn start(
         &self,
         worker: Handle,
@@ -46,8 +46,10 @@ impl HttpArgs {
             source,
             api,
         } = worker;
-        let (started_unix_ms, tls) = (client.env().clock.wall_ms(), client.tls().cloned());
-        let (probed, probed_source) = (tally.clone(), source.clone());
+        let started_unix_ms = client.env().clock.wall_ms();
+        let tls = client.tls().cloned();
+        let probed = tally.clone();
+        let probed_source = source.clone();
         let metrics = move || {
             let mut scrape = Scrape::of_process(started_unix_ms);
             add_run(&mut scrape, &tally, source.as_deref());
@@ -65,15 +67,17 @@ impl HttpArgs {
         };
         let is_ready = move || ready(readiness(&probed, probed_source.as_deref()));
         let router = probes(is_ready).route("/metrics", get(metrics));
-        let server = HttpServer::start(address, CONNECTIONS_MAX, plain_connections, router).await;
-        let server = server.with_context(|| {
-            format!("--http-listen {address}: give a free HOST:PORT, such as 127.0.0.1:8401")
-        })?;
+        let server = HttpServer::start(address, CONNECTIONS_MAX, plain_connections, router)
+            .await
+            .with_context(|| {
+                format!("--http-listen {address}: give a free HOST:PORT, such as 127.0.0.1:8401")
+            })?;
         tracing::info!("serving metrics at http://{}/metrics", server.address());
         Ok(Some(server))
     }
 }
 
+/// The answer of `/readyz`. The error says why the worker cannot charge now.
 pub fn readiness(tally: &Tally, source: Option<&Health>) -> Result<(), &'static str> {
     source.map_or(Ok(()), Health::check)?;
     match tally.phase() {

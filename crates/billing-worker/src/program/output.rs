@@ -12,6 +12,7 @@ pub enum OutputFormat {
 }
 
 impl OutputFormat {
+    /// Writes `result` in this format.
     pub fn write(
         self,
         to: &mut impl Write,

@@ -52,7 +52,7 @@ impl Progress {
         }
     }
 
-    /// Never returns.
+    /// Keeps redrawing or logging the progress line. Never returns.
     pub async fn show(mut self) {
         let every = if BAR.is_some() {
             REDRAW_EVERY
@@ -90,16 +90,21 @@ impl Progress {
     }
 
     async fn measure(&mut self) {
-        let (now, done) = (self.now(), self.done());
+        let now = self.now();
+        let done = self.done();
         self.invoices_per_second =
             (done - self.done_when_measured) as f64 / now.since(self.measured_at).as_secs_f64();
-        (self.measured_at, self.done_when_measured) = (now, done);
+        self.measured_at = now;
+        self.done_when_measured = done;
         // Without an answer, the progress line leaves out the remaining time.
         let status = self.worker.client.status().await;
         self.pending = status.ok().map(|status| {
-            let pending = status.invoices.iter();
-            let pending = pending.filter(|count| count.status() == v1::InvoiceStatus::Pending);
-            pending.map(|count| count.count).sum()
+            status
+                .invoices
+                .iter()
+                .filter(|count| count.status() == v1::InvoiceStatus::Pending)
+                .map(|count| count.count)
+                .sum()
         });
     }
 

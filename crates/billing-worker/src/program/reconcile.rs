@@ -68,7 +68,8 @@ pub struct ReconcileArgs {
 }
 
 impl ReconcileArgs {
-    /// Returns the exit code. `worker` names the cluster and the provider.
+    /// Runs the comparison with the cluster and the provider that `worker` names, and prints its
+    /// result. Returns the exit code.
     pub fn run(self, worker: &Args) -> Result<u8> {
         let now =
             now(&Env::real())?.to_zoned(self.time_zone.clone().unwrap_or_else(TimeZone::system));
@@ -85,8 +86,12 @@ impl ReconcileArgs {
             statement: self.statement()?,
             compare: self.compare,
         };
-        let (client, gate) = (&comparison.client, &comparison.gate);
-        let work = reconcile(client, gate, options, &comparison.steps);
+        let work = reconcile(
+            &comparison.client,
+            &comparison.gate,
+            options,
+            &comparison.steps,
+        );
         comparison.run(work, self.output, |report| report.summary.ok)
     }
 

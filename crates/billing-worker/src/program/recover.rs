@@ -42,7 +42,8 @@ pub struct RecoverArgs {
 }
 
 impl RecoverArgs {
-    /// Returns the exit code. `worker` names the cluster and the provider.
+    /// Runs the recovery with the cluster and the provider that `worker` names, and prints its
+    /// result. Returns the exit code.
     pub fn run(self, worker: &Args) -> Result<u8> {
         let source = match &self.source {
             Some(file) => Some(Config::read(file)?),
@@ -54,8 +55,12 @@ impl RecoverArgs {
             allow_charges: self.allow_charges,
             allow_idle_account: self.allow_idle_account,
         };
-        let (client, gate) = (&comparison.client, &comparison.gate);
-        let work = recover(client, gate, options, &comparison.steps);
+        let work = recover(
+            &comparison.client,
+            &comparison.gate,
+            options,
+            &comparison.steps,
+        );
         comparison.run(work, self.output, |recovery| recovery.ready)
     }
 }

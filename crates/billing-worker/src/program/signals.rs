@@ -8,7 +8,7 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// From now on neither signal kills the process.
+    /// Installs the handlers. From now on neither signal kills the process.
     pub fn handle() -> std::io::Result<Signals> {
         Ok(Signals {
             interrupt: signal(SignalKind::interrupt())?,

@@ -33,7 +33,7 @@ pub enum StatementCommand {
 }
 
 impl StatementCommand {
-    /// Returns the exit code.
+    /// Runs the subcommand, and prints its result. Returns the exit code.
     pub fn run(&self) -> anyhow::Result<u8> {
         match self {
             StatementCommand::Key { file } => {

@@ -3,7 +3,8 @@
 
 use sd_notify::NotifyState;
 
-/// The settings are valid. The worker may still wait for the cluster or the provider.
+/// Reports that the worker has started: its settings are valid. It may still wait for the cluster
+/// or the provider.
 pub fn ready() {
     notify(&[NotifyState::Ready, NotifyState::Status("started")]);
 }
@@ -14,6 +15,7 @@ pub fn status(line: &str) {
     notify(&[NotifyState::Status(&line.replace(char::is_control, " "))]);
 }
 
+/// Reports that the worker is shutting down.
 pub fn stopping() {
     let status = NotifyState::Status("finishing the charges that have begun");
     notify(&[NotifyState::Stopping, status]);

@@ -28,7 +28,8 @@ pub struct WebhookArgs {
 }
 
 impl WebhookArgs {
-    /// Returns None without `--webhook-listen`.
+    /// Checks the address, and reads the signing secrets. Returns `None` without
+    /// `--webhook-listen`.
     pub fn options(&self, insecure: bool) -> anyhow::Result<Option<WebhookOptions>> {
         let Some(address) = &self.webhook_listen else {
             return Ok(None);
