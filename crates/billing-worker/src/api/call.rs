@@ -5,73 +5,79 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use billing_client::v1::{self, InvoiceStatus};
-use billing_client::{AcquireOptions, Client, Failure, LeaseGuard, Rejection};
-use billing_core::{CustomerId, InvoiceId, MethodId};
+use billing_client::{AcquireOptions, Client, Failure, LeaseGuard, Rejection, v1};
+use billing_core::{CustomerId, InvoiceId, InvoiceStatus, MethodId};
 use billing_env::{Clock, MonoTime, doubled, within};
+use billing_explain::facts::InvoiceFacts;
 use billing_gate::{Gate, NoDefaultMethod, Outcome, ProviderError};
 use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
+use super::charge_slots::{ChargeSlot, ChargeSlots};
+use super::checks::check_mode;
 use super::error::{ApiError, Reason};
-use super::next_step::{check_mode, status, submitted};
-use super::turns::ChargeTurns;
 use crate::charger::Charger;
 use crate::run::RunOptions;
 use crate::stop::StopSignal;
 use crate::tally::Tally;
 
-/// The pauses between two reads of an invoice that another worker has.
+/// The first and the longest pause between two reads of an invoice that another worker has.
 const POLL_FIRST: Duration = Duration::from_millis(10);
 const POLL_MAX: Duration = Duration::from_millis(200);
 /// After this time the caller gets [`Reason::Unresolved`]. Many proxies give up after 30 s.
 const ANSWER_WITHIN: Duration = Duration::from_secs(25);
-/// A call in a queue that moves keeps this much time, up to `QUEUED_ANSWER_WITHIN` in all.
+/// While calls ahead of it get slots, a waiting call keeps this much time for its own charge, up to
+/// `QUEUED_ANSWER_WITHIN` after its arrival.
 const TIME_FOR_CHARGE: Duration = Duration::from_secs(15);
 const QUEUED_ANSWER_WITHIN: Duration = Duration::from_secs(45);
 
-/// The caller has its answer by then, so nothing new begins later.
+/// The time at which the caller gets an answer, whether or not the call has ended. The call begins
+/// nothing new after it.
 pub struct Deadline {
     arrived: MonoTime,
     at: Mutex<MonoTime>,
 }
 
 impl Deadline {
+    /// Returns the deadline of a call that has arrived at this time.
     pub fn new(arrived: MonoTime) -> Deadline {
         let at = Mutex::new(arrived + ANSWER_WITHIN);
         Deadline { arrived, at }
     }
 
+    /// The time until the deadline. Zero once it has passed.
     pub fn left(&self, clock: &dyn Clock) -> Duration {
         self.at.lock().since(clock.monotonic())
     }
 
+    /// Postpones the deadline to `wanted`, within `QUEUED_ANSWER_WITHIN`. Never brings it forward.
     fn extend_to(&self, wanted: MonoTime) {
         let mut at = self.at.lock();
         *at = wanted.clamp(*at, self.arrived + QUEUED_ANSWER_WITHIN);
     }
 }
 
-/// The worker's side of the API.
+/// What all calls of one worker share.
 pub struct ApiWorker {
     pub charger: Charger,
     pub tally: Arc<Tally>,
     pub options: RunOptions,
     pub stop: StopSignal,
-    pub turns: ChargeTurns,
-    /// The invoices for which a call of this worker acts.
+    pub slots: ChargeSlots,
+    /// A lock for each invoice on which a call of this worker acts.
     pub invoice_locks: Mutex<BTreeMap<InvoiceId, Weak<tokio::sync::Mutex<()>>>>,
 }
 
-/// One call.
-pub struct Call {
+/// One call of the API, while the worker runs it.
+pub struct RunningCall {
     pub worker: Arc<ApiWorker>,
     pub deadline: Arc<Deadline>,
+    /// How often the call has paused.
     pub pauses: u32,
 }
 
-impl Call {
+impl RunningCall {
     pub fn client(&self) -> &Client {
         &self.worker.charger.client
     }
@@ -88,14 +94,15 @@ impl Call {
         self.deadline.left(self.clock())
     }
 
-    /// Fails if the call's time is over, or the worker stops.
+    /// Fails if the call's time is over, or the worker is shutting down.
     pub fn check_time(&self) -> Result<(), ApiError> {
-        match self.time_left().is_zero() || self.worker.stop.is_received() {
-            true => Err(ApiError::unresolved()),
-            false => Ok(()),
+        if self.time_left().is_zero() || self.worker.stop.is_received() {
+            return Err(ApiError::unresolved());
         }
+        Ok(())
     }
 
+    /// Sleeps, twice as long each time up to `POLL_MAX`. Then fails if the call's time is over.
     pub async fn pause(&mut self) -> Result<(), ApiError> {
         self.clock()
             .sleep(doubled(POLL_FIRST, self.pauses, POLL_MAX))
@@ -104,8 +111,11 @@ impl Call {
         self.check_time()
     }
 
-    /// Lets one call of this worker act for the invoice, so that a burst of repeats costs the provider
-    /// and the cluster no more than one. No safety rests on it. Also returns whether it has waited.
+    /// Takes this worker's lock on the invoice. Returns the guard, and whether the call had to
+    /// wait. Fails if the call's time ends first.
+    ///
+    /// With the lock, a burst of repeated calls costs the provider and the cluster no more than one
+    /// call. Safety does not depend on it.
     pub async fn lock_invoice(
         &self,
         id: &InvoiceId,
@@ -127,52 +137,59 @@ impl Call {
         Ok((lock.ok_or_else(ApiError::unresolved)?, true))
     }
 
-    /// Waits until the gate has room for this call's charge, which counts until the result is dropped.
-    /// Also returns whether it has waited.
-    pub async fn wait_for_turn(&self) -> Result<(Arc<()>, bool), ApiError> {
-        let ApiWorker { turns, charger, .. } = &*self.worker;
-        let mut waiting = pin!(turns.wait(&charger.gate, self.clock()));
-        if let Some(turn) = waiting.as_mut().now_or_never() {
-            return Ok((turn, false));
+    /// Takes a slot among the worker's concurrent charges. Returns it, and whether the call had to
+    /// wait. While the calls ahead get their slots, this call's deadline is extended.
+    pub async fn wait_for_slot(&self) -> Result<(ChargeSlot, bool), ApiError> {
+        let ApiWorker { slots, charger, .. } = &*self.worker;
+        let mut waiting = pin!(slots.acquire(&charger.gate, self.clock()));
+        if let Some(slot) = waiting.as_mut().now_or_never() {
+            return Ok((slot, false));
         }
         loop {
-            if let Some(turn) = within(self.clock(), POLL_MAX, &mut waiting).await {
-                return Ok((turn, true));
+            if let Some(slot) = within(self.clock(), POLL_MAX, &mut waiting).await {
+                return Ok((slot, true));
             }
             self.check_time()?;
-            if let Some(moved_at) = turns.moved_at() {
-                self.deadline.extend_to(moved_at + TIME_FOR_CHARGE);
+            if let Some(granted_at) = slots.last_granted_at() {
+                self.deadline.extend_to(granted_at + TIME_FOR_CHARGE);
             }
         }
     }
 
-    /// The provider's error in this attempt, if this worker has received it.
+    /// Returns the provider's error in this attempt, if this worker has received it.
     pub fn provider_error(&self, id: &InvoiceId, attempt: u32) -> Option<Box<ProviderError>> {
-        let last = self.gate().last_error(id);
-        last.filter(|it| it.attempt == attempt).map(Box::new)
+        self.gate()
+            .last_error(id)
+            .filter(|error| error.attempt == attempt)
+            .map(Box::new)
     }
 
-    /// Empty for an id that the ledger does not know.
-    pub async fn state(&self, id: &InvoiceId) -> Result<v1::InvoiceBalance, ApiError> {
+    /// Reads the invoice from the ledger. An unknown id gives empty facts.
+    pub async fn read(&self, id: &InvoiceId) -> Result<InvoiceFacts, ApiError> {
         match self.client().get_balance(id.as_str(), false).await {
-            Err(Failure::Rejected(Rejection::NotFound { .. })) => Ok(v1::InvoiceBalance::default()),
-            read => Ok(read?),
+            Ok(message) => Ok(message.into()),
+            Err(Failure::Rejected(Rejection::NotFound { .. })) => Ok(InvoiceFacts::default()),
+            Err(failure) => Err(failure.into()),
         }
     }
 
-    /// Fails for an id that is unknown, or was only leased.
-    pub async fn invoice(&self, id: &InvoiceId) -> Result<v1::InvoiceBalance, ApiError> {
-        let state = self.state(id).await?;
-        let is_cancelled = status(&state) == InvoiceStatus::Cancelled;
-        if submitted(&state).is_none() && !state.awaits_debt && !is_cancelled {
-            let invoice = id.clone();
-            return Err(Rejection::NotFound { invoice }.into());
+    /// Reads an invoice that the API may show. Fails for an id that is unknown or was only leased,
+    /// and at a live worker for an invoice that was charged in test mode.
+    pub async fn read_existing(&self, id: &InvoiceId) -> Result<InvoiceFacts, ApiError> {
+        let invoice = self.read(id).await?;
+        let is_cancelled = invoice.status == Some(InvoiceStatus::Cancelled);
+        if invoice.bill.is_none() && !invoice.awaits_debt() && !is_cancelled {
+            return Err(Rejection::NotFound {
+                invoice: id.clone(),
+            }
+            .into());
         }
-        check_mode(&state, &self.gate().provider_account())?;
-        Ok(state)
+        check_mode(&invoice, &self.gate().provider_account())?;
+        Ok(invoice)
     }
 
-    /// `None`: another worker has the invoice, or has closed it.
+    /// Acquires the invoice's lease without waiting. Returns `None` if another worker has it, if
+    /// the invoice cannot be leased now, or if the outcome is unknown.
     pub async fn lease(&self, id: &InvoiceId) -> Result<Option<LeaseGuard>, ApiError> {
         let options = &self.worker.options;
         let terms = AcquireOptions::default().ttl(options.session_ttl);
@@ -190,15 +207,17 @@ impl Call {
         }
     }
 
-    /// A refusal is the caller's matter. Counted, it would make the worker's exit code 1.
+    /// Adds the outcome to the worker's totals, unless the ledger has refused the charge. A counted
+    /// refusal would make the worker exit with code 1, although it concerns only this caller.
     pub fn count(&self, outcome: &Outcome) {
         if !matches!(outcome, Outcome::Refused(_)) {
             self.worker.tally.count(outcome);
         }
     }
 
-    /// Renews the lease until `work` ends. The gate notices a lease that is lost.
-    pub async fn holding<T>(&self, lease: &LeaseGuard, work: impl Future<Output = T>) -> T {
+    /// Runs `work`, and renews the lease until it ends. A failed renewal is only logged, because
+    /// the gate notices a lost lease itself.
+    pub async fn while_renewing<T>(&self, lease: &LeaseGuard, work: impl Future<Output = T>) -> T {
         let ttl = self.worker.options.session_ttl;
         let renew = async {
             loop {
@@ -216,7 +235,8 @@ impl Call {
         }
     }
 
-    /// The customer's default payment method. Fails if the provider does not know the customer.
+    /// Reads the customer's default payment method at the provider. Returns `None` if they have
+    /// none. Fails if the provider does not know the customer, or does not answer.
     pub async fn default_method(
         &self,
         customer: &CustomerId,
@@ -236,17 +256,15 @@ impl Call {
     }
 }
 
-/// The invoice with the amount that is due, as a claim would return it.
-pub fn due_invoice(state: &v1::InvoiceBalance) -> Option<v1::Invoice> {
-    let due_minor = state.balance.as_ref()?.due_minor;
-    let invoice = submitted(state)?;
-    Some(v1::Invoice {
-        // A withdrawn attempt may leave nothing due. Its holder charges nothing.
-        amount_minor: if due_minor > 0 {
-            due_minor
-        } else {
-            invoice.amount_minor
-        },
-        ..invoice.clone()
-    })
+/// Returns the invoice as a claim would give it to the charger: with the amount that is still due.
+/// `None`: the invoice has no debt, or the node keeps no balances.
+pub fn due_invoice(invoice: &InvoiceFacts) -> Option<v1::Invoice> {
+    let due = invoice.balance?.due;
+    let mut claimed = v1::Invoice::from(invoice.bill.clone()?);
+    // A withdrawn attempt may leave nothing due, and 0 is no valid amount. The total stays then,
+    // and the holder of the lease charges nothing.
+    if due > 0 {
+        claimed.amount_minor = due.cast_signed();
+    }
+    Some(claimed)
 }

@@ -1,28 +1,30 @@
-//! The calls that change what is owed and charge nothing: state or correct a debt, record a transfer
-//! or credit note, cancel. The ledger decides each of them.
+//! The calls that change what is owed and charge nothing: state or correct a debt, record a
+//! transfer or credit note, cancel. The ledger decides each of them.
 
 use std::time::Duration;
 
-use billing_client::v1::{self, InvoiceStatus, Owner};
-use billing_client::{Failure, Rejection};
-use billing_core::{InvoiceId, release};
+use billing_client::{Failure, Rejection, v1};
+use billing_core::{Bill, InvoiceId, InvoiceStatus, Owner, release};
+use billing_explain::facts::InvoiceFacts;
 use billing_gate::{ModeConflict, PayerChoice, PayerPayments, bill_of};
 
-use super::call::Call;
+use super::call::RunningCall;
+use super::charge_call::Debt;
+use super::checks::{check_mode, check_open, check_same_debt, waits_for_lost_payment};
 use super::error::{ApiError, NextStep, Reason, already_paid, from_table, processing};
-use super::next_step::{
-    Debt, check_mode, check_open, differs, due_minor, is_held, status, submitted,
-};
 use crate::admission::Barred;
 use crate::charger::Charger;
 
-/// For the audit log.
+/// The reason of a cancellation in the audit log.
 const CANCELLED_BY_API: &str = "an application has cancelled it";
-/// How long a cancel call waits for the provider. The ledger has the cancellation before that.
+/// How long a cancel call waits until a worker has stopped the payment at the provider. The ledger
+/// has recorded the cancellation before that.
 const CANCEL_WAIT: Duration = Duration::from_secs(5);
 
-impl Call {
-    /// A worker with a test key needs no token, so it must not change real invoices.
+impl RunningCall {
+    /// Reads the ledger's settings. Fails if this worker has a test key and the ledger is live:
+    /// such a worker needs no token from its callers, so it must not change real invoices. Also
+    /// fails if the call's time is over.
     async fn check_may_correct(&self) -> Result<v1::GetLedgerResponse, ApiError> {
         let Charger { client, gate, .. } = &self.worker.charger;
         let ledger = client.ledger(false).await?;
@@ -35,88 +37,100 @@ impl Call {
         self.check_time().map(|()| ledger)
     }
 
-    /// Waits while a worker has the invoice.
+    /// States or corrects the debt, and returns the invoice after that. While a worker has the
+    /// invoice, it pauses and tries again. Before it changes the customer, it records the former
+    /// customer's payments.
     pub async fn state_debt(
         &mut self,
         debt: &Debt,
         replaces_revision: u32,
-    ) -> Result<v1::InvoiceBalance, ApiError> {
+    ) -> Result<InvoiceFacts, ApiError> {
         let ledger = self.check_may_correct().await?;
         if ledger.release < release::DEBTS {
             return Err(needs_upgrade());
         }
-        let mut state = self.state(&debt.invoice).await?;
-        check_mode(&state, &self.gate().provider_account())?;
-        // A table's customer need not be one of the provider.
-        if state.owner() == Owner::Source {
-            return Err(from_table().about(&state));
+        let mut invoice = self.read(&debt.invoice).await?;
+        check_mode(&invoice, &self.gate().provider_account())?;
+        // This comes before the read of the customer, because a table's customer ids need not be
+        // the provider's.
+        if invoice.owner == Some(Owner::Source) {
+            return Err(from_table().about(&invoice));
         }
-        if state.owner() != Owner::Api || former_payer(&state, debt).is_some() {
+        // Checks that the provider knows a customer who is new to this invoice.
+        if invoice.owner != Some(Owner::Api) || bill_of_other_customer(&invoice, debt).is_some() {
             self.default_method(&debt.customer).await?;
         }
         loop {
-            let mut statement = v1::DebtStatement::new(debt.to_invoice(), Owner::Api);
+            let mut statement = v1::DebtStatement::new(debt.to_invoice(), v1::Owner::Api);
             statement.replaces_revision = replaces_revision;
-            // No worker ends an attempt of a restored ledger before charges are allowed.
-            let waits_for_worker = match status(&state) {
-                InvoiceStatus::Processing | InvoiceStatus::Charging => true,
-                InvoiceStatus::InDoubt => ledger.charges_allowed,
+            let waits_for_worker = match invoice.status {
+                Some(InvoiceStatus::Processing | InvoiceStatus::Charging) => true,
+                // No worker ends an attempt of a restored ledger before charges are allowed.
+                Some(InvoiceStatus::InDoubt) => ledger.charges_allowed,
                 _ => false,
             };
-            if let Some(former) = former_payer(&state, debt)
-                && state.revision == replaces_revision
+            if let Some(former) = bill_of_other_customer(&invoice, debt)
+                && invoice.revision == replaces_revision
                 && !waits_for_worker
             {
-                // After a restore the call repeats a lost correction, and `recover` has looked.
+                // After a restore the call repeats a lost correction, and `recover` has searched
+                // for the payments already.
                 if ledger.charges_allowed {
-                    let looked = self.look_at_payments(former, state.owner()).await;
-                    looked.map_err(|error| error.about(&state))?;
+                    self.record_payments(former, invoice.owner)
+                        .await
+                        .map_err(|error| error.about(&invoice))?;
                 }
-                statement.former_customer_id.clone_from(&former.customer_id);
+                statement.former_customer_id = former.customer.to_string();
             }
             self.check_time()?;
             let stated = self.client().state_debt(statement).await;
-            state = self.state(&debt.invoice).await?;
+            invoice = self.read(&debt.invoice).await?;
             let waited = match stated {
-                Ok(()) => return Ok(state),
-                Err(failure) => match refusal(failure, &state, debt, replaces_revision) {
+                Ok(()) => return Ok(invoice),
+                Err(failure) => match lasting_refusal(failure, &invoice, debt, replaces_revision) {
                     Some(error) => Err(error),
                     None => self.pause().await,
                 },
             };
-            waited.map_err(|error| error.about(&state))?;
+            waited.map_err(|error| error.about(&invoice))?;
         }
     }
 
-    /// Records the customer's payments if they may explain why a call asks for less than is due: the
-    /// debt is 80, a job asks for 50, and only Stripe has the deposit of 30. False: they cannot.
-    pub async fn look_for_deposit(
+    /// Searches the provider for the customer's payments of the invoice and records them, if they
+    /// may explain why a call asks for less than is due. Returns whether it has searched.
+    ///
+    /// For example, the debt is 80, a job asks for 50, and only Stripe knows of a deposit of 30.
+    pub async fn record_deposits(
         &self,
-        state: &v1::InvoiceBalance,
+        invoice: &InvoiceFacts,
         asked: &Debt,
     ) -> Result<bool, ApiError> {
-        let may_have_one = asked.amount.get().cast_signed() < due_minor(state)
+        let may_have_one = asked.amount.get() < invoice.sums().due
             && matches!(
-                status(state),
-                InvoiceStatus::Pending | InvoiceStatus::Failed
+                invoice.status,
+                Some(InvoiceStatus::Pending | InvoiceStatus::Failed)
             )
-            && state.owner() == Owner::Api;
-        let Some(invoice) = submitted(state).filter(|_| may_have_one) else {
+            && invoice.owner == Some(Owner::Api);
+        let Some(bill) = invoice.bill.as_ref().filter(|_| may_have_one) else {
             return Ok(false);
         };
         self.check_may_correct().await?;
-        self.look_at_payments(invoice, Owner::Api).await?;
+        self.record_payments(bill, invoice.owner).await?;
         Ok(true)
     }
 
-    /// Records what the former payer has paid, because no later charge lists their payments. Ana has
-    /// paid the 80 in the shop: with that entry the ledger refuses to charge Ben another 80.
-    async fn look_at_payments(&self, former: &v1::Invoice, owner: Owner) -> Result<(), ApiError> {
+    /// Searches the provider for the payments that the bill's customer has made for it, and records
+    /// them. Fails if such a payment is still running.
+    ///
+    /// For example, Ana has paid the 80 in the shop, and a correction gives the invoice to Ben.
+    /// With her payment recorded, the ledger refuses to charge Ben another 80.
+    async fn record_payments(&self, bill: &Bill, owner: Option<Owner>) -> Result<(), ApiError> {
         let Charger { client, gate, .. } = &self.worker.charger;
-        let bill = bill_of(former)?;
+        // Checks the bill against this version's bounds.
+        let bill = bill_of(&bill.clone().into())?;
         let customer = match owner {
-            Owner::Api => Some(former.customer_id.clone()),
-            Owner::Source => return Err(from_table()),
+            Some(Owner::Api) => Some(bill.customer.to_string()),
+            Some(Owner::Source) => return Err(from_table()),
             _ => gate
                 .provider_customer(&bill, PayerChoice::Configured)
                 .map_err(|why| {
@@ -137,12 +151,14 @@ impl Call {
         }
     }
 
-    /// Answers when the invoice is CANCELLED, or its payment cannot be stopped now.
+    /// Cancels the invoice in the ledger, and returns it once it is CANCELLED. Returns it in
+    /// another status if its payment cannot be stopped now, or was not stopped within
+    /// `CANCEL_WAIT`.
     pub async fn cancel(
         mut self,
         id: InvoiceId,
         even_if_unknown: bool,
-    ) -> Result<v1::InvoiceBalance, ApiError> {
+    ) -> Result<InvoiceFacts, ApiError> {
         if self.check_may_correct().await?.release < release::DEBTS && even_if_unknown {
             return Err(needs_upgrade());
         }
@@ -150,45 +166,53 @@ impl Call {
         cancel.invoice_id = id.to_string();
         cancel.reason = CANCELLED_BY_API.to_owned();
         cancel.even_if_unknown = even_if_unknown;
-        let cancelled = self.client().cancel_debt(cancel).await;
-        let refusal = cancelled.err().map(ApiError::from);
+        let refusal = self
+            .client()
+            .cancel_debt(cancel)
+            .await
+            .err()
+            .map(ApiError::from);
         let until = self.clock().monotonic() + CANCEL_WAIT;
         loop {
-            let state = self.state(&id).await?;
-            check_mode(&state, &self.gate().provider_account())?;
-            let waited = match (status(&state), refusal.clone()) {
-                (InvoiceStatus::Cancelled, _) | (InvoiceStatus::Waiting, None) => return Ok(state),
-                (InvoiceStatus::Paid, _) => Err(already_paid()),
-                (InvoiceStatus::Review, _) => check_open(&state),
+            let invoice = self.read(&id).await?;
+            check_mode(&invoice, &self.gate().provider_account())?;
+            let waited = match (invoice.status, refusal.clone()) {
+                (Some(InvoiceStatus::Cancelled), _) | (Some(InvoiceStatus::Waiting), None) => {
+                    return Ok(invoice);
+                }
+                (Some(InvoiceStatus::Paid), _) => Err(already_paid()),
+                (Some(InvoiceStatus::Review), _) => check_open(&invoice),
                 (_, Some(refusal)) if refusal.reason == Reason::NotFound => {
                     Err(refusal.advise(NextStep::ConfirmUnknownId))
                 }
                 (_, Some(refusal)) => Err(refusal),
-                (_, None) if self.clock().monotonic() >= until => return Ok(state),
+                (_, None) if self.clock().monotonic() >= until => return Ok(invoice),
                 (_, None) => self.pause().await,
             };
-            waited.map_err(|error| error.about(&state))?;
+            waited.map_err(|error| error.about(&invoice))?;
         }
     }
 
-    /// Records a transfer or a credit note. For an unknown id it waits for the debt: after a transfer
-    /// of 30, the first charge call for 80 takes 50.
-    pub async fn record(
-        self,
-        mut entry: v1::RecordEntryRequest,
-    ) -> Result<v1::InvoiceBalance, ApiError> {
+    /// Records a transfer or a credit note, and returns the invoice after that. For an unknown id,
+    /// the ledger keeps the entry until the debt is stated.
+    ///
+    /// For example, after a transfer of 30, the first charge call for 80 takes 50.
+    pub async fn record(self, mut entry: v1::RecordEntryRequest) -> Result<InvoiceFacts, ApiError> {
         let id = InvoiceId::new(&entry.invoice_id)?;
         if self.check_may_correct().await?.release >= release::DEBTS {
-            entry.awaited.get_or_insert_default().set_owner(Owner::Api);
+            entry
+                .awaited
+                .get_or_insert_default()
+                .set_owner(v1::Owner::Api);
         }
         let refusal = match self.client().record_entry(entry).await {
-            Ok(_) => return self.invoice(&id).await,
+            Ok(_) => return self.read_existing(&id).await,
             Err(Failure::Rejected(
                 refusal @ (Rejection::InvalidArgument { .. } | Rejection::Overloaded { .. }),
             )) => ApiError::new(Reason::EntryRefused, refusal.to_string()),
             Err(failure) => failure.into(),
         };
-        Err(refusal.about(&self.state(&id).await?))
+        Err(refusal.about(&self.read(&id).await?))
     }
 }
 
@@ -197,44 +221,50 @@ fn needs_upgrade() -> ApiError {
     ApiError::new(Reason::Unavailable, why)
 }
 
-/// The recorded invoice, if `debt` names another customer.
-fn former_payer<'a>(state: &'a v1::InvoiceBalance, debt: &Debt) -> Option<&'a v1::Invoice> {
-    submitted(state).filter(|known| known.customer_id != debt.customer.as_str())
+/// Returns the recorded bill, if it has another customer than `debt`.
+fn bill_of_other_customer<'a>(invoice: &'a InvoiceFacts, debt: &Debt) -> Option<&'a Bill> {
+    invoice
+        .bill
+        .as_ref()
+        .filter(|known| known.customer != debt.customer)
 }
 
-/// Explains why the ledger has not taken `debt`. `None`: it may take it in a moment.
-fn refusal(
+/// Returns the error for a statement of `debt` that has failed. Returns `None` if the ledger may
+/// accept it in a moment. `invoice` was read after the failure.
+fn lasting_refusal(
     failure: Failure,
-    state: &v1::InvoiceBalance,
+    invoice: &InvoiceFacts,
     debt: &Debt,
     replaces_revision: u32,
 ) -> Option<ApiError> {
     let Failure::Rejected(rejection) = failure else {
         return Some(failure.into());
     };
-    match (rejection, status(state)) {
-        _ if state.owner() == Owner::Source => Some(from_table()),
-        // The customer has paid 80, and the debt is now 70. Only a person refunds the 10.
-        (_, InvoiceStatus::Paid) => Some(already_paid().advise(NextStep::AskOperator)),
-        (_, InvoiceStatus::Cancelled) => check_open(state).err(),
+    match (rejection, invoice.status) {
+        _ if invoice.owner == Some(Owner::Source) => Some(from_table()),
+        // A call cannot correct a paid invoice. If the customer has paid 80, and the debt is now
+        // 70, only a person refunds the 10.
+        (_, Some(InvoiceStatus::Paid)) => Some(already_paid().advise(NextStep::AskOperator)),
+        (_, Some(InvoiceStatus::Cancelled)) => check_open(invoice).err(),
         (Rejection::WrongStatus { .. }, _) => Some(ApiError::new(
             Reason::Cancelled,
             "the invoice is being cancelled",
         )),
-        (Rejection::SubmittedOtherwise { .. }, _) if state.revision != replaces_revision => {
-            differs(state, debt)
+        (Rejection::SubmittedOtherwise { .. }, _) if invoice.revision != replaces_revision => {
+            check_same_debt(invoice, debt).err()
         }
-        (_, InvoiceStatus::Review) => check_open(state).err(),
-        (Rejection::AttemptOpen { .. }, InvoiceStatus::Waiting) => {
+        (_, Some(InvoiceStatus::Review)) => check_open(invoice).err(),
+        (Rejection::AttemptOpen { .. }, Some(InvoiceStatus::Waiting)) => {
             let why = "a payment is under way, so only a lower amount is taken now";
             Some(ApiError::new(Reason::PaymentProcessing, why))
         }
         (Rejection::AttemptOpen { .. } | Rejection::HeldByOther { .. }, _) => None,
-        _ if is_held(state) => Some(processing()),
-        // If a correction is possible, only the look at the former payer's payments was missing.
-        (Rejection::SubmittedOtherwise { .. }, _) => {
-            differs(state, debt).filter(|it| it.next_step != NextStep::CorrectDebt)
-        }
+        _ if waits_for_lost_payment(invoice) => Some(processing()),
+        // If a correction is possible, the statement has only lacked the search for the former
+        // customer's payments. The next one has it.
+        (Rejection::SubmittedOtherwise { .. }, _) => check_same_debt(invoice, debt)
+            .err()
+            .filter(|error| error.next_step != NextStep::CorrectDebt),
         (rejection, _) => Some(rejection.into()),
     }
 }

@@ -4,6 +4,7 @@ use std::fmt;
 
 use billing_client::{Failure, Rejection, v1};
 use billing_core::OutOfBounds;
+use billing_explain::facts::InvoiceFacts;
 use billing_gate::ProviderError;
 
 /// The kind of an [`ApiError`].
@@ -11,6 +12,7 @@ use billing_gate::ProviderError;
 #[non_exhaustive]
 pub enum Reason {
     InvalidRequest,
+    /// The customer is unknown, or has no payment method to charge.
     NoPaymentMethod,
     /// The provider has rejected the request, and asked no bank.
     PaymentRejected,
@@ -19,23 +21,24 @@ pub enum Reason {
     NotFound,
     /// The invoice has another amount, currency or customer.
     InvoiceDiffers,
-    /// Other payments leave another amount than the exact one of the call.
+    /// The call asks for an exact amount, and another amount is due or the debt is not stated.
     AmountNotDue,
     AlreadyPaid,
     Cancelled,
     InReview,
     NotDue,
-    /// A payment of the invoice was disputed or struck. Only an operator starts another charge.
+    /// A payment of the invoice was disputed or voided. Only an operator starts another charge.
     PaymentReturned,
     /// A bank debit or another payment is running.
     PaymentProcessing,
-    /// A table has the invoice, and this call would not see its row.
+    /// The invoice comes from a database table, and this call would not see its row.
     InvoiceFromTable,
-    /// Another provider account, or the other mode, has the invoice.
+    /// The invoice belongs to another provider account, or to the other of test and live mode.
     OtherAccount,
     TooManyAttempts,
-    /// The balance does not take this transfer or credit note.
+    /// The ledger has refused this transfer or credit note.
     EntryRefused,
+    /// The audit log no longer has the record that a cursor names, as after a restore.
     CursorGone,
     /// Money may have moved. Repeat the call.
     Unresolved,
@@ -65,8 +68,10 @@ pub enum NextStep {
     RestartEvents,
 }
 
-/// No step leads to a second id. If a declined 80 came back as 85 under a second id, the schedule
-/// would still charge the first, and the customer would pay 165.
+/// The advice in words. No advice may lead a caller to use a second invoice id for one debt.
+///
+/// If a declined 80 came back as 85 under a second id, the schedule would still charge the first,
+/// and the customer would pay 165.
 impl fmt::Display for NextStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -104,6 +109,7 @@ impl fmt::Display for NextStep {
 }
 
 impl Reason {
+    /// The advice for this reason, unless the error has a better one.
     fn usual_step(self) -> NextStep {
         match self {
             Self::InvalidRequest | Self::NoPaymentMethod | Self::PaymentRejected => {
@@ -141,13 +147,14 @@ pub struct ApiError {
     pub retry_in_ms: Option<u64>,
     /// With [`Reason::Declined`]: the decline is that of an earlier or concurrent call.
     pub replayed: bool,
-    /// The provider's own account of its refusal, if this worker has received it.
+    /// The provider's own description of its refusal, if this worker has received it.
     pub provider: Option<Box<ProviderError>>,
     /// The invoice as the call has last read it.
     pub invoice: Option<Box<v1::InvoiceBalance>>,
 }
 
 impl ApiError {
+    /// Returns an error with the usual advice for its reason.
     pub fn new(reason: Reason, detail: impl Into<String>) -> ApiError {
         ApiError {
             reason,
@@ -161,19 +168,23 @@ impl ApiError {
         }
     }
 
+    /// Replaces the advice.
     #[must_use]
     pub(super) fn advise(self, next_step: NextStep) -> ApiError {
         ApiError { next_step, ..self }
     }
 
+    /// Attaches the invoice, if the ledger knows its id.
     #[must_use]
-    pub(super) fn about(self, invoice: &v1::InvoiceBalance) -> ApiError {
+    pub(super) fn about(self, invoice: &InvoiceFacts) -> ApiError {
+        let message = invoice.message();
         ApiError {
-            invoice: invoice.invoice.is_some().then(|| Box::new(invoice.clone())),
+            invoice: message.invoice.is_some().then(|| Box::new(message.clone())),
             ..self
         }
     }
 
+    /// The error of a call that ends before it knows whether money has moved.
     pub(super) fn unresolved() -> ApiError {
         ApiError::new(Reason::Unresolved, "the outcome is not known yet")
     }
@@ -223,15 +234,18 @@ impl From<Rejection> for ApiError {
     }
 }
 
+/// The refusal of a call that a paid invoice does not allow.
 pub(super) fn already_paid() -> ApiError {
     ApiError::new(Reason::AlreadyPaid, "the invoice is paid")
 }
 
+/// The refusal of a call while a payment of the invoice is running.
 pub(super) fn processing() -> ApiError {
     let why = "a bank debit or transfer for the invoice is running";
     ApiError::new(Reason::PaymentProcessing, why)
 }
 
+/// The refusal of a call for an invoice that comes from a database table.
 pub(super) fn from_table() -> ApiError {
     let why = "the invoice comes from a database table, and this call would not see its row";
     ApiError::new(Reason::InvoiceFromTable, why)

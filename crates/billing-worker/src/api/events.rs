@@ -1,5 +1,6 @@
-//! Turns the audit log into events for applications. A cursor names a record and its hash, so a
-//! history that a restore has replaced is noticed.
+//! Turns the audit log into events for applications. A cursor names a record and its hash, so the
+//! worker notices if a restore has replaced the history. The doc comments of the three types are
+//! text of the OpenAPI file.
 
 use std::pin::pin;
 
@@ -9,7 +10,7 @@ use billing_gate::{RefusalKind, refusal_kind};
 use futures::TryStreamExt;
 use jiff::Timestamp;
 
-use super::call::Call;
+use super::call::RunningCall;
 use super::error::{ApiError, Reason};
 
 /// A page ends after this many audit records, most of which are no events.
@@ -62,14 +63,16 @@ pub struct Events {
     pub has_more: bool,
 }
 
-/// RFC 3339, in whole seconds.
+/// Formats a Unix time as RFC 3339, rounded down to whole seconds.
 pub fn time(unix_ms: u64) -> String {
-    let time = Timestamp::from_second((unix_ms / 1_000).cast_signed());
-    time.unwrap_or(Timestamp::MAX).to_string()
+    Timestamp::from_second((unix_ms / 1_000).cast_signed())
+        .unwrap_or(Timestamp::MAX)
+        .to_string()
 }
 
-impl Call {
-    /// `after`: a cursor, or empty for the oldest event. `limit` is 1 or more.
+impl RunningCall {
+    /// Returns at most `limit` events after the cursor `after`, or from the oldest event if `after`
+    /// is empty. `limit` is 1 or more. Fails if the audit log no longer has the cursor's record.
     pub async fn events(self, after: String, limit: usize) -> Result<Events, ApiError> {
         let from = match after.split_once('-') {
             None if after.is_empty() => Some(0),
@@ -106,13 +109,15 @@ impl Call {
     }
 }
 
+/// Returns the cursor of a record: its index and the start of its hash.
 fn cursor(record: &v1::AuditRecord) -> String {
     let hash = record.hash.get(..CURSOR_HASH_BYTES).unwrap_or_default();
     format!("{}-{}", record.index, hex::encode(hash))
 }
 
+/// Returns the event of an audit record, or `None` if the record is no event for applications.
 fn event(sent: &v1::AuditRecord) -> Result<Option<Event>, ApiError> {
-    // To pass over the record could hide an event for good.
+    // An unreadable record is an error, because skipping it could hide an event for good.
     let record = AuditRecord::from_canonical(&sent.canonical, [0; 32]).map_err(|_| {
         let why = "the cluster has records of a newer release: upgrade this worker";
         ApiError::new(Reason::Unavailable, why)
@@ -120,7 +125,7 @@ fn event(sent: &v1::AuditRecord) -> Result<Option<Event>, ApiError> {
     let is_by_bank = |code| refusal_kind(code, true) == RefusalKind::Bank;
     let (kind, reference) = match &record.what {
         What::Submitted { .. } => (EventKind::Created, None),
-        // Without proof, the attempt may still charge.
+        // A decline is an event only if it proves that the attempt can no longer charge.
         What::Declined {
             code, proven: true, ..
         }
@@ -148,7 +153,7 @@ fn event(sent: &v1::AuditRecord) -> Result<Option<Event>, ApiError> {
             EntryKind::CreditNote => (EventKind::CreditNote, Some(id.as_str())),
             EntryKind::Refund { .. } => (EventKind::Refund, Some(id.as_str())),
             EntryKind::Dispute { .. } => (EventKind::Dispute, Some(id.as_str())),
-            // The record before has named it.
+            // The record before this one has given the event.
             EntryKind::Payment | EntryKind::Transfer => return Ok(None),
         },
         What::Paid => (EventKind::Paid, None),

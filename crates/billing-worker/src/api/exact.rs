@@ -1,129 +1,144 @@
-//! Compares a call for an exact amount with the invoice's balance. Such a caller books the amount
-//! that it asked for, so no other amount may succeed. Pure.
+//! Compares a call for an exact amount with the invoice's balance. Pure.
+//!
+//! Such a call comes from a job that uses Stripe's library. The job records the amount that it has
+//! asked for as paid, so no other amount may succeed.
 
-use billing_client::v1::{self, EntryKind, InvoiceStatus};
-use billing_core::{AmountMinor, AuditRecord, What};
+use billing_client::v1::EntryKind;
+use billing_core::{AmountMinor, AuditRecord, InvoiceStatus, What};
+use billing_explain::facts::{EntryFacts, InvoiceFacts};
 
+use super::charge_call::Debt;
+use super::checks::check_open_or_awaits_debt;
 use super::error::{ApiError, NextStep, Reason};
-use super::next_step::{Debt, check_callable, due_minor, status, submitted};
 
-/// A job asks for the 30 that remain after a deposit of 50. Under a debt of 30, 20 look overpaid.
+/// Warns that a review may come from a debt that was stated too low. For example, a job asks for
+/// the 30 that remain after a deposit of 50. Under a debt of 30, 20 look overpaid.
 const IN_REVIEW: &str = "the invoice is in review. If the call is for the rest of a larger invoice, \
     refund nothing: send the whole invoice to PUT /v1/invoices/{id}, and repeat this call";
 
-/// A job asks for 40, and the shop has taken 40. Only the books show whether the invoice is 40 or 80.
+/// Warns that a paid invoice may be only partly paid. For example, a job asks for 40, and the shop
+/// has taken 40. Only the merchant's accounts show whether the invoice is 40 or 80.
 const MAY_BE_DEPOSIT: &str = "other payments cover this amount, so the invoice is paid and no call \
     charges it. billingd cannot tell whether they are the whole invoice or a deposit";
 
-/// A transfer of 40 waits, and a job asks for 40. A debt of 40 would be paid, and is never raised to 80.
+/// Refuses to take a call's amount as the debt while money waits for that debt. For example, a
+/// transfer of 40 waits, and a job asks for 40. A debt of 40 would be paid at once, and could never
+/// be raised to 80.
 const NEEDS_WHOLE_DEBT: &str = "this call does not say whether its amount is the whole invoice. \
     The debt is the invoice's amount before these entries, in minor units";
 
-/// The debt under which the call goes on.
+/// Returns the debt under which the call continues: the recorded one if entries explain why the
+/// call asks for another amount, and otherwise `asked`. Fails if the call's amount is not what is
+/// due.
 ///
-/// An invoice of 80 has a deposit of 30. A call for 50 goes on under the debt of 80, and a call for
-/// 80 is refused. If the call for 50 has stated the debt itself, 20 are due, so it is refused too.
-pub fn debt_for(state: &v1::InvoiceBalance, asked: Debt) -> Result<Debt, ApiError> {
-    if state.awaits_debt && entries(state).next().is_some() && !has_own_payment(state) {
-        check_callable(state)?;
-        let why = format!("{NEEDS_WHOLE_DEBT}: {}", named_entries(state));
+/// For example, an invoice of 80 has a deposit of 30. A call for 50 continues under the debt of 80,
+/// and a call for 80 is refused. If the call for 50 has stated the debt itself, 20 are due, so it
+/// is refused too.
+pub fn debt_for(invoice: &InvoiceFacts, asked: Debt) -> Result<Debt, ApiError> {
+    let has_entries = invoice.standing_entries().next().is_some();
+    if invoice.awaits_debt() && has_entries && !has_own_payment(invoice) {
+        check_open_or_awaits_debt(invoice)?;
+        let why = format!("{NEEDS_WHOLE_DEBT}: {}", describe_entries(invoice));
         return Err(ApiError::new(Reason::AmountNotDue, why).advise(NextStep::StateDebt));
     }
-    let wanted = asked.to_invoice();
-    let known = submitted(state)
-        .filter(|it| it.customer_id == wanted.customer_id && it.currency == wanted.currency);
-    let Some(known) = known.filter(|_| entries(state).next().is_some()) else {
+    let known = invoice.bill.as_ref().filter(|bill| {
+        has_entries && bill.customer == asked.customer && bill.currency == asked.currency
+    });
+    let Some(known) = known else {
         return Ok(asked);
     };
-    match status(state) {
-        InvoiceStatus::Paid if payment_of(state, asked.amount).is_none() => Ok(asked),
-        InvoiceStatus::Pending | InvoiceStatus::Failed
-            if due_minor(state) != wanted.amount_minor =>
+    match invoice.status {
+        Some(InvoiceStatus::Paid) if payment_of(invoice, asked.amount).is_none() => Ok(asked),
+        Some(InvoiceStatus::Pending | InvoiceStatus::Failed)
+            if invoice.sums().due != asked.amount.get() =>
         {
             let fact = "another amount is due";
-            Err(refusal(state, asked.amount, Reason::AmountNotDue, fact))
+            Err(refusal(invoice, asked.amount, Reason::AmountNotDue, fact))
         }
-        InvoiceStatus::Review => Err(refusal(state, asked.amount, Reason::InReview, IN_REVIEW)),
+        Some(InvoiceStatus::Review) => {
+            Err(refusal(invoice, asked.amount, Reason::InReview, IN_REVIEW))
+        }
         _ => {
-            let amount = AmountMinor::new(known.amount_minor.unsigned_abs())?;
+            // A newer node may have accepted an amount beyond this version's bounds.
+            let amount = AmountMinor::new(known.amount.get())?;
             Ok(Debt { amount, ..asked })
         }
     }
 }
 
-/// Whether the invoice's history shows that its debt is no rest after a deposit.
+/// Whether the invoice's history proves that its debt is the whole invoice, and not the rest after
+/// a deposit. Each of these proves it:
 ///
-/// A job's first call for 40 states a debt of 40, also if a deposit has paid another 40 of 80. The
-/// debt is the whole invoice if it was stated apart from a charge call, or corrected. It is also
-/// owed in full if an attempt got its object or its payment, because the look before that has left
-/// it due.
-pub fn is_whole_debt(state: &v1::InvoiceBalance, history: &[AuditRecord]) -> bool {
-    let is_statement = |it: &&AuditRecord| matches!(it.what, What::Submitted { .. });
+/// - The debt was stated apart from a charge call, or was corrected.
+/// - An attempt got its PaymentIntent or its payment. The search for earlier payments before that
+///   has left the debt due.
+///
+/// Without proof, a job's first call for 40 has stated a debt of 40, even if a deposit has paid
+/// another 40 of an invoice of 80.
+pub fn is_whole_debt(invoice: &InvoiceFacts, history: &[AuditRecord]) -> bool {
+    let is_statement = |record: &&AuditRecord| matches!(record.what, What::Submitted { .. });
     let is_stated_apart = history.iter().rfind(is_statement).is_some_and(|stated| {
-        let is_its_call = |it: &AuditRecord| it.what == What::ChargeRequested && it.at == stated.at;
+        let is_its_call =
+            |record: &AuditRecord| record.what == What::ChargeRequested && record.at == stated.at;
         !history.iter().any(is_its_call)
     });
-    let is_proof = |it: &AuditRecord| {
+    let is_proof = |record: &AuditRecord| {
         matches!(
-            it.what,
+            record.what,
             What::Corrected { .. } | What::ObjectAttached { .. }
         )
     };
-    is_stated_apart || has_own_payment(state) || history.iter().any(is_proof)
+    is_stated_apart || has_own_payment(invoice) || history.iter().any(is_proof)
 }
 
-/// The refusal of a call whose invoice is paid, but not by a payment that the call may book.
-pub fn paid_otherwise(state: &v1::InvoiceBalance, asked: AmountMinor, is_whole: bool) -> ApiError {
-    let paid = |fact| refusal(state, asked, Reason::AlreadyPaid, fact);
-    match is_whole {
-        true => paid("the invoice was paid another way"),
-        false => paid(MAY_BE_DEPOSIT).advise(NextStep::AskOperator),
+/// Returns the refusal of a call whose invoice is paid, but by no payment of the call's amount. It
+/// sends the caller to an operator unless `is_whole`, the result of [`is_whole_debt`].
+pub fn paid_otherwise(invoice: &InvoiceFacts, asked: AmountMinor, is_whole: bool) -> ApiError {
+    let paid = |fact| refusal(invoice, asked, Reason::AlreadyPaid, fact);
+    if is_whole {
+        paid("the invoice was paid another way")
+    } else {
+        paid(MAY_BE_DEPOSIT).advise(NextStep::AskOperator)
     }
 }
 
-/// Names the sums and all entries.
-fn refusal(state: &v1::InvoiceBalance, asked: AmountMinor, reason: Reason, fact: &str) -> ApiError {
+/// Returns an error that states `fact`, and lists the invoice's sums and entries.
+fn refusal(invoice: &InvoiceFacts, asked: AmountMinor, reason: Reason, fact: &str) -> ApiError {
     let why = format!(
         "{fact}. In minor units, the call asks for {}, the debt of revision {} is {}, and {} are due after: {}",
         asked.get(),
-        state.revision,
-        submitted(state).map_or(0, |it| it.amount_minor),
-        due_minor(state),
-        named_entries(state)
+        invoice.revision,
+        invoice.bill.as_ref().map_or(0, |bill| bill.amount.get()),
+        invoice.sums().due,
+        describe_entries(invoice)
     );
     ApiError::new(reason, why)
 }
 
-fn named_entries(state: &v1::InvoiceBalance) -> String {
-    let named = entries(state).map(|entry| {
-        let kind = entry.kind().as_str_name().trim_start_matches("ENTRY_KIND_");
-        format!(
-            "{} {} of {}",
-            kind.to_lowercase(),
-            entry.entry_id,
-            entry.amount_minor
-        )
-    });
-    Vec::from_iter(named).join(", ")
+/// Lists the entries that count, as in "transfer tr-1 of 3000, payment pi_1 of 1000".
+fn describe_entries(invoice: &InvoiceFacts) -> String {
+    let describe = |entry: &EntryFacts| {
+        let kind = entry.kind.as_str_name().trim_start_matches("ENTRY_KIND_");
+        format!("{} {} of {}", kind.to_lowercase(), entry.id, entry.amount)
+    };
+    let described: Vec<String> = invoice.standing_entries().map(describe).collect();
+    described.join(", ")
 }
 
-/// The newest PaymentIntent that has paid this amount. Another program's payment counts only if it
-/// is for the whole debt: the shop's deposit of 30 on an invoice of 80 is no job's payment of 30.
-pub fn payment_of(state: &v1::InvoiceBalance, amount: AmountMinor) -> Option<&v1::Entry> {
-    let debt_minor = submitted(state)?.amount_minor;
-    entries(state)
-        .filter(|it| it.own || it.amount_minor == debt_minor)
-        .filter(|it| it.kind() == EntryKind::Payment && it.entry_id.starts_with("pi_"))
-        .rfind(|it| it.amount_minor == amount.get().cast_signed())
+/// Returns the newest PaymentIntent that has paid this amount. Another program's payment counts
+/// only if it is for the whole debt.
+///
+/// For example, the shop's deposit of 30 on an invoice of 80 does not answer a job's call for 30.
+pub fn payment_of(invoice: &InvoiceFacts, amount: AmountMinor) -> Option<&EntryFacts> {
+    let debt = invoice.bill.as_ref()?.amount;
+    invoice
+        .standing_entries()
+        .filter(|entry| entry.own || entry.amount == debt.get())
+        .filter(|entry| entry.kind == EntryKind::Payment && entry.id.as_str().starts_with("pi_"))
+        .rfind(|entry| entry.amount == amount.get())
 }
 
-/// Also one that was disputed or struck since.
-fn has_own_payment(state: &v1::InvoiceBalance) -> bool {
-    let mut all = state.balance.iter().flat_map(|balance| &balance.entries);
-    all.any(|entry| entry.own)
-}
-
-fn entries(state: &v1::InvoiceBalance) -> impl DoubleEndedIterator<Item = &v1::Entry> {
-    let all = state.balance.iter().flat_map(|balance| &balance.entries);
-    all.filter(|entry| !entry.struck)
+/// Whether billingd has made a payment for the invoice, even one that was disputed or voided since.
+fn has_own_payment(invoice: &InvoiceFacts) -> bool {
+    invoice.entries.iter().any(|entry| entry.own)
 }

@@ -1,8 +1,16 @@
-//! What the HTTP API does, without HTTP: state a debt, charge it, let its customer pay, and read.
-//! `queue.rs` hands each call to the worker's runtime. docs/internals/orders.md has the design.
+//! The calls of the HTTP API, without HTTP: state a debt, charge it, let its customer pay, cancel
+//! it, and read. [`Api`] is the entry point. docs/internals/orders.md has the design.
+//!
+//! A *debt* is an invoice's total, and to *state* it is to submit or correct it. An *order* is a
+//! charge request that the ledger has stored with the invoice. The *gate* is the worker's adapter
+//! for the payment provider, and an *object* is the provider's PaymentIntent.
 
 mod call;
 mod charge;
+mod charge_call;
+mod charge_slots;
+mod charge_state;
+mod checks;
 mod debt;
 mod error;
 mod events;
@@ -10,10 +18,9 @@ mod exact;
 mod next_step;
 mod pay_now;
 mod queue;
-mod turns;
 
+pub use charge_call::{ChargeCall, Charged, Debt, Mandate};
 pub use error::{ApiError, NextStep, Reason};
 pub use events::{Event, EventKind, Events, time};
-pub use next_step::{ChargeCall, Charged, Debt, Mandate};
 pub(crate) use queue::CallQueue;
 pub use queue::{Api, CALLS_MAX};

@@ -1,82 +1,117 @@
-//! The "pay now" call: opens a customer attempt, and returns the secret of the invoice's own object.
+//! The "pay now" call. It opens an attempt that the customer confirms in a payment form, and
+//! returns the client secret of the invoice's own PaymentIntent.
 
-use billing_client::v1::{self, InvoiceStatus, Owner};
-use billing_client::{Failure, LeaseGuard, Rejection};
-use billing_core::{Bill, InvoiceId};
+use billing_client::{Failure, LeaseGuard, Rejection, v1};
+use billing_core::{Bill, InvoiceId, InvoiceStatus, Owner};
 use billing_env::within;
+use billing_explain::facts::InvoiceFacts;
 use billing_gate::{
     Attempt, Closed, Outcome, PayerChoice, PaymentForm, bill_of, is_customer_attempt,
 };
 
-use super::call::{Call, due_invoice};
+use super::call::{RunningCall, due_invoice};
+use super::checks::{check_open, waits_for_lost_payment};
 use super::error::{ApiError, NextStep, Reason, already_paid, from_table, processing};
-use super::next_step::{check_open, is_held, status};
 use crate::charger::end_lease;
 
-impl Call {
-    pub async fn pay_now(
-        mut self,
-        id: InvoiceId,
-    ) -> Result<(PaymentForm, v1::InvoiceBalance), ApiError> {
+/// What has come of preparing a payment form under the lease.
+enum FormPreparation {
+    Ready(PaymentForm),
+    /// The gate has an outcome instead of a form, such as an earlier payment.
+    Ended(Outcome),
+    /// The lease has no open customer attempt, or the invoice's row has changed.
+    InvoiceChanged,
+}
+
+/// Who pays in a payment form.
+enum FormPayer {
+    /// The provider's id of the customer. `None`: a test payment without a customer.
+    Known(Option<String>),
+    /// The worker knows no customer at the provider for this invoice.
+    Unknown { why: String },
+    /// The invoice's row has changed, or cannot be read in time.
+    RowChanged,
+}
+
+impl RunningCall {
+    /// Opens or continues the customer's attempt, and returns its payment form with the invoice.
+    /// While a worker has the invoice, it pauses and tries again.
+    pub async fn pay_now(mut self, id: InvoiceId) -> Result<(PaymentForm, InvoiceFacts), ApiError> {
         let _lock = self.lock_invoice(&id).await?;
         loop {
-            let state = self.invoice(&id).await?;
-            let about = |error: ApiError| error.about(&state);
-            self.check_payable(&state).map_err(about)?;
-            if state.customer_attempt && state.attempt_outdated {
-                Box::pin(self.end_outdated(&state)).await.map_err(about)?;
+            let invoice = self.read_existing(&id).await?;
+            let about = |error: ApiError| error.about(&invoice);
+            self.check_payable(&invoice).map_err(about)?;
+            if invoice.customer_attempt && invoice.attempt_outdated {
+                Box::pin(self.end_outdated_attempt(&invoice))
+                    .await
+                    .map_err(about)?;
             }
-            if let Some(form) = self.offer(&id).await.map_err(about)? {
-                return Ok((form, self.invoice(&id).await?));
+            if let Some(form) = self.open_form(&id).await.map_err(about)? {
+                return Ok((form, self.read_existing(&id).await?));
             }
             self.pause().await.map_err(about)?;
         }
     }
 
-    fn check_payable(&self, state: &v1::InvoiceBalance) -> Result<(), ApiError> {
+    /// Fails unless this worker may offer the customer a payment form for the invoice now.
+    fn check_payable(&self, invoice: &InvoiceFacts) -> Result<(), ApiError> {
         self.check_time()?;
-        check_open(state)?;
-        let charger = &self.worker.charger;
-        match (status(state), due_invoice(state)) {
-            (InvoiceStatus::Paid, _) => Err(already_paid()),
-            (_, None) => Err(ApiError::new(Reason::NotFound, "this id has no debt yet")),
-            _ if is_held(state) => Err(processing()),
-            (InvoiceStatus::Waiting, _) if !state.customer_attempt => Err(processing()),
-            _ if state.row_closed => Err(from_table()),
-            _ if !state.source.is_empty() => match charger.source_name() == Some(&state.source) {
-                true => Ok(()),
-                false => Err(from_table().advise(NextStep::CallOtherWorker)),
-            },
-            // An attempt for an unknown payer would only cancel the invoice's object.
-            (_, Some(invoice)) if state.owner() != Owner::Api => {
-                let customer = charger
-                    .gate
-                    .provider_customer(&bill_of(&invoice)?, PayerChoice::Configured);
-                customer.map(drop).map_err(no_payer)
-            }
-            _ => Ok(()),
+        check_open(invoice)?;
+        if invoice.status == Some(InvoiceStatus::Paid) {
+            return Err(already_paid());
         }
+        let Some(due) = due_invoice(invoice) else {
+            return Err(ApiError::new(Reason::NotFound, "this id has no debt yet"));
+        };
+        let has_running_debit =
+            invoice.status == Some(InvoiceStatus::Waiting) && !invoice.customer_attempt;
+        if waits_for_lost_payment(invoice) || has_running_debit {
+            return Err(processing());
+        }
+        if invoice.row_closed {
+            return Err(from_table());
+        }
+        let charger = &self.worker.charger;
+        if let Some(source) = &invoice.source {
+            if charger.source_name() != Some(source.as_str()) {
+                return Err(from_table().advise(NextStep::CallOtherWorker));
+            }
+        } else if invoice.owner != Some(Owner::Api) {
+            // An attempt for an unknown payer would only cancel the invoice's PaymentIntent.
+            charger
+                .gate
+                .provider_customer(&bill_of(&due)?, PayerChoice::Configured)
+                .map_err(no_payer)?;
+        }
+        Ok(())
     }
 
-    /// The customer has chosen a transfer of 80, got a credit note of 10, and is back to pay 70.
-    async fn end_outdated(&self, state: &v1::InvoiceBalance) -> Result<(), ApiError> {
-        let attempt = state.invoice.iter().flat_map(|it| &it.open_attempt).next();
-        let Some(attempt) = attempt.filter(|it| !it.provider_object.is_empty()) else {
+    /// Cancels the PaymentIntent of a customer attempt whose amount is outdated, so that a new one
+    /// can begin. Fails if its bank debit is running.
+    ///
+    /// For example, the customer has chosen a bank transfer of 80, has got a credit note of 10, and
+    /// is back to pay 70.
+    async fn end_outdated_attempt(&self, invoice: &InvoiceFacts) -> Result<(), ApiError> {
+        let Some(attempt) = &invoice.open_attempt else {
+            return Ok(());
+        };
+        let Some(object_id) = &attempt.object else {
             return Ok(());
         };
         let mut object = v1::ObjectToClose::default();
-        object.provider_object.clone_from(&attempt.provider_object);
+        object.provider_object = object_id.to_string();
         object.idempotency_key.clone_from(&attempt.idempotency_key);
-        object.account = (attempt.terms.as_ref())
-            .map(|it| v1::ProviderAccount::new(&it.provider, &it.account, it.live));
+        object.account = attempt.account.as_ref().map(v1::ProviderAccount::from);
         match self.gate().replace_object(self.client(), &object).await? {
-            Closed::NotYet(_) if state.debit_running => Err(processing()),
+            Closed::NotYet(_) if invoice.debit_running => Err(processing()),
             _ => Ok(()),
         }
     }
 
-    /// `None`: the invoice has changed, or will soon.
-    async fn offer(&self, id: &InvoiceId) -> Result<Option<PaymentForm>, ApiError> {
+    /// Opens the customer attempt in the ledger, and gets its payment form under the lease. Returns
+    /// `None` if the invoice has changed or will soon, so that the caller reads it again.
+    async fn open_form(&self, id: &InvoiceId) -> Result<Option<PaymentForm>, ApiError> {
         let terms = (&self.gate().customer_terms()).into();
         let opened = self.client().open_customer_attempt(id.as_str(), terms);
         match opened.await {
@@ -97,15 +132,17 @@ impl Call {
         let Some(lease) = self.lease(id).await? else {
             return Ok(None);
         };
-        let attempt = lease.open_attempt().map_or(0, |it| it.number);
+        let attempt = lease.open_attempt().map_or(0, |open| open.number);
         let prepared = self
-            .holding(&lease, Box::pin(self.prepare(id, &lease)))
+            .while_renewing(&lease, Box::pin(self.prepare_form(id, &lease)))
             .await?;
         let outcome = match prepared {
             // The invoice is WAITING again once the lease has ended.
-            Some(Ok(form)) => return Ok(lease.release().await.is_ok().then_some(form)),
-            Some(Err(outcome)) => outcome,
-            None => return Ok(None),
+            FormPreparation::Ready(form) => {
+                return Ok(lease.release().await.is_ok().then_some(form));
+            }
+            FormPreparation::Ended(outcome) => outcome,
+            FormPreparation::InvoiceChanged => return Ok(None),
         };
         self.count(&outcome);
         end_lease(lease, &outcome).await;
@@ -126,51 +163,66 @@ impl Call {
         }
     }
 
-    /// `None`: the lease has no open customer attempt, or the invoice's row has changed.
-    async fn prepare(
+    /// Lets the gate continue the lease's customer attempt until only the customer's confirmation
+    /// is missing. If the payer is unknown, it ends the attempt and fails.
+    async fn prepare_form(
         &self,
         id: &InvoiceId,
         lease: &LeaseGuard,
-    ) -> Result<Option<Result<PaymentForm, Outcome>>, ApiError> {
-        let (client, gate) = (self.client(), self.gate());
-        let state = self.state(id).await?;
-        let attempt = lease.open_attempt();
-        let attempt = attempt.filter(|it| is_customer_attempt(it) && !it.withdrawn);
-        let (Some(attempt), Some(invoice)) = (attempt, due_invoice(&state)) else {
-            return Ok(None);
+    ) -> Result<FormPreparation, ApiError> {
+        let client = self.client();
+        let gate = self.gate();
+        let invoice = self.read(id).await?;
+        let attempt = lease
+            .open_attempt()
+            .filter(|open| is_customer_attempt(open) && !open.withdrawn);
+        let (Some(attempt), Some(due)) = (attempt, due_invoice(&invoice)) else {
+            return Ok(FormPreparation::InvoiceChanged);
         };
-        let (attempt, bill) = (Attempt::try_from(attempt)?, bill_of(&invoice)?);
-        let customer = match self.customer(&state, &bill, lease).await {
-            Some(Ok(customer)) => customer,
-            Some(Err(why)) => {
+        let attempt = Attempt::try_from(attempt)?;
+        let bill = bill_of(&due)?;
+        let customer = match self.form_payer(&invoice, &bill, lease).await {
+            FormPayer::Known(customer) => customer,
+            FormPayer::Unknown { why } => {
                 gate.end_customer_attempt(client, lease, &bill, &attempt)
                     .await;
                 return Err(no_payer(why));
             }
-            None => return Ok(None),
+            FormPayer::RowChanged => return Ok(FormPreparation::InvoiceChanged),
         };
-        let details = state.order.as_ref().map_or("", |order| &order.details);
+        let details = invoice.order.as_ref().map_or("", |order| &order.details);
         let offer = gate.offer_to_customer(client, lease, &bill, customer.as_deref(), details);
-        Ok(Some(offer.await))
+        Ok(match offer.await {
+            Ok(form) => FormPreparation::Ready(form),
+            Err(outcome) => FormPreparation::Ended(outcome),
+        })
     }
 
-    /// The provider's id of the customer, or why the invoice may not be paid. `None`: its row has
-    /// changed, or cannot be read.
-    async fn customer(
+    /// Finds the invoice's customer at the provider. For an invoice from a table, it first checks
+    /// the row.
+    async fn form_payer(
         &self,
-        state: &v1::InvoiceBalance,
+        invoice: &InvoiceFacts,
         bill: &Bill,
         lease: &LeaseGuard,
-    ) -> Option<Result<Option<String>, String>> {
+    ) -> FormPayer {
         let charger = &self.worker.charger;
-        let payer = match state.owner() {
-            Owner::Api => return Some(Ok(Some(bill.customer.to_string()))),
-            Owner::Source => {
-                within(self.clock(), self.time_left(), charger.payer(bill, lease)).await??
+        let payer = match invoice.owner {
+            Some(Owner::Api) => return FormPayer::Known(Some(bill.customer.to_string())),
+            Some(Owner::Source) => {
+                let checked =
+                    within(self.clock(), self.time_left(), charger.payer(bill, lease)).await;
+                let Some(payer) = checked.flatten() else {
+                    return FormPayer::RowChanged;
+                };
+                payer
             }
             _ => PayerChoice::Configured,
         };
-        Some(charger.gate.provider_customer(bill, payer))
+        match charger.gate.provider_customer(bill, payer) {
+            Ok(customer) => FormPayer::Known(customer),
+            Err(why) => FormPayer::Unknown { why },
+        }
     }
 }
 

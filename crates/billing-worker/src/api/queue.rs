@@ -7,24 +7,27 @@ use std::sync::Arc;
 use billing_client::v1;
 use billing_core::InvoiceId;
 use billing_env::{Clock, within};
+use billing_explain::facts::InvoiceFacts;
 use billing_gate::{PaymentForm, ProviderRead, ReadQuery, urgently};
 use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use super::call::{ApiWorker, Call, Deadline};
+use super::call::{ApiWorker, Deadline, RunningCall};
+use super::charge_call::{ChargeCall, Charged, Debt};
 use super::error::{ApiError, Reason};
 use super::events::Events;
-use super::next_step::{ChargeCall, Charged, Debt};
 use crate::charger::Charger;
 use crate::run::RunOptions;
 use crate::stop::Stopper;
 use crate::tally::Tally;
 
-/// Calls of one kind that run or wait in a worker. One more gets [`Reason::Unavailable`] at once.
+/// The most calls of one kind that run or wait in a worker. One more gets [`Reason::Unavailable`]
+/// at once.
 pub const CALLS_MAX: usize = 256;
 
-/// Each kind has its own limit, so that calls which wait for the provider keep no others out.
+/// What a call may wait for. Each kind has its own limit, so that calls which wait for the provider
+/// keep no others out.
 #[derive(Clone, Copy)]
 enum CallKind {
     Provider,
@@ -32,31 +35,33 @@ enum CallKind {
     Ledger,
 }
 
+/// The label of each [`CallKind`] in the metrics.
 const KIND_NAMES: [&str; 3] = ["provider", "cancel", "ledger"];
 
-type Job = Box<dyn FnOnce(Arc<ApiWorker>) -> BoxFuture<'static, ()> + Send>;
+type CallTask = Box<dyn FnOnce(Arc<ApiWorker>) -> BoxFuture<'static, ()> + Send>;
 
 /// Makes calls to a running worker, from any thread. Each is safe to repeat and to drop. Cheap to
 /// clone.
 #[derive(Clone)]
 pub struct Api {
     pub(crate) clock: Arc<dyn Clock>,
-    jobs: mpsc::Sender<Job>,
-    /// By [`CallKind`].
+    tasks: mpsc::Sender<CallTask>,
+    /// One semaphore for each [`CallKind`].
     call_permits: [Arc<Semaphore>; 3],
 }
 
 /// The calls that wait for the worker.
-pub struct CallQueue(mpsc::Receiver<Job>);
+pub struct CallQueue(mpsc::Receiver<CallTask>);
 
 impl Api {
+    /// Returns the two ends of a worker's queue of calls.
     pub(crate) fn new(clock: Arc<dyn Clock>) -> (Api, CallQueue) {
-        let (jobs, queue) = mpsc::channel(KIND_NAMES.len() * CALLS_MAX);
+        let (tasks, queue) = mpsc::channel(KIND_NAMES.len() * CALLS_MAX);
         let call_permits = KIND_NAMES.map(|_| Arc::new(Semaphore::new(CALLS_MAX)));
         (
             Api {
                 clock,
-                jobs,
+                tasks,
                 call_permits,
             },
             CallQueue(queue),
@@ -70,10 +75,11 @@ impl Api {
 
     /// How many calls of each kind run or wait.
     pub fn calls_waiting(&self) -> impl Iterator<Item = (&'static str, usize)> {
-        let permits = self.call_permits.iter();
-        KIND_NAMES
-            .into_iter()
-            .zip(permits.map(|it| CALLS_MAX - it.available_permits()))
+        let in_use = self
+            .call_permits
+            .iter()
+            .map(|permits| CALLS_MAX - permits.available_permits());
+        KIND_NAMES.into_iter().zip(in_use)
     }
 
     /// Charges the invoice once, however often and wherever it is called.
@@ -93,72 +99,92 @@ impl Api {
             call.state_debt(&debt, replaces_revision).await
         })
         .await
+        .map(InvoiceFacts::into_message)
     }
 
-    /// Lets the customer pay the invoice's own PaymentIntent. Retries wait meanwhile.
+    /// Returns a payment form for the invoice's own PaymentIntent, and the invoice. Scheduled
+    /// retries wait while the customer can pay.
     pub async fn pay_now(
         &self,
         id: InvoiceId,
     ) -> Result<(PaymentForm, v1::InvoiceBalance), ApiError> {
-        self.run(CallKind::Provider, |call| call.pay_now(id)).await
+        let (form, invoice) = self
+            .run(CallKind::Provider, |call| call.pay_now(id))
+            .await?;
+        Ok((form, invoice.into_message()))
     }
 
-    /// Returns the invoice. It is CANCELLED, unless its payment could not be stopped yet.
-    /// With `even_if_unknown`, an unknown id becomes CANCELLED too, so that a late call charges
-    /// nothing.
+    /// Cancels the invoice, and returns it. It is CANCELLED, unless its payment could not be
+    /// stopped yet. With `even_if_unknown`, an unknown id becomes CANCELLED too, so that a late
+    /// call charges nothing.
     pub async fn cancel(
         &self,
         id: InvoiceId,
         even_if_unknown: bool,
     ) -> Result<v1::InvoiceBalance, ApiError> {
-        let cancel = move |call: Call| call.cancel(id, even_if_unknown);
-        self.run(CallKind::Cancel, cancel).await
+        let cancel = move |call: RunningCall| call.cancel(id, even_if_unknown);
+        self.run(CallKind::Cancel, cancel)
+            .await
+            .map(InvoiceFacts::into_message)
     }
 
-    /// Records a transfer or a credit note, also before its debt is stated, and returns the invoice.
+    /// Records a transfer or a credit note, also before its debt is stated, and returns the
+    /// invoice.
     pub async fn record(
         &self,
         entry: v1::RecordEntryRequest,
     ) -> Result<v1::InvoiceBalance, ApiError> {
-        self.run(CallKind::Ledger, |call| call.record(entry)).await
+        self.run(CallKind::Ledger, |call| call.record(entry))
+            .await
+            .map(InvoiceFacts::into_message)
     }
 
     /// Reads the invoice with its balance.
     pub async fn invoice(&self, id: InvoiceId) -> Result<v1::InvoiceBalance, ApiError> {
-        self.run(CallKind::Ledger, async move |call| call.invoice(&id).await)
-            .await
+        self.run(CallKind::Ledger, async move |call| {
+            call.read_existing(&id).await
+        })
+        .await
+        .map(InvoiceFacts::into_message)
     }
 
-    /// At most `limit` events behind the cursor `after`. Empty: from the oldest one on.
+    /// Returns at most `limit` events after the cursor `after`, or from the oldest event if `after`
+    /// is empty.
     pub async fn events(&self, after: String, limit: usize) -> Result<Events, ApiError> {
         self.run(CallKind::Ledger, move |call| call.events(after, limit))
             .await
     }
 
-    /// Reads at the provider, within the worker's rate limit.
+    /// Forwards a read to the provider, within the worker's rate limit.
     pub async fn read_at_provider(&self, query: ReadQuery) -> Result<ProviderRead, ApiError> {
-        let read = |call: Call| async move {
-            let read = call.gate().read(&query).await;
-            read.map_err(|why| ApiError::new(Reason::Unavailable, why))
+        let read = |call: RunningCall| async move {
+            call.gate()
+                .read(&query)
+                .await
+                .map_err(|why| ApiError::new(Reason::Unavailable, why))
         };
         self.run(CallKind::Provider, read).await
     }
 
+    /// Runs `work` as a task of the worker, and waits for its result until the deadline. After that
+    /// the caller gets [`Reason::Unresolved`], and the task continues.
     async fn run<T: Send + 'static, F: Future<Output = Result<T, ApiError>> + Send + 'static>(
         &self,
         kind: CallKind,
-        work: impl FnOnce(Call) -> F + Send + 'static,
+        work: impl FnOnce(RunningCall) -> F + Send + 'static,
     ) -> Result<T, ApiError> {
         let unavailable = |why| ApiError::new(Reason::Unavailable, why);
-        let permit = self.call_permits[kind as usize].clone().try_acquire_owned();
-        let permit = permit.map_err(|_| unavailable("this worker has too many calls"))?;
+        let permit = self.call_permits[kind as usize]
+            .clone()
+            .try_acquire_owned()
+            .map_err(|_| unavailable("this worker has too many calls"))?;
         let clock = &*self.clock;
         let deadline = Arc::new(Deadline::new(clock.monotonic()));
         let answer_by = deadline.clone();
         let (answer, mut answered) = oneshot::channel();
-        let job: Job = Box::new(move |worker| {
+        let task: CallTask = Box::new(move |worker| {
             Box::pin(async move {
-                let call = Call {
+                let call = RunningCall {
                     worker,
                     deadline,
                     pauses: 0,
@@ -168,8 +194,9 @@ impl Api {
                 let _ = answer.send(result); // The caller may have hung up.
             })
         });
-        let queued = self.jobs.try_send(job);
-        queued.map_err(|_| unavailable("this worker is shutting down"))?;
+        self.tasks
+            .try_send(task)
+            .map_err(|_| unavailable("this worker is shutting down"))?;
         // The call may extend its deadline.
         while !answer_by.left(clock).is_zero() {
             if let Some(result) = within(clock, answer_by.left(clock), &mut answered).await {
@@ -181,7 +208,8 @@ impl Api {
 }
 
 impl CallQueue {
-    /// Runs calls until `until` ends. Then waits for the charges that have begun, at most for the grace.
+    /// Runs the queued calls until `until` ends. Then waits for the calls that have begun, at most
+    /// for `options.grace`.
     pub async fn serve(
         mut self,
         charger: Charger,
@@ -189,14 +217,16 @@ impl CallQueue {
         options: RunOptions,
         until: impl Future<Output = ()>,
     ) {
-        let (clock, grace) = (charger.client.env().clock.clone(), options.grace);
-        let ((stopper, stop), mut until) = (Stopper::new(), pin!(until));
+        let clock = charger.client.env().clock.clone();
+        let grace = options.grace;
+        let (stopper, stop) = Stopper::new();
+        let mut until = pin!(until);
         let worker = Arc::new(ApiWorker {
             charger,
             tally,
             options,
             stop,
-            turns: Default::default(),
+            slots: Default::default(),
             invoice_locks: Default::default(),
         });
         let mut calls = JoinSet::new();
@@ -209,7 +239,7 @@ impl CallQueue {
                         tracing::error!(%error, "a call panicked");
                     }
                 }
-                Some(job) = self.0.recv() => drop(calls.spawn(job(worker.clone()))),
+                Some(task) = self.0.recv() => drop(calls.spawn(task(worker.clone()))),
             }
         }
         drop(self);
