@@ -5,7 +5,7 @@ use billing_core::{InvoiceStatus, Owner, StopReason};
 use billing_explain::facts::InvoiceFacts;
 
 use super::charge_call::Debt;
-use super::error::{ApiError, NextStep, Reason};
+use super::error::{ApiError, CallerAdvice, Reason};
 
 /// Whether the invoice is postponed because a payment is running at the provider, and a restore has
 /// lost that payment's attempt.
@@ -49,7 +49,7 @@ pub fn check_mode(invoice: &InvoiceFacts, account: &v1::ProviderAccount) -> Resu
         .is_some_and(|used| !used.live);
     if account.live && (has_test_entry || has_test_attempt) {
         let why = "the invoice was charged in test mode, so no money has moved";
-        return Err(ApiError::new(Reason::OtherAccount, why).advise(NextStep::AskOperator));
+        return Err(ApiError::new(Reason::OtherAccount, why).advise(CallerAdvice::AskOperator));
     }
     Ok(())
 }
@@ -68,20 +68,20 @@ pub fn check_same_debt(invoice: &InvoiceFacts, debt: &Debt) -> Result<(), ApiErr
     let has_entries = !invoice.entries.is_empty();
     let has_gap = invoice.sums().gap > 0;
     let (fact, advice) = match (invoice.owner, invoice.status) {
-        (Some(Owner::Source), _) => ("comes from a table", NextStep::LeaveToTable),
+        (Some(Owner::Source), _) => ("comes from a table", CallerAdvice::LeaveToTable),
         // A shortfall after a restore can be a lost correction: we charged 60 of 80, and the
         // restore has lost the correction to 60.
-        _ if has_gap && only_amount => ("has a gap", NextStep::CorrectDebt),
+        _ if has_gap && only_amount => ("has a gap", CallerAdvice::CorrectDebt),
         // If 80 are paid and the call says 85, only a person can tell a late fee from a call that
         // was made before a discount.
-        (_, Some(InvoiceStatus::Paid)) => ("is paid", NextStep::AskOperator),
-        (_, Some(InvoiceStatus::Cancelled)) => ("is cancelled", NextStep::AskOperator),
+        (_, Some(InvoiceStatus::Paid)) => ("is paid", CallerAdvice::AskOperator),
+        (_, Some(InvoiceStatus::Cancelled)) => ("is cancelled", CallerAdvice::AskOperator),
         // The operator's file and the application may use the same id for different invoices.
         (Some(Owner::Operator), _) if other_customer => {
-            ("comes from a file", NextStep::AskOperator)
+            ("comes from a file", CallerAdvice::AskOperator)
         }
-        _ if has_entries && !only_amount => ("has payments or credits", NextStep::AskOperator),
-        _ => ("is open", NextStep::CorrectDebt),
+        _ if has_entries && !only_amount => ("has payments or credits", CallerAdvice::AskOperator),
+        _ => ("is open", CallerAdvice::CorrectDebt),
     };
     let why = format!(
         "the invoice {fact}, and its debt is amount_minor {} in {} of customer {}, revision {}",

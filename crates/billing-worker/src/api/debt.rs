@@ -11,7 +11,7 @@ use billing_gate::{ModeConflict, PayerChoice, PayerPayments, bill_of};
 use super::call::RunningCall;
 use super::charge_call::Debt;
 use super::checks::{check_mode, check_open, check_same_debt, waits_for_lost_payment};
-use super::error::{ApiError, NextStep, Reason, already_paid, from_table, processing};
+use super::error::{ApiError, CallerAdvice, Reason, already_paid, from_table, processing};
 use crate::admission::Barred;
 use crate::charger::Charger;
 
@@ -134,7 +134,7 @@ impl RunningCall {
             _ => gate
                 .provider_customer(&bill, PayerChoice::Configured)
                 .map_err(|why| {
-                    ApiError::new(Reason::InvoiceDiffers, why).advise(NextStep::AskOperator)
+                    ApiError::new(Reason::InvoiceDiffers, why).advise(CallerAdvice::AskOperator)
                 })?,
         };
         // Only test cards are charged without a customer.
@@ -183,7 +183,7 @@ impl RunningCall {
                 (Some(InvoiceStatus::Paid), _) => Err(already_paid()),
                 (Some(InvoiceStatus::Review), _) => check_open(&invoice),
                 (_, Some(refusal)) if refusal.reason == Reason::NotFound => {
-                    Err(refusal.advise(NextStep::ConfirmUnknownId))
+                    Err(refusal.advise(CallerAdvice::ConfirmUnknownId))
                 }
                 (_, Some(refusal)) => Err(refusal),
                 (_, None) if self.clock().monotonic() >= until => return Ok(invoice),
@@ -244,7 +244,7 @@ fn lasting_refusal(
         _ if invoice.owner == Some(Owner::Source) => Some(from_table()),
         // A call cannot correct a paid invoice. If the customer has paid 80, and the debt is now
         // 70, only a person refunds the 10.
-        (_, Some(InvoiceStatus::Paid)) => Some(already_paid().advise(NextStep::AskOperator)),
+        (_, Some(InvoiceStatus::Paid)) => Some(already_paid().advise(CallerAdvice::AskOperator)),
         (_, Some(InvoiceStatus::Cancelled)) => check_open(invoice).err(),
         (Rejection::WrongStatus { .. }, _) => Some(ApiError::new(
             Reason::Cancelled,
@@ -264,7 +264,7 @@ fn lasting_refusal(
         // customer's payments. The next one has it.
         (Rejection::SubmittedOtherwise { .. }, _) => check_same_debt(invoice, debt)
             .err()
-            .filter(|error| error.next_step != NextStep::CorrectDebt),
+            .filter(|error| error.next_step != CallerAdvice::CorrectDebt),
         (rejection, _) => Some(rejection.into()),
     }
 }

@@ -48,10 +48,10 @@ pub enum Reason {
 
 /// What to do after a refusal. `detail` ends with the same in words. A later release may add steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
-#[cfg_attr(feature = "program", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "program", derive(utoipa::ToSchema), schema(as = NextStep))]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
-pub enum NextStep {
+pub enum CallerAdvice {
     RepeatCall,
     CallLater,
     CallOtherWorker,
@@ -72,7 +72,7 @@ pub enum NextStep {
 ///
 /// If a declined 80 came back as 85 under a second id, the schedule would still charge the first,
 /// and the customer would pay 165.
-impl fmt::Display for NextStep {
+impl fmt::Display for CallerAdvice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::RepeatCall => "Repeat this call",
@@ -110,24 +110,24 @@ impl fmt::Display for NextStep {
 
 impl Reason {
     /// The advice for this reason, unless the error has a better one.
-    fn usual_step(self) -> NextStep {
+    fn usual_advice(self) -> CallerAdvice {
         match self {
             Self::InvalidRequest | Self::NoPaymentMethod | Self::PaymentRejected => {
-                NextStep::FixRequest
+                CallerAdvice::FixRequest
             }
-            Self::Declined => NextStep::UseOtherMethod,
-            Self::NotFound => NextStep::StateDebt,
-            Self::InvoiceDiffers => NextStep::CorrectDebt,
-            Self::AmountNotDue => NextStep::CheckAmount,
-            Self::AlreadyPaid | Self::Cancelled => NextStep::StopCollecting,
+            Self::Declined => CallerAdvice::UseOtherMethod,
+            Self::NotFound => CallerAdvice::StateDebt,
+            Self::InvoiceDiffers => CallerAdvice::CorrectDebt,
+            Self::AmountNotDue => CallerAdvice::CheckAmount,
+            Self::AlreadyPaid | Self::Cancelled => CallerAdvice::StopCollecting,
             Self::InReview | Self::PaymentReturned | Self::TooManyAttempts | Self::EntryRefused => {
-                NextStep::AskOperator
+                CallerAdvice::AskOperator
             }
-            Self::NotDue | Self::PaymentProcessing => NextStep::CallLater,
-            Self::InvoiceFromTable => NextStep::LeaveToTable,
-            Self::OtherAccount => NextStep::CallOtherWorker,
-            Self::CursorGone => NextStep::RestartEvents,
-            Self::Unresolved | Self::Unavailable => NextStep::RepeatCall,
+            Self::NotDue | Self::PaymentProcessing => CallerAdvice::CallLater,
+            Self::InvoiceFromTable => CallerAdvice::LeaveToTable,
+            Self::OtherAccount => CallerAdvice::CallOtherWorker,
+            Self::CursorGone => CallerAdvice::RestartEvents,
+            Self::Unresolved | Self::Unavailable => CallerAdvice::RepeatCall,
         }
     }
 }
@@ -140,7 +140,7 @@ pub struct ApiError {
     pub reason: Reason,
     /// The facts, for people.
     pub detail: String,
-    pub next_step: NextStep,
+    pub next_step: CallerAdvice,
     /// With [`Reason::Declined`] and [`Reason::PaymentRejected`]: the provider's code.
     pub decline_code: Option<String>,
     /// With [`Reason::Declined`]: the wait until a call asks the bank again. `None`: no call does.
@@ -159,7 +159,7 @@ impl ApiError {
         ApiError {
             reason,
             detail: detail.into(),
-            next_step: reason.usual_step(),
+            next_step: reason.usual_advice(),
             decline_code: None,
             retry_in_ms: None,
             replayed: false,
@@ -170,7 +170,7 @@ impl ApiError {
 
     /// Replaces the advice.
     #[must_use]
-    pub(super) fn advise(self, next_step: NextStep) -> ApiError {
+    pub(super) fn advise(self, next_step: CallerAdvice) -> ApiError {
         ApiError { next_step, ..self }
     }
 

@@ -9,7 +9,7 @@ use billing_explain::facts::{EntryFacts, InvoiceFacts};
 
 use super::charge_call::Debt;
 use super::checks::check_open_or_awaits_debt;
-use super::error::{ApiError, NextStep, Reason};
+use super::error::{ApiError, CallerAdvice, Reason};
 
 /// Warns that a review may come from a debt that was stated too low. For example, a job asks for
 /// the 30 that remain after a deposit of 50. Under a debt of 30, 20 look overpaid.
@@ -39,7 +39,7 @@ pub fn debt_for(invoice: &InvoiceFacts, asked: Debt) -> Result<Debt, ApiError> {
     if invoice.awaits_debt() && has_entries && !has_own_payment(invoice) {
         check_open_or_awaits_debt(invoice)?;
         let why = format!("{NEEDS_WHOLE_DEBT}: {}", describe_entries(invoice));
-        return Err(ApiError::new(Reason::AmountNotDue, why).advise(NextStep::StateDebt));
+        return Err(ApiError::new(Reason::AmountNotDue, why).advise(CallerAdvice::StateDebt));
     }
     let known = invoice.bill.as_ref().filter(|bill| {
         has_entries && bill.customer == asked.customer && bill.currency == asked.currency
@@ -98,7 +98,7 @@ pub fn paid_otherwise(invoice: &InvoiceFacts, asked: AmountMinor, is_whole: bool
     if is_whole {
         paid("the invoice was paid another way")
     } else {
-        paid(MAY_BE_DEPOSIT).advise(NextStep::AskOperator)
+        paid(MAY_BE_DEPOSIT).advise(CallerAdvice::AskOperator)
     }
 }
 

@@ -10,7 +10,7 @@ use super::charge_call::{Debt, split_mandate};
 use super::checks::{
     check_mode, check_open_or_awaits_debt, check_same_debt, waits_for_lost_payment,
 };
-use super::error::{ApiError, NextStep, Reason, from_table, processing};
+use super::error::{ApiError, CallerAdvice, Reason, from_table, processing};
 
 /// A call waits for an attempt that begins within this time. Otherwise it answers at once.
 const WAIT_FOR_ATTEMPT_MS_MAX: u64 = 15_000;
@@ -205,7 +205,7 @@ fn step_after_attempts(
         ..ApiError::new(reason, detail)
     };
     if NEEDS_AUTHENTICATION.contains(&code) {
-        Err(error.advise(NextStep::PayNow))
+        Err(error.advise(CallerAdvice::PayNow))
     } else {
         Err(error)
     }

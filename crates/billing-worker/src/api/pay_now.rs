@@ -11,7 +11,7 @@ use billing_gate::{
 
 use super::call::{RunningCall, due_invoice};
 use super::checks::{check_open, waits_for_lost_payment};
-use super::error::{ApiError, NextStep, Reason, already_paid, from_table, processing};
+use super::error::{ApiError, CallerAdvice, Reason, already_paid, from_table, processing};
 use crate::charger::end_lease;
 
 /// What has come of preparing a payment form under the lease.
@@ -75,7 +75,7 @@ impl RunningCall {
         let charger = &self.worker.charger;
         if let Some(source) = &invoice.source {
             if charger.source_name() != Some(source.as_str()) {
-                return Err(from_table().advise(NextStep::CallOtherWorker));
+                return Err(from_table().advise(CallerAdvice::CallOtherWorker));
             }
         } else if invoice.owner != Some(Owner::Api) {
             // An attempt for an unknown payer would only cancel the invoice's PaymentIntent.
@@ -118,7 +118,9 @@ impl RunningCall {
             Ok(()) => {}
             Err(Failure::Rejected(Rejection::AttemptsUsedUp { .. })) => {
                 let why = "the customer has had five payment forms for this invoice in 24 hours";
-                return Err(ApiError::new(Reason::TooManyAttempts, why).advise(NextStep::CallLater));
+                return Err(
+                    ApiError::new(Reason::TooManyAttempts, why).advise(CallerAdvice::CallLater)
+                );
             }
             Err(Failure::Rejected(
                 Rejection::HeldByOther { .. }
@@ -153,7 +155,8 @@ impl RunningCall {
                 Err(ApiError {
                     decline_code: Some(code.to_string()),
                     provider: self.provider_error(id, attempt),
-                    ..ApiError::new(Reason::PaymentRejected, detail).advise(NextStep::AskOperator)
+                    ..ApiError::new(Reason::PaymentRejected, detail)
+                        .advise(CallerAdvice::AskOperator)
                 })
             }
             Outcome::NotHandled { why, .. } | Outcome::InDoubt { why, .. } => {
@@ -227,5 +230,5 @@ impl RunningCall {
 }
 
 fn no_payer(why: String) -> ApiError {
-    ApiError::new(Reason::NoPaymentMethod, why).advise(NextStep::AskOperator)
+    ApiError::new(Reason::NoPaymentMethod, why).advise(CallerAdvice::AskOperator)
 }

@@ -5,8 +5,8 @@
 
 mod bodies;
 mod guard;
-mod job_form;
 mod metrics;
+mod payment_intent_form;
 mod problem;
 mod request_body;
 mod routes;

@@ -10,7 +10,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::bodies::{Invoice, json};
-use crate::api::{ApiError, NextStep, Reason, time};
+use crate::api::{ApiError, CallerAdvice, Reason, time};
 
 /// Why a call has not succeeded. Programs decide by `status`, `code` and `next_step`.
 #[derive(Serialize, ToSchema)]
@@ -25,7 +25,7 @@ pub struct Problem {
     pub code: &'static str,
     /// For people.
     pub detail: String,
-    pub next_step: NextStep,
+    pub next_step: CallerAdvice,
     /// With `declined` and `payment_rejected`: Stripe's code.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -110,10 +110,10 @@ fn status_and_code_of(reason: Reason) -> (StatusCode, &'static str) {
 impl Problem {
     /// Returns a problem that advises the caller to correct the request.
     pub fn new(kind: ProblemKind, why: impl Into<String>) -> Problem {
-        Problem::with_step(kind, &why.into(), NextStep::FixRequest)
+        Problem::with_advice(kind, &why.into(), CallerAdvice::FixRequest)
     }
 
-    fn with_step(kind: ProblemKind, why: &str, next_step: NextStep) -> Problem {
+    fn with_advice(kind: ProblemKind, why: &str, next_step: CallerAdvice) -> Problem {
         let (status, code) = kind.status_and_code();
         Problem {
             kind,
@@ -173,7 +173,7 @@ impl Problem {
             invoice: error
                 .invoice
                 .map(|state| Box::new(Invoice::new(*state, now_ms))),
-            ..Problem::with_step(ProblemKind::Call(error.reason), &why, error.next_step)
+            ..Problem::with_advice(ProblemKind::Call(error.reason), &why, error.next_step)
         }
     }
 }

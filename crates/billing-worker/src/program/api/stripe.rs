@@ -13,10 +13,10 @@ use tokio::time::timeout;
 
 use super::bodies::{Invoice, Status, json};
 use super::guard::{Caller, RouteRole};
-use super::job_form::{LEAVES_GUARANTEE, charge_call};
+use super::payment_intent_form::{LEAVES_GUARANTEE, charge_call};
 use super::problem::{Problem, ProblemKind};
 use super::request_body::read_body;
-use crate::api::{Api, ApiError, NextStep, Reason};
+use crate::api::{Api, ApiError, CallerAdvice, Reason};
 
 /// The role for all of these requests. It is needed for reads too, because Stripe's objects have
 /// more personal data than the ledger.
@@ -245,7 +245,7 @@ fn error_response(problem: Problem, intent: Option<Value>) -> Response {
         error["payment_intent"] = intent;
     }
     let replayed = problem.replayed == Some(true);
-    if replayed || problem.next_step == NextStep::PayNow {
+    if replayed || problem.next_step == CallerAdvice::PayNow {
         error["message"] = json!(problem.detail);
     }
     let should_retry = status == StatusCode::SERVICE_UNAVAILABLE;
