@@ -179,7 +179,10 @@ impl RunningCall {
         let attempt = lease
             .open_attempt()
             .filter(|open| is_customer_attempt(open) && !open.withdrawn);
-        let (Some(attempt), Some(due)) = (attempt, due_invoice(&invoice)) else {
+        let Some(attempt) = attempt else {
+            return Ok(FormPreparation::InvoiceChanged);
+        };
+        let Some(due) = due_invoice(&invoice) else {
             return Ok(FormPreparation::InvoiceChanged);
         };
         let attempt = Attempt::try_from(attempt)?;

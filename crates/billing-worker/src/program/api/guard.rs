@@ -132,7 +132,7 @@ impl GuardedRouter {
 
 /// Checks the caller's role before `handler` runs.
 fn guarded(role: RouteRole, handler: MethodRouter<Api>) -> MethodRouter<Api> {
-    let check = move |Extension(caller): Extension<Caller>, request: Request, next: Next| async move {
+    let check = move |caller: Extension<Caller>, request: Request, next: Next| async move {
         caller.check_role(role)?;
         Ok::<Response, Problem>(next.run(request).await)
     };

@@ -81,7 +81,10 @@ impl ApiArgs {
         metrics: ApiMetrics,
         insecure: bool,
     ) -> Result<Option<HttpServer>> {
-        let (Some(address), Some(api)) = (&self.api_listen, worker.api.clone()) else {
+        let Some(address) = &self.api_listen else {
+            return Ok(None);
+        };
+        let Some(api) = worker.api.clone() else {
             return Ok(None);
         };
         self.check(address, worker.gate.is_live(), insecure)?;
