@@ -4,7 +4,7 @@
 
 use billing_core::*;
 
-use crate::deck::{evidence, id16, not_charged};
+use crate::deck::{evidence, id16, key_of, not_charged, payment_entry};
 use crate::dice::Dice;
 use crate::naive::Told;
 use crate::provider::{Caller, Profile, Provider, Reply as Heard};
@@ -14,7 +14,7 @@ enum Phase {
     Idle,
     /// A command was sent to the ledger.
     Asking,
-    /// That command is BeginCharge, sent at the true time `since`.
+    /// That command is BeginCharge or BeginPayment, sent at the true time `since`.
     Beginning {
         invoice: InvoiceId,
         token: FencingToken,
@@ -74,6 +74,8 @@ struct Mail {
 }
 
 pub struct Gates {
+    /// From release 3 on the gates send ClaimWork, BeginPayment and RecordEntry, and cancel objects.
+    release: u32,
     gates: Vec<Gate>,
     pub provider: Provider,
     mail: Vec<Mail>,
@@ -84,9 +86,10 @@ pub struct Gates {
 }
 
 impl Gates {
-    pub fn new(dice: &mut Dice, provider: Provider) -> Self {
+    pub fn new(dice: &mut Dice, provider: Provider, release: u32) -> Self {
         let many = dice.between(2, 5);
         let mut this = Self {
+            release,
             gates: Vec::new(),
             provider,
             mail: Vec::new(),
@@ -121,7 +124,7 @@ impl Gates {
                 for _ in 0..times {
                     let outcome = Outcome::Charged(charged(movement.reference.clone()));
                     let late = dice.between(0, 60_000);
-                    let command = settle(FencingToken::NONE, &movement.key, outcome);
+                    let command = self.report(dice, FencingToken::NONE, &movement.key, outcome);
                     self.post(now + late, None, command);
                 }
             }
@@ -129,6 +132,9 @@ impl Gates {
         }
         if dice.percent(3) {
             self.person(dice, now, views);
+        }
+        if self.release >= 3 && dice.percent(20) {
+            self.close_object(dice, now, views);
         }
         for at in 0..self.gates.len() {
             if dice.percent(self.stalls) {
@@ -140,6 +146,44 @@ impl Gates {
                 self.act(dice, now, at, views);
             }
         }
+    }
+
+    /// The command that reports this outcome. Today's gates record a payment as an entry, and older
+    /// ones beside them still settle it.
+    fn report(
+        &self,
+        dice: &mut Dice,
+        token: FencingToken,
+        key: &IdempotencyKey,
+        outcome: Outcome,
+    ) -> Command {
+        match &outcome {
+            Outcome::Charged(charged) | Outcome::LookedUp(Some(charged))
+                if self.release >= 3 && dice.percent(80) =>
+            {
+                Command::RecordEntry(Box::new(payment_entry(key, token, charged)))
+            }
+            _ => settle(token, key, outcome),
+        }
+    }
+
+    /// A worker without a lease cancels an object that the ledger wants closed, or reports its
+    /// payment.
+    fn close_object(&mut self, dice: &mut Dice, now: u64, views: &Views) {
+        let (id, Some(view)) = dice.pick(views) else {
+            return;
+        };
+        let Some(object) = view.object.clone().filter(|_| view.closing_object) else {
+            return;
+        };
+        let key = key_of(id, u64::from(view.attempts));
+        let outcome = if self.provider.cancel(&object) {
+            Outcome::Cancelled { object }
+        } else {
+            Outcome::Charged(charged(Reference::new(object.as_str()).expect("short")))
+        };
+        let command = self.report(dice, FencingToken::NONE, &key, outcome);
+        self.post(now, None, command);
     }
 
     /// The commands that have arrived at the ledger by now.
@@ -245,7 +289,8 @@ impl Gates {
                         }
                     }
                 };
-                let command = settle(charge.token, &charge.attempt.idempotency_key, outcome);
+                let command =
+                    self.report(dice, charge.token, &charge.attempt.idempotency_key, outcome);
                 self.ask(dice, now, at, command);
             }
             Phase::Looked {
@@ -256,7 +301,8 @@ impl Gates {
                     None if dice.percent(5) => Outcome::Undecided { detail: None },
                     found => Outcome::LookedUp(found.map(charged)),
                 };
-                self.ask(dice, now, at, settle(token, &key, outcome));
+                let command = self.report(dice, token, &key, outcome);
+                self.ask(dice, now, at, command);
             }
         }
     }
@@ -290,12 +336,21 @@ impl Gates {
         let done_below = self.gates[at].seq;
         let command = if dice.percent(40) {
             let max = ClaimMax::new(dice.between(1, 2)).expect("in bounds");
-            Command::ClaimInvoices(ClaimInvoices {
+            let claim = ClaimInvoices {
                 session,
                 seq,
                 done_below,
                 max,
-            })
+            };
+            if self.release >= 3 {
+                Command::ClaimWork(Box::new(ClaimWork {
+                    claim,
+                    account: ProviderAccount::from(&*self.provider.terms),
+                    source: None,
+                }))
+            } else {
+                Command::ClaimInvoices(claim)
+            }
         } else {
             let wait = WaitMs::new(*dice.pick(&[0, 0, 3_000, 30_000])).expect("in bounds");
             let ttl = if dice.percent(20) {
@@ -334,10 +389,11 @@ impl Gates {
             return;
         }
         // A restarted gate reads the open attempt from the cluster.
-        let open = open.or_else(|| {
-            let view = views.iter().find(|(id, _)| *id == invoice)?.1.as_ref()?;
-            view.open_attempt.clone()
-        });
+        let view = views
+            .iter()
+            .find(|(id, _)| *id == invoice)
+            .and_then(|(_, view)| view.as_ref());
+        let open = open.or_else(|| view?.open_attempt.clone());
         if open.is_none() && dice.percent(5) {
             let postpone = PostponeInvoice {
                 invoice,
@@ -379,7 +435,13 @@ impl Gates {
             token,
             terms,
         };
-        self.ask(dice, now, at, Command::BeginCharge(begin));
+        let command = match view.and_then(|view| AmountMinor::new(view.balance.due).ok()) {
+            Some(amount) if self.release >= 3 => {
+                Command::BeginPayment(BeginPayment { begin, amount })
+            }
+            Some(_) | None => Command::BeginCharge(begin),
+        };
+        self.ask(dice, now, at, command);
         self.gates[at].phase = Phase::Beginning {
             invoice,
             token,

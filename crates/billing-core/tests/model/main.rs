@@ -1,6 +1,7 @@
-//! Compares the ledger with a simple model, over a million random commands. The model has the
-//! rules of releases 1 and 2, and shares no code with the ledger. Newer rules are judged by the
-//! provider's books, in `balances` and in `today`. A failure prints the command that repeats it.
+//! Compares a ledger of the newest release with a simple model, over a million random commands, and
+//! ledgers of older releases over fewer. The model has the lease and attempt rules, and shares no
+//! code with the ledger. `balances` and `today` judge the other rules about money. A failure prints
+//! the command that repeats it.
 //!
 //! Environment variables: `MODEL_COMMANDS` is the number of commands (1,000,000). `MODEL_STORIES` is
 //! the number of stories in `balances` (3,000). `MODEL_SEED` runs one seed.
@@ -24,11 +25,15 @@ mod today;
 use std::sync::mpsc;
 use std::time::Instant;
 
+use billing_core::limits::RELEASE;
+
 use run::{Watch, run};
 use tally::Tally;
 
 const COMMANDS: u64 = 1_000_000;
 const COMMANDS_PER_SEED: u64 = 10_000;
+/// How often each expected command, answer and rule must occur in a million commands.
+const TIMES_MIN: u64 = 20;
 const PROGRESS_EVERY: u64 = 200_000;
 const THREADS_MAX: usize = 4;
 
@@ -42,21 +47,28 @@ fn knob(name: &str) -> Option<u64> {
 
 #[test]
 fn the_ledger_does_what_a_naive_model_says() {
-    run_seeds(
-        Watch::Everything,
-        knob("MODEL_COMMANDS").unwrap_or(COMMANDS),
-    );
+    run_seeds("naive_model_says", Watch::Everything, RELEASE, 1);
+}
+
+/// Nodes replay old log entries under the rules of their release.
+#[test]
+fn releases_1_and_2_keep_their_rules() {
+    run_seeds("releases_1_and_2", Watch::Everything, 2, 5);
+}
+
+#[test]
+fn release_3_keeps_its_rules() {
+    run_seeds("release_3", Watch::Everything, 3, 20);
 }
 
 #[test]
 fn the_providers_books_show_one_charge_under_the_newest_release() {
-    run_seeds(
-        Watch::BooksAlone,
-        knob("MODEL_COMMANDS").unwrap_or(COMMANDS) / 5,
-    );
+    run_seeds("books", Watch::BooksAlone, RELEASE, 5);
 }
 
-fn run_seeds(watch: Watch, commands: u64) {
+/// Runs the commands of a full run, divided by `divisor`. `test` selects the calling test.
+fn run_seeds(test: &str, watch: Watch, release: u32, divisor: u64) {
+    let commands = knob("MODEL_COMMANDS").unwrap_or(COMMANDS) / divisor;
     let seeds = match knob("MODEL_SEED") {
         Some(seed) => seed..=seed,
         None => 1..=commands.div_ceil(COMMANDS_PER_SEED),
@@ -66,16 +78,13 @@ fn run_seeds(watch: Watch, commands: u64) {
     let threads = std::thread::available_parallelism()
         .map_or(1, usize::from)
         .min(THREADS_MAX);
-    let test = match watch {
-        Watch::Everything => "naive",
-        Watch::BooksAlone => "books",
-    };
     std::thread::scope(|scope| {
         let (sender, results) = mpsc::channel();
         for first in 0..threads {
             let (sender, mut seeds) = (sender.clone(), seeds.clone().skip(first).step_by(threads));
             // A failure drops the receiver, and so stops the threads.
-            let play = move |seed| sender.send((seed, run(seed, COMMANDS_PER_SEED, watch)));
+            let play =
+                move |seed| sender.send((seed, run(seed, COMMANDS_PER_SEED, watch, release)));
             scope.spawn(move || seeds.all(|seed| play(seed).is_ok()));
         }
         drop(sender);
@@ -99,8 +108,9 @@ fn run_seeds(watch: Watch, commands: u64) {
     );
     if knob("MODEL_SEED").is_none() {
         assert!(done >= commands, "only {done} commands were tried");
-        if watch == Watch::Everything && commands >= COMMANDS {
-            let missed = tally.missed();
+        // Release 3 has no rule of its own. Its run shows that it lacks those of release 4.
+        if watch == Watch::Everything && release != 3 && commands >= COMMANDS / divisor {
+            let missed = tally.missed(release, TIMES_MIN / divisor);
             assert!(
                 missed.is_empty(),
                 "these occurred too seldom to be tested: {missed:?}"

@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use billing_core::*;
 
 use crate::clock::Clock;
-use crate::deck::{Deck, allow_charges, bootstrap};
+use crate::deck::{Deck, allow_charges, bootstrap, customer_of};
 use crate::dice::Dice;
 use crate::gates::Gates;
 use crate::naive::{Batch, Model};
@@ -23,8 +23,7 @@ enum Scene {
     World(Profile),
 }
 
-/// The checks of a run. The model has the rules of releases 1 and 2. `BooksAlone` runs the newest
-/// release without it.
+/// The checks of a run. `BooksAlone` runs only honest gates, and without the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Watch {
     Everything,
@@ -44,6 +43,8 @@ struct Run {
     replica: Ledger,
     model: Model,
     watch: Watch,
+    /// The release of the ledger. For 2, some seeds stay with release 1.
+    release: u32,
     /// How many invoice ids were used so far.
     named: u64,
     /// The invoices in use.
@@ -62,7 +63,7 @@ struct Run {
 }
 
 /// Runs one seed for this many commands. Returns their number and the counts by kind.
-pub fn run(seed: u64, commands: u64, watch: Watch) -> Result<(u64, Tally), String> {
+pub fn run(seed: u64, commands: u64, watch: Watch, release: u32) -> Result<(u64, Tally), String> {
     let mut dice = Dice::new(seed);
     let worlds = [
         Scene::World(Profile::Sticky),
@@ -101,6 +102,7 @@ pub fn run(seed: u64, commands: u64, watch: Watch) -> Result<(u64, Tally), Strin
         replica: Ledger::new(config.clone()),
         model: Model::new(config),
         watch,
+        release,
         views: (1..=named).map(|nth| (invoice(nth), None)).collect(),
         named,
         log: VecDeque::new(),
@@ -119,6 +121,9 @@ pub fn run(seed: u64, commands: u64, watch: Watch) -> Result<(u64, Tally), Strin
         Scene::Nonsense => run.nonsense(commands),
         Scene::World(profile) => run.world(profile, keeps_forever, commands),
     };
+    for (rule, times) in run.model.rules_applied.take() {
+        run.tally.add(rule, times);
+    }
     match outcome {
         Ok(()) => Ok((run.commands, run.tally)),
         Err(what) => Err(format!(
@@ -148,7 +153,8 @@ impl Run {
         let first = self.dice.below(1 << 20) << 8;
         let invoices = self.invoices();
         let mut deck = Deck::new(&mut self.dice, false, invoices, first);
-        if self.dice.percent(90) {
+        self.start_release()?;
+        if self.dice.percent(if self.release >= 3 { 70 } else { 90 }) {
             self.bootstrap()?; // Otherwise the deck does it later.
         }
         let most = self.dice.between(1, 6);
@@ -170,7 +176,7 @@ impl Run {
         commands: u64,
     ) -> Result<(), String> {
         let provider = Provider::new(&mut self.dice, profile, keeps_forever);
-        let mut gates = Gates::new(&mut self.dice, provider);
+        let mut gates = Gates::new(&mut self.dice, provider, self.release);
         let invoices = self.invoices();
         let mut deck = Deck::new(&mut self.dice, true, invoices, 1 << 40);
         deck.use_terms(&gates.provider.terms);
@@ -178,6 +184,7 @@ impl Run {
             Watch::Everything => self.dice.between(0, 40),
             Watch::BooksAlone => 0, // The deck needs the model, which does not run.
         };
+        self.start_release()?;
         self.bootstrap()?;
         let mut next = 0;
         while self.commands < commands {
@@ -253,8 +260,8 @@ impl Run {
     fn submit(&mut self, next: usize) -> Command {
         let invoice = self.views[next % self.views.len()].0.clone();
         Command::SubmitInvoice(SubmitInvoice {
+            customer: customer_of(&invoice),
             invoice,
-            customer: CustomerId::new("cus-1").expect("short"),
             amount: AmountMinor::new(1_000).expect("in bounds"),
             currency: Currency::new("EUR").expect("known"),
             due_at: None,
@@ -262,24 +269,31 @@ impl Run {
         })
     }
 
-    fn bootstrap(&mut self) -> Result<(), String> {
-        let command = bootstrap(self.dice.percent(80));
-        self.apply(vec![command])?;
-        if self.dice.percent(60) || self.watch == Watch::BooksAlone {
-            let upgrade = |release, dice: &mut Dice| FinishUpgrade {
-                release,
-                settled_kept: *dice.pick(&[0, 1, 2]),
-                audit_kept: u32::MAX,
-            };
-            let command = match self.watch {
-                Watch::Everything => Command::FinishUpgrade(upgrade(2, &mut self.dice)),
-                Watch::BooksAlone => {
-                    Command::StartRelease(upgrade(limits::RELEASE, &mut self.dice))
-                }
-            };
+    /// From release 3 on, a new cluster starts its release before the bootstrap.
+    fn start_release(&mut self) -> Result<(), String> {
+        if self.release >= 3 {
+            let command = Command::StartRelease(self.upgrade());
             self.apply(vec![command])?;
         }
         Ok(())
+    }
+
+    fn bootstrap(&mut self) -> Result<(), String> {
+        let command = bootstrap(self.dice.percent(80));
+        self.apply(vec![command])?;
+        if self.release == 2 && self.dice.percent(60) {
+            let command = Command::FinishUpgrade(self.upgrade());
+            self.apply(vec![command])?;
+        }
+        Ok(())
+    }
+
+    fn upgrade(&mut self) -> FinishUpgrade {
+        FinishUpgrade {
+            release: self.release,
+            settled_kept: *self.dice.pick(&[0, 1, 2]),
+            audit_kept: u32::MAX,
+        }
     }
 
     /// An invoice, in memory or archived.

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use billing_core::*;
 
-const TIMES_MIN: u64 = 20;
-
-/// Commands, answers and kinds of charges that every full run must reach.
+/// Commands, answers and kinds of charges that the runs of release 2 and of the newest release
+/// must reach.
 const EXPECTED: [&str; 66] = [
     "record needed",
     "with records",
@@ -76,6 +75,43 @@ const EXPECTED: [&str; 66] = [
     "charged with objects",
 ];
 
+/// The commands and rules of releases 3 and 4 that the run of the newest release must reach. The
+/// model counts a rule where it applies, and the ledger has then agreed with it.
+const EXPECTED_NEWER: &[&str] = &[
+    "claim work",
+    "begin payment",
+    "open customer attempt",
+    "record payment",
+    "record transfer",
+    "record credit note",
+    "record money",
+    "state debt",
+    "cancel debt",
+    "a repeated refusal names no time",
+    "a repeated refusal names less time",
+    "a change of money withdraws the attempt",
+    "an attempt for a part",
+    "a decline without a lease",
+    "a late decline sets the schedule",
+    "an outdated attempt uses up no retry",
+    "a decline leaves the customer's attempt open",
+    "FAILED returns after a customer attempt",
+    "a payment gets its key later",
+    "a repeat keeps a waiter present",
+    "an absent waiter returns after its deadline",
+    "an absent waiter returns ahead of a later one",
+    "an absent waiter gives up its place",
+    "a silent waiter becomes absent",
+    "a begin for another amount",
+    "a begin after the customer's attempt",
+    "a begin in test mode",
+    "a begin with an object to close",
+    "a claim skips an object to close",
+    "an older claim skips a newer invoice",
+    "a claim skips the attempt of another account",
+    "a claim in test mode skips new work",
+];
+
 #[derive(Default)]
 pub struct Tally(BTreeMap<(&'static str, &'static str), u64>);
 
@@ -101,18 +137,22 @@ impl Tally {
         }
     }
 
-    /// The entries of `EXPECTED` that occurred too seldom to count as tested.
-    pub fn missed(&self) -> Vec<&'static str> {
-        EXPECTED
-            .into_iter()
-            .filter(|expected| {
-                let met = self
-                    .0
-                    .iter()
-                    .filter(|((asked, told), _)| asked == expected || told == expected);
-                met.map(|(_, many)| many).sum::<u64>() < TIMES_MIN
-            })
-            .collect()
+    /// The expected entries that occurred fewer than `times_min` times under this release.
+    pub fn missed(&self, release: u32, times_min: u64) -> Vec<&'static str> {
+        let mut expected = EXPECTED.to_vec();
+        if release == limits::RELEASE {
+            expected.extend(EXPECTED_NEWER);
+        }
+        expected.retain(|name| self.times(name) < times_min);
+        expected
+    }
+
+    fn times(&self, name: &str) -> u64 {
+        self.0
+            .iter()
+            .filter(|((asked, told), _)| *asked == name || *told == name)
+            .map(|(_, times)| times)
+            .sum()
     }
 
     pub fn print(&self) {
@@ -189,7 +229,20 @@ fn asked(command: &Command) -> &'static str {
         Command::WithdrawInvoice(_) => "withdraw an invoice",
         Command::StrikePayment(_) => "strike a payment",
         Command::ForgetObject(_) => "forget an object",
-        _ => "a command of a later release",
+        Command::StartRelease(_) => "start release",
+        Command::ClaimWork(_) => "claim work",
+        Command::BeginPayment(_) => "begin payment",
+        Command::OpenCustomerAttempt(_) => "open customer attempt",
+        Command::RecordEntry(record) => match record.kind {
+            EntryKind::Payment => "record payment",
+            EntryKind::Transfer => "record transfer",
+            EntryKind::CreditNote => "record credit note",
+            EntryKind::Refund { .. } | EntryKind::Dispute { .. } => "record a loss",
+        },
+        Command::RecordMoney(_) => "record money",
+        Command::StateDebt(_) => "state debt",
+        Command::CancelDebt(_) => "cancel debt",
+        _ => "a command that the model lacks",
     }
 }
 

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use billing_core::*;
 
+use super::balance::Change;
 use super::leases::backoff;
 use super::refusals::*;
-use super::{Attempt, End, Expected, Invoice, Model, Object, Report, Rest, Told};
+use super::{Attempt, End, Expected, Invoice, Model, NextAttempt, Object, Rest, Told};
 
 impl Model {
     /// The status after the command, before the next waiter gets the lease.
@@ -29,10 +30,25 @@ impl Model {
 
     /// Answers a command after which the invoice cannot be leased, so that its lease ends.
     pub fn closed(&mut self, id: &InvoiceId) -> Expected {
-        if self.invoices[id].lease.is_some() {
-            self.end_lease(id, End::Ended);
-        }
+        self.end_lease_if_held(id);
         self.changed(id)
+    }
+
+    /// Sets a status in which the invoice cannot be leased, and ends its lease. The object stays
+    /// payable only for a FAILED invoice and for an attempt without an answer.
+    pub fn close(&mut self, id: &InvoiceId, rest: Rest) {
+        if rest != Rest::Failed && rest != Rest::Review(vec![ReviewReason::Unanswered]) {
+            self.close_object(id);
+        }
+        let invoice = self.invoice_mut(id);
+        invoice.pending_until = 0;
+        match rest {
+            Rest::Paid => invoice.paid(),
+            Rest::Cancelled => invoice.cancelled(),
+            Rest::Failed | Rest::Review(_) => invoice.rest = Some(rest),
+        }
+        self.end_lease_if_held(id);
+        self.freed.insert(id.clone());
     }
 
     pub fn wrong_status(&self, id: &InvoiceId, invoice: &Invoice) -> Rejection {
@@ -49,7 +65,8 @@ impl Model {
             return vec![not_found(id)];
         };
         let mut reasons = self.charge_reasons(id, invoice);
-        if invoice.bill.is_none() {
+        // An id with a reported payment is an invoice, even without a bill.
+        if invoice.bill.is_none() && invoice.rest.is_none() {
             reasons.extend([not_submitted(id), not_found(id)]);
         }
         reasons
@@ -68,8 +85,9 @@ impl Model {
             }
         }
         refuse_for(reasons)?;
-        self.invoices.get_mut(id).expect("looked up").cancelled();
-        self.closed(id)
+        self.invoice_mut(id).give_up_rest();
+        self.close(id, Rest::Cancelled);
+        self.status_reply(id)
     }
 
     pub fn requeue(&mut self, requeue: &RequeueInvoice) -> Expected {
@@ -80,8 +98,19 @@ impl Model {
         {
             reasons.push(self.wrong_status(id, invoice));
         }
+        if self
+            .invoices
+            .get(id)
+            .is_some_and(|invoice| invoice.bill.is_none())
+        {
+            reasons.push(not_submitted(id));
+        }
         refuse_for(reasons)?;
         let invoice = self.invoices.get_mut(id).expect("looked up");
+        if invoice.due_if_reopened() == 0 {
+            return Err(vec![invalid()]);
+        }
+        invoice.reopen();
         invoice.rest = None;
         invoice.was_cancelled = false;
         invoice.tries = 0;
@@ -91,10 +120,9 @@ impl Model {
         self.changed(id)
     }
 
-    pub fn begin(&mut self, begin: &BeginCharge) -> Expected {
-        let id = &begin.invoice;
-        let terms = &begin.terms;
-        let mut reasons = self.token_reasons(id, begin.token);
+    /// All reasons why no attempt with these terms may begin or continue, on any invoice.
+    pub fn stopped_reasons(&self, terms: &Terms) -> Vec<Rejection> {
+        let mut reasons = Vec::new();
         if !self.charges_allowed {
             reasons.push(Rejection::ChargesNotAllowed);
         }
@@ -105,6 +133,54 @@ impl Model {
             let provider = terms.provider.clone();
             reasons.push(Rejection::ProviderPaused { provider, reason });
         }
+        reasons
+    }
+
+    /// Whether a new attempt may have this mode: no test follows a live attempt, except by hand.
+    pub fn allows_mode(&self, provider: &ProviderId, live: bool) -> bool {
+        live || !self.is_live || provider.as_str() == "manual"
+    }
+
+    /// The refusals of a begin that release 3 has added, each with its name in the tally.
+    fn newer_begin_reasons(
+        &self,
+        invoice: &Invoice,
+        begin: &BeginCharge,
+        amount: u64,
+    ) -> Vec<(&'static str, Rejection)> {
+        let id = &begin.invoice;
+        let mut reasons = Vec::new();
+        if amount != invoice.due() {
+            reasons.push((
+                "a begin for another amount",
+                wrong_terms(id, "amount_minor"),
+            ));
+        }
+        if invoice.live().is_some() {
+            return reasons;
+        }
+        if is_for_customer(&begin.terms) {
+            reasons.push(("a begin after the customer's attempt", no_open_attempt(id)));
+        }
+        if !self.allows_mode(&begin.terms.provider, begin.terms.live) {
+            reasons.push(("a begin in test mode", wrong_terms(id, "mode")));
+        }
+        if invoice.has_object_to_close() {
+            let not_due = Rejection::NotDue {
+                invoice: id.clone(),
+                due_in_ms: CLOSING_OBJECT_MS.max(invoice.next_try.saturating_sub(self.now)),
+            };
+            reasons.push(("a begin with an object to close", not_due));
+        }
+        reasons
+    }
+
+    /// Opens an attempt, or continues the open one. `amount`: None for the submitted amount.
+    pub fn begin(&mut self, begin: &BeginCharge, amount: Option<AmountMinor>) -> Expected {
+        let id = &begin.invoice;
+        let terms = &begin.terms;
+        let mut reasons = self.token_reasons(id, begin.token);
+        reasons.extend(self.stopped_reasons(terms));
         let Some(invoice) = self.invoices.get(id) else {
             reasons.push(not_found(id));
             return Err(reasons);
@@ -149,35 +225,58 @@ impl Model {
                 reasons.extend(attempts_used_up(id, invoice));
             }
         }
+        if self.release >= 3 {
+            let amount = amount.map_or(invoice.amount(), AmountMinor::get);
+            let newer = self.newer_begin_reasons(invoice, begin, amount);
+            if let ([], [(rule, _)]) = (reasons.as_slice(), newer.as_slice()) {
+                self.count(rule);
+            }
+            reasons.extend(newer.into_iter().map(|(_, reason)| reason));
+        }
         refuse_for(reasons)?;
 
-        let (now, wall) = (self.now, self.wall_low);
-        let invoice = self.invoices.get_mut(id).expect("looked up");
-        match invoice.live_mut() {
+        match self.invoice_mut(id).live_mut() {
             Some(attempt) => {
                 attempt.taken_over = true;
                 attempt.token = begin.token;
             }
-            None => {
-                invoice.doubts = 0;
-                invoice.pending_until = 0;
-                let number = invoice.next_number();
-                invoice.attempts.push(Attempt {
-                    token: begin.token,
-                    opened_by: begin.token,
-                    state: AttemptState::Open,
-                    not_after: now + terms.valid_for.get(),
-                    not_after_wall: wall + terms.valid_for.get(),
-                    terms: Some(Arc::new(Terms {
-                        sticky: terms.sticky && now >= self.old_keys_until,
-                        ..Terms::clone(terms)
-                    })),
-                    ..Attempt::reported(number)
-                });
-            }
+            None => self.open_new_attempt(id, begin.token, terms),
         }
         let attempt = self.open_attempt(id, &self.invoices[id]).expect("open");
         Ok(Reply::Begun(Box::new(attempt)))
+    }
+
+    /// Opens the next attempt, for what is due.
+    pub fn open_new_attempt(&mut self, id: &InvoiceId, token: FencingToken, terms: &Terms) {
+        if self.release >= 3 && terms.live && terms.provider.as_str() != "manual" {
+            self.is_live = true;
+        }
+        if self.invoices[id].due() < self.invoices[id].amount() {
+            self.count("an attempt for a part");
+        }
+        let invoice = self.invoices.get_mut(id).expect("looked up");
+        // A paid object cannot pay the rest.
+        if invoice.payable_object().is_none()
+            && let Some(object) = &mut invoice.object
+        {
+            object.cancelled = true;
+        }
+        invoice.doubts = 0;
+        invoice.pending_until = 0;
+        let number = invoice.next_number();
+        invoice.add_attempt(Attempt {
+            token,
+            opened_by: token,
+            state: AttemptState::Open,
+            not_after: self.now + terms.valid_for.get(),
+            not_after_wall: self.wall_low + terms.valid_for.get(),
+            terms: Some(Arc::new(Terms {
+                sticky: terms.sticky && self.now >= self.old_keys_until,
+                ..terms.clone()
+            })),
+            amount: Some(invoice.due()),
+            ..Attempt::reported(number)
+        });
     }
 
     pub fn closing(&self, id: &InvoiceId, attempt: &Attempt) -> Rejection {
@@ -229,16 +328,16 @@ impl Model {
         let Some(invoice) = self.invoices.get_mut(&settle.invoice) else {
             return expected;
         };
-        if expected.is_ok() {
+        if expected.is_ok() && settle.token != FencingToken::NONE {
             invoice.settled.push(settle.clone());
-        } else if told.is_ok() && invoice.settled.contains(settle) {
+        } else if expected.is_err() && told.is_ok() && invoice.settled.contains(settle) {
             return self.status_reply(&settle.invoice);
         }
         expected
     }
 
     /// Why this key was not issued for this invoice.
-    fn key_reasons(&self, id: &InvoiceId, key: &IdempotencyKey) -> Vec<Rejection> {
+    pub fn key_reasons(&self, id: &InvoiceId, key: &IdempotencyKey) -> Vec<Rejection> {
         let mut reasons = Vec::new();
         let ledger_id = self.ledger_id.clone().expect("bootstrapped");
         if key.ledger != ledger_id {
@@ -259,7 +358,22 @@ impl Model {
         match &settle.outcome {
             Outcome::Charged(charged) | Outcome::LookedUp(Some(charged)) => {
                 refuse_for(reasons)?;
-                return self.charged(id, settle.key.number, charged, settle.token);
+                if self.release < 3 {
+                    return self.charged(id, settle.key.number, charged, settle.token);
+                }
+                return self.record_outcome(id, settle.key.number, charged, settle.token);
+            }
+            Outcome::NotCharged(ended)
+                if settle.token == FencingToken::NONE && self.keeps_late_decline(id) =>
+            {
+                reasons.extend(attempt_reasons(id, &self.invoices[id], &settle.key));
+                refuse_for(reasons)?;
+                let attempt = self.invoices[id].live().expect("checked");
+                if attempt.late_decline.is_none() {
+                    self.count("a decline without a lease");
+                    self.not_charged(settle, ended, Finality::None);
+                }
+                return self.status_reply(id);
             }
             Outcome::Cancelled { object } => return self.cancelled(settle, object, reasons),
             _ => reasons.extend(self.not_about_the_live_attempt(settle)),
@@ -271,9 +385,9 @@ impl Model {
                 retryable,
                 finality,
             } => self.declined(settle, code, *retryable, *finality),
-            Outcome::NotCharged(ended) => self.not_charged(settle, ended),
+            Outcome::NotCharged(ended) => self.not_charged(settle, ended, ended.finality),
             Outcome::LookedUp(_) => {
-                if self.look_up_counts(id) {
+                if self.look_up_counts(id) && !self.invoices[id].customer_can_pay() {
                     self.after_death(id, AttemptState::Cancelled, None);
                 }
             }
@@ -290,12 +404,25 @@ impl Model {
                     return Err(vec![invalid()]);
                 }
                 let until = self.now + wait;
-                self.invoices.get_mut(id).expect("leased").pending_until = until;
+                let invoice = self.invoice_mut(id);
+                invoice.pending_until = until;
+                invoice.live_mut().expect("checked").was_pending = true;
             }
             Outcome::Charged(_) | Outcome::Cancelled { .. } | Outcome::Unknown { .. } => {}
         }
-        self.end_lease(id, End::Ended);
+        self.end_lease_if_held(id);
         self.status_reply(id)
+    }
+
+    /// Whether a decline counts although it does not end the attempt, and needs no lease. From
+    /// release 4 on, that holds for a worker's attempt that was withdrawn or reported as running.
+    fn keeps_late_decline(&self, id: &InvoiceId) -> bool {
+        let attempt = self.invoices.get(id).and_then(Invoice::live);
+        self.release >= 4
+            && attempt.is_some_and(|attempt| {
+                !attempt.by_customer
+                    && (attempt.state == AttemptState::Withdrawn || attempt.was_pending)
+            })
     }
 
     /// Why this outcome is refused. All outcomes except payments and cancelled objects need the
@@ -314,120 +441,61 @@ impl Model {
         reasons
     }
 
-    /// Records a payment, with any token and in any status.
-    fn charged(
-        &mut self,
-        id: &InvoiceId,
-        number: AttemptNumber,
-        charged: &Charged,
-        token: FencingToken,
-    ) -> Expected {
-        let invoice = self.invoices.entry(id.clone()).or_default();
-        let known = invoice.charges.contains(&charged.reference);
-        let struck = invoice.struck.contains(&charged.reference);
-        if known || struck {
-            let held = invoice.lease.as_ref();
-            if struck && held.is_some_and(|lease| lease.token == token) {
-                invoice.rest = Some(Rest::Review(vec![ReviewReason::AttemptNotOpen]));
-                invoice.pending_until = 0;
-                self.end_lease(id, End::Ended);
-                self.freed.insert(id.clone());
-            }
-            return self.status_reply(id);
-        }
-        if invoice.charges.len() >= limits::CHARGES_PER_INVOICE_MAX {
-            return Err(vec![self.overloaded(Bound::ChargesPerInvoice)]);
-        }
-        let live = invoice.live().map(|attempt| attempt.number);
-        // The object belongs to the invoice, so its payment settles the unresolved attempt,
-        // whichever attempt has confirmed it.
-        let of_object = invoice
-            .standing_object()
-            .is_some_and(|object| object.id.as_str() == charged.reference.as_str());
-        let number = live.filter(|_| of_object).unwrap_or(number);
-        let mut wrong = Vec::new();
-        match &invoice.bill {
-            None => wrong.push(ReviewReason::NotSubmitted),
-            Some(bill) => {
-                let other_amount = charged.amount.is_some_and(|amount| amount != bill.amount);
-                let other_currency = charged
-                    .currency
-                    .is_some_and(|currency| currency != bill.currency);
-                if other_amount || other_currency {
-                    wrong.push(ReviewReason::OtherSum);
-                }
-            }
-        }
-        if !invoice.charges.is_empty() {
-            wrong.push(ReviewReason::SecondCharge);
-        }
-        if invoice.was_cancelled {
-            wrong.push(ReviewReason::WasCancelled);
-        }
-        let in_review = matches!(invoice.rest, Some(Rest::Review(_)));
-        let excused = in_review && live.is_none();
-        if live != Some(number) && !excused {
-            wrong.push(ReviewReason::AttemptNotOpen);
-        }
-
-        invoice.charges.push(charged.reference.clone());
-        let report = Report {
-            number,
-            amount: charged.amount,
-            currency: charged.currency,
-        };
-        invoice.reports.insert(charged.reference.clone(), report);
-        invoice.highest = invoice.highest.max(number.get());
-        match invoice
-            .attempts
-            .iter_mut()
-            .find(|attempt| attempt.number == number)
-        {
-            Some(attempt) => attempt.state = AttemptState::Settled,
-            None => invoice.attempts.push(Attempt::reported(number)),
-        }
-        if wrong.is_empty() {
-            invoice.paid();
-        } else {
-            let mut reasons = wrong.clone();
-            if let Some(Rest::Review(before)) = &invoice.rest {
-                reasons.extend(before);
-            }
-            invoice.rest = Some(Rest::Review(reasons));
-            invoice.pending_until = 0; // An operator decides now.
-            self.alarms
-                .push((id.clone(), charged.reference.clone(), wrong));
-        }
-        self.closed(id)
-    }
-
     /// Ends the attempt with evidence that it did not charge the customer, and schedules the next
-    /// one. `retry`: the gate's schedule.
-    fn after_death(&mut self, id: &InvoiceId, state: AttemptState, retry: Option<&Retry>) {
-        let now = self.now;
-        let (least, most) = (
-            self.config.retry_backoff_ms_min,
-            self.config.retry_backoff_ms_max,
-        );
-        let invoice = self.invoices.get_mut(id).expect("has a live attempt");
-        let attempt = invoice.live_mut().expect("dies now");
-        let withdrawn = attempt.state == AttemptState::Withdrawn;
-        attempt.state = state;
-        let final_no = attempt.final_no;
-        invoice.pending_until = 0;
-        invoice.next_try = 0;
-        invoice.tries += u32::from(!matches!(retry, Some(Retry::Uncounted(_))));
-        let wait = match retry {
-            None if final_no || invoice.tries >= self.config.retries_max => None,
-            None => Some(backoff(least, most, invoice.tries)),
-            Some(retry) => wait_asked(retry, invoice.tries),
+    /// one. `asked`: the gate's schedule.
+    fn after_death(&mut self, id: &InvoiceId, state: AttemptState, asked: Option<NextAttempt>) {
+        let invoice = &self.invoices[id];
+        let attempt = invoice.live().expect("it ends now");
+        let has_balance = invoice.has_balance;
+        let was_withdrawn = attempt.state == AttemptState::Withdrawn;
+        let at_once = NextAttempt {
+            wait: Some(0),
+            counted: false,
         };
-        match wait {
-            _ if invoice.rest.is_some() => {}
-            _ if withdrawn => invoice.cancelled(),
-            None => invoice.rest = Some(Rest::Failed),
-            Some(wait) => invoice.next_try = now + wait,
+        let next = if attempt.by_customer {
+            at_once
+        } else if let Some(late) = attempt.late_decline {
+            self.count("a late decline sets the schedule");
+            late
+        } else if was_withdrawn && has_balance {
+            self.count("an outdated attempt uses up no retry");
+            at_once
+        } else if let Some(asked) = asked {
+            asked
+        } else {
+            let config = &self.config;
+            let tries = invoice.tries + 1;
+            let wait = backoff(
+                config.retry_backoff_ms_min,
+                config.retry_backoff_ms_max,
+                tries,
+            );
+            NextAttempt {
+                wait: (!attempt.final_no && tries < config.retries_max).then_some(wait),
+                counted: true,
+            }
+        };
+
+        let now = self.now;
+        let invoice = self.invoice_mut(id);
+        let attempt = invoice.live_mut().expect("it ends now");
+        attempt.late_decline = None;
+        attempt.state = state;
+        invoice.end_waits(now + next.wait.unwrap_or(0));
+        if next.counted {
+            invoice.tries += 1;
         }
+        if has_balance {
+            self.follow_balance(id, Change::Other);
+        }
+        if self.invoices[id].rest.is_none() {
+            if was_withdrawn && !has_balance {
+                self.close(id, Rest::Cancelled);
+            } else if next.wait.is_none() {
+                self.close(id, Rest::Failed);
+            }
+        }
+        self.after_customer_attempt(id);
     }
 
     fn declined(
@@ -438,8 +506,13 @@ impl Model {
         finality: Finality,
     ) {
         let id = &settle.invoice;
-        let invoice = self.invoices.get_mut(id).expect("leased");
+        if self.invoices[id].customer_can_pay() {
+            self.count("a decline leaves the customer's attempt open");
+            return;
+        }
+        let invoice = self.invoice_mut(id);
         let proven = invoice.no_is_final(finality, settle.token);
+        invoice.declined = Some(code.clone());
         let attempt = invoice.live_mut().expect("checked");
         attempt.final_no = !retryable;
         if proven {
@@ -447,29 +520,37 @@ impl Model {
         } else if attempt.state == AttemptState::Open {
             attempt.state = AttemptState::Closing;
         }
-        let invoice = self.invoices.get_mut(id).expect("leased");
-        invoice.declined = Some(code.clone());
     }
 
     /// A decline with the gate's schedule. It does not count as a decline if the provider did not
     /// process the request.
-    fn not_charged(&mut self, settle: &SettleCharge, ended: &NotCharged) {
+    fn not_charged(&mut self, settle: &SettleCharge, ended: &NotCharged, finality: Finality) {
         let id = &settle.invoice;
-        let invoice = self.invoices.get_mut(id).expect("leased");
-        let proven = invoice.no_is_final(ended.finality, settle.token);
-        let judged = !matches!(ended.retry, Retry::Uncounted(_));
-        let last = wait_asked(&ended.retry, invoice.tries + 1).is_none();
+        let is_late = self.keeps_late_decline(id);
+        let invoice = self.invoice_mut(id);
         invoice.reason = ended.reason.clone();
-        if judged {
+        if invoice.customer_can_pay() {
+            self.count("a decline leaves the customer's attempt open");
+            return;
+        }
+        let proven = invoice.no_is_final(finality, settle.token);
+        let next = NextAttempt {
+            wait: wait_asked(&ended.retry, invoice.tries + 1),
+            counted: !matches!(ended.retry, Retry::Uncounted(_)),
+        };
+        if next.counted {
             invoice.declined = Some(ended.code.clone());
             let attempt = invoice.live_mut().expect("checked");
-            attempt.final_no = last;
+            attempt.final_no = next.wait.is_none();
+            if is_late {
+                attempt.late_decline = Some(next);
+            }
             if !proven && attempt.state == AttemptState::Open {
                 attempt.state = AttemptState::Closing;
             }
         }
         if proven {
-            self.after_death(id, AttemptState::Declined, Some(&ended.retry));
+            self.after_death(id, AttemptState::Declined, Some(next));
         }
     }
 
@@ -510,11 +591,11 @@ impl Model {
             return Err(vec![charge_recorded(id, reference)]);
         }
         known.cancelled = true;
-        if invoice.live().is_some() {
+        if let Some(attempt) = invoice.live_mut() {
+            attempt.ended_with_object = true;
             self.after_death(id, AttemptState::Cancelled, None);
         }
-        let rests = self.invoices[id].rest.is_some() && self.invoices[id].lease.is_some();
-        if rests || self.stands(id, settle.token) {
+        if self.stands(id, settle.token) {
             self.end_lease(id, End::Ended);
         }
         self.changed(id)
@@ -527,7 +608,10 @@ impl Model {
         let mut reasons = self.key_reasons(id, &resolve.key);
         if let Verdict::Charged(charged) = &resolve.verdict {
             refuse_for(reasons)?;
-            return self.confirmed(resolve, charged);
+            if self.release < 3 {
+                return self.confirmed(resolve, charged);
+            }
+            return self.confirm_payment(resolve, charged);
         }
         let Some(invoice) = self.invoices.get(id) else {
             reasons.push(not_found(id));
@@ -536,39 +620,26 @@ impl Model {
         reasons.extend(self.held(id, invoice));
         reasons.extend(attempt_reasons(id, invoice, &resolve.key));
         reasons.extend(self.too_early(id, invoice));
+        if invoice.customer_can_pay() {
+            reasons.push(invalid());
+        }
         refuse_for(reasons)?;
-        let charged_before = !invoice.charges.is_empty();
-        let review = invoice.rest.clone();
+        let invoice = self.invoice_mut(id);
         let withdrawn = invoice.is_withdrawn();
-        self.after_death(id, AttemptState::Cancelled, None);
-        let invoice = self.invoices.get_mut(id).expect("looked up");
-        if charged_before {
-            invoice.rest = review;
+        invoice.live_mut().expect("checked").state = AttemptState::Cancelled;
+        invoice.pending_until = 0;
+        if invoice.has_balance {
+            self.follow_balance(id, Change::Other);
+            self.invoice_mut(id).rest.get_or_insert(Rest::Failed);
+        } else if !invoice.charges.is_empty() {
+            // Before release 3: the payment of another attempt keeps the invoice in REVIEW.
         } else if withdrawn {
-            invoice.cancelled();
+            self.close(id, Rest::Cancelled);
         } else {
-            invoice.rest = Some(Rest::Failed);
+            self.close(id, Rest::Failed);
         }
+        self.after_customer_attempt(id);
         self.changed(id)
-    }
-
-    /// If the operator names the only recorded payment of an invoice in review, it pays the
-    /// invoice. Any other payment is recorded like a report.
-    fn confirmed(&mut self, resolve: &ResolveCharge, charged: &Charged) -> Expected {
-        let id = &resolve.invoice;
-        if let Some(invoice) = self.invoices.get_mut(id) {
-            invoice.unstrike(&charged.reference);
-        }
-        if let Some(invoice) = self.invoices.get_mut(id)
-            && matches!(invoice.rest, Some(Rest::Review(_)))
-            && invoice.charges == [charged.reference.clone()]
-            && invoice.live().is_none()
-            && invoice.bill.is_some()
-        {
-            invoice.paid();
-            return self.status_reply(id);
-        }
-        self.charged(id, resolve.key.number, charged, FencingToken::NONE)
     }
 
     /// The refusal while a request may be in flight, and until the provider's expected date.
@@ -622,7 +693,11 @@ impl Invoice {
         match finality {
             Finality::None => false,
             Finality::Sticky => sticky,
-            Finality::SoleSend => attempt.opened_by == token && !attempt.taken_over,
+            Finality::SoleSend => {
+                attempt.opened_by == token
+                    && !attempt.taken_over
+                    && attempt.state != AttemptState::Closing
+            }
             Finality::Object => object && attempt.state != AttemptState::Withdrawn,
             // No request is sent for a closing attempt, so none can have been refused.
             Finality::NoObject => !object && attempt.state != AttemptState::Closing,

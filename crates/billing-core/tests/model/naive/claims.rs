@@ -8,8 +8,13 @@ use super::{Asked, Expected, Fate, Invoice, Model, Told};
 
 impl Model {
     /// Invoices in doubt come first, up to half of the claim. Then the others by due date, priority
-    /// and order of submission.
-    pub fn claim(&mut self, claim: &ClaimInvoices, told: &Told) -> Expected {
+    /// and order of submission. `account`: that of the worker, which only ClaimWork names.
+    pub fn claim(
+        &mut self,
+        claim: &ClaimInvoices,
+        account: Option<&ProviderAccount>,
+        told: &Told,
+    ) -> Expected {
         if !self.is_alive(claim.session) {
             return Err(self.session_reasons(claim.session));
         }
@@ -28,12 +33,17 @@ impl Model {
             let over = vec![self.overloaded(Bound::LeasesPerSession)];
             return self.refused(claim.session, claim.seq, asked, over, told);
         }
+        if account.is_some() && !self.charges_allowed {
+            let reasons = vec![Rejection::ChargesNotAllowed];
+            return self.refused(claim.session, claim.seq, asked, reasons, told);
+        }
         let max = usize::from(claim.max.get()).min(room);
         let free = |invoice: &Invoice| {
             invoice.bill.is_some()
                 && invoice.rest.is_none()
                 && invoice.lease.is_none()
                 && invoice.next_try <= self.now
+                && self.can_charge(account, invoice)
         };
         let half = (max / 2).max(1);
         let doubtful = |strict| self.ids_of(|it| free(it) && self.doubt_is_due(it, strict));
@@ -73,6 +83,35 @@ impl Model {
         Ok(self.claimed(&leases))
     }
 
+    /// Whether a claim gives this invoice to a worker of this account. A worker that names none
+    /// would charge the submitted amount, and knows no customer attempts.
+    fn can_charge(&self, account: Option<&ProviderAccount>, invoice: &Invoice) -> bool {
+        let running = invoice.live().and_then(|attempt| attempt.terms.as_ref());
+        let (can, otherwise) = match (account, running) {
+            (_, None) if invoice.has_object_to_close() => {
+                (false, "a claim skips an object to close")
+            }
+            (None, _) => (
+                invoice.amount_to_charge() == invoice.amount() && !invoice.has_customer_attempt(),
+                "an older claim skips a newer invoice",
+            ),
+            (Some(own), Some(terms)) => (
+                own.provider == terms.provider
+                    && own.account == terms.account
+                    && own.live == terms.live,
+                "a claim skips the attempt of another account",
+            ),
+            (Some(own), None) => (
+                self.allows_mode(&own.provider, own.live),
+                "a claim in test mode skips new work",
+            ),
+        };
+        if !can {
+            self.count(otherwise);
+        }
+        can
+    }
+
     /// Whether a holder could resolve the attempt: the key may still be sent, or a look-up counts.
     /// If not `strict`, cluster time alone decides. Such a claim may find the holder unable to act,
     /// but does no harm.
@@ -87,14 +126,17 @@ impl Model {
         };
         let send = send && attempt.state == AttemptState::Open;
         // A payment can be cancelled at the provider at any time.
-        let send = send || attempt.state == AttemptState::Withdrawn;
+        let send = send || attempt.state == AttemptState::Withdrawn || attempt.by_customer;
         invoice.pending_until <= self.now && (send || attempt.can_look_up() && look_up)
     }
 
     pub fn claimed(&self, leases: &[(InvoiceId, FencingToken)]) -> Reply {
         let leased = leases.iter().map(|(id, _)| ClaimedInvoice {
             lease: self.lease_view(id).expect("held"),
-            bill: self.invoices[id].bill.clone().expect("submitted"),
+            bill: Bill {
+                amount: AmountMinor::new(self.invoices[id].amount_to_charge()).expect("it is due"),
+                ..self.invoices[id].bill.clone().expect("submitted")
+            },
             open_attempt: self.open_attempt(id, &self.invoices[id]),
         });
         Reply::Claimed(Claimed {

@@ -2,13 +2,14 @@
 
 use billing_core::*;
 
+use super::balance::Change;
 use super::refusals::*;
-use super::{Attempt, End, Expected, Invoice, Model, Report, Rest, Told, owed_otherwise};
+use super::{Attempt, End, Expected, Invoice, Model, Rest, owed_otherwise};
 
 impl Model {
     /// The invoice, or NotFound. An id counts as an invoice once it was submitted or a payment was
     /// reported for it.
-    fn known(&self, id: &InvoiceId) -> Result<&Invoice, Vec<Rejection>> {
+    pub fn known(&self, id: &InvoiceId) -> Result<&Invoice, Vec<Rejection>> {
         let known = self.invoices.get(id);
         known
             .filter(|invoice| invoice.bill.is_some() || invoice.rest.is_some())
@@ -24,7 +25,7 @@ impl Model {
         })
     }
 
-    /// Like a submission, but replaces the recorded bill until the first attempt.
+    /// Like a submission, but replaces the recorded bill until the first attempt or entry.
     pub fn submit_or_correct(&mut self, submit: &SubmitInvoice) -> Expected {
         let invoice = self.invoices.get(&submit.invoice);
         let Some((invoice, recorded)) =
@@ -41,7 +42,7 @@ impl Model {
             due_at: submit.due_at.unwrap_or(recorded.due_at),
             priority: submit.priority,
         };
-        if invoice.highest > 0 || recorded.customer != bill.customer {
+        if invoice.highest > 0 || invoice.has_balance || recorded.customer != bill.customer {
             let mut reasons = owed_otherwise(recorded, &bill);
             if recorded.due_at != bill.due_at {
                 reasons.push(Rejection::SubmittedOtherwise {
@@ -67,10 +68,12 @@ impl Model {
         }
         let invoice = self.invoices.get_mut(&submit.invoice).expect("looked up");
         invoice.bill = Some(bill);
+        invoice.revision += 1;
+        invoice.has_due_date |= submit.due_at.is_some();
         Ok(Reply::Corrected)
     }
 
-    /// All reasons why the customer was or may be charged.
+    /// All reasons why the customer was or may be charged. A part payment is none.
     pub fn charge_reasons(&self, id: &InvoiceId, invoice: &Invoice) -> Vec<Rejection> {
         let mut reasons = Vec::new();
         if let Some(attempt) = invoice.live() {
@@ -79,7 +82,11 @@ impl Model {
                 number: attempt.number,
             });
         }
-        reasons.extend(invoice.charges.first().map(|it| charge_recorded(id, it)));
+        if let Some(payment) = invoice.charges.first()
+            && (invoice.is_in_review() || invoice.rest == Some(Rest::Paid))
+        {
+            reasons.push(charge_recorded(id, payment));
+        }
         if invoice.rest == Some(Rest::Paid) {
             reasons.push(already_paid(id, invoice));
         }
@@ -123,37 +130,20 @@ impl Model {
             None => {}
         }
         let invoice = self.invoices.get_mut(id).expect("looked up");
+        if invoice.has_customer_attempt() && retry.only_waiting {
+            return self.status_reply(id);
+        }
+        if let Some(before) = &mut invoice.before_customer {
+            // The retry follows the customer's attempt.
+            before.was_failed = false;
+            before.next_try = 0;
+        }
         if invoice.lease.is_none() {
             invoice.next_try = 0;
             invoice.pending_until = 0;
             self.freed.insert(id.clone());
         }
         self.status_reply(id)
-    }
-
-    /// The customer paid another way. Recorded as a settled attempt.
-    pub fn mark_paid(&mut self, mark: &MarkInvoicePaid) -> Expected {
-        let id = &mark.invoice;
-        let invoice = self.known(id)?;
-        if invoice.rest == Some(Rest::Paid) && invoice.charges == [mark.reference.clone()] {
-            return self.status_reply(id);
-        }
-        let mut reasons = self.charge_reasons(id, invoice);
-        reasons.extend(attempts_used_up(id, invoice));
-        refuse_for(reasons)?;
-        let invoice = self.invoices.get_mut(id).expect("looked up");
-        let number = invoice.next_number();
-        invoice.attempts.push(Attempt::reported(number));
-        let report = Report {
-            number,
-            amount: None,
-            currency: None,
-        };
-        invoice.reports.insert(mark.reference.clone(), report);
-        invoice.charges.push(mark.reference.clone());
-        invoice.unstrike(&mark.reference);
-        invoice.paid();
-        self.closed(id)
     }
 
     /// Cancels the invoice. If an attempt is open, its key is not sent again, and the invoice is
@@ -166,15 +156,16 @@ impl Model {
         };
         match attempt.state {
             AttemptState::Closing => return Err(vec![self.closing(id, attempt)]),
-            AttemptState::Withdrawn => return self.status_reply(id),
+            AttemptState::Withdrawn if self.invoices[id].is_cancelled() => {
+                return self.status_reply(id);
+            }
             _ => {}
         }
         let now = self.now;
         let invoice = self.invoices.get_mut(id).expect("looked up");
         invoice.live_mut().expect("it is open").state = AttemptState::Withdrawn;
-        invoice.pending_until = 0;
-        invoice.doubts = 0;
-        invoice.next_try = now;
+        invoice.give_up_rest();
+        invoice.end_waits(now);
         self.changed(id)
     }
 
@@ -190,69 +181,27 @@ impl Model {
             && invoice.live().is_none()
             && invoice.charges.is_empty()
             && invoice.bill.is_some();
-        let terms = invoice.last_terms();
-        if !unpaid || invoice.standing_object().is_none() || terms.is_none() {
+        let last = invoice.last_begun().cloned();
+        let Some(last) = last.filter(|_| unpaid && invoice.standing_object().is_some()) else {
             return self.cancel(withdraw);
-        }
-        refuse_for(Vec::from_iter(attempts_used_up(id, invoice)))?;
+        };
+        refuse_for(attempts_used_up(id, invoice).into_iter().collect())?;
         let number = invoice.next_number();
-        invoice.attempts.push(Attempt {
+        // It stands for the payment that the last attempt has prepared.
+        invoice.add_attempt(Attempt {
             state: AttemptState::Withdrawn,
             not_after: now,
             not_after_wall: now_wall,
             taken_over: true,
-            terms,
+            terms: last.terms,
+            amount: last.amount,
+            by_customer: last.by_customer,
+            late_decline: last.late_decline,
             ..Attempt::reported(number)
         });
         invoice.rest = None;
-        invoice.pending_until = 0;
-        invoice.doubts = 0;
-        invoice.next_try = now;
-        self.changed(id)
-    }
-
-    /// The remaining payments decide the status. A later report of the struck one changes nothing.
-    pub fn strike(&mut self, strike: &StrikePayment, told: &Told) -> Expected {
-        let id = &strike.invoice;
-        let invoice = self.known(id)?;
-        if invoice.struck.contains(&strike.reference) {
-            return self.status_reply(id);
-        }
-        if !invoice.charges.contains(&strike.reference) {
-            return Err(vec![invalid()]);
-        }
-        let invoice = self.invoices.get_mut(id).expect("looked up");
-        invoice.struck.push(strike.reference.clone());
-        invoice.charges.retain(|known| *known != strike.reference);
-        let report = invoice.reports.remove(&strike.reference);
-        let number = report.expect("it was reported").number;
-        let others = invoice.reports.values().any(|other| other.number == number);
-        let mut attempts = invoice.attempts.iter_mut();
-        if let Some(attempt) = attempts.find(|attempt| attempt.number == number && !others) {
-            attempt.state = AttemptState::Cancelled;
-        }
-        if let Some(object) = &mut invoice.object {
-            object.cancelled |= object.id.as_str() == strike.reference.as_str();
-        }
-        let pays = |bill: &Bill, paid: &Report| {
-            paid.amount.is_none_or(|amount| amount == bill.amount)
-                && paid.currency.is_none_or(|other| other == bill.currency)
-        };
-        match (invoice.charges.as_slice(), &invoice.bill) {
-            _ if invoice.live().is_some() => {} // An operator still has to decide about that attempt.
-            ([], _) => {
-                // The ledger remembers one reason for the review, which may not be the
-                // cancellation.
-                let status = InvoiceStatus::Cancelled;
-                if invoice.was_cancelled && *told == Ok(Reply::Status { status }) {
-                    invoice.cancelled();
-                } else {
-                    invoice.rest = Some(Rest::Failed);
-                }
-            }
-            ([only], Some(bill)) if pays(bill, &invoice.reports[only]) => invoice.paid(),
-            _ => {}
-        }
+        invoice.give_up_rest();
+        invoice.end_waits(now);
         self.changed(id)
     }
 
@@ -265,7 +214,12 @@ impl Model {
             return self.status_reply(id); // A repeat.
         }
         reasons.extend(self.held(id, invoice));
-        reasons.extend(invoice.charges.first().map(|it| charge_recorded(id, it)));
+        // From release 3 on, a part payment does not keep the object that was to pay the rest.
+        if let Some(payment) = invoice.charges.first()
+            && (self.release < 3 || invoice.payable_object().is_none())
+        {
+            reasons.push(charge_recorded(id, payment));
+        }
         reasons.extend(self.too_early(id, invoice));
         refuse_for(reasons)?;
         let now = self.now;
@@ -274,13 +228,14 @@ impl Model {
         invoice.object.as_mut().expect("recorded").cancelled = true;
         if let Some(attempt) = invoice.live_mut() {
             attempt.state = AttemptState::Cancelled;
-            invoice.pending_until = 0;
-            invoice.doubts = 0;
-            invoice.next_try = now;
+            invoice.end_waits(now);
         }
-        if withdrawn {
+        if invoice.has_balance {
+            self.follow_balance(id, Change::Other);
+        } else if withdrawn {
             invoice.cancelled();
         }
+        self.after_customer_attempt(id);
         self.changed(id)
     }
 }
@@ -291,8 +246,26 @@ impl Invoice {
         live.is_some_and(|attempt| attempt.state == AttemptState::Withdrawn)
     }
 
-    /// The payment counts again.
+    /// Removes a payment, and ends the attempt and the object that made it.
+    pub fn strike_payment(&mut self, reference: &Reference) {
+        self.struck.push(reference.clone());
+        self.charges.retain(|known| *known != *reference);
+        let report = self.reports.remove(reference);
+        let number = report.expect("it was reported").number;
+        let others = self.reports.values().any(|other| other.number == number);
+        let mut attempts = self.attempts.iter_mut();
+        if let Some(attempt) = attempts.find(|attempt| attempt.number == number && !others) {
+            attempt.state = AttemptState::Cancelled;
+        }
+        if let Some(object) = &mut self.object {
+            object.cancelled |= object.id.as_str() == reference.as_str();
+        }
+    }
+
+    /// Forgets a struck payment, so that it can be recorded again.
     pub fn unstrike(&mut self, reference: &Reference) {
+        self.entries
+            .retain(|entry| entry.id != *reference || !entry.struck);
         self.struck.retain(|struck| struck != reference);
     }
 

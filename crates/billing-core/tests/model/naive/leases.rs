@@ -3,7 +3,10 @@
 use billing_core::*;
 
 use super::refusals::*;
-use super::{Answer, Asked, End, Ended, Expected, Fate, Lease, Model, Rest, Session, Told, Waiter};
+use super::{
+    Answer, Asked, End, Ended, Expected, Fate, Lease, Model, QueuePlace, Rest, Session, Told,
+    Waiter,
+};
 
 impl Model {
     pub fn overloaded(&self, bound: Bound) -> Rejection {
@@ -59,7 +62,8 @@ impl Model {
             Ok(_) => Fate::Withdrawn,
             Err(reasons) => {
                 let mut answers = self.told.iter();
-                let told = answers.find(|told| told.session == id && told.seq == seq);
+                let told = answers
+                    .find(|told| told.session == id && told.seq == seq && told.result.is_err());
                 match told.map(|told| &told.result) {
                     Some(Err(told)) => Fate::Refused(told.clone()),
                     _ => Fate::Refused(reasons[0].clone()),
@@ -70,7 +74,7 @@ impl Model {
     }
 
     /// An implicit session ends with a wait that has brought no lease.
-    fn end_wait(&mut self, id: SessionId, seq: Seq, expected: Expected, fate: Fate) {
+    pub fn end_wait(&mut self, id: SessionId, seq: Seq, expected: Expected, fate: Fate) {
         let refused = expected.is_err();
         self.answers.push((id, seq, expected));
         if let Some(session) = self.sessions.get_mut(&id) {
@@ -203,7 +207,7 @@ impl Model {
         }
     }
 
-    /// The earlier answer to this seq. None: the request is new.
+    /// The earlier answer to this seq. None: the request is new, or that of an absent waiter.
     pub fn before(
         &mut self,
         id: SessionId,
@@ -218,6 +222,12 @@ impl Model {
         }
         Self::raise_floor(session, done_below);
         let (floor, answer) = (session.floor, session.answers.get(&u64::from(seq)).cloned());
+        if let Some(answer) = &answer
+            && matches!(answer.fate, Fate::Absent(_))
+            && answer.asked.as_ref() == Some(asked)
+        {
+            return None;
+        }
         let repeated = answer.map(|answer| self.repeated(seq, &answer, asked));
         if u64::from(seq) >= floor {
             return repeated;
@@ -258,7 +268,8 @@ impl Model {
                     .collect();
                 Ok(self.claimed(&held))
             }
-            Fate::Refused(reason) => Err(vec![reason.clone()]),
+            Fate::Refused(reason) => Err(vec![self.aged(reason)]),
+            Fate::Absent(_) => unreachable!("its repeat is decided anew"),
             Fate::Withdrawn => Err(vec![withdrawn]),
         }
     }
@@ -282,6 +293,7 @@ impl Model {
             wait,
             ttl,
         };
+        let place = self.place_of_absent(id, seq);
         let mut start = None;
         match &acquire.requester {
             Requester::Session { done_below, .. } => {
@@ -298,8 +310,17 @@ impl Model {
                         return Err(vec![Rejection::SeqReused { seq }]);
                     }
                     if let Some(before) = self.before(id, seq, 0, &asked, told) {
+                        if before == Ok(Reply::Queued) && self.release >= 4 {
+                            self.count("a repeat keeps a waiter present");
+                            self.keep(id);
+                        }
                         return before;
                     }
+                } else if place.is_some() {
+                    if self.sessions.len() >= self.config.sessions_open_max {
+                        return Err(vec![self.overloaded(Bound::SessionsOpen)]);
+                    }
+                    self.ended.remove(&id);
                 } else if let Some(ended) = self.ended.get(&id) {
                     return Err(self.used_before(id, seq, ended, &asked));
                 }
@@ -314,7 +335,11 @@ impl Model {
         }
         let mut reasons = self.cannot_lease(&acquire.invoice);
         let held = |reason: &Rejection| matches!(reason, Rejection::HeldByOther { .. });
-        if !reasons.is_empty() && reasons.iter().all(held) && wait > 0 {
+        let deadline = place.map_or(self.now + wait, |place| place.deadline);
+        if place.is_some() && deadline <= self.now {
+            self.count("an absent waiter returns after its deadline");
+        }
+        if !reasons.is_empty() && reasons.iter().all(held) && deadline > self.now {
             if self.invoices[&acquire.invoice].waiters.len() >= self.config.waiters_per_invoice_max
             {
                 over.push(self.overloaded(Bound::WaitersPerInvoice));
@@ -325,17 +350,27 @@ impl Model {
             if over.is_empty() {
                 if let Some(holder) = start {
                     self.start_session(id, holder, ttl.unwrap_or(0), true);
+                    if self.release >= 4 {
+                        let session = self.sessions.get_mut(&id).expect("just started");
+                        session.deadline = Some(self.now + session.ttl);
+                    }
                 }
                 self.remember(id, seq, Some(asked), Fate::Queued);
-                let deadline = self.now + wait;
+                self.arrivals += 1;
+                let arrival = place.map_or(self.arrivals, |place| place.arrival);
                 let waiter = Waiter {
                     session: id,
                     seq,
-                    deadline,
+                    place: QueuePlace { arrival, deadline },
                     ttl: own_ttl,
                 };
-                let invoice = self.invoices.get_mut(&acquire.invoice).expect("held");
-                invoice.waiters.push(waiter);
+                let queue = &mut self.invoice_mut(&acquire.invoice).waiters;
+                let is_ahead = queue.iter().any(|other| other.place.arrival > arrival);
+                queue.push(waiter);
+                queue.sort_by_key(|waiter| waiter.place.arrival);
+                if is_ahead {
+                    self.count("an absent waiter returns ahead of a later one");
+                }
                 return Ok(Reply::Queued);
             }
             return self.refused(id, seq, asked, over, told);
@@ -377,14 +412,14 @@ impl Model {
         match &answer.fate {
             Fate::Granted(invoice, token) => reasons.extend(ended(invoice, *token)),
             Fate::Refused(reason) => {
-                reasons.push(reason.clone());
+                reasons.push(self.aged(reason));
                 if let (Rejection::SessionEnded { .. }, Asked::Acquire { invoice, .. }) =
                     (reason, asked)
                 {
                     reasons.push(lease_ended(invoice, FencingToken::NONE));
                 }
             }
-            Fate::Queued | Fate::Withdrawn | Fate::Claimed(_) => {
+            Fate::Queued | Fate::Withdrawn | Fate::Claimed(_) | Fate::Absent(_) => {
                 if let Some(Asked::Acquire { invoice, .. }) = &answer.asked {
                     reasons.extend(ended(invoice, FencingToken::NONE));
                 }
@@ -425,7 +460,11 @@ impl Model {
     }
 
     pub fn withdraw(&mut self, withdraw: &WithdrawWaiter) -> Expected {
-        let was_waiting = self.take_waiter(withdraw.session, withdraw.seq);
+        let was_waiting = if self.release >= 4 {
+            self.mark_absent(withdraw.session, withdraw.seq)
+        } else {
+            self.take_waiter(withdraw.session, withdraw.seq)
+        };
         Ok(Reply::WaiterWithdrawn { was_waiting })
     }
 
@@ -504,7 +543,14 @@ impl Model {
     }
 
     pub fn release_by_seq(&mut self, id: SessionId, seq: Seq) -> Expected {
+        let is_absent = self.place_of_absent(id, seq).is_some();
+        if is_absent {
+            self.count("an absent waiter gives up its place");
+        }
         let Some(session) = self.sessions.get(&id) else {
+            if is_absent {
+                self.ended.remove(&id);
+            }
             if !self.ended.contains_key(&id) && seq != Seq::FIRST {
                 return Err(vec![Rejection::SessionNotFound { session: id }]);
             }
@@ -522,7 +568,7 @@ impl Model {
             Some(Fate::Claimed(leases)) => return self.release(&leases),
             Some(Fate::Refused(_)) => {}
             None if u64::from(seq) < session.floor => {} // The answer is no longer kept.
-            Some(Fate::Queued | Fate::Withdrawn) | None => {
+            Some(Fate::Queued | Fate::Withdrawn | Fate::Absent(_)) | None => {
                 self.take_waiter(id, seq);
                 if self.is_alive(id) {
                     let asked = answer.and_then(|answer| answer.asked);

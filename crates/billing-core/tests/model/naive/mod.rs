@@ -1,23 +1,31 @@
 //! The rules of docs/internals/ledger.md written a second time, as simply as possible: ordered
-//! maps, linear scans, one function per command. Shares no code with the ledger.
+//! maps, linear scans, one function per command. Shares no code with the ledger. It has
+//! the lease and attempt rules of every release, and of the money rules what attempts depend on.
 //!
 //! The ledger may choose the reason for a refusal if several are true, and the order in which
 //! invoices get their next holder if they become free at the same time. The model accepts any
 //! correct choice and continues with it.
 
+mod absent;
+mod balance;
 mod charges;
 mod claims;
 mod corrections;
+mod customers;
+mod entries;
 mod leases;
 mod refusals;
+mod release_2;
 mod sessions;
 mod view;
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use billing_core::*;
 
+use balance::{Decision, Entry};
 use refusals::refuse_for;
 
 pub type Batch = Vec<(Actor, Command)>;
@@ -44,6 +52,16 @@ pub enum Fate {
     Claimed(Vec<(InvoiceId, FencingToken)>),
     Refused(Rejection),
     Withdrawn,
+    /// The waiter's caller is gone. A repeat of the request returns to this place.
+    Absent(QueuePlace),
+}
+
+/// Where a request stands in its queue, and until when it waits.
+#[derive(Clone, Copy, Debug)]
+pub struct QueuePlace {
+    /// Counts the requests that have joined a queue. The lowest one is served first.
+    pub arrival: u64,
+    pub deadline: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -63,7 +81,7 @@ impl Answer {
 pub struct Session {
     pub holder: HolderId,
     pub ttl: u64,
-    /// None: an implicit session whose request still waits.
+    /// None: an implicit session whose request still waits, before release 4.
     pub deadline: Option<u64>,
     pub implicit: bool,
     pub floor: u64,
@@ -93,7 +111,7 @@ pub struct Lease {
 pub struct Waiter {
     pub session: SessionId,
     pub seq: Seq,
-    pub deadline: u64,
+    pub place: QueuePlace,
     pub ttl: Option<u64>,
 }
 
@@ -110,6 +128,31 @@ pub struct Attempt {
     pub terms: Option<Arc<Terms>>,
     /// The decline allows no further attempt.
     pub final_no: bool,
+    /// What the attempt charges. None: it is known only from a reported payment.
+    pub amount: Option<u64>,
+    pub by_customer: bool,
+    /// The provider has reported that the payment is running.
+    pub was_pending: bool,
+    /// The schedule of a decline that has not ended the attempt. It applies when the attempt ends.
+    pub late_decline: Option<NextAttempt>,
+    /// The cancellation of its object has ended the attempt.
+    pub ended_with_object: bool,
+}
+
+/// What follows an attempt that did not charge the customer.
+#[derive(Clone, Copy, Debug)]
+pub struct NextAttempt {
+    /// None: no further attempt.
+    pub wait: Option<u64>,
+    /// The ended attempt counts as a try.
+    pub counted: bool,
+}
+
+/// The state that returns after an attempt of the customer.
+#[derive(Clone, Copy, Debug)]
+pub struct BeforeCustomerAttempt {
+    pub was_failed: bool,
+    pub next_try: u64,
 }
 
 impl Attempt {
@@ -125,6 +168,11 @@ impl Attempt {
             taken_over: false,
             terms: None,
             final_no: false,
+            amount: None,
+            by_customer: false,
+            was_pending: false,
+            late_decline: None,
+            ended_with_object: false,
         }
     }
 
@@ -162,12 +210,22 @@ pub struct Object {
     pub terms: Arc<Terms>,
 }
 
-/// A reported payment, without its reference.
+/// A reported payment, without its reference. Only releases 1 and 2 have amount and currency here.
 #[derive(Clone, Debug)]
 pub struct Report {
     pub number: AttemptNumber,
     pub amount: Option<AmountMinor>,
     pub currency: Option<Currency>,
+}
+
+impl Report {
+    pub fn of(number: AttemptNumber) -> Self {
+        Self {
+            number,
+            amount: None,
+            currency: None,
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -197,16 +255,91 @@ pub struct Invoice {
     /// Outcomes that a lease holder has reported. The ledger may answer or refuse a repeat, which
     /// changes nothing.
     pub settled: Vec<SettleCharge>,
+    /// How often the bill was submitted or corrected.
+    pub revision: u32,
+    /// Whether a submission has named a due date.
+    pub has_due_date: bool,
+    /// An entry was recorded at some time. Never before release 3.
+    pub has_balance: bool,
+    pub entries: Vec<Entry>,
+    /// Applies only with `has_balance`. Read it with [`Invoice::decision`].
+    pub decision: Option<Decision>,
+    /// A worker must cancel this object, if it is the recorded one and can still be paid.
+    pub object_to_close: Option<ObjectId>,
+    pub before_customer: Option<BeforeCustomerAttempt>,
 }
 
 impl Invoice {
-    pub fn last_terms(&self) -> Option<Arc<Terms>> {
-        let made = self
-            .attempts
+    /// The newest attempt that this ledger has begun.
+    pub fn last_begun(&self) -> Option<&Attempt> {
+        self.attempts
             .iter()
-            .filter(|attempt| attempt.terms.is_some());
-        let newest = made.max_by_key(|attempt| attempt.number);
-        newest.and_then(|attempt| attempt.terms.clone())
+            .filter(|attempt| attempt.terms.is_some())
+            .max_by_key(|attempt| attempt.number)
+    }
+
+    pub fn last_terms(&self) -> Option<Arc<Terms>> {
+        self.last_begun()?.terms.clone()
+    }
+
+    pub fn attempt(&self, number: AttemptNumber) -> Option<&Attempt> {
+        self.attempts.iter().find(|known| known.number == number)
+    }
+
+    /// Adds an attempt. Beyond the bound, forgets the oldest one that has ended without a charge.
+    pub fn add_attempt(&mut self, attempt: Attempt) {
+        self.highest = self.highest.max(attempt.number.get());
+        self.attempts.push(attempt);
+        self.attempts.sort_by_key(|known| known.number);
+        let is_unpaid = |known: &Attempt| !known.is_live() && known.state != AttemptState::Settled;
+        if self.attempts.len() > limits::ATTEMPTS_KEPT_MAX
+            && let Some(oldest) = self.attempts.iter().position(is_unpaid)
+        {
+            self.attempts.remove(oldest);
+        }
+    }
+
+    /// Marks the attempt as charged, in any state. Adds it if it is unknown.
+    pub fn settle_attempt(&mut self, number: AttemptNumber) {
+        match self
+            .attempts
+            .iter_mut()
+            .find(|known| known.number == number)
+        {
+            Some(attempt) => {
+                attempt.state = AttemptState::Settled;
+                attempt.ended_with_object = false;
+            }
+            None => self.add_attempt(Attempt::reported(number)),
+        }
+    }
+
+    /// The next holder may work on the invoice at once.
+    pub fn end_waits(&mut self, now: u64) {
+        self.pending_until = 0;
+        self.doubts = 0;
+        self.next_try = now;
+    }
+
+    pub fn is_in_review(&self) -> bool {
+        matches!(self.rest, Some(Rest::Review(_)))
+    }
+
+    /// Whether this payment was made through the recorded object.
+    pub fn is_object(&self, payment: &Reference) -> bool {
+        let object = self.object.as_ref();
+        object.is_some_and(|object| object.id.as_str() == payment.as_str())
+    }
+
+    /// The recorded object, unless it is cancelled or paid.
+    pub fn payable_object(&self) -> Option<&Object> {
+        let is_paid = self.charges.iter().any(|payment| self.is_object(payment));
+        self.standing_object().filter(|_| !is_paid)
+    }
+
+    pub fn has_object_to_close(&self) -> bool {
+        let payable = self.payable_object();
+        payable.is_some_and(|object| Some(&object.id) == self.object_to_close.as_ref())
     }
 
     /// Uses the next attempt number.
@@ -237,6 +370,11 @@ pub enum End {
 #[derive(Default)]
 pub struct Model {
     pub config: Config,
+    pub release: u32,
+    /// An attempt with real money has begun at a provider. From release 3 on.
+    pub is_live: bool,
+    /// How often each rare rule has applied, for the tally. No rule reads it.
+    pub rules_applied: RefCell<BTreeMap<&'static str, u64>>,
     pub ledger_id: Option<LedgerId>,
     pub now: u64,
     pub wall: u64,
@@ -253,6 +391,7 @@ pub struct Model {
     pub paused: BTreeMap<ProviderId, Evidence>,
     pub charges_paused: Option<(ProviderId, Evidence)>,
     submitted: u64,
+    arrivals: u64,
     freed: BTreeSet<InvoiceId>,
     answers: Vec<(SessionId, Seq, Expected)>,
     alarms: Vec<(InvoiceId, Reference, Vec<ReviewReason>)>,
@@ -263,8 +402,18 @@ impl Model {
     pub fn new(config: Config) -> Self {
         Self {
             config,
+            release: 1,
             ..Self::default()
         }
+    }
+
+    /// Counts that a rule has applied.
+    fn count(&self, rule: &'static str) {
+        *self.rules_applied.borrow_mut().entry(rule).or_default() += 1;
+    }
+
+    fn invoice_mut(&mut self, id: &InvoiceId) -> &mut Invoice {
+        self.invoices.get_mut(id).expect("the rule has found it")
     }
 
     /// Applies one batch to the model. Returns the first difference from the ledger's answers.
@@ -340,13 +489,16 @@ impl Model {
         Ok(())
     }
 
-    /// Grants must come in order. Refusals that are due at the same time may come in any order.
+    /// Grants must come in order. Other answers that are due at the same time may come in any order.
     fn check_answers(&self, applied: &Applied) -> Result<(), String> {
         let mut expected: Vec<_> = self.answers.iter().collect();
         let mut told: Vec<_> = applied.answers.iter().collect();
-        expected
-            .sort_by_key(|(session, seq, expected)| expected.is_err().then_some((*session, *seq)));
-        told.sort_by_key(|told| told.result.is_err().then_some((told.session, told.seq)));
+        expected.sort_by_key(|(session, seq, expected)| {
+            (!matches!(expected, Ok(Reply::Leased(_)))).then_some((*session, *seq))
+        });
+        told.sort_by_key(|told| {
+            (!matches!(told.result, Ok(Reply::Leased(_)))).then_some((told.session, told.seq))
+        });
         let same = told.len() == expected.len()
             && told
                 .iter()
@@ -382,18 +534,28 @@ impl Model {
     }
 
     fn one(&mut self, command: &Command, told: &Told) -> Expected {
-        if self.ledger_id.is_none() && !matches!(command, Command::Bootstrap(_) | Command::Tick) {
+        let needs_bootstrap = !matches!(
+            command,
+            Command::Bootstrap(_) | Command::Tick | Command::StartRelease(_)
+        );
+        if self.ledger_id.is_none() && needs_bootstrap {
             return Err(vec![Rejection::NotBootstrapped]);
         }
         match command {
             Command::Bootstrap(bootstrap) => self.bootstrap(bootstrap),
             Command::BootstrapWithin(_) => unreachable!("a story tells it"),
             Command::SubmitOrCorrect(submit) => self.submit_or_correct(submit),
+            Command::StateDebt(debt) => self.submit_or_correct(&debt.submit),
             Command::PostponeInvoice(postpone) => self.postpone(postpone),
             Command::RetryInvoice(retry) => self.retry(retry),
-            Command::MarkInvoicePaid(mark) => self.mark_paid(mark),
+            Command::MarkInvoicePaid(mark) if self.release < 3 => self.mark_paid(mark),
+            Command::MarkInvoicePaid(mark) => self.pay_rest(mark),
+            Command::RecordEntry(record) => self.record_entry(record),
+            Command::RecordMoney(money) => self.record_entry(&money.record),
+            Command::CancelDebt(debt) => self.withdraw_invoice(&debt.cancel),
             Command::WithdrawInvoice(withdraw) => self.withdraw_invoice(withdraw),
-            Command::StrikePayment(strike) => self.strike(strike, told),
+            Command::StrikePayment(strike) if self.release < 3 => self.strike(strike, told),
+            Command::StrikePayment(strike) => self.strike_entry(strike),
             Command::ForgetObject(forget) => self.forget_object(forget),
             Command::Restore(_) => self.restore(),
             Command::OpenSession(open) => self.open_session(open),
@@ -408,11 +570,14 @@ impl Model {
             Command::ReleaseLease(ReleaseLease::BySeq { session, seq }) => {
                 self.release_by_seq(*session, *seq)
             }
-            Command::ClaimInvoices(claim) => self.claim(claim, told),
+            Command::ClaimInvoices(claim) => self.claim(claim, None, told),
+            Command::ClaimWork(work) => self.claim(&work.claim, Some(&work.account), told),
             Command::SubmitInvoice(submit) => self.submit(submit),
             Command::CancelInvoice(cancel) => self.cancel(cancel),
             Command::RequeueInvoice(requeue) => self.requeue(requeue),
-            Command::BeginCharge(begin) => self.begin(begin),
+            Command::BeginCharge(begin) => self.begin(begin, None),
+            Command::BeginPayment(payment) => self.begin(&payment.begin, Some(payment.amount)),
+            Command::OpenCustomerAttempt(open) => self.open_customer_attempt(open),
             Command::AttachProviderObject(attach) => self.attach(attach),
             Command::SettleCharge(settle) => self.settle(settle, told),
             Command::ResolveCharge(resolve) => self.resolve(resolve),
@@ -430,12 +595,16 @@ impl Model {
                 self.charges_allowed = true;
                 Ok(Reply::Done)
             }
-            Command::Tick | Command::FinishUpgrade(_) => Ok(Reply::Done),
+            Command::FinishUpgrade(upgrade) | Command::StartRelease(upgrade) => {
+                self.release = upgrade.release;
+                Ok(Reply::Done)
+            }
+            Command::Tick => Ok(Reply::Done),
             Command::WithRecords(_) => unreachable!("`check` takes its command"),
             Command::AcquireLeases(_) | Command::RenewLeases(_) | Command::ReleaseLeases(_) => {
                 unreachable!("its items are checked one by one")
             }
-            _ => unreachable!("this model has the rules of release 2"),
+            _ => unreachable!("the model has no orders, rows or shared payments"),
         }
     }
 
@@ -509,6 +678,8 @@ impl Model {
             }
             invoice.bill = Some(bill);
             invoice.order = order;
+            invoice.revision = 1;
+            invoice.has_due_date = submit.due_at.is_some();
             return Ok(Reply::Submitted { unchanged: false });
         };
         refuse_for(owed_otherwise(recorded, &bill))?;
@@ -527,7 +698,12 @@ impl Model {
                 .iter()
                 .filter(|attempt| attempt.state == AttemptState::Settled)
                 .count();
-            if invoice.rest == Some(Rest::Paid) && (settled != 1 || invoice.charges.len() != 1) {
+            let is_covered = if self.release < 3 {
+                settled == 1 && invoice.charges.len() == 1
+            } else {
+                settled > 0 && invoice.due() == 0 && invoice.to_refund() == 0
+            };
+            if invoice.rest == Some(Rest::Paid) && !is_covered {
                 return Err(format!("I1: {id} is paid with {settled} settled attempts"));
             }
             if let Some(lease) = &invoice.lease
@@ -536,7 +712,8 @@ impl Model {
                 return Err(format!("I2: the lease on {id} has no open session"));
             }
             for waiter in &invoice.waiters {
-                if !self.sessions.contains_key(&waiter.session) || waiter.deadline <= self.now {
+                if !self.sessions.contains_key(&waiter.session) || waiter.place.deadline <= self.now
+                {
                     return Err(format!(
                         "I2: a waiter for {id} has no open session or a past deadline"
                     ));

@@ -4,6 +4,14 @@ use billing_core::*;
 
 use super::Invoice;
 
+/// The wait that a refusal names while a worker must cancel the invoice's object.
+pub const CLOSING_OBJECT_MS: u64 = 1_000;
+
+/// Whether these are the terms of an attempt that the customer confirms.
+pub fn is_for_customer(terms: &Terms) -> bool {
+    terms.fingerprint.as_bytes() == b"customer"
+}
+
 /// Refuses the command if there is any reason to.
 pub fn refuse_for(reasons: Vec<Rejection>) -> Result<(), Vec<Rejection>> {
     if reasons.is_empty() {

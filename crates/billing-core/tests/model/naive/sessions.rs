@@ -49,7 +49,7 @@ impl Model {
         Ok(Reply::Session(self.session_view(open.session)))
     }
 
-    /// The deadline of an implicit session starts with its lease.
+    /// The deadline of an implicit session starts later, with its wait or its lease.
     pub fn start_session(&mut self, id: SessionId, holder: HolderId, ttl: u64, implicit: bool) {
         let session = Session {
             holder,
@@ -116,7 +116,7 @@ impl Model {
         let lease = invoice.lease.take().expect("leased");
         invoice.last_expired = how == End::Expired;
         // While the provider works on the payment, its expected date replaces the back-off.
-        if invoice.live().is_some() && invoice.pending_until <= now {
+        if invoice.live().is_some() && invoice.rest.is_none() && invoice.pending_until <= now {
             invoice.pending_until = 0;
             invoice.doubts += 1;
             invoice.next_try = now + doubt_backoff(invoice.doubts);
@@ -124,6 +124,12 @@ impl Model {
         self.freed.insert(id.clone());
         if self.sessions[&lease.session].implicit {
             self.end_session(lease.session, how);
+        }
+    }
+
+    pub fn end_lease_if_held(&mut self, id: &InvoiceId) {
+        if self.invoices[id].lease.is_some() {
+            self.end_lease(id, End::Ended);
         }
     }
 
@@ -139,7 +145,12 @@ impl Model {
             .map(|(id, _)| *id)
             .collect();
         for session in due {
-            self.end_session(session, End::Expired);
+            // The node of a waiter without a session has not repeated the request for a TTL.
+            if self.sessions[&session].implicit && self.mark_absent(session, Seq::FIRST) {
+                self.count("a silent waiter becomes absent");
+            } else {
+                self.end_session(session, End::Expired);
+            }
         }
         let is_due = |lease: &Lease| lease.own_deadline.is_some_and(|at| at <= now);
         self.end_leases(is_due, End::Expired);
@@ -161,7 +172,7 @@ impl Model {
     /// everything else that ends at the same time.
     pub fn time_out_waiters(&mut self) {
         let now = self.now;
-        for (id, waiter) in self.take_waiters(|waiter| waiter.deadline <= now) {
+        for (id, waiter) in self.take_waiters(|waiter| waiter.place.deadline <= now) {
             let mut reasons = self.cannot_lease(&id);
             let session = waiter.session;
             if self.sessions[&session].deadline.is_some_and(|at| at <= now) {

@@ -91,9 +91,46 @@ impl Model {
         })
     }
 
+    fn balance_view(invoice: &Invoice) -> Balance {
+        let mut balance = Balance::default();
+        if invoice.bill.is_some() {
+            balance.owed = invoice.owed();
+            balance.credited = invoice.credited();
+            balance.paid = invoice.paid_sum();
+            balance.due = invoice.due();
+            balance.to_refund = invoice.to_refund();
+        }
+        balance
+    }
+
+    /// The ledger's entries, with every field that the model knows set to the model's value.
+    fn entry_views(invoice: &Invoice, told: &[EntryView]) -> Result<Vec<EntryView>, String> {
+        if told.len() != invoice.entries.len() {
+            return Err(format!("ledger: {told:?}\n  model:  {:?}", invoice.entries));
+        }
+        let mut views = told.to_vec();
+        for (view, entry) in views.iter_mut().zip(&invoice.entries) {
+            view.id = entry.id.clone();
+            view.kind = entry.kind.clone();
+            view.amount = invoice.amount_of(entry);
+            view.at = Some(WallTime(entry.at));
+            view.own = entry.own;
+            view.struck = entry.struck;
+            view.in_question = entry.question.is_some() && !entry.struck;
+        }
+        Ok(views)
+    }
+
     /// Compares the ledger's view of an invoice with the model. The reason of a review may be any
-    /// correct one.
+    /// correct one. The next step and the stored form of newer fields are not compared.
     pub fn check_view(&self, id: &InvoiceId, told: Option<&InvoiceView>) -> Result<(), String> {
+        let has_balances = self.release >= 3;
+        let mut entries = told.map(|told| told.entries.clone()).unwrap_or_default();
+        if let Some(invoice) = self.invoices.get(id).filter(|_| has_balances) {
+            entries = Self::entry_views(invoice, &entries)
+                .map_err(|both| format!("entries of {id}\n  {both}"))?;
+        }
+        let stored = told.filter(|_| has_balances);
         let expected = self.invoices.get(id).map(|invoice| InvoiceView {
             invoice: id.clone(),
             bill: invoice.bill.clone(),
@@ -105,18 +142,27 @@ impl Model {
             charge_references: invoice.charges.clone(),
             struck_references: invoice.struck.clone(),
             attempts: invoice.highest,
-            balance: told.map(|told| told.balance).unwrap_or_default(),
-            entries: told.map(|told| told.entries.clone()).unwrap_or_default(),
-            object: told.and_then(|told| told.object.clone()),
+            balance: match told {
+                Some(told) if !has_balances => told.balance,
+                _ => Self::balance_view(invoice),
+            },
+            entries,
+            object: invoice.payable_object().map(|object| object.id.clone()),
             source: None,
-            closing_object: false,
-            attempt_outdated: false,
+            closing_object: invoice.has_object_to_close(),
+            attempt_outdated: invoice.is_withdrawn() && !invoice.is_cancelled(),
             order: None,
-            customer_wait_ms: None,
+            customer_wait_ms: invoice
+                .has_customer_attempt()
+                .then(|| invoice.pending_until.saturating_sub(self.now)),
             stated: invoice.bill.as_ref().map(|_| Stated {
                 owner: Owner::Operator,
-                revision: 1,
-                has_due_date: None,
+                revision: if self.release >= 4 {
+                    invoice.revision
+                } else {
+                    1
+                },
+                has_due_date: (self.release >= 4).then_some(invoice.has_due_date),
             }),
             awaits_debt: false,
             stop_reason: None,
@@ -137,8 +183,12 @@ impl Model {
             },
             declined: invoice.declined.clone(),
             reason: invoice.reason.clone(),
-            extension: Default::default(),
-            attempt_extension: Default::default(),
+            extension: stored
+                .map(|told| told.extension.clone())
+                .unwrap_or_default(),
+            attempt_extension: stored
+                .map(|told| told.attempt_extension.clone())
+                .unwrap_or_default(),
         });
         if expected.as_ref() == told {
             return Ok(());

@@ -2,6 +2,8 @@
 //! copies, and ended sessions. An honest deck never reports a false payment outcome, so it can run
 //! beside the gates.
 
+mod newer;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -10,8 +12,13 @@ use billing_core::*;
 use crate::dice::Dice;
 use crate::naive::{Model, Rest};
 
+pub use newer::payment_entry;
+
 const LEDGER: &str = "model";
 const HISTORY: usize = 64;
+const ACQUIRES_KEPT: usize = 12;
+/// The share of commands that aim at a rule of releases 3 and 4, in percent.
+const NEWER_RULES_PERCENT: u64 = 20;
 
 const KINDS: usize = 29;
 
@@ -25,6 +32,8 @@ pub struct Deck {
     requests: Vec<RequestId>,
     seqs: BTreeMap<SessionId, u64>,
     history: VecDeque<Command>,
+    /// The newest requests for a lease, which their nodes repeat.
+    acquires: VecDeque<AcquireLease>,
     terms: Vec<Arc<Terms>>,
     objects: u64,
     references: u64,
@@ -38,6 +47,21 @@ pub fn id16(number: u64) -> [u8; 16] {
     let mut bytes = [0; 16];
     bytes[8..].copy_from_slice(&number.to_be_bytes());
     bytes
+}
+
+/// The invoice's own customer. An excess on one invoice would put the other invoices of the same
+/// customer into REVIEW, and the model has no rules for that.
+pub fn customer_of(invoice: &InvoiceId) -> CustomerId {
+    CustomerId::new(&format!("cus-of-{invoice}")).expect("short")
+}
+
+/// The key of this attempt of an invoice.
+pub fn key_of(invoice: &InvoiceId, number: u64) -> IdempotencyKey {
+    IdempotencyKey {
+        ledger: LedgerId::new(LEDGER).expect("short"),
+        number: AttemptNumber::new(number).expect("in bounds"),
+        invoice: invoice.clone(),
+    }
 }
 
 pub fn evidence(text: &str) -> Evidence {
@@ -120,6 +144,7 @@ impl Deck {
             requests: Vec::new(),
             seqs: BTreeMap::new(),
             history: VecDeque::new(),
+            acquires: VecDeque::new(),
             terms: choices,
             objects: dice.between(1, 3),
             references: dice.between(1, 6),
@@ -133,7 +158,13 @@ impl Deck {
             let at = dice.index(self.history.len());
             return self.history[at].clone(); // A late copy.
         }
-        let mut command = self.fresh(dice, model);
+        let mut command = self.of_release(dice, model);
+        if let Command::AcquireLease(acquire) = &command
+            && !self.acquires.contains(acquire)
+        {
+            self.acquires.push_front(acquire.clone());
+            self.acquires.truncate(ACQUIRES_KEPT);
+        }
         if dice.percent(15) {
             command = self.many(dice, model, command);
         }
@@ -145,6 +176,20 @@ impl Deck {
             self.history.push_back(command.clone());
         }
         command
+    }
+
+    /// A command for the release that the ledger uses.
+    fn of_release(&mut self, dice: &mut Dice, model: &Model) -> Command {
+        if model.release < 3 {
+            return self.fresh(dice, model);
+        }
+        if dice.percent(NEWER_RULES_PERCENT)
+            && let Some(command) = self.for_newer_rule(dice, model)
+        {
+            return command;
+        }
+        let older = self.fresh(dice, model);
+        self.in_newer_form(dice, model, older)
     }
 
     /// Combines this command with more of its kind, if there is a command for several items.
@@ -484,9 +529,9 @@ impl Deck {
         let amount = recorded.map_or(1_000 + dice.below(3), |bill| u64::from(bill.amount));
         let amount = if odd { amount + dice.below(2) } else { amount };
         let customer = if odd && dice.percent(50) {
-            "cus-2"
+            CustomerId::new(&format!("other-of-{invoice}")).expect("short")
         } else {
-            "cus-1"
+            customer_of(&invoice)
         };
         let currency = if odd && dice.percent(50) {
             "USD"
@@ -495,7 +540,7 @@ impl Deck {
         };
         let submit = SubmitInvoice {
             invoice,
-            customer: CustomerId::new(customer).expect("short"),
+            customer,
             amount: AmountMinor::new(amount).expect("in bounds"),
             currency: Currency::new(currency).expect("known"),
             due_at,
@@ -533,7 +578,9 @@ impl Deck {
         }
         let known = model.invoices.get(&invoice);
         let recorded = known.map_or(&[][..], |invoice| invoice.charges.as_slice());
+        let entries = known.map_or(&[][..], |invoice| invoice.entries.as_slice());
         let reference = match recorded {
+            _ if !entries.is_empty() && dice.percent(30) => dice.pick(entries).id.clone(),
             [_, ..] if dice.percent(90) => dice.pick(recorded).clone(),
             _ => self.charged(dice).reference,
         };

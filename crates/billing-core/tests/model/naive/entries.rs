@@ -1,0 +1,350 @@
+//! The commands that record, confirm and strike money. From release 3 on.
+
+use billing_core::*;
+
+use super::balance::{Change, Decision, Entry, Question};
+use super::refusals::*;
+use super::{Expected, Invoice, Model, Report, Rest};
+
+/// The attempt under whose key a payment is reported.
+#[derive(Clone, Copy)]
+struct ReportedKey {
+    number: AttemptNumber,
+    token: FencingToken,
+    /// The report says that the payment is the outcome of that attempt, as SettleCharge does.
+    is_outcome: bool,
+}
+
+impl Model {
+    fn new_entry(&self, id: &Reference, kind: EntryKind, amount: Option<AmountMinor>) -> Entry {
+        Entry {
+            id: id.clone(),
+            kind,
+            amount: amount.map(AmountMinor::get),
+            currency: None,
+            at: self.wall_low,
+            own: false,
+            struck: false,
+            question: None,
+        }
+    }
+
+    /// Records a payment, a transfer or a credit note. The last two must name their amount.
+    pub fn record_entry(&mut self, record: &RecordEntry) -> Expected {
+        let id = &record.invoice;
+        let entry = Entry {
+            currency: record.currency,
+            at: record.at.map_or(self.wall_low, |at| at.0),
+            ..self.new_entry(&record.id, record.kind.clone(), record.amount)
+        };
+        if record.kind == EntryKind::Payment {
+            if let Some(key) = &record.key {
+                refuse_for(self.key_reasons(id, key))?;
+            }
+            let key = record.key.as_ref().map(|key| ReportedKey {
+                number: key.number,
+                token: record.token,
+                is_outcome: false,
+            });
+            return self.record_payment(id, entry, key);
+        }
+        let invoice = self.known(id)?;
+        if invoice.bill.is_none() {
+            return Err(vec![not_submitted(id)]);
+        }
+        let amount = entry.amount.expect("the deck names it");
+        if let Some(known) = invoice.entry(&entry.id) {
+            if known.struck || invoice.amount_of(known) != amount {
+                return Err(vec![invalid()]);
+            }
+            return self.status_reply(id); // A repeat.
+        }
+        if record.kind == EntryKind::Transfer {
+            return self.record_payment(id, entry, None);
+        }
+        if amount > invoice.due() {
+            return Err(vec![invalid()]);
+        }
+        self.change_money(id, Change::Other, |invoice| {
+            if let Some(Decision::Accepted { owed }) = &mut invoice.decision {
+                *owed -= amount;
+            }
+            invoice.entries.push(entry);
+        });
+        self.changed(id)
+    }
+
+    /// Records the outcome "charged", with any token and in any status.
+    pub fn record_outcome(
+        &mut self,
+        id: &InvoiceId,
+        number: AttemptNumber,
+        charged: &Charged,
+        token: FencingToken,
+    ) -> Expected {
+        let entry = Entry {
+            currency: charged.currency,
+            ..self.new_entry(&charged.reference, EntryKind::Payment, charged.amount)
+        };
+        let key = ReportedKey {
+            number,
+            token,
+            is_outcome: true,
+        };
+        self.record_payment(id, entry, Some(key))
+    }
+
+    /// Records a payment or a transfer. It settles the unresolved attempt if that has made it.
+    fn record_payment(
+        &mut self,
+        id: &InvoiceId,
+        mut entry: Entry,
+        key: Option<ReportedKey>,
+    ) -> Expected {
+        let by_holder = key.is_some_and(|key| self.stands(id, key.token));
+        let is_outcome = key.is_some_and(|key| key.is_outcome);
+        let now = self.now;
+        let release = self.release;
+        let invoice = self.invoices.entry(id.clone()).or_default();
+        let made_by = invoice.attempt_that_made(&entry.id, key);
+        if invoice.entry(&entry.id).is_some() {
+            return self.repeat_payment(id, &entry.id, made_by, by_holder, is_outcome);
+        }
+        let live = invoice.live().map(|attempt| attempt.number);
+        let of_key = key
+            .map(|key| key.number)
+            .filter(|number| Some(*number) != live);
+        let number = match made_by.or(of_key) {
+            Some(number) => number,
+            None => {
+                refuse_for(attempts_used_up(id, invoice).into_iter().collect())?;
+                invoice.next_number()
+            }
+        };
+        entry.own = key.is_some() || invoice.is_object(&entry.id);
+        if entry.amount.is_none() {
+            entry.amount = match invoice.attempt(number) {
+                Some(attempt) => attempt.amount,
+                None => Some(invoice.due()).filter(|due| *due > 0 && key.is_none()),
+            };
+        }
+        let ends_lease = made_by.is_some() && by_holder;
+        entry.question = invoice.question_about(&entry, key, made_by, ends_lease, release);
+        let kind = match entry.question {
+            Some(Question::Contradicts(_)) => Change::ContradictingPayment,
+            Some(Question::TooLittle | Question::TooMuch) | None => Change::Payment,
+        };
+        self.change_money(id, kind, |invoice| {
+            invoice.add_payment(entry, number);
+            if made_by.is_some() {
+                invoice.end_waits(now);
+            }
+            // The holder has paid the object, and names that payment by another id.
+            if ends_lease && is_outcome && invoice.payable_object().is_some() {
+                invoice.object.as_mut().expect("payable").cancelled = true;
+            }
+        });
+        if ends_lease {
+            self.end_lease_if_held(id);
+        }
+        self.changed(id)
+    }
+
+    /// A known payment changes no sum. It can still be news about the unresolved attempt.
+    fn repeat_payment(
+        &mut self,
+        id: &InvoiceId,
+        reference: &Reference,
+        made_by: Option<AttemptNumber>,
+        by_holder: bool,
+        is_outcome: bool,
+    ) -> Expected {
+        let now = self.now;
+        let invoice = &self.invoices[id];
+        let known = invoice.entry(reference).expect("a repeat");
+        let is_open = invoice
+            .live()
+            .is_some_and(|attempt| attempt.state == AttemptState::Open);
+        if known.struck {
+            // The provider shows a struck payment as the result of the attempt.
+            if by_holder && (made_by.is_some() || is_outcome) {
+                self.close(id, Rest::Review(vec![ReviewReason::AttemptNotOpen]));
+            }
+        } else if let Some(number) = made_by.filter(|_| !is_open && !known.own) {
+            // The payment came without its key first, and has withdrawn its own attempt.
+            self.count("a payment gets its key later");
+            self.change_money(id, Change::Other, |invoice| {
+                invoice.settle_attempt(number);
+                invoice.end_waits(now);
+                invoice.entry_mut(reference).own = true;
+            });
+            if by_holder {
+                self.end_lease_if_held(id);
+            }
+        }
+        self.changed(id)
+    }
+
+    /// An operator has found a payment. A new or struck one is recorded. For a recorded one, the
+    /// operator accepts what was paid as what was owed, unless a part or a second payment is left.
+    pub fn confirm_payment(&mut self, resolve: &ResolveCharge, charged: &Charged) -> Expected {
+        let id = &resolve.invoice;
+        let invoice = self.invoices.entry(id.clone()).or_default();
+        if !invoice.charges.contains(&charged.reference) {
+            invoice.unstrike(&charged.reference);
+            return self.record_outcome(id, resolve.key.number, charged, FencingToken::NONE);
+        }
+        let mut questions = invoice.entries.iter().map(|entry| entry.question);
+        let is_part =
+            invoice.due() > 0 && questions.any(|question| question == Some(Question::TooLittle));
+        let is_second = invoice.charges.len() > 1 && invoice.to_refund() > 0;
+        let awaits_operator =
+            invoice.is_in_review() && invoice.live().is_none() && invoice.bill.is_some();
+        if awaits_operator && !is_part && !is_second {
+            self.change_money(id, Change::Other, |invoice| {
+                invoice.end_questions();
+                let owed = invoice.paid_sum();
+                invoice.decision = (owed != invoice.debt()).then_some(Decision::Accepted { owed });
+            });
+        }
+        self.changed(id)
+    }
+
+    /// Records a transfer of the rest, also for a cancelled invoice.
+    pub fn pay_rest(&mut self, mark: &MarkInvoicePaid) -> Expected {
+        let id = &mark.invoice;
+        let invoice = self.known(id)?;
+        if invoice.rest == Some(Rest::Paid) && invoice.charges.contains(&mark.reference) {
+            return self.status_reply(id);
+        }
+        let mut reasons = self.charge_reasons(id, invoice);
+        if invoice.bill.is_none() {
+            reasons.push(not_submitted(id));
+        }
+        refuse_for(reasons)?;
+        if invoice.charges.contains(&mark.reference) {
+            if invoice.due() > 0 {
+                return Err(vec![invalid()]);
+            }
+            return self.status_reply(id);
+        }
+        let rest = invoice.due_if_reopened();
+        if rest == 0 {
+            return Err(vec![invalid()]);
+        }
+        refuse_for(attempts_used_up(id, invoice).into_iter().collect())?;
+        let entry = Entry {
+            amount: Some(rest),
+            own: invoice.is_object(&mark.reference),
+            ..self.new_entry(&mark.reference, EntryKind::Transfer, None)
+        };
+        self.change_money(id, Change::Payment, |invoice| {
+            invoice.reopen();
+            invoice.unstrike(&mark.reference);
+            invoice.end_questions();
+            let number = invoice.next_number();
+            invoice.add_payment(entry, number);
+        });
+        self.close_object(id);
+        self.changed(id)
+    }
+
+    /// The entry stops counting, and the others decide the status.
+    pub fn strike_entry(&mut self, strike: &StrikePayment) -> Expected {
+        let id = &strike.invoice;
+        let Some(entry) = self.known(id)?.entry(&strike.reference) else {
+            return Err(vec![invalid()]);
+        };
+        if entry.struck {
+            return self.status_reply(id);
+        }
+        let is_payment = entry.kind != EntryKind::CreditNote;
+        self.change_money(id, Change::Other, |invoice| {
+            invoice.entry_mut(&strike.reference).struck = true;
+            if !is_payment {
+                return;
+            }
+            invoice.strike_payment(&strike.reference);
+            // The operator has accepted a sum that is not there any more.
+            if let Some(Decision::Accepted { owed }) = invoice.decision
+                && (invoice.charges.is_empty() || invoice.paid_sum() < owed)
+            {
+                invoice.decision = None;
+            }
+        });
+        self.changed(id)
+    }
+}
+
+impl Invoice {
+    fn entry_mut(&mut self, id: &Reference) -> &mut Entry {
+        let found = self.entries.iter_mut().find(|entry| entry.id == *id);
+        found.expect("it is recorded")
+    }
+
+    fn end_questions(&mut self) {
+        for entry in &mut self.entries {
+            entry.question = None;
+        }
+    }
+
+    fn add_payment(&mut self, entry: Entry, number: AttemptNumber) {
+        self.charges.push(entry.id.clone());
+        self.reports.insert(entry.id.clone(), Report::of(number));
+        self.settle_attempt(number);
+        self.entries.push(entry);
+    }
+
+    /// The unresolved attempt, if it has made this payment: through its object, or under its key.
+    /// With an object, the key alone counts only in an outcome.
+    fn attempt_that_made(
+        &self,
+        payment: &Reference,
+        key: Option<ReportedKey>,
+    ) -> Option<AttemptNumber> {
+        let live = self.live()?.number;
+        let has_object = self.standing_object().is_some();
+        let by_object = has_object && self.is_object(payment);
+        let by_key = key.is_some_and(|key| key.number == live && (key.is_outcome || !has_object));
+        (by_object || by_key).then_some(live)
+    }
+
+    /// Why an operator must check this new payment. None: no need. `made_by_holder`: the lease
+    /// holder reports it as the result of the unresolved attempt.
+    fn question_about(
+        &self,
+        payment: &Entry,
+        key: Option<ReportedKey>,
+        made_by: Option<AttemptNumber>,
+        made_by_holder: bool,
+        release: u32,
+    ) -> Option<Question> {
+        let Some(bill) = &self.bill else {
+            return Some(Question::Contradicts(ReviewReason::NotSubmitted));
+        };
+        let is_outcome = key.is_some_and(|key| key.is_outcome);
+        let by_object = self.is_object(&payment.id);
+        let attempt = match made_by {
+            Some(number) => self.attempt(number),
+            None if by_object && self.last_begun().is_some() => self.last_begun(),
+            None => key.and_then(|key| self.attempt(key.number)),
+        };
+        let asked = attempt.and_then(|attempt| attempt.amount);
+        let is_as_asked = self.amount_of(payment) == asked.unwrap_or(self.amount());
+        let has_currency = payment.currency.is_none_or(|paid| paid == bill.currency);
+        if !has_currency || (!is_as_asked && (is_outcome || made_by_holder)) {
+            return Some(Question::Contradicts(ReviewReason::OtherSum));
+        }
+        let awaits_operator = self.is_in_review() && self.live().is_none();
+        let is_expected = made_by.is_some() || by_object || awaits_operator;
+        if is_outcome {
+            // A second payment, or one for a cancelled invoice, shows in the balance instead.
+            let is_unexplained = !is_expected && self.charges.is_empty() && !self.is_cancelled();
+            return is_unexplained.then_some(Question::Contradicts(ReviewReason::AttemptNotOpen));
+        }
+        if release >= 4 && !(is_as_asked && is_expected) && self.is_too_much(payment) {
+            return Some(Question::TooMuch);
+        }
+        (payment.own && !is_as_asked).then_some(Question::TooLittle)
+    }
+}
