@@ -16,8 +16,10 @@ fn panics_without(rule: Rule, alarm: &str, story: &str) {
     check(story);
     switch_off(rule);
     let panic = catch_unwind(|| check(story)).expect_err("an invariant is broken");
-    let told = panic.downcast_ref::<String>().map(String::as_str);
-    let told = told.or_else(|| panic.downcast_ref::<&str>().copied());
+    let told = panic
+        .downcast_ref::<String>()
+        .map(String::as_str)
+        .or_else(|| panic.downcast_ref::<&str>().copied());
     assert!(
         told.is_some_and(|told| told.contains(alarm)),
         "{rule}: {told:?}"

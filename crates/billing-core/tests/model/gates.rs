@@ -6,11 +6,11 @@ use billing_core::*;
 
 use crate::deck::{evidence, id16, key_of, not_charged, payment_entry};
 use crate::dice::Dice;
-use crate::naive::Told;
-use crate::provider::{Caller, Profile, Provider, Reply as Heard};
+use crate::naive::LedgerResult;
+use crate::provider::{Caller, Profile, Provider, ProviderReply};
 
 #[derive(Clone, Debug)]
-enum Phase {
+enum GatePhase {
     Idle,
     /// A command was sent to the ledger.
     Asking,
@@ -64,7 +64,7 @@ struct Gate {
     run: u64,
     session: SessionId,
     seq: u64,
-    phase: Phase,
+    phase: GatePhase,
 }
 
 struct Mail {
@@ -104,7 +104,7 @@ impl Gates {
                 run: 0,
                 session,
                 seq: 0,
-                phase: Phase::Idle,
+                phase: GatePhase::Idle,
             });
         }
         this
@@ -131,7 +131,7 @@ impl Gates {
             self.hear(dice, &reply);
         }
         if dice.percent(3) {
-            self.person(dice, now, views);
+            self.act_as_operator(dice, now, views);
         }
         if self.release >= 3 && dice.percent(20) {
             self.close_object(dice, now, views);
@@ -202,7 +202,7 @@ impl Gates {
 
     fn ask(&mut self, dice: &mut Dice, now: u64, at: usize, command: Command) {
         let gate = &mut self.gates[at];
-        gate.phase = Phase::Asking;
+        gate.phase = GatePhase::Asking;
         let caller = Some((at, gate.run));
         let delay = if dice.percent(self.late) {
             dice.between(1, 20_000)
@@ -221,43 +221,44 @@ impl Gates {
     /// token.
     fn restart(&mut self, dice: &mut Dice, at: usize) {
         let held = match &self.gates[at].phase {
-            Phase::Leased { invoice, token, .. }
-            | Phase::Beginning { invoice, token, .. }
-            | Phase::Looked { invoice, token, .. } => Some((invoice.clone(), *token)),
-            Phase::Begun(charge) | Phase::Attaching(charge) | Phase::Heard { charge, .. } => {
-                Some((charge.invoice.clone(), charge.token))
-            }
-            Phase::Idle | Phase::Asking | Phase::Queued => None,
+            GatePhase::Leased { invoice, token, .. }
+            | GatePhase::Beginning { invoice, token, .. }
+            | GatePhase::Looked { invoice, token, .. } => Some((invoice.clone(), *token)),
+            GatePhase::Begun(charge)
+            | GatePhase::Attaching(charge)
+            | GatePhase::Heard { charge, .. } => Some((charge.invoice.clone(), charge.token)),
+            GatePhase::Idle | GatePhase::Asking | GatePhase::Queued => None,
         };
         let again = match held {
-            Some((invoice, token)) if dice.percent(70) => Phase::Leased {
+            Some((invoice, token)) if dice.percent(70) => GatePhase::Leased {
                 invoice,
                 token,
                 open: None,
             },
-            _ => Phase::Idle,
+            _ => GatePhase::Idle,
         };
         let idle = self
             .gates
             .iter()
-            .position(|gate| matches!(gate.phase, Phase::Idle));
+            .position(|gate| matches!(gate.phase, GatePhase::Idle));
         let at = idle.filter(|_| dice.percent(50)).unwrap_or(at);
         self.gates[at].run += 1;
         self.gates[at].phase = again;
     }
 
     fn act(&mut self, dice: &mut Dice, now: u64, at: usize, views: &Views) {
-        let (session, seq) = (self.gates[at].session, self.gates[at].seq);
+        let session = self.gates[at].session;
+        let seq = self.gates[at].seq;
         match self.gates[at].phase.clone() {
-            Phase::Idle => self.look_for_work(dice, now, at, views),
-            waits @ (Phase::Asking
-            | Phase::Beginning { .. }
-            | Phase::Attaching(_)
-            | Phase::Queued) => {
+            GatePhase::Idle => self.ask_for_work(dice, now, at, views),
+            waits @ (GatePhase::Asking
+            | GatePhase::Beginning { .. }
+            | GatePhase::Attaching(_)
+            | GatePhase::Queued) => {
                 if dice.percent(5) {
                     self.gates[at].run += 1; // Ignores a later answer.
-                    self.gates[at].phase = Phase::Idle;
-                    if (matches!(waits, Phase::Queued) || dice.percent(50))
+                    self.gates[at].phase = GatePhase::Idle;
+                    if (matches!(waits, GatePhase::Queued) || dice.percent(50))
                         && let Ok(seq) = Seq::new(seq)
                     {
                         let by_seq = ReleaseLease::BySeq { session, seq };
@@ -267,13 +268,13 @@ impl Gates {
                     self.post(now, None, Command::KeepAlive(KeepAlive { session }));
                 }
             }
-            Phase::Leased {
+            GatePhase::Leased {
                 invoice,
                 token,
                 open,
             } => self.work(dice, now, at, (invoice, token), open, views),
-            Phase::Begun(charge) => self.charge(dice, now, at, charge),
-            Phase::Heard { charge, paid } => {
+            GatePhase::Begun(charge) => self.charge(dice, now, at, charge),
+            GatePhase::Heard { charge, paid } => {
                 let outcome = match paid {
                     Some(reference) => Outcome::Charged(charged(reference)),
                     None => {
@@ -293,7 +294,7 @@ impl Gates {
                     self.report(dice, charge.token, &charge.attempt.idempotency_key, outcome);
                 self.ask(dice, now, at, command);
             }
-            Phase::Looked {
+            GatePhase::Looked {
                 token, key, found, ..
             } => {
                 let outcome = match found {
@@ -319,7 +320,7 @@ impl Gates {
         }
     }
 
-    fn look_for_work(&mut self, dice: &mut Dice, now: u64, at: usize, views: &Views) {
+    fn ask_for_work(&mut self, dice: &mut Dice, now: u64, at: usize, views: &Views) {
         if self.gates[at].seq == 0 {
             let open = OpenSession {
                 session: self.gates[at].session,
@@ -405,7 +406,8 @@ impl Gates {
             return;
         }
         if let Some(attempt) = &open {
-            let (key, object) = (&attempt.idempotency_key, attempt.provider_object.as_ref());
+            let key = &attempt.idempotency_key;
+            let object = attempt.provider_object.as_ref();
             // An operator has cancelled the invoice, so the gate cancels the payment.
             if attempt.state == AttemptState::Withdrawn
                 && let Some(object) = object
@@ -420,7 +422,7 @@ impl Gates {
             let asked =
                 self.provider.terms.can_look_up && (over && dice.percent(80) || dice.percent(15));
             if asked {
-                self.gates[at].phase = Phase::Looked {
+                self.gates[at].phase = GatePhase::Looked {
                     invoice,
                     token,
                     key: key.clone(),
@@ -442,7 +444,7 @@ impl Gates {
             Some(_) | None => Command::BeginCharge(begin),
         };
         self.ask(dice, now, at, command);
-        self.gates[at].phase = Phase::Beginning {
+        self.gates[at].phase = GatePhase::Beginning {
             invoice,
             token,
             since: now,
@@ -451,7 +453,8 @@ impl Gates {
 
     fn charge(&mut self, dice: &mut Dice, now: u64, at: usize, mut charge: Charge) {
         let objects = self.provider.profile == Profile::Objects;
-        let (token, attempt) = (charge.token, &charge.attempt);
+        let token = charge.token;
+        let attempt = &charge.attempt;
         let key = attempt.idempotency_key.clone();
         if objects && attempt.provider_object.is_none() {
             if dice.percent(5) {
@@ -468,7 +471,7 @@ impl Gates {
             });
             charge.waits = false;
             self.ask(dice, now, at, attach);
-            self.gates[at].phase = Phase::Attaching(charge);
+            self.gates[at].phase = GatePhase::Attaching(charge);
             return;
         }
         if charge.waits && !dice.percent(15) {
@@ -503,7 +506,7 @@ impl Gates {
                 .send(dice, now, key, attempt.provider_object.clone(), (at, run));
             charge.sends += 1;
             charge.waits = true;
-            self.gates[at].phase = Phase::Begun(charge);
+            self.gates[at].phase = GatePhase::Begun(charge);
         } else {
             let command = settle(token, &key, Outcome::Unknown { detail: None });
             self.ask(dice, now, at, command);
@@ -511,16 +514,17 @@ impl Gates {
     }
 
     /// Delivers the provider's answer if the gate still waits for it in the same run.
-    fn hear(&mut self, dice: &mut Dice, reply: &Heard) {
+    fn hear(&mut self, dice: &mut Dice, reply: &ProviderReply) {
         let (at, run) = reply.caller;
         let gate = &mut self.gates[at];
         if gate.run != run || dice.percent(25) {
             return;
         }
-        let Phase::Begun(charge) = gate.phase.clone() else {
+        let GatePhase::Begun(charge) = gate.phase.clone() else {
             return;
         };
-        let (key, object) = (&reply.key, charge.attempt.provider_object.as_ref());
+        let key = &reply.key;
+        let object = charge.attempt.provider_object.as_ref();
         let paid = match reply.charged {
             // No clear answer, or one for an earlier key.
             None => return,
@@ -531,36 +535,38 @@ impl Gates {
                 None => return,
             },
         };
-        gate.phase = Phase::Heard { charge, paid };
+        gate.phase = GatePhase::Heard { charge, paid };
     }
 
     /// Delivers the ledger's answer to the gate that asked. It may be lost.
-    pub fn answer(&mut self, dice: &mut Dice, (at, run): Caller, told: &Told) {
+    pub fn answer(&mut self, dice: &mut Dice, (at, run): Caller, told: &LedgerResult) {
         if self.gates[at].run != run || dice.percent(4) {
             return;
         }
         let asked = self.gates[at].phase.clone();
         if !matches!(
             asked,
-            Phase::Asking | Phase::Beginning { .. } | Phase::Attaching(_)
+            GatePhase::Asking | GatePhase::Beginning { .. } | GatePhase::Attaching(_)
         ) {
             return;
         }
         self.gates[at].phase = match (told, asked) {
-            (Ok(Reply::Leased(it)), _) => leased(&it.lease, it.open_attempt.as_deref()),
+            (Ok(Reply::Leased(granted)), _) => {
+                leased(&granted.lease, granted.open_attempt.as_deref())
+            }
             (Ok(Reply::Claimed(claimed)), _) => match claimed.leased.last() {
                 Some(one) => leased(&one.lease, one.open_attempt.as_ref()),
-                None => Phase::Idle,
+                None => GatePhase::Idle,
             },
-            (Ok(Reply::Queued), _) => Phase::Queued,
+            (Ok(Reply::Queued), _) => GatePhase::Queued,
             (
                 Ok(Reply::Begun(attempt)),
-                Phase::Beginning {
+                GatePhase::Beginning {
                     invoice,
                     token,
                     since,
                 },
-            ) => Phase::Begun(Charge {
+            ) => GatePhase::Begun(Charge {
                 invoice,
                 token,
                 attempt: attempt.clone(),
@@ -568,16 +574,16 @@ impl Gates {
                 sends: 0,
                 waits: false,
             }),
-            (Ok(Reply::Attached { object }), Phase::Attaching(mut charge)) => {
+            (Ok(Reply::Attached { object }), GatePhase::Attaching(mut charge)) => {
                 charge.attempt.provider_object = Some(object.clone());
-                Phase::Begun(charge)
+                GatePhase::Begun(charge)
             }
             (Err(Rejection::SessionEnded { .. } | Rejection::SessionNotFound { .. }), _) => {
                 self.gates[at].session = self.new_session();
                 self.gates[at].seq = 0;
-                Phase::Idle
+                GatePhase::Idle
             }
-            _ => Phase::Idle,
+            _ => GatePhase::Idle,
         };
     }
 
@@ -585,12 +591,14 @@ impl Gates {
         let found = self.gates.iter().position(|gate| {
             gate.session == answer.session
                 && gate.seq == u64::from(answer.seq)
-                && matches!(gate.phase, Phase::Queued)
+                && matches!(gate.phase, GatePhase::Queued)
         });
         if let Some(at) = found {
             self.gates[at].phase = match &answer.result {
-                Ok(Reply::Leased(it)) => leased(&it.lease, it.open_attempt.as_deref()),
-                _ => Phase::Idle,
+                Ok(Reply::Leased(granted)) => {
+                    leased(&granted.lease, granted.open_attempt.as_deref())
+                }
+                _ => GatePhase::Idle,
             };
         }
     }
@@ -635,7 +643,7 @@ impl Gates {
     }
 
     /// The operator resolves an open attempt by the provider's books, or requeues the invoice.
-    fn person(&mut self, dice: &mut Dice, now: u64, views: &Views) {
+    fn act_as_operator(&mut self, dice: &mut Dice, now: u64, views: &Views) {
         let (id, Some(view)) = dice.pick(views) else {
             return;
         };
@@ -669,8 +677,8 @@ impl Gates {
     }
 }
 
-fn leased(lease: &LeaseView, open: Option<&ChargeAttempt>) -> Phase {
-    Phase::Leased {
+fn leased(lease: &LeaseView, open: Option<&ChargeAttempt>) -> GatePhase {
+    GatePhase::Leased {
         invoice: lease.invoice.clone(),
         token: lease.token,
         open: open.cloned(),

@@ -27,7 +27,7 @@ use std::time::Instant;
 
 use billing_core::limits::RELEASE;
 
-use run::{Watch, run};
+use run::{Checks, run};
 use tally::Tally;
 
 const COMMANDS: u64 = 1_000_000;
@@ -37,7 +37,7 @@ const TIMES_MIN: u64 = 20;
 const PROGRESS_EVERY: u64 = 200_000;
 const THREADS_MAX: usize = 4;
 
-fn knob(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
     match text.parse() {
         Ok(number) => Some(number),
@@ -47,44 +47,46 @@ fn knob(name: &str) -> Option<u64> {
 
 #[test]
 fn the_ledger_does_what_a_naive_model_says() {
-    run_seeds("naive_model_says", Watch::Everything, RELEASE, 1);
+    run_seeds("naive_model_says", Checks::Everything, RELEASE, 1);
 }
 
 /// Nodes replay old log entries under the rules of their release.
 #[test]
 fn releases_1_and_2_keep_their_rules() {
-    run_seeds("releases_1_and_2", Watch::Everything, 2, 5);
+    run_seeds("releases_1_and_2", Checks::Everything, 2, 5);
 }
 
 #[test]
 fn release_3_keeps_its_rules() {
-    run_seeds("release_3", Watch::Everything, 3, 20);
+    run_seeds("release_3", Checks::Everything, 3, 20);
 }
 
 #[test]
 fn the_providers_books_show_one_charge_under_the_newest_release() {
-    run_seeds("books", Watch::BooksAlone, RELEASE, 5);
+    run_seeds("books", Checks::BooksAlone, RELEASE, 5);
 }
 
 /// Runs the commands of a full run, divided by `divisor`. `test` selects the calling test.
-fn run_seeds(test: &str, watch: Watch, release: u32, divisor: u64) {
-    let commands = knob("MODEL_COMMANDS").unwrap_or(COMMANDS) / divisor;
-    let seeds = match knob("MODEL_SEED") {
+fn run_seeds(test: &str, checks: Checks, release: u32, divisor: u64) {
+    let commands = env_number("MODEL_COMMANDS").unwrap_or(COMMANDS) / divisor;
+    let seeds = match env_number("MODEL_SEED") {
         Some(seed) => seed..=seed,
         None => 1..=commands.div_ceil(COMMANDS_PER_SEED),
     };
     let began = Instant::now();
-    let (mut done, mut tally) = (0, Tally::default());
+    let mut done = 0;
+    let mut tally = Tally::default();
     let threads = std::thread::available_parallelism()
         .map_or(1, usize::from)
         .min(THREADS_MAX);
     std::thread::scope(|scope| {
         let (sender, results) = mpsc::channel();
         for first in 0..threads {
-            let (sender, mut seeds) = (sender.clone(), seeds.clone().skip(first).step_by(threads));
+            let sender = sender.clone();
+            let mut seeds = seeds.clone().skip(first).step_by(threads);
             // A failure drops the receiver, and so stops the threads.
             let play =
-                move |seed| sender.send((seed, run(seed, COMMANDS_PER_SEED, watch, release)));
+                move |seed| sender.send((seed, run(seed, COMMANDS_PER_SEED, checks, release)));
             scope.spawn(move || seeds.all(|seed| play(seed).is_ok()));
         }
         drop(sender);
@@ -106,10 +108,10 @@ fn run_seeds(test: &str, watch: Watch, release: u32, divisor: u64) {
         "model: {done} commands agree, {:.1} s",
         began.elapsed().as_secs_f64()
     );
-    if knob("MODEL_SEED").is_none() {
+    if env_number("MODEL_SEED").is_none() {
         assert!(done >= commands, "only {done} commands were tried");
         // Release 3 has no rule of its own. Its run shows that it lacks those of release 4.
-        if watch == Watch::Everything && release != 3 && commands >= COMMANDS / divisor {
+        if checks == Checks::Everything && release != 3 && commands >= COMMANDS / divisor {
             let missed = tally.missed(release, TIMES_MIN / divisor);
             assert!(
                 missed.is_empty(),

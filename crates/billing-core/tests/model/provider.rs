@@ -33,7 +33,7 @@ enum ObjectState {
 /// The gate that waits for an answer, and its run.
 pub type Caller = (usize, u64);
 
-pub struct Send {
+pub struct ProviderRequest {
     pub key: IdempotencyKey,
     pub object: Option<ObjectId>,
     pub arrives_at: u64,
@@ -41,7 +41,7 @@ pub struct Send {
 }
 
 /// The answer to one request. `charged`: None for an error that does not tell the outcome.
-pub struct Reply {
+pub struct ProviderReply {
     pub caller: Caller,
     pub key: IdempotencyKey,
     pub charged: Option<bool>,
@@ -68,7 +68,7 @@ pub struct Provider {
     stored: BTreeMap<IdempotencyKey, (bool, u64)>,
     objects: BTreeMap<ObjectId, ObjectState>,
     made: u64,
-    pub flight: Vec<Send>,
+    pub flight: Vec<ProviderRequest>,
     pub moved: Vec<Movement>,
     /// An invoice that was charged twice although the first payment was not refunded.
     pub charged_twice: Option<InvoiceId>,
@@ -121,7 +121,7 @@ impl Provider {
             (_, 1) => most,
             _ => dice.between(0, most.min(50)),
         };
-        self.flight.push(Send {
+        self.flight.push(ProviderRequest {
             key,
             object,
             arrives_at: now + takes,
@@ -130,13 +130,15 @@ impl Provider {
     }
 
     /// Processes the requests that have arrived, and returns the answers.
-    pub fn deliver(&mut self, dice: &mut Dice, now: u64) -> Vec<Reply> {
-        let due = self.flight.extract_if(.., |send| send.arrives_at <= now);
-        let mut due: Vec<Send> = due.collect();
+    pub fn deliver(&mut self, dice: &mut Dice, now: u64) -> Vec<ProviderReply> {
+        let mut due: Vec<ProviderRequest> = self
+            .flight
+            .extract_if(.., |send| send.arrives_at <= now)
+            .collect();
         due.sort_by_key(|send| send.arrives_at);
-        let answer = |send: Send| {
+        let answer = |send: ProviderRequest| {
             let charged_before = self.moved.len();
-            Reply {
+            ProviderReply {
                 charged: self.process(dice, &send),
                 moved: self.moved.get(charged_before).cloned(),
                 caller: send.caller,
@@ -147,7 +149,7 @@ impl Provider {
     }
 
     /// Whether the answer says that the customer was charged. None: it does not tell.
-    fn process(&mut self, dice: &mut Dice, send: &Send) -> Option<bool> {
+    fn process(&mut self, dice: &mut Dice, send: &ProviderRequest) -> Option<bool> {
         if self.profile == Profile::Objects {
             let state = self.objects.get_mut(send.object.as_ref()?)?;
             return match *state {
@@ -182,7 +184,7 @@ impl Provider {
         Some(charged)
     }
 
-    fn book(&mut self, dice: &mut Dice, send: &Send) {
+    fn book(&mut self, dice: &mut Dice, send: &ProviderRequest) {
         let name = match &send.object {
             Some(object) => object.to_string(),
             None => format!("ch-{}", self.moved.len()),

@@ -25,7 +25,7 @@ enum Scene {
 
 /// The checks of a run. `BooksAlone` runs only honest gates, and without the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Watch {
+pub enum Checks {
     Everything,
     BooksAlone,
 }
@@ -42,7 +42,7 @@ struct Run {
     archive: BTreeMap<u64, Vec<u8>>,
     replica: Ledger,
     model: Model,
-    watch: Watch,
+    checks: Checks,
     /// The release of the ledger. For 2, some seeds stay with release 1.
     release: u32,
     /// How many invoice ids were used so far.
@@ -63,7 +63,7 @@ struct Run {
 }
 
 /// Runs one seed for this many commands. Returns their number and the counts by kind.
-pub fn run(seed: u64, commands: u64, watch: Watch, release: u32) -> Result<(u64, Tally), String> {
+pub fn run(seed: u64, commands: u64, checks: Checks, release: u32) -> Result<(u64, Tally), String> {
     let mut dice = Dice::new(seed);
     let worlds = [
         Scene::World(Profile::Sticky),
@@ -71,9 +71,9 @@ pub fn run(seed: u64, commands: u64, watch: Watch, release: u32) -> Result<(u64,
         Scene::World(Profile::Keyless),
         Scene::World(Profile::Objects),
     ];
-    let scene = match watch {
-        Watch::Everything if dice.percent(60) => Scene::Nonsense,
-        Watch::Everything | Watch::BooksAlone => *dice.pick(&worlds),
+    let scene = match checks {
+        Checks::Everything if dice.percent(60) => Scene::Nonsense,
+        Checks::Everything | Checks::BooksAlone => *dice.pick(&worlds),
     };
     let keeps_forever = dice.percent(60);
     let wild_wall = match scene {
@@ -101,7 +101,7 @@ pub fn run(seed: u64, commands: u64, watch: Watch, release: u32) -> Result<(u64,
         archive: BTreeMap::new(),
         replica: Ledger::new(config.clone()),
         model: Model::new(config),
-        watch,
+        checks,
         release,
         views: (1..=named).map(|nth| (invoice(nth), None)).collect(),
         named,
@@ -162,8 +162,9 @@ impl Run {
             self.replace_what_is_over(&mut deck);
             self.clock.step(&mut self.dice);
             let many = self.dice.between(1, most);
-            let drawn = (0..many).map(|_| deck.draw(&mut self.dice, &self.model));
-            let commands = drawn.collect();
+            let commands = (0..many)
+                .map(|_| deck.draw(&mut self.dice, &self.model))
+                .collect();
             self.apply(commands)?;
         }
         self.finish()
@@ -180,9 +181,9 @@ impl Run {
         let invoices = self.invoices();
         let mut deck = Deck::new(&mut self.dice, true, invoices, 1 << 40);
         deck.use_terms(&gates.provider.terms);
-        let nonsense = match self.watch {
-            Watch::Everything => self.dice.between(0, 40),
-            Watch::BooksAlone => 0, // The deck needs the model, which does not run.
+        let nonsense = match self.checks {
+            Checks::Everything => self.dice.between(0, 40),
+            Checks::BooksAlone => 0, // The deck needs the model, which does not run.
         };
         self.start_release()?;
         self.bootstrap()?;
@@ -342,16 +343,21 @@ impl Run {
         if let Some(invoice) = &provider.charged_twice {
             return Err(format!("the provider's books: {invoice} was charged twice"));
         }
-        if provider.profile == Profile::Objects || self.watch == Watch::BooksAlone {
+        if provider.profile == Profile::Objects || self.checks == Checks::BooksAlone {
             return Ok(()); // The object of a declined attempt can still be confirmed.
         }
         for moved in provider.moved.iter().filter(|moved| !moved.refunded) {
             let invoice = self.model.invoices.get(&moved.key.invoice);
-            let mut attempts = invoice.iter().flat_map(|invoice| &invoice.attempts);
-            let dead = attempts.any(|it| {
-                it.number == moved.key.number
-                    && matches!(it.state, AttemptState::Declined | AttemptState::Cancelled)
-            });
+            let dead = invoice
+                .iter()
+                .flat_map(|invoice| &invoice.attempts)
+                .any(|attempt| {
+                    attempt.number == moved.key.number
+                        && matches!(
+                            attempt.state,
+                            AttemptState::Declined | AttemptState::Cancelled
+                        )
+                });
             if dead {
                 return Err(format!(
                     "I5: {} is dead to the ledger, and charged",
@@ -392,7 +398,7 @@ impl Run {
                 return Err(format!("two records have number {}", archived.number));
             }
         }
-        if self.watch == Watch::Everything {
+        if self.checks == Checks::Everything {
             if applied != again {
                 return Err(format!("I7: a replica answers {again:?}, not {applied:?}"));
             }
@@ -401,7 +407,7 @@ impl Run {
         for at in 0..self.views.len() {
             self.views[at].1 = self.view(&self.views[at].0);
         }
-        if self.watch == Watch::Everything {
+        if self.checks == Checks::Everything {
             for (id, view) in &self.views {
                 self.model.check_view(id, view.as_ref())?;
             }
@@ -432,7 +438,7 @@ impl Run {
         }
         if self.commands >= self.snapshot_at {
             self.snapshot_at = self.commands + SNAPSHOT_EVERY;
-            self.reborn()?;
+            self.reload_replica()?;
         }
         Ok(())
     }
@@ -471,8 +477,10 @@ impl Run {
     fn watch_leases(&mut self) -> Result<(), String> {
         loop {
             let page = self.dice.between(1, 60) as usize;
-            let heard = self.ledger.lease_events(self.watch_next, page);
-            let heard = heard.map_err(|refused| format!("watch: {refused}"))?;
+            let heard = self
+                .ledger
+                .lease_events(self.watch_next, page)
+                .map_err(|refused| format!("watch: {refused}"))?;
             for event in heard.events {
                 let lease = (event.token, event.holder.clone());
                 let (before, expected) = match event.kind {
@@ -490,8 +498,9 @@ impl Run {
             }
             self.watch_next = heard.next_index;
         }
-        let standing = self.ledger.leases(None, None, limits::PAGE_MAX);
-        let standing = standing
+        let standing = self
+            .ledger
+            .leases(None, None, limits::PAGE_MAX)
             .rows
             .into_iter()
             .map(|lease| (lease.invoice, (lease.token, lease.holder)));
@@ -505,7 +514,7 @@ impl Run {
     }
 
     /// Writes the second ledger to a snapshot and reads it back.
-    fn reborn(&mut self) -> Result<(), String> {
+    fn reload_replica(&mut self) -> Result<(), String> {
         let mut bytes = Vec::new();
         let written = self.replica.write_to(&mut bytes);
         written.map_err(|error| error.to_string())?;
@@ -518,10 +527,10 @@ impl Run {
     }
 
     fn finish(&mut self) -> Result<(), String> {
-        if self.watch == Watch::Everything {
+        if self.checks == Checks::Everything {
             self.check_in_full()?;
         }
-        self.reborn()
+        self.reload_replica()
     }
 
     /// The last log entries about the invoice that the failure names, or all of the last entries.

@@ -216,8 +216,8 @@ impl Play {
             let who = self
                 .requests
                 .iter()
-                .find(|(_, id)| session(**id) == answer.session);
-            let who = who.map_or("?", |(name, _)| name.split('/').next().unwrap_or(name));
+                .find(|(_, id)| session(**id) == answer.session)
+                .map_or("?", |(name, _)| name.split('/').next().unwrap_or(name));
             format!("{who} is told {}", self.words(&answer.result))
         });
         let alarms = applied.alarms.iter().map(|alarm| {
@@ -255,11 +255,14 @@ impl Play {
         // The leader repeats a command on archived invoices with their records.
         for (nth, (actor, command)) in batch.into_iter().enumerate() {
             if applied.results[nth] == Ok(Reply::RecordNeeded) {
-                let records = self.ledger.records_needed(&command).map(|number| {
-                    let record = self.archive[&number].clone();
-                    ArchivedRecord { number, record }
-                });
-                let records = records.collect();
+                let records = self
+                    .ledger
+                    .records_needed(&command)
+                    .map(|number| {
+                        let record = self.archive[&number].clone();
+                        ArchivedRecord { number, record }
+                    })
+                    .collect();
                 let with = Command::WithRecords(Box::new(WithRecords { records, command }));
                 let mut again = self.apply_entry(stamp, &[(actor, with)]);
                 applied.results[nth] = again.results.remove(0);
@@ -293,7 +296,7 @@ impl Play {
 
 /// The word that follows `word`.
 fn after<'a>(words: &[&'a str], word: &str) -> Option<&'a str> {
-    let at = words.iter().position(|it| *it == word)?;
+    let at = words.iter().position(|candidate| *candidate == word)?;
     words.get(at + 1).copied()
 }
 

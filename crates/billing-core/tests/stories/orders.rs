@@ -122,7 +122,8 @@ fn clicks_leave_the_schedule_and_keep_the_limits_of_the_networks() {
                 &format!("ana settles inv/{nth} with token {nth} declined poor sole waits {waits}"),
             )
         };
-        let (mut attempts, mut status) = (0, String::new());
+        let mut attempts = 0;
+        let mut status = String::new();
         while play.ask(
             0,
             &format!("app requests inv by pm_1 after {}", attempts.max(1)),

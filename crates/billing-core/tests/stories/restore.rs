@@ -12,7 +12,7 @@ fn token(play: &Play) -> FencingToken {
 }
 
 /// A ledger whose longest TTL is the shortest there is, and its first token.
-fn founded() -> (Play, FencingToken) {
+fn bootstrapped() -> (Play, FencingToken) {
     let mut play = Play::new(Config::default(), 1, false);
     play.tell("0s  op bootstraps L for 1s, no prior charges => bootstrapped L");
     play.ask(1, "ana acquires inv-7 for 1s");
@@ -37,7 +37,7 @@ fn restore_and_acquire(backup: &Play, wall_ms: u64) -> (Play, FencingToken) {
 
 #[test]
 fn a_ledger_that_awaits_its_restore_refuses_every_other_command() {
-    let (mut play, first) = founded();
+    let (mut play, first) = bootstrapped();
     play.ledger.await_restore();
     assert!(play.ledger.awaits_restore());
     for command in [
@@ -61,7 +61,7 @@ fn a_ledger_that_awaits_its_restore_refuses_every_other_command() {
 
 #[test]
 fn a_backup_that_is_restored_twice_grants_no_token_twice() {
-    let (backup, first) = founded();
+    let (backup, first) = bootstrapped();
     // The first restore takes place after this time, and the second one when the first has granted a
     // lease.
     for lost_after_ms in [10, 1_000, 3_600_000] {

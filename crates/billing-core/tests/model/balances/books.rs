@@ -4,7 +4,7 @@
 use billing_core::*;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Money {
+pub enum PaymentState {
     /// An object of ours that the customer can complete.
     Payable,
     /// A debit that cannot be cancelled, and may fail.
@@ -14,7 +14,7 @@ pub enum Money {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Way {
+pub enum PaymentChannel {
     /// Through the object that this attempt has created.
     Attempt(u32),
     OtherProgram,
@@ -23,9 +23,9 @@ pub enum Way {
 
 pub struct Payment {
     pub id: String,
-    pub way: Way,
+    pub way: PaymentChannel,
     pub amount: u64,
-    pub money: Money,
+    pub money: PaymentState,
     pub reported: bool,
     /// The last report of the row has subtracted it.
     pub booked: bool,
@@ -53,21 +53,21 @@ pub struct Books {
 impl Books {
     /// Over the payments that the ledger or the table has shown.
     fn sum(&self, part: impl Fn(&Payment) -> u64) -> u64 {
-        let shown = |it: &&Payment| (it.reported || it.booked) && !it.struck;
+        let shown = |payment: &&Payment| (payment.reported || payment.booked) && !payment.struck;
         self.payments.iter().filter(shown).map(part).sum()
     }
 
     pub fn paid(&self) -> u64 {
-        self.sum(|it| it.amount - it.disputed)
+        self.sum(|payment| payment.amount - payment.disputed)
     }
 
     pub fn refunded(&self) -> u64 {
-        self.sum(|it| it.refunded)
+        self.sum(|payment| payment.refunded)
     }
 
     /// What has paid the debt. A refund that the merchant gave as a gift takes nothing from it.
     pub fn covered(&self) -> u64 {
-        self.paid() - self.sum(|it| it.refunded_excess)
+        self.paid() - self.sum(|payment| payment.refunded_excess)
     }
 
     pub fn excess(&self) -> u64 {
@@ -77,7 +77,11 @@ impl Books {
 
     /// The most that billingd may charge now.
     pub fn chargeable(&self) -> u64 {
-        let owed_again = self.refunded() * u64::from(self.refund_is_unclear);
+        let owed_again = if self.refund_is_unclear {
+            self.refunded()
+        } else {
+            0
+        };
         match self.cancelled_at {
             Some(_) => 0,
             None => self.debt.saturating_sub(self.paid() - owed_again),
@@ -86,9 +90,14 @@ impl Books {
 
     pub fn judge(&self, view: &InvoiceView) {
         let attempt = view.open_attempt.as_ref();
-        let is_withdrawn = attempt.is_some_and(|it| it.state == AttemptState::Withdrawn);
+        let is_withdrawn =
+            attempt.is_some_and(|open_attempt| open_attempt.state == AttemptState::Withdrawn);
         let is_closed = matches!(view.status, InvoiceStatus::Paid | InvoiceStatus::Cancelled);
-        for object in self.payments.iter().filter(|it| it.money == Money::Payable) {
+        for object in self
+            .payments
+            .iter()
+            .filter(|payment| payment.money == PaymentState::Payable)
+        {
             let recorded = view.object.as_ref().map(ObjectId::as_str);
             assert_eq!(recorded, Some(&*object.id), "a payable object is forgotten");
             let is_wanted = !is_closed && object.amount <= self.chargeable();

@@ -41,19 +41,18 @@ pub fn play(story: &mut Story, dice: &mut Dice) {
 }
 
 fn draw(story: &Story, dice: &mut Dice, is_row: bool) -> String {
-    let view = story.view();
-    let view = view.as_ref();
-    let (token, attempt) = (
-        story.token,
-        view.and_then(|view| view.open_attempt.as_ref()),
-    );
+    let current = story.view();
+    let view = current.as_ref();
+    let token = story.token;
+    let attempt = view.and_then(|view| view.open_attempt.as_ref());
     let last = view.map_or(0, |view| u64::from(view.attempts));
     let number = match attempt {
         Some(attempt) if dice.percent(80) => u64::from(attempt.number),
         _ => dice.between(1, last + 1),
     };
     let ids = ["pi_1", "pi_2", "ch_1", "t1"];
-    let (id, object) = (*dice.pick(&ids), *dice.pick(&ids[..2]));
+    let id = *dice.pick(&ids);
+    let object = *dice.pick(&ids[..2]);
     let of = *dice.pick(&[
         "",
         "",
@@ -135,8 +134,10 @@ fn draw(story: &Story, dice: &mut Dice, is_row: bool) -> String {
 /// A command of release 4, or one on a second invoice of the customer.
 fn draw_about_debts(dice: &mut Dice) -> String {
     let (one, other) = *dice.pick(&[("inv", "two"), ("two", "inv")]);
-    let (id, amount) = (*dice.pick(&["ch_1", "t1"]), *dice.pick(&[10, 40, 80, 120]));
-    let (who, nth) = (*dice.pick(&["op", "app"]), dice.between(1, 2));
+    let id = *dice.pick(&["ch_1", "t1"]);
+    let amount = *dice.pick(&[10, 40, 80, 120]);
+    let who = *dice.pick(&["op", "app"]);
+    let nth = dice.between(1, 2);
     match dice.below(12) {
         0 | 1 => format!("{who} states {one} of {amount} late replacing {nth}"),
         2 => format!("{who} states {one} of 80 to ben late replacing {nth} formerly cus-1"),
@@ -176,7 +177,7 @@ fn clear_and_charge(story: &mut Story) {
     story.say("op requeues inv");
     story.say("op retries inv");
     let view = story.view().expect("submitted");
-    if let (Some(Owner::Api), Some(bill)) = (view.stated.map(|it| it.owner), view.bill) {
+    if let (Some(Owner::Api), Some(bill)) = (view.stated.map(|stated| stated.owner), view.bill) {
         story.say(&format!(
             "app requests inv of {} to {} by pm_3",
             bill.amount, bill.customer
@@ -184,7 +185,8 @@ fn clear_and_charge(story: &mut Story) {
     }
     story.say("ana acquires inv for 60s");
     let view = story.view().expect("submitted");
-    let (held, number) = (format!("with token {}", story.token), view.attempts + 1);
+    let held = format!("with token {}", story.token);
+    let number = view.attempts + 1;
     assert!(
         view.balance.due > 0,
         "nothing is due, although no entry counts"

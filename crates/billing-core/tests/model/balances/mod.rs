@@ -13,7 +13,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use billing_core::limits::RELEASE;
 
 use crate::dice::Dice;
-use crate::knob;
+use crate::env_number;
 use story::Story;
 
 const STORIES: u64 = 3_000;
@@ -44,8 +44,8 @@ const EXPECTED: [(&str, &str); 19] = [
 
 #[test]
 fn balances_agree_with_the_true_payments() {
-    let stories = knob("MODEL_STORIES").unwrap_or(STORIES);
-    let seeds = knob("MODEL_SEED").map_or(1..=stories, |seed| seed..=seed);
+    let stories = env_number("MODEL_STORIES").unwrap_or(STORIES);
+    let seeds = env_number("MODEL_SEED").map_or(1..=stories, |seed| seed..=seed);
     let is_full = seeds.clone().count() as u64 >= STORIES;
     let mut met = BTreeMap::from(EXPECTED.map(|pair| (pair, 0)));
     for seed in seeds {

@@ -3,7 +3,7 @@
 
 use billing_core::*;
 
-use super::books::{Books, Money, Payment, Way};
+use super::books::{Books, Payment, PaymentChannel, PaymentState};
 use super::story::Story;
 use crate::dice::Dice;
 
@@ -69,19 +69,21 @@ impl Shop<'_> {
             (2, _) => self.close_object(),
             (3, Some(nth)) => {
                 let payment = &mut self.books.payments[nth];
-                if matches!(payment.money, Money::Payable | Money::Moving) {
-                    payment.money = *self
-                        .dice
-                        .pick(&[Money::Paid, Money::Moving, Money::Payable]);
+                if matches!(payment.money, PaymentState::Payable | PaymentState::Moving) {
+                    payment.money = *self.dice.pick(&[
+                        PaymentState::Paid,
+                        PaymentState::Moving,
+                        PaymentState::Payable,
+                    ]);
                 }
             }
             (4, Some(nth)) => self.report(nth, ""),
             (5, _) => {
-                let (way, amount) = (
-                    *self.dice.pick(&[Way::Transfer, Way::OtherProgram]),
-                    self.amount(80),
-                );
-                self.add(format!("out_{payments}"), way, amount, Money::Paid);
+                let way = *self
+                    .dice
+                    .pick(&[PaymentChannel::Transfer, PaymentChannel::OtherProgram]);
+                let amount = self.amount(80);
+                self.add(format!("out_{payments}"), way, amount, PaymentState::Paid);
             }
             (6, Some(nth)) => self.refund(nth, 80),
             (7, Some(nth)) => self.take_back(nth),
@@ -93,7 +95,7 @@ impl Shop<'_> {
         }
     }
 
-    fn add(&mut self, id: String, way: Way, amount: u64, money: Money) {
+    fn add(&mut self, id: String, way: PaymentChannel, amount: u64, money: PaymentState) {
         self.books.payments.push(Payment {
             id,
             way,
@@ -109,9 +111,10 @@ impl Shop<'_> {
     }
 
     fn index_of(&self, object: &ObjectId) -> usize {
-        let mut payments = self.books.payments.iter();
-        payments
-            .position(|it| it.id == object.as_str())
+        self.books
+            .payments
+            .iter()
+            .position(|payment| payment.id == object.as_str())
             .expect("the provider has made it")
     }
 
@@ -120,17 +123,22 @@ impl Shop<'_> {
         let payment = &mut self.books.payments[nth];
         // A webhook may repeat a lost payment, but no operator types a lost transfer again.
         let is_lost = payment.struck || payment.disputed == payment.amount;
-        if payment.money != Money::Paid || (is_lost && payment.way == Way::Transfer) {
+        if payment.money != PaymentState::Paid
+            || (is_lost && payment.way == PaymentChannel::Transfer)
+        {
             return;
         }
         payment.reported = true;
-        let (id, amount) = (&payment.id, payment.amount);
+        let id = &payment.id;
+        let amount = payment.amount;
         let line = match (payment.way, self.dice.below(3)) {
-            (Way::Attempt(number), 0) => format!("ana settles inv/{number} {held} charged {id}"),
-            (Way::Attempt(number), 1) => {
+            (PaymentChannel::Attempt(number), 0) => {
+                format!("ana settles inv/{number} {held} charged {id}")
+            }
+            (PaymentChannel::Attempt(number), 1) => {
                 format!("ana records payment {id} of {amount} on inv attempt {number} {held}")
             }
-            (Way::Transfer, _) => format!("op records transfer {id} of {amount} on inv"),
+            (PaymentChannel::Transfer, _) => format!("op records transfer {id} of {amount} on inv"),
             _ => format!("hook records payment {id} of {amount} on inv"),
         };
         self.story.tell(&line);
@@ -170,9 +178,9 @@ impl Shop<'_> {
             if may_send && self.story.say(&format!("ana attaches {id} to inv {held}")) {
                 self.add(
                     id,
-                    Way::Attempt(attempt.number.get()),
+                    PaymentChannel::Attempt(attempt.number.get()),
                     self.begun,
-                    Money::Payable,
+                    PaymentState::Payable,
                 );
             } else {
                 self.story
@@ -187,16 +195,18 @@ impl Shop<'_> {
             "the object has another amount"
         );
         match payment.money {
-            Money::Payable if !may_send => payment.money = Money::Cancelled,
-            Money::Payable if self.is_calm || self.dice.percent(30) => payment.money = Money::Paid,
-            Money::Payable => {
+            PaymentState::Payable if !may_send => payment.money = PaymentState::Cancelled,
+            PaymentState::Payable if self.is_calm || self.dice.percent(30) => {
+                payment.money = PaymentState::Paid
+            }
+            PaymentState::Payable => {
                 let waits = self.dice.pick(&["1s", "1s/1s/1s", "never"]);
                 self.story
                     .say(&format!("{settle} declined no object waits {waits}"));
             }
-            Money::Moving => self.story.tell(&format!("{settle} pending 1h")),
-            Money::Paid => self.report(nth, &held),
-            Money::Cancelled => self.story.tell(&format!("{settle} cancelled {object}")),
+            PaymentState::Moving => self.story.tell(&format!("{settle} pending 1h")),
+            PaymentState::Paid => self.report(nth, &held),
+            PaymentState::Cancelled => self.story.tell(&format!("{settle} cancelled {object}")),
         }
     }
 
@@ -208,24 +218,26 @@ impl Shop<'_> {
         };
         let nth = self.index_of(&object);
         match self.books.payments[nth].money {
-            Money::Payable => self.books.payments[nth].money = Money::Cancelled,
-            Money::Cancelled => self
+            PaymentState::Payable => self.books.payments[nth].money = PaymentState::Cancelled,
+            PaymentState::Cancelled => self
                 .story
                 .tell(&format!("ben settles inv/1 cancelled {object}")),
-            Money::Moving | Money::Paid => self.report(nth, ""),
+            PaymentState::Moving | PaymentState::Paid => self.report(nth, ""),
         }
     }
 
     /// What can still go back of a recorded payment.
     fn left_of(&self, nth: usize) -> u64 {
-        let it = &self.books.payments[nth];
-        (it.amount - it.refunded - it.disputed) * u64::from(it.reported && !it.struck)
+        let payment = &self.books.payments[nth];
+        (payment.amount - payment.refunded - payment.disputed)
+            * u64::from(payment.reported && !payment.struck)
     }
 
     fn refund(&mut self, nth: usize, most: u64) {
         // While a payment is in question, nobody knows whether there is an excess.
-        let is_known = self.view().entries.iter().all(|it| !it.in_question);
-        let (id, excess) = (self.id("re"), self.books.excess() * u64::from(is_known));
+        let is_known = self.view().entries.iter().all(|entry| !entry.in_question);
+        let id = self.id("re");
+        let excess = if is_known { self.books.excess() } else { 0 };
         let amount = self.amount(self.left_of(nth).min(most));
         if amount == 0 {
             return;
@@ -240,7 +252,8 @@ impl Shop<'_> {
 
     /// The bank takes money back, or an operator strikes a payment of which nothing is left.
     fn take_back(&mut self, nth: usize) {
-        let (id, amount) = (self.id("du"), self.amount(self.left_of(nth)));
+        let id = self.id("du");
+        let amount = self.amount(self.left_of(nth));
         self.books.refund_is_unclear |= self.books.refunded() > 0;
         let payment = &mut self.books.payments[nth];
         let from = &payment.id;
@@ -262,7 +275,8 @@ impl Shop<'_> {
     }
 
     fn lower(&mut self) {
-        let (id, amount) = (self.id("cn"), self.amount(30));
+        let id = self.id("cn");
+        let amount = self.amount(30);
         if self.table.is_some() {
             self.report_row(amount);
         } else if self
@@ -281,12 +295,12 @@ impl Shop<'_> {
         }
         let payments = &self.books.payments;
         let booked: Vec<usize> = (0..payments.len())
-            .filter(|nth| payments[*nth].money == Money::Paid && !payments[*nth].struck)
+            .filter(|nth| payments[*nth].money == PaymentState::Paid && !payments[*nth].struck)
             .filter(|nth| payments[*nth].booked || self.is_calm || self.dice.percent(60))
             .collect();
         let worth = |nth: &usize| {
-            let it = &payments[*nth];
-            it.amount - it.disputed - it.refunded_excess
+            let payment = &payments[*nth];
+            payment.amount - payment.disputed - payment.refunded_excess
         };
         let open = (self.books.debt - written_off.min(self.books.debt))
             .saturating_sub(booked.iter().map(worth).sum());
@@ -298,9 +312,10 @@ impl Shop<'_> {
             _ => open.to_string(),
         };
         let ids: Vec<&str> = booked.iter().map(|nth| &*payments[*nth].id).collect();
-        let counting = match self.table == Some(true) && !ids.is_empty() {
-            true => format!("counting {}", ids.join("/")),
-            false => String::new(),
+        let counting = if self.table == Some(true) && !ids.is_empty() {
+            format!("counting {}", ids.join("/"))
+        } else {
+            String::new()
         };
         if self
             .story
@@ -340,8 +355,8 @@ impl Shop<'_> {
         for _ in 0..40 {
             for nth in 0..self.books.payments.len() {
                 let payment = &mut self.books.payments[nth];
-                if payment.money == Money::Moving {
-                    payment.money = Money::Paid;
+                if payment.money == PaymentState::Moving {
+                    payment.money = PaymentState::Paid;
                 }
                 if !payment.reported {
                     self.report(nth, "");
@@ -363,9 +378,12 @@ impl Shop<'_> {
                     if self.table.is_some() {
                         self.report_row(0);
                         // The row may have counted a dispute before the ledger did.
-                        let is_dispute = |it: &EntryView| it.kind.payment().is_some();
+                        let is_dispute = |entry: &EntryView| entry.kind.payment().is_some();
                         let entries = self.view().entries;
-                        if entries.iter().any(|it| it.in_question && is_dispute(it)) {
+                        if entries
+                            .iter()
+                            .any(|entry| entry.in_question && is_dispute(entry))
+                        {
                             return;
                         }
                     }

@@ -59,7 +59,10 @@ impl Story {
             "with archive and snapshots"
         );
         if let Some(token) = answer.strip_prefix("token ") {
-            let token = token.split(',').next().and_then(|it| it.parse().ok());
+            let token = token
+                .split(',')
+                .next()
+                .and_then(|number| number.parse().ok());
             self.token = token.expect("a number");
         }
         answer
@@ -112,7 +115,7 @@ impl Story {
             let listed = play.ledger.objects_to_close(None, None, 10).rows;
             let closing = view.object.iter().filter(|_| view.closing_object);
             assert!(
-                listed.iter().map(|it| &it.object).eq(closing),
+                listed.iter().map(|row| &row.object).eq(closing),
                 "listed: {listed:?}"
             );
         }
@@ -132,7 +135,8 @@ impl Story {
             view.status != InvoiceStatus::Review || view.next_step.is_some(),
             "a review without a next step"
         );
-        let needs_person = balance.to_refund > 0 || view.entries.iter().any(|it| it.in_question);
+        let needs_person =
+            balance.to_refund > 0 || view.entries.iter().any(|entry| entry.in_question);
         if needs_person && view.open_attempt.is_none() {
             assert_eq!(view.status, InvoiceStatus::Review, "{balance:?}");
         }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use billing_core::*;
 
 use crate::dice::Dice;
-use crate::naive::{Model, Rest};
+use crate::naive::{FinalStatus, Model};
 
 pub use newer::payment_entry;
 
@@ -121,7 +121,8 @@ impl Deck {
             let can = (dice.percent(60), dice.percent(50));
             terms("stripe", "acct-1", true, b"a", times, can)
         };
-        let (usual, other) = (stripe(), stripe());
+        let usual = stripe();
+        let other = stripe();
         let mut choices = vec![usual; 6];
         choices.insert(1, other);
         choices.extend([
@@ -328,9 +329,9 @@ impl Deck {
         let Some(invoice) = known.filter(|invoice| invoice.bill.is_some()) else {
             return self.submit(dice, model, id);
         };
-        match &invoice.rest {
-            Some(Rest::Paid) if dice.percent(10) => return self.strike(dice, model, id),
-            Some(Rest::Paid) => return self.keep_alive(dice, model),
+        match &invoice.final_status {
+            Some(FinalStatus::Paid) if dice.percent(10) => return self.strike(dice, model, id),
+            Some(FinalStatus::Paid) => return self.keep_alive(dice, model),
             Some(_) if dice.percent(20) => return self.resolve(dice, model, id),
             Some(_) if dice.percent(20) => return self.strike(dice, model, id),
             Some(_) if dice.below(3) == 0 => return retry(dice, id),
@@ -488,7 +489,8 @@ impl Deck {
             self.requests.push(request);
             request
         };
-        let (holder, ttl) = (holder(dice), *dice.pick(&[1_000, 4_000, 20_000]));
+        let holder = holder(dice);
+        let ttl = *dice.pick(&[1_000, 4_000, 20_000]);
         let ttl = TtlMs::new(ttl).expect("in bounds");
         Command::AcquireLease(AcquireLease {
             invoice,
@@ -610,13 +612,13 @@ impl Deck {
 
     fn begin(&mut self, dice: &mut Dice, model: &Model, invoice: InvoiceId) -> Command {
         let token = self.token(dice, model, &invoice);
-        let running = model
+        let terms = model
             .invoices
             .get(&invoice)
             .and_then(|invoice| invoice.live())
             .and_then(|attempt| attempt.terms.clone())
-            .filter(|_| dice.percent(70));
-        let terms = running.unwrap_or_else(|| dice.pick(&self.terms).clone());
+            .filter(|_| dice.percent(70))
+            .unwrap_or_else(|| dice.pick(&self.terms).clone());
         Command::BeginCharge(BeginCharge {
             invoice,
             token,

@@ -7,7 +7,7 @@ use billing_core::*;
 
 use super::{Deck, not_charged};
 use crate::dice::Dice;
-use crate::naive::{Model, Rest};
+use crate::naive::{FinalStatus, Model};
 
 impl Deck {
     /// Usually turns a command into the one that today's workers and gates send for that purpose.
@@ -54,7 +54,7 @@ impl Deck {
     pub(super) fn for_newer_rule(&mut self, dice: &mut Dice, model: &Model) -> Option<Command> {
         let id = dice.pick(&self.invoices).clone();
         let invoice = model.invoices.get(&id)?;
-        if !self.honest && invoice.rest == Some(Rest::Failed) && dice.percent(70) {
+        if !self.honest && invoice.final_status == Some(FinalStatus::Failed) && dice.percent(70) {
             let terms = self.customer_terms(dice);
             let open = OpenCustomerAttempt { invoice: id, terms };
             return Some(Command::OpenCustomerAttempt(open));

@@ -3,7 +3,7 @@
 
 use billing_core::*;
 
-use super::{Answer, End, Fate, Model, QueuePlace};
+use super::{Answer, LeaseEnd, Model, QueuePlace, RequestState};
 
 impl Model {
     /// Takes a waiter out of its queue and keeps its place. False: the request does not wait.
@@ -13,9 +13,14 @@ impl Model {
             return false;
         };
         // This answer tells a caller that is still there to repeat its request.
-        self.end_wait(id, seq, Ok(Reply::Queued), Fate::Absent(waiter.place));
+        self.end_wait(
+            id,
+            seq,
+            Ok(Reply::Queued),
+            RequestState::Absent(waiter.place),
+        );
         if self.sessions[&id].implicit {
-            self.end_session(id, End::Ended);
+            self.end_session(id, LeaseEnd::Ended);
         }
         true
     }
@@ -27,8 +32,8 @@ impl Model {
             None if seq == Seq::FIRST => self.ended.get(&id)?.answer.as_ref()?,
             None => return None,
         };
-        match answer.fate {
-            Fate::Absent(place) => Some(place),
+        match answer.state {
+            RequestState::Absent(place) => Some(place),
             _ => None,
         }
     }

@@ -5,7 +5,7 @@
 
 use billing_core::*;
 
-use super::{Invoice, Model, Rest};
+use super::{FinalStatus, Invoice, Model};
 
 /// A payment, a transfer or a credit note.
 #[derive(Clone, Debug)]
@@ -99,7 +99,7 @@ impl Invoice {
         if self.has_balance {
             return self.decision;
         }
-        let is_cancelled = self.rest == Some(Rest::Cancelled) || self.is_withdrawn();
+        let is_cancelled = self.final_status == Some(FinalStatus::Cancelled) || self.is_withdrawn();
         is_cancelled.then_some(Decision::Cancelled { kept: 0 })
     }
 
@@ -245,22 +245,22 @@ impl Model {
                 if let Some(payment) = invoice.charges.last().filter(|_| is_news).cloned() {
                     self.alarms.push((id.clone(), payment, vec![reason]));
                 }
-                self.close(id, Rest::Review(vec![reason]));
+                self.close(id, FinalStatus::Review(vec![reason]));
             }
             return;
         }
         if is_unresolved {
             // Workers can cancel a withdrawn attempt only outside of a review.
-            let unanswered = Rest::Review(vec![ReviewReason::Unanswered]);
-            if invoice.is_withdrawn() && invoice.rest != Some(unanswered) {
-                invoice.rest = None;
+            let unanswered = FinalStatus::Review(vec![ReviewReason::Unanswered]);
+            if invoice.is_withdrawn() && invoice.final_status != Some(unanswered) {
+                invoice.final_status = None;
             }
             return;
         }
         if invoice.due() > 0 || invoice.bill.is_none() {
             // Only an operator starts another charge after a review or a loss of money.
-            if invoice.rest.is_some() {
-                self.close(id, Rest::Failed);
+            if invoice.final_status.is_some() {
+                self.close(id, FinalStatus::Failed);
             }
             return;
         }
@@ -272,10 +272,10 @@ impl Model {
         };
         if is_covered && !invoice.charges.is_empty() {
             invoice.reopen();
-            self.close(id, Rest::Paid);
+            self.close(id, FinalStatus::Paid);
         } else {
             invoice.give_up_rest();
-            self.close(id, Rest::Cancelled);
+            self.close(id, FinalStatus::Cancelled);
         }
     }
 

@@ -7,7 +7,9 @@ use billing_core::*;
 use super::balance::Change;
 use super::leases::backoff;
 use super::refusals::*;
-use super::{Attempt, End, Expected, Invoice, Model, NextAttempt, Object, Rest, Told};
+use super::{
+    Attempt, Expected, FinalStatus, Invoice, LeaseEnd, LedgerResult, Model, NextAttempt, Object,
+};
 
 impl Model {
     /// The status after the command, before the next waiter gets the lease.
@@ -36,16 +38,18 @@ impl Model {
 
     /// Sets a status in which the invoice cannot be leased, and ends its lease. The object stays
     /// payable only for a FAILED invoice and for an attempt without an answer.
-    pub fn close(&mut self, id: &InvoiceId, rest: Rest) {
-        if rest != Rest::Failed && rest != Rest::Review(vec![ReviewReason::Unanswered]) {
+    pub fn close(&mut self, id: &InvoiceId, status: FinalStatus) {
+        if status != FinalStatus::Failed
+            && status != FinalStatus::Review(vec![ReviewReason::Unanswered])
+        {
             self.close_object(id);
         }
         let invoice = self.invoice_mut(id);
         invoice.pending_until = 0;
-        match rest {
-            Rest::Paid => invoice.paid(),
-            Rest::Cancelled => invoice.cancelled(),
-            Rest::Failed | Rest::Review(_) => invoice.rest = Some(rest),
+        match status {
+            FinalStatus::Paid => invoice.paid(),
+            FinalStatus::Cancelled => invoice.cancelled(),
+            FinalStatus::Failed | FinalStatus::Review(_) => invoice.final_status = Some(status),
         }
         self.end_lease_if_held(id);
         self.freed.insert(id.clone());
@@ -66,7 +70,7 @@ impl Model {
         };
         let mut reasons = self.charge_reasons(id, invoice);
         // An id with a reported payment is an invoice, even without a bill.
-        if invoice.bill.is_none() && invoice.rest.is_none() {
+        if invoice.bill.is_none() && invoice.final_status.is_none() {
             reasons.extend([not_submitted(id), not_found(id)]);
         }
         reasons
@@ -76,17 +80,17 @@ impl Model {
         let id = &cancel.invoice;
         let mut reasons = self.closing_reasons(id);
         if let Some(invoice) = self.invoices.get(id) {
-            match &invoice.rest {
-                Some(Rest::Cancelled) => return self.status_reply(id),
-                Some(Rest::Review(_)) if !reasons.is_empty() => {
+            match &invoice.final_status {
+                Some(FinalStatus::Cancelled) => return self.status_reply(id),
+                Some(FinalStatus::Review(_)) if !reasons.is_empty() => {
                     reasons.push(self.wrong_status(id, invoice))
                 }
-                Some(Rest::Paid | Rest::Failed | Rest::Review(_)) | None => {}
+                Some(FinalStatus::Paid | FinalStatus::Failed | FinalStatus::Review(_)) | None => {}
             }
         }
         refuse_for(reasons)?;
         self.invoice_mut(id).give_up_rest();
-        self.close(id, Rest::Cancelled);
+        self.close(id, FinalStatus::Cancelled);
         self.status_reply(id)
     }
 
@@ -94,7 +98,7 @@ impl Model {
         let id = &requeue.invoice;
         let mut reasons = self.closing_reasons(id);
         if let Some(invoice) = self.invoices.get(id)
-            && invoice.rest.is_none()
+            && invoice.final_status.is_none()
         {
             reasons.push(self.wrong_status(id, invoice));
         }
@@ -111,7 +115,7 @@ impl Model {
             return Err(vec![invalid()]);
         }
         invoice.reopen();
-        invoice.rest = None;
+        invoice.final_status = None;
         invoice.was_cancelled = false;
         invoice.tries = 0;
         invoice.doubts = 0;
@@ -188,8 +192,8 @@ impl Model {
         if invoice.bill.is_none() {
             reasons.push(not_submitted(id));
         }
-        match &invoice.rest {
-            Some(Rest::Paid) => reasons.push(already_paid(id, invoice)),
+        match &invoice.final_status {
+            Some(FinalStatus::Paid) => reasons.push(already_paid(id, invoice)),
             Some(_) => reasons.push(self.wrong_status(id, invoice)),
             None => {}
         }
@@ -303,7 +307,7 @@ impl Model {
         if invoice.live().is_none() {
             reasons.push(no_open_attempt(id));
         }
-        if invoice.rest == Some(Rest::Paid) {
+        if invoice.final_status == Some(FinalStatus::Paid) {
             reasons.push(already_paid(id, invoice));
         }
         let known = invoice.object.as_ref();
@@ -323,7 +327,7 @@ impl Model {
         Ok(Reply::Attached { object })
     }
 
-    pub fn settle(&mut self, settle: &SettleCharge, told: &Told) -> Expected {
+    pub fn settle(&mut self, settle: &SettleCharge, told: &LedgerResult) -> Expected {
         let expected = self.settle_once(settle);
         let Some(invoice) = self.invoices.get_mut(&settle.invoice) else {
             return expected;
@@ -388,13 +392,14 @@ impl Model {
             Outcome::NotCharged(ended) => self.not_charged(settle, ended, ended.finality),
             Outcome::LookedUp(_) => {
                 if self.look_up_counts(id) && !self.invoices[id].customer_can_pay() {
-                    self.after_death(id, AttemptState::Cancelled, None);
+                    self.end_without_charge(id, AttemptState::Cancelled, None);
                 }
             }
             Outcome::Undecided { .. } => {
                 if self.look_up_counts(id) {
                     let invoice = self.invoices.get_mut(id).expect("leased");
-                    invoice.rest = Some(Rest::Review(vec![ReviewReason::Unanswered]));
+                    invoice.final_status =
+                        Some(FinalStatus::Review(vec![ReviewReason::Unanswered]));
                     invoice.pending_until = 0;
                 }
             }
@@ -434,7 +439,7 @@ impl Model {
             reasons.push(not_found(id));
             return reasons;
         };
-        if invoice.rest == Some(Rest::Paid) {
+        if invoice.final_status == Some(FinalStatus::Paid) {
             reasons.push(already_paid(id, invoice));
         }
         reasons.extend(attempt_reasons(id, invoice, &settle.key));
@@ -443,7 +448,12 @@ impl Model {
 
     /// Ends the attempt with evidence that it did not charge the customer, and schedules the next
     /// one. `asked`: the gate's schedule.
-    fn after_death(&mut self, id: &InvoiceId, state: AttemptState, asked: Option<NextAttempt>) {
+    fn end_without_charge(
+        &mut self,
+        id: &InvoiceId,
+        state: AttemptState,
+        asked: Option<NextAttempt>,
+    ) {
         let invoice = &self.invoices[id];
         let attempt = invoice.live().expect("it ends now");
         let has_balance = invoice.has_balance;
@@ -471,7 +481,7 @@ impl Model {
                 tries,
             );
             NextAttempt {
-                wait: (!attempt.final_no && tries < config.retries_max).then_some(wait),
+                wait: (!attempt.decline_ends_retries && tries < config.retries_max).then_some(wait),
                 counted: true,
             }
         };
@@ -488,11 +498,11 @@ impl Model {
         if has_balance {
             self.follow_balance(id, Change::Other);
         }
-        if self.invoices[id].rest.is_none() {
+        if self.invoices[id].final_status.is_none() {
             if was_withdrawn && !has_balance {
-                self.close(id, Rest::Cancelled);
+                self.close(id, FinalStatus::Cancelled);
             } else if next.wait.is_none() {
-                self.close(id, Rest::Failed);
+                self.close(id, FinalStatus::Failed);
             }
         }
         self.after_customer_attempt(id);
@@ -511,12 +521,12 @@ impl Model {
             return;
         }
         let invoice = self.invoice_mut(id);
-        let proven = invoice.no_is_final(finality, settle.token);
+        let proven = invoice.decline_is_final(finality, settle.token);
         invoice.declined = Some(code.clone());
         let attempt = invoice.live_mut().expect("checked");
-        attempt.final_no = !retryable;
+        attempt.decline_ends_retries = !retryable;
         if proven {
-            self.after_death(id, AttemptState::Declined, None);
+            self.end_without_charge(id, AttemptState::Declined, None);
         } else if attempt.state == AttemptState::Open {
             attempt.state = AttemptState::Closing;
         }
@@ -533,7 +543,7 @@ impl Model {
             self.count("a decline leaves the customer's attempt open");
             return;
         }
-        let proven = invoice.no_is_final(finality, settle.token);
+        let proven = invoice.decline_is_final(finality, settle.token);
         let next = NextAttempt {
             wait: wait_asked(&ended.retry, invoice.tries + 1),
             counted: !matches!(ended.retry, Retry::Uncounted(_)),
@@ -541,7 +551,7 @@ impl Model {
         if next.counted {
             invoice.declined = Some(ended.code.clone());
             let attempt = invoice.live_mut().expect("checked");
-            attempt.final_no = next.wait.is_none();
+            attempt.decline_ends_retries = next.wait.is_none();
             if is_late {
                 attempt.late_decline = Some(next);
             }
@@ -550,7 +560,7 @@ impl Model {
             }
         }
         if proven {
-            self.after_death(id, AttemptState::Declined, Some(next));
+            self.end_without_charge(id, AttemptState::Declined, Some(next));
         }
     }
 
@@ -593,10 +603,10 @@ impl Model {
         known.cancelled = true;
         if let Some(attempt) = invoice.live_mut() {
             attempt.ended_with_object = true;
-            self.after_death(id, AttemptState::Cancelled, None);
+            self.end_without_charge(id, AttemptState::Cancelled, None);
         }
         if self.stands(id, settle.token) {
-            self.end_lease(id, End::Ended);
+            self.end_lease(id, LeaseEnd::Ended);
         }
         self.changed(id)
     }
@@ -630,13 +640,15 @@ impl Model {
         invoice.pending_until = 0;
         if invoice.has_balance {
             self.follow_balance(id, Change::Other);
-            self.invoice_mut(id).rest.get_or_insert(Rest::Failed);
+            self.invoice_mut(id)
+                .final_status
+                .get_or_insert(FinalStatus::Failed);
         } else if !invoice.charges.is_empty() {
             // Before release 3: the payment of another attempt keeps the invoice in REVIEW.
         } else if withdrawn {
-            self.close(id, Rest::Cancelled);
+            self.close(id, FinalStatus::Cancelled);
         } else {
-            self.close(id, Rest::Failed);
+            self.close(id, FinalStatus::Failed);
         }
         self.after_customer_attempt(id);
         self.changed(id)
@@ -663,14 +675,14 @@ impl Model {
         let Some(attempt) = invoice.live() else {
             return;
         };
-        let due = invoice.rest.is_none()
+        let due = invoice.final_status.is_none()
             && invoice.lease.is_none()
             && !attempt.can_look_up()
             && invoice.pending_until <= self.now
             && self.nothing_in_flight_at(attempt) <= self.now;
         if due {
-            self.invoices.get_mut(id).expect("looked up").rest =
-                Some(Rest::Review(vec![ReviewReason::Unanswered]));
+            self.invoices.get_mut(id).expect("looked up").final_status =
+                Some(FinalStatus::Review(vec![ReviewReason::Unanswered]));
         }
     }
 }
@@ -686,7 +698,7 @@ fn wait_asked(retry: &Retry, failed: u32) -> Option<u64> {
 
 impl Invoice {
     /// Whether the decline is final: no other request with the same key has succeeded or still can.
-    fn no_is_final(&self, finality: Finality, token: FencingToken) -> bool {
+    fn decline_is_final(&self, finality: Finality, token: FencingToken) -> bool {
         let object = self.standing_object().is_some();
         let attempt = self.live().expect("a no is about an attempt");
         let sticky = attempt.terms.as_ref().is_some_and(|terms| terms.sticky);

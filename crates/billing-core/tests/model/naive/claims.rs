@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use billing_core::*;
 
-use super::{Asked, Expected, Fate, Invoice, Model, Told};
+use super::{Expected, Invoice, LedgerResult, Model, RequestBody, RequestState};
 
 impl Model {
     /// Invoices in doubt come first, up to half of the claim. Then the others by due date, priority
@@ -13,12 +13,12 @@ impl Model {
         &mut self,
         claim: &ClaimInvoices,
         account: Option<&ProviderAccount>,
-        told: &Told,
+        told: &LedgerResult,
     ) -> Expected {
         if !self.is_alive(claim.session) {
             return Err(self.session_reasons(claim.session));
         }
-        let asked = Asked::Claim {
+        let asked = RequestBody::Claim {
             max: claim.max.get(),
         };
         if let Some(before) = self.before(claim.session, claim.seq, claim.done_below, &asked, told)
@@ -40,14 +40,16 @@ impl Model {
         let max = usize::from(claim.max.get()).min(room);
         let free = |invoice: &Invoice| {
             invoice.bill.is_some()
-                && invoice.rest.is_none()
+                && invoice.final_status.is_none()
                 && invoice.lease.is_none()
                 && invoice.next_try <= self.now
                 && self.can_charge(account, invoice)
         };
         let half = (max / 2).max(1);
-        let doubtful = |strict| self.ids_of(|it| free(it) && self.doubt_is_due(it, strict));
-        let (must, may) = (doubtful(true), doubtful(false));
+        let doubtful =
+            |strict| self.ids_of(|invoice| free(invoice) && self.doubt_is_due(invoice, strict));
+        let must = doubtful(true);
+        let may = doubtful(false);
         // The ledger may choose among several invoices in doubt.
         let mut chosen: Vec<InvoiceId> = match told {
             Ok(Reply::Claimed(told)) => told
@@ -64,8 +66,9 @@ impl Model {
             chosen.truncate(half);
         }
         let bill = |invoice: &Invoice| invoice.bill.clone().expect("it is free");
-        let mut due =
-            self.ids_of(|it| free(it) && it.live().is_none() && bill(it).due_at.0 <= self.wall_low);
+        let mut due = self.ids_of(|invoice| {
+            free(invoice) && invoice.live().is_none() && bill(invoice).due_at.0 <= self.wall_low
+        });
         due.sort_by_key(|id| {
             let invoice = &self.invoices[id];
             let bill = bill(invoice);
@@ -78,8 +81,8 @@ impl Model {
             self.grant(&id, claim.session, None);
             leases.push((id, FencingToken(self.token_last)));
         }
-        let fate = Fate::Claimed(leases.clone());
-        self.remember(claim.session, claim.seq, Some(asked), fate);
+        let state = RequestState::Claimed(leases.clone());
+        self.remember(claim.session, claim.seq, Some(asked), state);
         Ok(self.claimed(&leases))
     }
 

@@ -4,7 +4,7 @@ use billing_core::*;
 
 use super::balance::Change;
 use super::refusals::*;
-use super::{Attempt, End, Expected, Invoice, Model, Rest, owed_otherwise};
+use super::{Attempt, Expected, FinalStatus, Invoice, LeaseEnd, Model, owed_otherwise};
 
 impl Model {
     /// The invoice, or NotFound. An id counts as an invoice once it was submitted or a payment was
@@ -12,7 +12,7 @@ impl Model {
     pub fn known(&self, id: &InvoiceId) -> Result<&Invoice, Vec<Rejection>> {
         let known = self.invoices.get(id);
         known
-            .filter(|invoice| invoice.bill.is_some() || invoice.rest.is_some())
+            .filter(|invoice| invoice.bill.is_some() || invoice.final_status.is_some())
             .ok_or_else(|| vec![not_found(id)])
     }
 
@@ -27,10 +27,10 @@ impl Model {
 
     /// Like a submission, but replaces the recorded bill until the first attempt or entry.
     pub fn submit_or_correct(&mut self, submit: &SubmitInvoice) -> Expected {
-        let invoice = self.invoices.get(&submit.invoice);
-        let Some((invoice, recorded)) =
-            invoice.and_then(|invoice| Some((invoice, invoice.bill.as_ref()?)))
-        else {
+        let Some(invoice) = self.invoices.get(&submit.invoice) else {
+            return self.submit(submit);
+        };
+        let Some(recorded) = &invoice.bill else {
             return self.submit(submit);
         };
         let bill = Bill {
@@ -83,11 +83,11 @@ impl Model {
             });
         }
         if let Some(payment) = invoice.charges.first()
-            && (invoice.is_in_review() || invoice.rest == Some(Rest::Paid))
+            && (invoice.is_in_review() || invoice.final_status == Some(FinalStatus::Paid))
         {
             reasons.push(charge_recorded(id, payment));
         }
-        if invoice.rest == Some(Rest::Paid) {
+        if invoice.final_status == Some(FinalStatus::Paid) {
             reasons.push(already_paid(id, invoice));
         }
         reasons
@@ -106,7 +106,7 @@ impl Model {
         let invoice = self.invoices.get_mut(id).expect("leased");
         invoice.next_try = until;
         invoice.reason = Some(postpone.reason.clone());
-        self.end_lease(id, End::Ended);
+        self.end_lease(id, LeaseEnd::Ended);
         self.status_reply(id)
     }
 
@@ -114,9 +114,9 @@ impl Model {
     pub fn retry(&mut self, retry: &RetryInvoice) -> Expected {
         let id = &retry.invoice;
         let invoice = self.known(id)?;
-        match &invoice.rest {
-            Some(Rest::Failed) if retry.only_waiting => return self.status_reply(id),
-            Some(Rest::Failed) => {
+        match &invoice.final_status {
+            Some(FinalStatus::Failed) if retry.only_waiting => return self.status_reply(id),
+            Some(FinalStatus::Failed) => {
                 return self.requeue(&RequeueInvoice {
                     invoice: id.clone(),
                     reason: retry.reason.clone(),
@@ -150,8 +150,12 @@ impl Model {
     /// cancelled when the attempt has ended.
     pub fn withdraw_invoice(&mut self, withdraw: &CancelInvoice) -> Expected {
         let id = &withdraw.invoice;
-        let open = self.invoices.get(id).filter(|it| it.rest.is_none());
-        let Some(attempt) = open.and_then(Invoice::live) else {
+        let Some(attempt) = self
+            .invoices
+            .get(id)
+            .filter(|invoice| invoice.final_status.is_none())
+            .and_then(Invoice::live)
+        else {
             return self.withdraw_unattempted(withdraw);
         };
         match attempt.state {
@@ -173,16 +177,20 @@ impl Model {
     /// it at the provider.
     fn withdraw_unattempted(&mut self, withdraw: &CancelInvoice) -> Expected {
         let id = &withdraw.invoice;
-        let (now, now_wall) = (self.now, self.wall_low);
+        let now = self.now;
+        let now_wall = self.wall_low;
         let Some(invoice) = self.invoices.get_mut(id) else {
             return self.cancel(withdraw);
         };
-        let unpaid = matches!(invoice.rest, None | Some(Rest::Failed))
+        let unpaid = matches!(invoice.final_status, None | Some(FinalStatus::Failed))
             && invoice.live().is_none()
             && invoice.charges.is_empty()
             && invoice.bill.is_some();
-        let last = invoice.last_begun().cloned();
-        let Some(last) = last.filter(|_| unpaid && invoice.standing_object().is_some()) else {
+        let Some(last) = invoice
+            .last_begun()
+            .cloned()
+            .filter(|_| unpaid && invoice.standing_object().is_some())
+        else {
             return self.cancel(withdraw);
         };
         refuse_for(attempts_used_up(id, invoice).into_iter().collect())?;
@@ -199,7 +207,7 @@ impl Model {
             late_decline: last.late_decline,
             ..Attempt::reported(number)
         });
-        invoice.rest = None;
+        invoice.final_status = None;
         invoice.give_up_rest();
         invoice.end_waits(now);
         self.changed(id)
@@ -209,7 +217,9 @@ impl Model {
     pub fn forget_object(&mut self, forget: &ForgetObject) -> Expected {
         let id = &forget.invoice;
         let invoice = self.known(id)?;
-        let mut reasons = Vec::from_iter(other_object(id, invoice, &forget.object));
+        let mut reasons: Vec<_> = other_object(id, invoice, &forget.object)
+            .into_iter()
+            .collect();
         if reasons.is_empty() && invoice.standing_object().is_none() {
             return self.status_reply(id); // A repeat.
         }
@@ -271,12 +281,12 @@ impl Invoice {
 
     /// Marks the invoice as paid, and clears the reason why it was not.
     pub fn paid(&mut self) {
-        self.rest = Some(Rest::Paid);
+        self.final_status = Some(FinalStatus::Paid);
         self.reason = None;
     }
 
     pub fn cancelled(&mut self) {
-        self.rest = Some(Rest::Cancelled);
+        self.final_status = Some(FinalStatus::Cancelled);
         self.was_cancelled = true;
     }
 }

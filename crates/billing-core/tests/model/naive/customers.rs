@@ -3,7 +3,7 @@
 use billing_core::*;
 
 use super::refusals::*;
-use super::{BeforeCustomerAttempt, Expected, Invoice, Model, Rest};
+use super::{BeforeCustomerAttempt, Expected, FinalStatus, Invoice, Model};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -18,10 +18,10 @@ impl Model {
             let invoice = self.invoice_mut(id);
             invoice.live_mut().expect("just opened").by_customer = true;
             invoice.before_customer = Some(BeforeCustomerAttempt {
-                was_failed: invoice.rest == Some(Rest::Failed),
+                was_failed: invoice.final_status == Some(FinalStatus::Failed),
                 next_try: invoice.next_try,
             });
-            invoice.rest = None;
+            invoice.final_status = None;
         }
         let invoice = self.invoice_mut(id);
         invoice.next_try = now;
@@ -40,7 +40,7 @@ impl Model {
         if !is_for_customer(terms) {
             reasons.push(invalid());
         }
-        if invoice.due() == 0 || !matches!(invoice.rest, None | Some(Rest::Failed)) {
+        if invoice.due() == 0 || !matches!(invoice.final_status, None | Some(FinalStatus::Failed)) {
             reasons.push(self.wrong_status(id, invoice));
         }
         if !self.allows_mode(&terms.provider, terms.live) {
@@ -92,9 +92,9 @@ impl Model {
             return;
         };
         invoice.next_try = before.next_try;
-        if before.was_failed && invoice.rest.is_none() {
+        if before.was_failed && invoice.final_status.is_none() {
             self.count("FAILED returns after a customer attempt");
-            self.close(id, Rest::Failed);
+            self.close(id, FinalStatus::Failed);
         }
     }
 }

@@ -4,7 +4,7 @@ use billing_core::*;
 
 use super::balance::{Change, Decision, Entry, Question};
 use super::refusals::*;
-use super::{Expected, Invoice, Model, Report, Rest};
+use super::{Expected, FinalStatus, Invoice, Model, Report};
 
 /// The attempt under whose key a payment is reported.
 #[derive(Clone, Copy)]
@@ -168,7 +168,7 @@ impl Model {
         if known.struck {
             // The provider shows a struck payment as the result of the attempt.
             if by_holder && (made_by.is_some() || is_outcome) {
-                self.close(id, Rest::Review(vec![ReviewReason::AttemptNotOpen]));
+                self.close(id, FinalStatus::Review(vec![ReviewReason::AttemptNotOpen]));
             }
         } else if let Some(number) = made_by.filter(|_| !is_open && !known.own) {
             // The payment came without its key first, and has withdrawn its own attempt.
@@ -214,7 +214,9 @@ impl Model {
     pub fn pay_rest(&mut self, mark: &MarkInvoicePaid) -> Expected {
         let id = &mark.invoice;
         let invoice = self.known(id)?;
-        if invoice.rest == Some(Rest::Paid) && invoice.charges.contains(&mark.reference) {
+        if invoice.final_status == Some(FinalStatus::Paid)
+            && invoice.charges.contains(&mark.reference)
+        {
             return self.status_reply(id);
         }
         let mut reasons = self.charge_reasons(id, invoice);

@@ -4,8 +4,8 @@ use billing_core::*;
 
 use super::refusals::*;
 use super::{
-    Answer, Asked, End, Ended, Expected, Fate, Lease, Model, QueuePlace, Rest, Session, Told,
-    Waiter,
+    Answer, Ended, Expected, FinalStatus, Lease, LeaseEnd, LedgerResult, Model, QueuePlace,
+    RequestBody, RequestState, Session, Waiter,
 };
 
 impl Model {
@@ -25,8 +25,11 @@ impl Model {
     }
 
     pub fn leases_of(&self, session: SessionId) -> usize {
-        let leases = self.invoices.values().flat_map(|invoice| &invoice.lease);
-        leases.filter(|lease| lease.session == session).count()
+        self.invoices
+            .values()
+            .flat_map(|invoice| &invoice.lease)
+            .filter(|lease| lease.session == session)
+            .count()
     }
 
     pub fn grants_not_yet(&self) -> Option<Rejection> {
@@ -36,18 +39,18 @@ impl Model {
 
     /// All reasons why this invoice cannot be leased now. Empty: it can.
     pub fn cannot_lease(&self, id: &InvoiceId) -> Vec<Rejection> {
-        let mut reasons = Vec::from_iter(self.grants_not_yet());
+        let mut reasons: Vec<_> = self.grants_not_yet().into_iter().collect();
         let Some(invoice) = self.invoices.get(id) else {
             return reasons;
         };
         reasons.extend(self.held(id, invoice));
-        if invoice.rest.is_some() {
+        if invoice.final_status.is_some() {
             reasons.push(Rejection::NotLeasable {
                 invoice: id.clone(),
                 status: self.status(invoice),
             });
         }
-        if invoice.rest == Some(Rest::Paid) {
+        if invoice.final_status == Some(FinalStatus::Paid) {
             reasons.push(already_paid(id, invoice));
         }
         reasons
@@ -55,35 +58,36 @@ impl Model {
 
     /// Records the answer to a waiter. Takes the ledger's choice if it is a correct one.
     pub fn answer(&mut self, id: SessionId, seq: Seq, expected: Expected) {
-        let fate = match &expected {
+        let state = match &expected {
             Ok(Reply::Leased(leased)) => {
-                Fate::Granted(leased.lease.invoice.clone(), leased.lease.token)
+                RequestState::Granted(leased.lease.invoice.clone(), leased.lease.token)
             }
-            Ok(_) => Fate::Withdrawn,
+            Ok(_) => RequestState::Withdrawn,
             Err(reasons) => {
-                let mut answers = self.told.iter();
-                let told = answers
+                let told = self
+                    .told
+                    .iter()
                     .find(|told| told.session == id && told.seq == seq && told.result.is_err());
                 match told.map(|told| &told.result) {
-                    Some(Err(told)) => Fate::Refused(told.clone()),
-                    _ => Fate::Refused(reasons[0].clone()),
+                    Some(Err(told)) => RequestState::Refused(told.clone()),
+                    _ => RequestState::Refused(reasons[0].clone()),
                 }
             }
         };
-        self.end_wait(id, seq, expected, fate);
+        self.end_wait(id, seq, expected, state);
     }
 
     /// An implicit session ends with a wait that has brought no lease.
-    pub fn end_wait(&mut self, id: SessionId, seq: Seq, expected: Expected, fate: Fate) {
+    pub fn end_wait(&mut self, id: SessionId, seq: Seq, expected: Expected, state: RequestState) {
         let refused = expected.is_err();
         self.answers.push((id, seq, expected));
         if let Some(session) = self.sessions.get_mut(&id) {
             if let Some(answer) = session.answers.get_mut(&u64::from(seq)) {
-                answer.fate = fate;
+                answer.state = state;
             }
             Self::drop_oldest(session, self.config.answers_kept_max);
             if session.implicit && refused {
-                self.end_session(id, End::Ended);
+                self.end_session(id, LeaseEnd::Ended);
             }
         }
     }
@@ -114,7 +118,7 @@ impl Model {
             let Some(invoice) = self.invoices.get_mut(id) else {
                 return;
             };
-            if invoice.rest.is_some() {
+            if invoice.final_status.is_some() {
                 let waiting = std::mem::take(&mut invoice.waiters);
                 if waiting.is_empty() {
                     return;
@@ -153,7 +157,8 @@ impl Model {
     pub fn grant(&mut self, id: &InvoiceId, session: SessionId, ttl: Option<u64>) -> Reply {
         self.token_last += 1;
         let token = FencingToken(self.token_last);
-        let (now, wall) = (self.now, self.wall_low);
+        let now = self.now;
+        let wall = self.wall_low;
         let owner = self.sessions.get_mut(&session).expect("alive");
         if owner.implicit {
             owner.deadline = Some(now + owner.ttl);
@@ -189,18 +194,30 @@ impl Model {
         }
     }
 
-    pub fn remember(&mut self, id: SessionId, seq: Seq, asked: Option<Asked>, fate: Fate) {
+    pub fn remember(
+        &mut self,
+        id: SessionId,
+        seq: Seq,
+        asked: Option<RequestBody>,
+        state: RequestState,
+    ) {
         let session = self.sessions.get_mut(&id).expect("alive");
         session
             .answers
-            .insert(u64::from(seq), Answer { asked, fate });
+            .insert(u64::from(seq), Answer { asked, state });
         Self::drop_oldest(session, self.config.answers_kept_max);
     }
 
     /// Drops the oldest answers beyond the bound. Requests that still wait are not counted.
     pub fn drop_oldest(session: &mut Session, kept_max: usize) {
-        let answered = session.answers.iter().filter(|(_, kept)| !kept.is_queued());
-        let dropped: Vec<u64> = answered.rev().skip(kept_max).map(|(seq, _)| *seq).collect();
+        let dropped: Vec<u64> = session
+            .answers
+            .iter()
+            .filter(|(_, kept)| !kept.is_queued())
+            .rev()
+            .skip(kept_max)
+            .map(|(seq, _)| *seq)
+            .collect();
         for seq in dropped {
             session.answers.remove(&seq);
             session.floor = session.floor.max(seq + 1);
@@ -213,17 +230,18 @@ impl Model {
         id: SessionId,
         seq: Seq,
         done_below: u64,
-        asked: &Asked,
-        told: &Told,
+        asked: &RequestBody,
+        told: &LedgerResult,
     ) -> Option<Expected> {
         let session = self.sessions.get_mut(&id)?;
         if done_below > u64::from(seq) {
             return Some(Err(vec![invalid()])); // The client does not want the answer.
         }
         Self::raise_floor(session, done_below);
-        let (floor, answer) = (session.floor, session.answers.get(&u64::from(seq)).cloned());
+        let floor = session.floor;
+        let answer = session.answers.get(&u64::from(seq)).cloned();
         if let Some(answer) = &answer
-            && matches!(answer.fate, Fate::Absent(_))
+            && matches!(answer.state, RequestState::Absent(_))
             && answer.asked.as_ref() == Some(asked)
         {
             return None;
@@ -248,19 +266,19 @@ impl Model {
         })
     }
 
-    pub fn repeated(&self, seq: Seq, answer: &Answer, asked: &Asked) -> Expected {
+    pub fn repeated(&self, seq: Seq, answer: &Answer, asked: &RequestBody) -> Expected {
         if answer.asked.as_ref().is_some_and(|before| before != asked) {
             return Err(vec![Rejection::SeqReused { seq }]);
         }
         let withdrawn = match asked {
-            Asked::Acquire { invoice, .. } => lease_ended(invoice, FencingToken::NONE),
-            Asked::Claim { .. } => Rejection::ClaimEnded { seq },
+            RequestBody::Acquire { invoice, .. } => lease_ended(invoice, FencingToken::NONE),
+            RequestBody::Claim { .. } => Rejection::ClaimEnded { seq },
         };
-        match &answer.fate {
-            Fate::Queued => Ok(Reply::Queued),
-            Fate::Granted(id, token) if self.stands(id, *token) => Ok(self.leased(id)),
-            Fate::Granted(id, token) => Err(vec![lease_ended(id, *token)]),
-            Fate::Claimed(leases) => {
+        match &answer.state {
+            RequestState::Queued => Ok(Reply::Queued),
+            RequestState::Granted(id, token) if self.stands(id, *token) => Ok(self.leased(id)),
+            RequestState::Granted(id, token) => Err(vec![lease_ended(id, *token)]),
+            RequestState::Claimed(leases) => {
                 let held: Vec<_> = leases
                     .iter()
                     .filter(|(id, token)| self.stands(id, *token))
@@ -268,9 +286,9 @@ impl Model {
                     .collect();
                 Ok(self.claimed(&held))
             }
-            Fate::Refused(reason) => Err(vec![self.aged(reason)]),
-            Fate::Absent(_) => unreachable!("its repeat is decided anew"),
-            Fate::Withdrawn => Err(vec![withdrawn]),
+            RequestState::Refused(reason) => Err(vec![self.aged(reason)]),
+            RequestState::Absent(_) => unreachable!("its repeat is decided anew"),
+            RequestState::Withdrawn => Err(vec![withdrawn]),
         }
     }
 
@@ -281,14 +299,14 @@ impl Model {
             .is_some_and(|lease| lease.token == token)
     }
 
-    pub fn acquire(&mut self, acquire: &AcquireLease, told: &Told) -> Expected {
+    pub fn acquire(&mut self, acquire: &AcquireLease, told: &LedgerResult) -> Expected {
         let ttl = match &acquire.requester {
             Requester::Session { ttl, .. } => ttl.map(TtlMs::get),
             Requester::Implicit { ttl, .. } => Some(ttl.get()),
         };
         let (id, seq) = acquire.requester.slot();
         let wait = acquire.wait.get();
-        let asked = Asked::Acquire {
+        let asked = RequestBody::Acquire {
             invoice: acquire.invoice.clone(),
             wait,
             ttl,
@@ -355,7 +373,7 @@ impl Model {
                         session.deadline = Some(self.now + session.ttl);
                     }
                 }
-                self.remember(id, seq, Some(asked), Fate::Queued);
+                self.remember(id, seq, Some(asked), RequestState::Queued);
                 self.arrivals += 1;
                 let arrival = place.map_or(self.arrivals, |place| place.arrival);
                 let waiter = Waiter {
@@ -386,8 +404,8 @@ impl Model {
             self.start_session(id, holder, ttl.unwrap_or(0), true);
         }
         let leased = self.grant(&acquire.invoice, id, own_ttl);
-        let fate = Fate::Granted(acquire.invoice.clone(), FencingToken(self.token_last));
-        self.remember(id, seq, Some(asked), fate);
+        let state = RequestState::Granted(acquire.invoice.clone(), FencingToken(self.token_last));
+        self.remember(id, seq, Some(asked), state);
         Ok(leased)
     }
 
@@ -398,7 +416,7 @@ impl Model {
         id: SessionId,
         seq: Seq,
         ended: &Ended,
-        asked: &Asked,
+        asked: &RequestBody,
     ) -> Vec<Rejection> {
         let Some(answer) = ended.answer.as_ref().filter(|_| ended.implicit) else {
             return vec![Rejection::SessionEnded { session: id }];
@@ -409,18 +427,21 @@ impl Model {
             let other = asked_for(asked, first);
             [lease_ended(first, token), lease_ended(other, token)]
         };
-        match &answer.fate {
-            Fate::Granted(invoice, token) => reasons.extend(ended(invoice, *token)),
-            Fate::Refused(reason) => {
+        match &answer.state {
+            RequestState::Granted(invoice, token) => reasons.extend(ended(invoice, *token)),
+            RequestState::Refused(reason) => {
                 reasons.push(self.aged(reason));
-                if let (Rejection::SessionEnded { .. }, Asked::Acquire { invoice, .. }) =
+                if let (Rejection::SessionEnded { .. }, RequestBody::Acquire { invoice, .. }) =
                     (reason, asked)
                 {
                     reasons.push(lease_ended(invoice, FencingToken::NONE));
                 }
             }
-            Fate::Queued | Fate::Withdrawn | Fate::Claimed(_) | Fate::Absent(_) => {
-                if let Some(Asked::Acquire { invoice, .. }) = &answer.asked {
+            RequestState::Queued
+            | RequestState::Withdrawn
+            | RequestState::Claimed(_)
+            | RequestState::Absent(_) => {
+                if let Some(RequestBody::Acquire { invoice, .. }) = &answer.asked {
                     reasons.extend(ended(invoice, FencingToken::NONE));
                 }
             }
@@ -429,8 +450,11 @@ impl Model {
     }
 
     pub fn waiters_of(&self, session: SessionId) -> usize {
-        let waiters = self.invoices.values().flat_map(|invoice| &invoice.waiters);
-        waiters.filter(|waiter| waiter.session == session).count()
+        self.invoices
+            .values()
+            .flat_map(|invoice| &invoice.waiters)
+            .filter(|waiter| waiter.session == session)
+            .count()
     }
 
     /// Keeps the refusal for a repeat of the request. An implicit session ends with it.
@@ -438,21 +462,21 @@ impl Model {
         &mut self,
         id: SessionId,
         seq: Seq,
-        asked: Asked,
+        asked: RequestBody,
         reasons: Vec<Rejection>,
-        told: &Told,
+        told: &LedgerResult,
     ) -> Expected {
         let kept = match told {
             Err(told) => told.clone(),
             Ok(_) => reasons[0].clone(),
         };
         if self.is_alive(id) {
-            self.remember(id, seq, Some(asked), Fate::Refused(kept));
+            self.remember(id, seq, Some(asked), RequestState::Refused(kept));
         } else if kept != self.overloaded(Bound::SessionsOpen) {
             // A refusal because of too many sessions is not kept.
             let answer = Some(Answer {
                 asked: Some(asked),
-                fate: Fate::Refused(kept),
+                state: RequestState::Refused(kept),
             });
             self.remember_ended(id, true, answer);
         }
@@ -475,7 +499,7 @@ impl Model {
             return false;
         };
         let ended = lease_ended(id, FencingToken::NONE);
-        self.end_wait(session, seq, Err(vec![ended]), Fate::Withdrawn);
+        self.end_wait(session, seq, Err(vec![ended]), RequestState::Withdrawn);
         true
     }
 
@@ -535,7 +559,7 @@ impl Model {
         let mut was_current = false;
         for (id, token) in leases {
             if self.stands(id, *token) {
-                self.end_lease(id, End::Ended);
+                self.end_lease(id, LeaseEnd::Ended);
                 was_current = true;
             }
         }
@@ -557,22 +581,25 @@ impl Model {
             // Perhaps an implicit request that has not arrived yet. It is refused when it does.
             let answer = Some(Answer {
                 asked: None,
-                fate: Fate::Withdrawn,
+                state: RequestState::Withdrawn,
             });
             self.remember_ended(id, true, answer);
             return Ok(Reply::Released { was_current: false });
         };
         let answer = session.answers.get(&u64::from(seq)).cloned();
-        match answer.as_ref().map(|answer| answer.fate.clone()) {
-            Some(Fate::Granted(invoice, token)) => return self.release(&[(invoice, token)]),
-            Some(Fate::Claimed(leases)) => return self.release(&leases),
-            Some(Fate::Refused(_)) => {}
+        match answer.as_ref().map(|answer| answer.state.clone()) {
+            Some(RequestState::Granted(invoice, token)) => {
+                return self.release(&[(invoice, token)]);
+            }
+            Some(RequestState::Claimed(leases)) => return self.release(&leases),
+            Some(RequestState::Refused(_)) => {}
             None if u64::from(seq) < session.floor => {} // The answer is no longer kept.
-            Some(Fate::Queued | Fate::Withdrawn | Fate::Absent(_)) | None => {
+            Some(RequestState::Queued | RequestState::Withdrawn | RequestState::Absent(_))
+            | None => {
                 self.take_waiter(id, seq);
                 if self.is_alive(id) {
                     let asked = answer.and_then(|answer| answer.asked);
-                    self.remember(id, seq, asked, Fate::Withdrawn);
+                    self.remember(id, seq, asked, RequestState::Withdrawn);
                 }
             }
         }
@@ -585,17 +612,17 @@ impl Model {
         };
         let was_leased = invoice.lease.is_some();
         if was_leased {
-            self.end_lease(&force.invoice, End::Ended);
+            self.end_lease(&force.invoice, LeaseEnd::Ended);
         }
         let status = self.status_after(&force.invoice);
         Ok(Reply::ForceReleased { was_leased, status })
     }
 }
 
-fn asked_for<'a>(asked: &'a Asked, otherwise: &'a InvoiceId) -> &'a InvoiceId {
+fn asked_for<'a>(asked: &'a RequestBody, otherwise: &'a InvoiceId) -> &'a InvoiceId {
     match asked {
-        Asked::Acquire { invoice, .. } => invoice,
-        Asked::Claim { .. } => otherwise,
+        RequestBody::Acquire { invoice, .. } => invoice,
+        RequestBody::Claim { .. } => otherwise,
     }
 }
 

@@ -31,10 +31,10 @@ use refusals::refuse_for;
 pub type Batch = Vec<(Actor, Command)>;
 /// The correct answers: exactly this reply, or any one of these refusals.
 pub type Expected = Result<Reply, Vec<Rejection>>;
-pub type Told = Result<Reply, Rejection>;
+pub type LedgerResult = Result<Reply, Rejection>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Asked {
+pub enum RequestBody {
     Acquire {
         invoice: InvoiceId,
         wait: u64,
@@ -46,7 +46,7 @@ pub enum Asked {
 }
 
 #[derive(Clone, Debug)]
-pub enum Fate {
+pub enum RequestState {
     Queued,
     Granted(InvoiceId, FencingToken),
     Claimed(Vec<(InvoiceId, FencingToken)>),
@@ -67,13 +67,13 @@ pub struct QueuePlace {
 #[derive(Clone, Debug)]
 pub struct Answer {
     /// None: the request was withdrawn before it arrived.
-    pub asked: Option<Asked>,
-    pub fate: Fate,
+    pub asked: Option<RequestBody>,
+    pub state: RequestState,
 }
 
 impl Answer {
     pub fn is_queued(&self) -> bool {
-        matches!(self.fate, Fate::Queued)
+        matches!(self.state, RequestState::Queued)
     }
 }
 
@@ -127,7 +127,7 @@ pub struct Attempt {
     /// None: the attempt is known only from a reported payment.
     pub terms: Option<Arc<Terms>>,
     /// The decline allows no further attempt.
-    pub final_no: bool,
+    pub decline_ends_retries: bool,
     /// What the attempt charges. None: it is known only from a reported payment.
     pub amount: Option<u64>,
     pub by_customer: bool,
@@ -167,7 +167,7 @@ impl Attempt {
             not_after_wall: 0,
             taken_over: false,
             terms: None,
-            final_no: false,
+            decline_ends_retries: false,
             amount: None,
             by_customer: false,
             was_pending: false,
@@ -194,8 +194,9 @@ impl Attempt {
     }
 }
 
+/// A status in which the invoice cannot be leased. Only an operator or new money changes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Rest {
+pub enum FinalStatus {
     Paid,
     Failed,
     Cancelled,
@@ -232,7 +233,7 @@ impl Report {
 pub struct Invoice {
     pub bill: Option<Bill>,
     pub order: u64,
-    pub rest: Option<Rest>,
+    pub final_status: Option<FinalStatus>,
     pub was_cancelled: bool,
     pub lease: Option<Lease>,
     pub token_last: FencingToken,
@@ -322,7 +323,7 @@ impl Invoice {
     }
 
     pub fn is_in_review(&self) -> bool {
-        matches!(self.rest, Some(Rest::Review(_)))
+        matches!(self.final_status, Some(FinalStatus::Review(_)))
     }
 
     /// Whether this payment was made through the recorded object.
@@ -362,7 +363,7 @@ impl Invoice {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum LeaseEnd {
     Expired,
     Ended,
 }
@@ -432,7 +433,8 @@ impl Model {
         self.now = self.now.max(stamp.proposed().0);
         self.wall = stamp.wall.0;
         let jumped = self.wall.saturating_add_signed(-stamp.wall_jumped_ms);
-        (self.wall_low, self.wall_high) = (self.wall.min(jumped), self.wall.max(jumped));
+        self.wall_low = self.wall.min(jumped);
+        self.wall_high = self.wall.max(jumped);
 
         // Keep-alives are applied before any session expires, unless the same session is opened or
         // closed earlier in the batch.
@@ -482,7 +484,7 @@ impl Model {
         self.check_alarms(applied)
     }
 
-    fn check_one(&mut self, command: &Command, told: &Told) -> Result<(), String> {
+    fn check_one(&mut self, command: &Command, told: &LedgerResult) -> Result<(), String> {
         let expected = self.one(command, told);
         compare(command, &expected, told)?;
         self.serve_freed();
@@ -533,7 +535,7 @@ impl Model {
         ))
     }
 
-    fn one(&mut self, command: &Command, told: &Told) -> Expected {
+    fn one(&mut self, command: &Command, told: &LedgerResult) -> Expected {
         let needs_bootstrap = !matches!(
             command,
             Command::Bootstrap(_) | Command::Tick | Command::StartRelease(_)
@@ -631,7 +633,7 @@ impl Model {
         self.old_keys_until = u64::MAX;
         self.charges_allowed = false;
         for session in open {
-            self.end_session(session, End::Ended);
+            self.end_session(session, LeaseEnd::Ended);
         }
         self.jump_tokens();
         let ledger_id = self.ledger_id.clone().expect("bootstrapped");
@@ -673,8 +675,8 @@ impl Model {
         let Some(recorded) = &invoice.bill else {
             // A payment was reported before the invoice was submitted, and an operator has struck
             // it.
-            if invoice.rest == Some(Rest::Failed) && invoice.charges.is_empty() {
-                invoice.rest = None;
+            if invoice.final_status == Some(FinalStatus::Failed) && invoice.charges.is_empty() {
+                invoice.final_status = None;
             }
             invoice.bill = Some(bill);
             invoice.order = order;
@@ -689,7 +691,11 @@ impl Model {
     /// Invariants of the model that the comparison with the ledger does not cover.
     pub fn check_invariants(&self) -> Result<(), String> {
         for (id, invoice) in &self.invoices {
-            let live = invoice.attempts.iter().filter(|it| it.is_live()).count();
+            let live = invoice
+                .attempts
+                .iter()
+                .filter(|attempt| attempt.is_live())
+                .count();
             if live > 1 {
                 return Err(format!("I1: {id} has {live} unresolved attempts"));
             }
@@ -703,7 +709,7 @@ impl Model {
             } else {
                 settled > 0 && invoice.due() == 0 && invoice.to_refund() == 0
             };
-            if invoice.rest == Some(Rest::Paid) && !is_covered {
+            if invoice.final_status == Some(FinalStatus::Paid) && !is_covered {
                 return Err(format!("I1: {id} is paid with {settled} settled attempts"));
             }
             if let Some(lease) = &invoice.lease
@@ -738,10 +744,12 @@ fn owed_otherwise(recorded: &Bill, presented: &Bill) -> Vec<Rejection> {
         }
     };
     let text = |bill: &Bill| {
-        let (customer, amount) = (bill.customer.to_string(), bill.amount.to_string());
+        let customer = bill.customer.to_string();
+        let amount = bill.amount.to_string();
         (customer, amount, bill.currency.to_string())
     };
-    let (was, is) = (text(recorded), text(presented));
+    let was = text(recorded);
+    let is = text(presented);
     differs("customer_id", was.0, is.0);
     differs("amount_minor", was.1, is.1);
     differs("currency", was.2, is.2);
@@ -792,7 +800,7 @@ fn items_of(command: &Command) -> Option<Vec<Command>> {
     }
 }
 
-fn compare(command: &Command, expected: &Expected, told: &Told) -> Result<(), String> {
+fn compare(command: &Command, expected: &Expected, told: &LedgerResult) -> Result<(), String> {
     if allows(expected, told) {
         return Ok(());
     }
@@ -801,7 +809,7 @@ fn compare(command: &Command, expected: &Expected, told: &Told) -> Result<(), St
     ))
 }
 
-pub fn allows(expected: &Expected, told: &Told) -> bool {
+pub fn allows(expected: &Expected, told: &LedgerResult) -> bool {
     match (expected, told) {
         (Ok(expected), Ok(told)) => same_reply(expected, told),
         (Err(reasons), Err(told)) => reasons.iter().any(|reason| same_refusal(reason, told)),

@@ -55,18 +55,23 @@ pub fn no_open_attempt(id: &InvoiceId) -> Rejection {
 }
 
 pub fn charge_recorded(id: &InvoiceId, reference: &Reference) -> Rejection {
-    let (invoice, reference) = (id.clone(), reference.clone());
+    let invoice = id.clone();
+    let reference = reference.clone();
     Rejection::ChargeRecorded { invoice, reference }
 }
 
 pub fn wrong_key(id: &InvoiceId, key: &IdempotencyKey) -> Rejection {
-    let (invoice, presented) = (id.clone(), key.clone());
+    let invoice = id.clone();
+    let presented = key.clone();
     Rejection::WrongKey { invoice, presented }
 }
 
 /// Why this key is not that of the unresolved attempt.
 pub fn attempt_reasons(id: &InvoiceId, invoice: &Invoice, key: &IdempotencyKey) -> Vec<Rejection> {
-    let was_issued = invoice.attempts.iter().any(|it| it.number == key.number);
+    let was_issued = invoice
+        .attempts
+        .iter()
+        .any(|attempt| attempt.number == key.number);
     match invoice.live() {
         Some(attempt) if attempt.number == key.number => Vec::new(),
         Some(_) => vec![wrong_key(id, key)],

@@ -3,7 +3,7 @@
 use billing_core::*;
 
 use super::refusals::*;
-use super::{End, Expected, Model, Report, Rest, Told};
+use super::{Expected, FinalStatus, LeaseEnd, LedgerResult, Model, Report};
 
 impl Model {
     /// Records a payment, with any token and in any status.
@@ -20,9 +20,10 @@ impl Model {
         if known || struck {
             let held = invoice.lease.as_ref();
             if struck && held.is_some_and(|lease| lease.token == token) {
-                invoice.rest = Some(Rest::Review(vec![ReviewReason::AttemptNotOpen]));
+                invoice.final_status =
+                    Some(FinalStatus::Review(vec![ReviewReason::AttemptNotOpen]));
                 invoice.pending_until = 0;
-                self.end_lease(id, End::Ended);
+                self.end_lease(id, LeaseEnd::Ended);
                 self.freed.insert(id.clone());
             }
             return self.status_reply(id);
@@ -56,7 +57,7 @@ impl Model {
         if invoice.was_cancelled {
             wrong.push(ReviewReason::WasCancelled);
         }
-        let in_review = matches!(invoice.rest, Some(Rest::Review(_)));
+        let in_review = matches!(invoice.final_status, Some(FinalStatus::Review(_)));
         let excused = in_review && live.is_none();
         if live != Some(number) && !excused {
             wrong.push(ReviewReason::AttemptNotOpen);
@@ -74,10 +75,10 @@ impl Model {
             invoice.paid();
         } else {
             let mut reasons = wrong.clone();
-            if let Some(Rest::Review(before)) = &invoice.rest {
+            if let Some(FinalStatus::Review(before)) = &invoice.final_status {
                 reasons.extend(before);
             }
-            invoice.rest = Some(Rest::Review(reasons));
+            invoice.final_status = Some(FinalStatus::Review(reasons));
             invoice.pending_until = 0; // An operator decides now.
             self.alarms
                 .push((id.clone(), charged.reference.clone(), wrong));
@@ -93,7 +94,7 @@ impl Model {
             invoice.unstrike(&charged.reference);
         }
         if let Some(invoice) = self.invoices.get_mut(id)
-            && matches!(invoice.rest, Some(Rest::Review(_)))
+            && matches!(invoice.final_status, Some(FinalStatus::Review(_)))
             && invoice.charges == [charged.reference.clone()]
             && invoice.live().is_none()
             && invoice.bill.is_some()
@@ -108,7 +109,9 @@ impl Model {
     pub fn mark_paid(&mut self, mark: &MarkInvoicePaid) -> Expected {
         let id = &mark.invoice;
         let invoice = self.known(id)?;
-        if invoice.rest == Some(Rest::Paid) && invoice.charges == [mark.reference.clone()] {
+        if invoice.final_status == Some(FinalStatus::Paid)
+            && invoice.charges == [mark.reference.clone()]
+        {
             return self.status_reply(id);
         }
         let mut reasons = self.charge_reasons(id, invoice);
@@ -127,7 +130,7 @@ impl Model {
     }
 
     /// The remaining payments decide the status. A later report of the struck one changes nothing.
-    pub fn strike(&mut self, strike: &StrikePayment, told: &Told) -> Expected {
+    pub fn strike(&mut self, strike: &StrikePayment, told: &LedgerResult) -> Expected {
         let id = &strike.invoice;
         let invoice = self.known(id)?;
         if invoice.struck.contains(&strike.reference) {
@@ -151,7 +154,7 @@ impl Model {
                 if invoice.was_cancelled && *told == Ok(Reply::Status { status }) {
                     invoice.cancelled();
                 } else {
-                    invoice.rest = Some(Rest::Failed);
+                    invoice.final_status = Some(FinalStatus::Failed);
                 }
             }
             ([only], Some(bill)) if pays(bill, &invoice.reports[only]) => invoice.paid(),

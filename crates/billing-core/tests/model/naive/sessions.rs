@@ -4,7 +4,7 @@ use billing_core::*;
 
 use super::leases::doubt_backoff;
 use super::refusals::invalid;
-use super::{Answer, End, Ended, Expected, Lease, Model, Session};
+use super::{Answer, Ended, Expected, Lease, LeaseEnd, Model, Session};
 
 impl Model {
     pub fn is_alive(&self, session: SessionId) -> bool {
@@ -82,7 +82,7 @@ impl Model {
     pub fn close_session(&mut self, close: &CloseSession) -> Expected {
         let was_open = self.is_alive(close.session);
         if was_open {
-            self.end_session(close.session, End::Ended);
+            self.end_session(close.session, LeaseEnd::Ended);
         }
         // The session was closed before it was opened. Its id cannot be used any more.
         self.remember_ended(close.session, false, None);
@@ -90,7 +90,7 @@ impl Model {
     }
 
     /// Ends the session with its leases, and refuses its waiting requests.
-    pub fn end_session(&mut self, id: SessionId, how: End) {
+    pub fn end_session(&mut self, id: SessionId, how: LeaseEnd) {
         for (invoice, waiter) in self.take_waiters(|waiter| waiter.session == id) {
             let ended = Rejection::SessionEnded { session: id };
             self.answer(id, waiter.seq, Err(vec![ended]));
@@ -103,20 +103,23 @@ impl Model {
         }
     }
 
-    fn end_leases(&mut self, such: impl Fn(&Lease) -> bool, how: End) {
+    fn end_leases(&mut self, such: impl Fn(&Lease) -> bool, how: LeaseEnd) {
         for id in self.ids_of(|invoice| invoice.lease.as_ref().is_some_and(&such)) {
             self.end_lease(&id, how);
         }
     }
 
     /// Ends the current lease, and its implicit session if it has one.
-    pub fn end_lease(&mut self, id: &InvoiceId, how: End) {
+    pub fn end_lease(&mut self, id: &InvoiceId, how: LeaseEnd) {
         let now = self.now;
         let invoice = self.invoices.get_mut(id).expect("leased");
         let lease = invoice.lease.take().expect("leased");
-        invoice.last_expired = how == End::Expired;
+        invoice.last_expired = how == LeaseEnd::Expired;
         // While the provider works on the payment, its expected date replaces the back-off.
-        if invoice.live().is_some() && invoice.rest.is_none() && invoice.pending_until <= now {
+        if invoice.live().is_some()
+            && invoice.final_status.is_none()
+            && invoice.pending_until <= now
+        {
             invoice.pending_until = 0;
             invoice.doubts += 1;
             invoice.next_try = now + doubt_backoff(invoice.doubts);
@@ -129,7 +132,7 @@ impl Model {
 
     pub fn end_lease_if_held(&mut self, id: &InvoiceId) {
         if self.invoices[id].lease.is_some() {
-            self.end_lease(id, End::Ended);
+            self.end_lease(id, LeaseEnd::Ended);
         }
     }
 
@@ -149,21 +152,21 @@ impl Model {
             if self.sessions[&session].implicit && self.mark_absent(session, Seq::FIRST) {
                 self.count("a silent waiter becomes absent");
             } else {
-                self.end_session(session, End::Expired);
+                self.end_session(session, LeaseEnd::Expired);
             }
         }
         let is_due = |lease: &Lease| lease.own_deadline.is_some_and(|at| at <= now);
-        self.end_leases(is_due, End::Expired);
+        self.end_leases(is_due, LeaseEnd::Expired);
         for invoice in self.invoices.values_mut() {
             // No back-off, because the provider has named this time.
             let waited = 0 < invoice.pending_until && invoice.pending_until <= now;
-            if waited && invoice.lease.is_none() && invoice.rest.is_none() {
+            if waited && invoice.lease.is_none() && invoice.final_status.is_none() {
                 invoice.pending_until = 0;
                 invoice.next_try = now;
             }
         }
         // Time can change any invoice that is not closed, so all of them are checked.
-        let open = self.ids_of(|invoice| invoice.rest.is_none());
+        let open = self.ids_of(|invoice| invoice.final_status.is_none());
         self.freed.extend(open);
         self.serve_freed();
     }

@@ -2,15 +2,15 @@
 
 use billing_core::*;
 
-use super::{Attempt, Invoice, Lease, Model, Rest};
+use super::{Attempt, FinalStatus, Invoice, Lease, Model};
 
 impl Model {
     pub fn status(&self, invoice: &Invoice) -> InvoiceStatus {
-        match &invoice.rest {
-            Some(Rest::Paid) => InvoiceStatus::Paid,
-            Some(Rest::Failed) => InvoiceStatus::Failed,
-            Some(Rest::Cancelled) => InvoiceStatus::Cancelled,
-            Some(Rest::Review(_)) => InvoiceStatus::Review,
+        match &invoice.final_status {
+            Some(FinalStatus::Paid) => InvoiceStatus::Paid,
+            Some(FinalStatus::Failed) => InvoiceStatus::Failed,
+            Some(FinalStatus::Cancelled) => InvoiceStatus::Cancelled,
+            Some(FinalStatus::Review(_)) => InvoiceStatus::Review,
             None => match (&invoice.lease, invoice.live()) {
                 (Some(_), Some(_)) => InvoiceStatus::Charging,
                 (Some(_), None) => InvoiceStatus::Processing,
@@ -23,8 +23,11 @@ impl Model {
 
     /// The ids of these invoices, in order.
     pub fn ids_of(&self, such: impl Fn(&Invoice) -> bool) -> Vec<InvoiceId> {
-        let found = self.invoices.iter().filter(|(_, invoice)| such(invoice));
-        found.map(|(id, _)| id.clone()).collect()
+        self.invoices
+            .iter()
+            .filter(|(_, invoice)| such(invoice))
+            .map(|(id, _)| id.clone())
+            .collect()
     }
 
     pub fn session_view(&self, id: SessionId) -> SessionView {
@@ -171,11 +174,11 @@ impl Model {
             row_closed: false,
             waiters: invoice.waiters.len() as u64,
             next_try_in_ms: match told {
-                Some(told) if invoice.rest.is_some() => told.next_try_in_ms, // Has no meaning then.
+                Some(told) if invoice.final_status.is_some() => told.next_try_in_ms, // Has no meaning then.
                 _ => invoice.next_try.saturating_sub(self.now),
             },
-            review: match &invoice.rest {
-                Some(Rest::Review(reasons)) => told
+            review: match &invoice.final_status {
+                Some(FinalStatus::Review(reasons)) => told
                     .and_then(|told| told.review)
                     .filter(|reason| reasons.contains(reason))
                     .or(reasons.first().copied()),

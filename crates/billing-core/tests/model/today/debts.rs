@@ -5,12 +5,12 @@
 use billing_core::InvoiceStatus::{self, Cancelled, Failed, Paid, Pending, Review, Waiting};
 use billing_core::Owner;
 
-use super::{Reference, follow};
+use super::{ReferenceModel, follow};
 use crate::check::Play;
 use crate::dice::Dice;
 
 #[derive(Default)]
-struct Model {
+struct DebtModel {
     owner: Option<Owner>,
     revision: u32,
     amount: u64,
@@ -26,7 +26,7 @@ struct Model {
     status: Option<InvoiceStatus>,
 }
 
-impl Model {
+impl DebtModel {
     fn whole(&self) -> u64 {
         self.amount.saturating_sub(self.credited)
     }
@@ -52,7 +52,9 @@ impl Model {
                 return false;
             }
         }
-        self.revision += u32::from(amount != self.amount);
+        if amount != self.amount {
+            self.revision += 1;
+        }
         self.amount = amount;
         if self.owner.is_none() && self.charged > 0 {
             self.gap = self.lacking().saturating_sub(self.disputed);
@@ -86,9 +88,10 @@ impl Model {
     }
 }
 
-impl Reference for Model {
+impl ReferenceModel for DebtModel {
     fn act(&mut self, dice: &mut Dice, nth: u64) -> (String, bool) {
-        let (debt, sum) = (dice.between(5, 9) * 10, dice.between(1, 4) * 10);
+        let debt = dice.between(5, 9) * 10;
+        let sum = dice.between(1, 4) * 10;
         let is_stated = self.owner.is_some();
         let is_entitled = dice.percent(70);
         let early = "on inv awaiting anyone";
@@ -101,7 +104,11 @@ impl Reference for Model {
                 return (line, self.state(Owner::Operator, debt, is_entitled));
             }
             1 | 2 => {
-                let revision = self.revision.saturating_sub(u32::from(!is_entitled));
+                let revision = if is_entitled {
+                    self.revision
+                } else {
+                    self.revision.saturating_sub(1)
+                };
                 let line = format!("app states inv of {debt} replacing {revision}");
                 return (line, self.state(Owner::Api, debt, is_entitled));
             }
@@ -114,11 +121,13 @@ impl Reference for Model {
                 line
             }
             4 | 5 if !is_stated && self.charged == 0 => {
-                (self.charged, self.paid) = (sum, self.paid + sum);
+                self.charged = sum;
+                self.paid += sum;
                 format!("op records payment pi_1 of {sum} attempt 99 dated 0s {early}")
             }
             4 | 5 if self.charged > self.disputed => {
-                (self.disputed, self.paid) = (self.disputed + 10, self.paid - 10);
+                self.disputed += 10;
+                self.paid -= 10;
                 self.kept = self.kept.map(|kept| kept - 10);
                 format!("op records dispute d{nth} of 10 from pi_1 on inv")
             }
@@ -138,7 +147,7 @@ impl Reference for Model {
     fn compare(&self, play: &Play, story: &str) {
         let view = play.view("inv").expect("each first command is accepted");
         assert_eq!(Some(view.status), self.status, "{story}");
-        let stated = view.stated.map(|it| (it.owner, it.revision));
+        let stated = view.stated.map(|stated| (stated.owner, stated.revision));
         assert_eq!(stated, self.owner.zip(Some(self.revision)), "{story}");
         let gap = self.gap.min(self.lacking());
         let excess = self
@@ -155,5 +164,5 @@ impl Reference for Model {
 
 #[test]
 fn debts_follow_a_naive_model() {
-    follow::<Model>();
+    follow::<DebtModel>();
 }

@@ -8,9 +8,9 @@ use billing_core::{Config, limits};
 
 use crate::check::Play;
 use crate::dice::Dice;
-use crate::knob;
+use crate::env_number;
 
-trait Reference: Default {
+trait ReferenceModel: Default {
     /// Draws a step and applies it. Returns its lines, and whether the ledger must accept them.
     fn act(&mut self, dice: &mut Dice, nth: u64) -> (String, bool);
 
@@ -18,9 +18,10 @@ trait Reference: Default {
     fn compare(&self, play: &Play, story: &str);
 }
 
-fn follow<Model: Reference>() {
-    for seed in 1..=knob("MODEL_STORIES").unwrap_or(3_000) {
-        let (mut dice, mut model) = (Dice::new(seed), Model::default());
+fn follow<Model: ReferenceModel>() {
+    for seed in 1..=env_number("MODEL_STORIES").unwrap_or(3_000) {
+        let mut dice = Dice::new(seed);
+        let mut model = Model::default();
         let mut play = Play::new(Config::default(), limits::RELEASE, false);
         play.bootstrap();
         let mut story = String::new();

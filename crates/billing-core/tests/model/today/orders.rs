@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use billing_core::InvoiceStatus::{Failed, Paid, Pending};
 
-use super::{Dice, Play, Reference, follow};
+use super::{Dice, Play, ReferenceModel, follow};
 
 #[derive(Clone, Copy, Default, PartialEq)]
-enum State {
+enum OrderState {
     Requested,
     Retried,
     #[default]
@@ -17,8 +17,8 @@ enum State {
 }
 
 #[derive(Default)]
-struct Model {
-    state: State,
+struct OrderModel {
+    state: OrderState,
     /// None: the customer's default.
     method: Option<String>,
     caller_retries: bool,
@@ -27,17 +27,17 @@ struct Model {
     declines: BTreeMap<Option<String>, bool>,
 }
 
-impl Model {
+impl OrderModel {
     fn attempt(&mut self, dice: &mut Dice) -> String {
         let (state, outcome) = match dice.below(8) {
-            0 => (State::Paid, "charged pi_1"),
-            1 | 2 => (State::Failed, "declined stolen sole waits never"),
-            _ => (State::Waits, "declined poor sole waits 1d/1d/1d/1d/1d"),
+            0 => (OrderState::Paid, "charged pi_1"),
+            1 | 2 => (OrderState::Failed, "declined stolen sole waits never"),
+            _ => (OrderState::Waits, "declined poor sole waits 1d/1d/1d/1d/1d"),
         };
         self.declines
-            .insert(self.method.clone(), state == State::Failed);
+            .insert(self.method.clone(), state == OrderState::Failed);
         self.state = match state {
-            State::Waits if self.caller_retries => State::Failed,
+            OrderState::Waits if self.caller_retries => OrderState::Failed,
             state => state,
         };
         self.attempts += 1;
@@ -50,32 +50,36 @@ impl Model {
     }
 
     fn request(&mut self, dice: &mut Dice) -> String {
-        let (method, alone) = (format!("pm_{}", dice.below(2)), dice.percent(30));
+        let method = format!("pm_{}", dice.below(2));
+        let alone = dice.percent(30);
         let after = dice.between(1, self.attempts + 1);
         let line = format!("app requests inv by {method} after {after}");
         let method = Some(method);
         let decline = self.declines.get(&method);
         let may_try = decline.is_none_or(|is_final| !is_final && after == self.attempts);
-        if may_try && !matches!(self.state, State::Requested | State::Paid) {
-            (self.state, self.method, self.caller_retries) = (State::Requested, method, alone);
+        if may_try && !matches!(self.state, OrderState::Requested | OrderState::Paid) {
+            self.state = OrderState::Requested;
+            self.method = method;
+            self.caller_retries = alone;
         }
         line + if alone { " alone" } else { "" }
     }
 }
 
-impl Reference for Model {
+impl ReferenceModel for OrderModel {
     fn act(&mut self, dice: &mut Dice, nth: u64) -> (String, bool) {
         let by_default = "op retries inv by default".to_owned();
         match (dice.below(5), self.state) {
-            (0, State::Requested | State::Paid) => (by_default, false),
+            (0, OrderState::Requested | OrderState::Paid) => (by_default, false),
             (0, state) if nth > 0 => {
-                if state == State::Failed {
+                if state == OrderState::Failed {
                     self.declines.clear();
                 }
-                (self.state, self.method) = (State::Retried, None);
+                self.state = OrderState::Retried;
+                self.method = None;
                 (by_default, true)
             }
-            (1..=3, State::Requested | State::Retried) => (self.attempt(dice), true),
+            (1..=3, OrderState::Requested | OrderState::Retried) => (self.attempt(dice), true),
             _ => (self.request(dice), true),
         }
     }
@@ -84,15 +88,21 @@ impl Reference for Model {
         let view = play.view("inv").expect("the first step is a request");
         let order = view.order.expect("the first step is a request");
         let is_same = match self.state {
-            State::Requested | State::Retried => (view.status, view.next_try_in_ms) == (Pending, 0),
-            State::Waits => view.status == Pending && view.next_try_in_ms > 0,
-            State::Failed => view.status == Failed,
-            State::Paid => view.status == Paid,
+            OrderState::Requested | OrderState::Retried => {
+                (view.status, view.next_try_in_ms) == (Pending, 0)
+            }
+            OrderState::Waits => view.status == Pending && view.next_try_in_ms > 0,
+            OrderState::Failed => view.status == Failed,
+            OrderState::Paid => view.status == Paid,
         };
         assert!(is_same, "{story}");
-        assert_eq!(order.requested, self.state == State::Requested, "{story}");
         assert_eq!(
-            order.method.map(|it| it.to_string()),
+            order.requested,
+            self.state == OrderState::Requested,
+            "{story}"
+        );
+        assert_eq!(
+            order.method.map(|method| method.to_string()),
             self.method,
             "{story}"
         );
@@ -101,5 +111,5 @@ impl Reference for Model {
 
 #[test]
 fn orders_follow_a_naive_model() {
-    follow::<Model>();
+    follow::<OrderModel>();
 }

@@ -4,30 +4,31 @@ use std::collections::BTreeMap;
 
 use billing_core::InvoiceStatus::{Paid, Pending, Review};
 
-use super::{Dice, Play, Reference, follow};
+use super::{Dice, Play, ReferenceModel, follow};
 
 #[derive(Default)]
-struct Model {
+struct SplitModel {
     /// None: the payment has not come yet.
     excess: Option<u64>,
-    others: BTreeMap<String, Other>,
+    others: BTreeMap<String, OtherInvoice>,
 }
 
-struct Other {
+struct OtherInvoice {
     due: u64,
     share: u64,
     is_asked: bool,
 }
 
-impl Reference for Model {
+impl ReferenceModel for SplitModel {
     fn act(&mut self, dice: &mut Dice, nth: u64) -> (String, bool) {
-        let (id, sum) = (format!("inv-{}", dice.below(3)), dice.between(1, 6) * 10);
+        let id = format!("inv-{}", dice.below(3));
+        let sum = dice.between(1, 6) * 10;
         let line = match (dice.below(4), self.others.get_mut(&id), &mut self.excess) {
             (0, _, None) => {
                 self.excess = Some(sum);
                 self.others
                     .values_mut()
-                    .for_each(|it| it.is_asked = it.due <= sum);
+                    .for_each(|other| other.is_asked = other.due <= sum);
                 format!(
                     "op submits a of 80\nop records payment pi_1 of {} on a",
                     80 + sum
@@ -38,10 +39,12 @@ impl Reference for Model {
                 format!("op records refund r{nth} of 10 from pi_1 on a")
             }
             (_, None, excess) => {
-                let (due, share, is_asked) = (sum, 0, Some(sum) <= *excess);
+                let due = sum;
+                let share = 0;
+                let is_asked = Some(sum) <= *excess;
                 self.others.insert(
                     id.clone(),
-                    Other {
+                    OtherInvoice {
                         due,
                         share,
                         is_asked,
@@ -61,7 +64,9 @@ impl Reference for Model {
                     return (line, share == other.share);
                 }
                 *excess -= share;
-                (other.due, other.share, other.is_asked) = (other.due - share, share, false);
+                other.due -= share;
+                other.share = share;
+                other.is_asked = false;
                 line
             }
             (_, Some(_), None) => return (format!("op splits pi_1 on a to {id}"), false),
@@ -70,7 +75,7 @@ impl Reference for Model {
     }
 
     fn compare(&self, play: &Play, story: &str) {
-        let excess = play.view("a").map(|it| it.balance.to_refund);
+        let excess = play.view("a").map(|view| view.balance.to_refund);
         assert_eq!(excess, self.excess, "{story}");
         for (id, other) in &self.others {
             let status = match other.due {
@@ -78,7 +83,7 @@ impl Reference for Model {
                 _ if other.is_asked && excess > Some(0) => Review,
                 _ => Pending,
             };
-            let seen = play.view(id).map(|it| (it.status, it.balance.due));
+            let seen = play.view(id).map(|view| (view.status, view.balance.due));
             assert_eq!(seen, Some((status, other.due)), "{id}: {story}");
         }
     }
@@ -86,5 +91,5 @@ impl Reference for Model {
 
 #[test]
 fn splits_follow_a_naive_model() {
-    follow::<Model>();
+    follow::<SplitModel>();
 }

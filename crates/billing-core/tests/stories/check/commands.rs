@@ -90,7 +90,7 @@ impl Play {
                     identity: Reference::new(after("at").unwrap()).unwrap(),
                     former_name: after("formerly").map(|name| SourceId::new(name).unwrap()),
                 },
-                replaces_identity: after("replacing").map(|it| Reference::new(it).unwrap()),
+                replaces_identity: after("replacing").map(|text| Reference::new(text).unwrap()),
             }),
             "revokes" if has("unknown") => Command::CancelDebt(CancelDebt {
                 cancel: CancelInvoice {
@@ -152,9 +152,10 @@ impl Play {
                     paused: rest[0] == "pauses",
                     reason: Evidence::new("an outage").unwrap(),
                 };
-                match all {
-                    true => Command::PauseCharges(pause),
-                    false => Command::PauseProvider(pause),
+                if all {
+                    Command::PauseCharges(pause)
+                } else {
+                    Command::PauseProvider(pause)
                 }
             }
             "forces" => Command::ForceRelease(ForceRelease {
@@ -216,13 +217,14 @@ impl Play {
                     done_below: number("below").unwrap_or(0),
                     max: ClaimMax::new(second.parse().unwrap()).unwrap(),
                 };
-                match has("at") {
-                    true => Command::ClaimWork(Box::new(ClaimWork {
+                if has("at") {
+                    Command::ClaimWork(Box::new(ClaimWork {
                         claim,
                         account: account(rest),
                         source: after("table").map(|name| SourceId::new(name).unwrap()),
-                    })),
-                    false => Command::ClaimInvoices(claim),
+                    }))
+                } else {
+                    Command::ClaimInvoices(claim)
                 }
             }
             "corrects" => Command::SubmitOrCorrect(submission(rest)),
@@ -303,7 +305,9 @@ impl Play {
 
     /// `ana acquires each: inv-7 as 1; inv-8 as 2` is one command with several items.
     fn each(&mut self, start: &str, items: &str) -> (Actor, Command) {
-        let (mut acquires, mut renews, mut releases) = (Vec::new(), Vec::new(), Vec::new());
+        let mut acquires = Vec::new();
+        let mut renews = Vec::new();
+        let mut releases = Vec::new();
         let mut actor = None;
         for item in items.split(';') {
             let (who, command) = self.command(&format!("{start} {item}"));

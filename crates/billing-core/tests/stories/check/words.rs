@@ -70,10 +70,14 @@ impl Play {
     pub(super) fn payer(&self, id: &str) -> String {
         let view = self.view(id).expect("a known invoice");
         let mut seen = view.order.map_or("no order".into(), |order| {
-            order.method.map_or("default".into(), |it| it.to_string())
+            order
+                .method
+                .map_or("default".into(), |method| method.to_string())
         });
         let former = view.extension.former_payers.into_iter().flatten();
-        seen.extend(former.map(|it| format!(", formerly {} of {:?}", it.customer, it.owner)));
+        seen.extend(
+            former.map(|payer| format!(", formerly {} of {:?}", payer.customer, payer.owner)),
+        );
         seen
     }
 
@@ -108,7 +112,7 @@ impl Play {
         let each = listed
             .rows
             .iter()
-            .map(|it| format!("{} {}", it.object, it.key));
+            .map(|row| format!("{} {}", row.object, row.key));
         format!("[{}]", each.collect::<Vec<_>>().join("; "))
     }
 
@@ -199,12 +203,14 @@ impl Play {
                         .leased
                         .iter()
                         .map(|one| {
-                            let (id, amount) = (&one.lease.invoice, one.bill.amount);
+                            let id = &one.lease.invoice;
+                            let amount = one.bill.amount;
                             let submitted = self.view(id.as_str()).and_then(|view| view.bill);
                             let claimed = format!("{id}:{}", token(one.lease.token));
-                            match submitted.is_some_and(|bill| bill.amount == amount) {
-                                true => claimed,
-                                false => format!("{claimed} charging {amount}"),
+                            if submitted.is_some_and(|bill| bill.amount == amount) {
+                                claimed
+                            } else {
+                                format!("{claimed} charging {amount}")
                             }
                         })
                         .collect();
@@ -243,15 +249,17 @@ impl Play {
 
     /// Replaces tokens in the text by their number since the bootstrap.
     fn small(&self, text: &str) -> String {
-        let words = text.split(' ').map(|word| {
-            let digits = word.trim_end_matches(',');
-            match digits.parse::<u64>() {
-                Ok(number) if self.base_token > 0 && number > self.base_token => {
-                    word.replace(digits, &(number - self.base_token).to_string())
+        text.split(' ')
+            .map(|word| {
+                let digits = word.trim_end_matches(',');
+                match digits.parse::<u64>() {
+                    Ok(number) if self.base_token > 0 && number > self.base_token => {
+                        word.replace(digits, &(number - self.base_token).to_string())
+                    }
+                    Ok(_) | Err(_) => word.to_owned(),
                 }
-                Ok(_) | Err(_) => word.to_owned(),
-            }
-        });
-        words.collect::<Vec<_>>().join(" ")
+            })
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 }
