@@ -1,6 +1,11 @@
 //! The ledger's invariants notice a missing rule. These are the two invariants that no canary
 //! expects to fail.
 
+#![allow(
+    clippy::disallowed_macros,
+    reason = "a test: it prints the release of a story"
+)]
+
 use std::panic::catch_unwind;
 
 use billing_core::rules::{Rule, switch_all_on, switch_off};

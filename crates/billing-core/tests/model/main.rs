@@ -3,10 +3,16 @@
 //! code with the ledger. `balances` and `today` judge the other rules about money. A failure prints
 //! the command that repeats it.
 //!
-//! Environment variables: `MODEL_COMMANDS` is the number of commands (1,000,000). `MODEL_STORIES` is
-//! the number of stories in `balances` (3,000). `MODEL_SEED` runs one seed.
+//! Environment variables: `MODEL_COMMANDS` is the number of commands (1,000,000). `MODEL_STORIES`
+//! is the number of stories in `balances` (3,000). `MODEL_SEED` runs one seed.
 
 #![allow(clippy::expect_used, reason = "a test: what is drawn is in bounds")]
+#![allow(
+    clippy::disallowed_macros,
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "a test: it reads its settings, runs threads, and prints its progress and time"
+)]
 
 mod balances;
 #[allow(dead_code, reason = "the random stories use only its player")]

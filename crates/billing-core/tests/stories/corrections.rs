@@ -233,8 +233,8 @@ fn a_decline_does_not_cancel_an_invoice_whose_payment_may_still_be_confirmed() {
     );
 }
 
-/// The bank asks the customer to authenticate. The customer can still do so in the browser, and then
-/// the payment succeeds.
+/// The bank asks the customer to authenticate. The customer can still do so in the browser, and
+/// then the payment succeeds.
 #[test]
 fn an_invoice_whose_declined_payment_can_still_be_completed_is_cancelled_at_the_provider_first() {
     check(

@@ -1,5 +1,11 @@
 //! Stories: at least one for each rule of docs/internals/ledger.md and for each refusal.
 
+#![allow(
+    clippy::disallowed_macros,
+    clippy::disallowed_methods,
+    reason = "a test: it reads recorded hashes, and prints the release of a story"
+)]
+
 mod check;
 
 mod awaited;

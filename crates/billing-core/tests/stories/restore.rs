@@ -1,5 +1,5 @@
-//! A ledger that is restored from a backup, also more than once: which commands it accepts, and that
-//! it never grants a token twice.
+//! A ledger that is restored from a backup, also more than once: which commands it accepts, and
+//! that it never grants a token twice.
 
 use billing_core::*;
 

@@ -1,5 +1,5 @@
-//! The true debt and the true payments of one invoice, and which of them the ledger was told. Judges
-//! the ledger by these alone.
+//! The true debt and the true payments of one invoice, and which of them the ledger was told.
+//! Judges the ledger by these alone.
 
 use billing_core::*;
 

@@ -1,6 +1,6 @@
-//! Random stories under the newest rules. No second ledger says what each answer must be: `story` checks
-//! what holds after any command, and `books` judges honest reports by the true payments. A failure
-//! prints its story.
+//! Random stories under the newest rules. No second ledger says what each answer must be: `story`
+//! checks what holds after any command, and `books` judges honest reports by the true payments. A
+//! failure prints its story.
 
 mod books;
 mod careless;
