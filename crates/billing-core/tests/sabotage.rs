@@ -1,6 +1,11 @@
 //! The ledger's invariants notice a missing rule. These are the two invariants that no canary
 //! expects to fail.
 
+#![allow(
+    clippy::disallowed_macros,
+    reason = "a test: it prints the release of a story"
+)]
+
 use std::panic::catch_unwind;
 
 use billing_core::rules::{Rule, switch_all_on, switch_off};
@@ -16,8 +21,10 @@ fn panics_without(rule: Rule, alarm: &str, story: &str) {
     check(story);
     switch_off(rule);
     let panic = catch_unwind(|| check(story)).expect_err("an invariant is broken");
-    let told = panic.downcast_ref::<String>().map(String::as_str);
-    let told = told.or_else(|| panic.downcast_ref::<&str>().copied());
+    let told = panic
+        .downcast_ref::<String>()
+        .map(String::as_str)
+        .or_else(|| panic.downcast_ref::<&str>().copied());
     assert!(
         told.is_some_and(|told| told.contains(alarm)),
         "{rule}: {told:?}"

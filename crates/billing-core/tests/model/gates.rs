@@ -4,17 +4,17 @@
 
 use billing_core::*;
 
-use crate::deck::{evidence, id16, not_charged};
+use crate::deck::{evidence, id16, key_of, not_charged, payment_entry};
 use crate::dice::Dice;
-use crate::naive::Told;
-use crate::provider::{Caller, Profile, Provider, Reply as Heard};
+use crate::naive::LedgerResult;
+use crate::provider::{Caller, Profile, Provider, ProviderReply};
 
 #[derive(Clone, Debug)]
-enum Phase {
+enum GatePhase {
     Idle,
     /// A command was sent to the ledger.
     Asking,
-    /// That command is BeginCharge, sent at the true time `since`.
+    /// That command is BeginCharge or BeginPayment, sent at the true time `since`.
     Beginning {
         invoice: InvoiceId,
         token: FencingToken,
@@ -64,7 +64,7 @@ struct Gate {
     run: u64,
     session: SessionId,
     seq: u64,
-    phase: Phase,
+    phase: GatePhase,
 }
 
 struct Mail {
@@ -74,6 +74,8 @@ struct Mail {
 }
 
 pub struct Gates {
+    /// From release 3 on the gates send ClaimWork, BeginPayment and RecordEntry, and cancel objects.
+    release: u32,
     gates: Vec<Gate>,
     pub provider: Provider,
     mail: Vec<Mail>,
@@ -84,9 +86,10 @@ pub struct Gates {
 }
 
 impl Gates {
-    pub fn new(dice: &mut Dice, provider: Provider) -> Self {
+    pub fn new(dice: &mut Dice, provider: Provider, release: u32) -> Self {
         let many = dice.between(2, 5);
         let mut this = Self {
+            release,
             gates: Vec::new(),
             provider,
             mail: Vec::new(),
@@ -101,7 +104,7 @@ impl Gates {
                 run: 0,
                 session,
                 seq: 0,
-                phase: Phase::Idle,
+                phase: GatePhase::Idle,
             });
         }
         this
@@ -121,14 +124,17 @@ impl Gates {
                 for _ in 0..times {
                     let outcome = Outcome::Charged(charged(movement.reference.clone()));
                     let late = dice.between(0, 60_000);
-                    let command = settle(FencingToken::NONE, &movement.key, outcome);
+                    let command = self.report(dice, FencingToken::NONE, &movement.key, outcome);
                     self.post(now + late, None, command);
                 }
             }
             self.hear(dice, &reply);
         }
         if dice.percent(3) {
-            self.person(dice, now, views);
+            self.act_as_operator(dice, now, views);
+        }
+        if self.release >= 3 && dice.percent(20) {
+            self.close_object(dice, now, views);
         }
         for at in 0..self.gates.len() {
             if dice.percent(self.stalls) {
@@ -140,6 +146,44 @@ impl Gates {
                 self.act(dice, now, at, views);
             }
         }
+    }
+
+    /// The command that reports this outcome. Today's gates record a payment as an entry, and older
+    /// ones beside them still settle it.
+    fn report(
+        &self,
+        dice: &mut Dice,
+        token: FencingToken,
+        key: &IdempotencyKey,
+        outcome: Outcome,
+    ) -> Command {
+        match &outcome {
+            Outcome::Charged(charged) | Outcome::LookedUp(Some(charged))
+                if self.release >= 3 && dice.percent(80) =>
+            {
+                Command::RecordEntry(Box::new(payment_entry(key, token, charged)))
+            }
+            _ => settle(token, key, outcome),
+        }
+    }
+
+    /// A worker without a lease cancels an object that the ledger wants closed, or reports its
+    /// payment.
+    fn close_object(&mut self, dice: &mut Dice, now: u64, views: &Views) {
+        let (id, Some(view)) = dice.pick(views) else {
+            return;
+        };
+        let Some(object) = view.object.clone().filter(|_| view.closing_object) else {
+            return;
+        };
+        let key = key_of(id, u64::from(view.attempts));
+        let outcome = if self.provider.cancel(&object) {
+            Outcome::Cancelled { object }
+        } else {
+            Outcome::Charged(charged(Reference::new(object.as_str()).expect("short")))
+        };
+        let command = self.report(dice, FencingToken::NONE, &key, outcome);
+        self.post(now, None, command);
     }
 
     /// The commands that have arrived at the ledger by now.
@@ -158,7 +202,7 @@ impl Gates {
 
     fn ask(&mut self, dice: &mut Dice, now: u64, at: usize, command: Command) {
         let gate = &mut self.gates[at];
-        gate.phase = Phase::Asking;
+        gate.phase = GatePhase::Asking;
         let caller = Some((at, gate.run));
         let delay = if dice.percent(self.late) {
             dice.between(1, 20_000)
@@ -177,43 +221,44 @@ impl Gates {
     /// token.
     fn restart(&mut self, dice: &mut Dice, at: usize) {
         let held = match &self.gates[at].phase {
-            Phase::Leased { invoice, token, .. }
-            | Phase::Beginning { invoice, token, .. }
-            | Phase::Looked { invoice, token, .. } => Some((invoice.clone(), *token)),
-            Phase::Begun(charge) | Phase::Attaching(charge) | Phase::Heard { charge, .. } => {
-                Some((charge.invoice.clone(), charge.token))
-            }
-            Phase::Idle | Phase::Asking | Phase::Queued => None,
+            GatePhase::Leased { invoice, token, .. }
+            | GatePhase::Beginning { invoice, token, .. }
+            | GatePhase::Looked { invoice, token, .. } => Some((invoice.clone(), *token)),
+            GatePhase::Begun(charge)
+            | GatePhase::Attaching(charge)
+            | GatePhase::Heard { charge, .. } => Some((charge.invoice.clone(), charge.token)),
+            GatePhase::Idle | GatePhase::Asking | GatePhase::Queued => None,
         };
         let again = match held {
-            Some((invoice, token)) if dice.percent(70) => Phase::Leased {
+            Some((invoice, token)) if dice.percent(70) => GatePhase::Leased {
                 invoice,
                 token,
                 open: None,
             },
-            _ => Phase::Idle,
+            _ => GatePhase::Idle,
         };
         let idle = self
             .gates
             .iter()
-            .position(|gate| matches!(gate.phase, Phase::Idle));
+            .position(|gate| matches!(gate.phase, GatePhase::Idle));
         let at = idle.filter(|_| dice.percent(50)).unwrap_or(at);
         self.gates[at].run += 1;
         self.gates[at].phase = again;
     }
 
     fn act(&mut self, dice: &mut Dice, now: u64, at: usize, views: &Views) {
-        let (session, seq) = (self.gates[at].session, self.gates[at].seq);
+        let session = self.gates[at].session;
+        let seq = self.gates[at].seq;
         match self.gates[at].phase.clone() {
-            Phase::Idle => self.look_for_work(dice, now, at, views),
-            waits @ (Phase::Asking
-            | Phase::Beginning { .. }
-            | Phase::Attaching(_)
-            | Phase::Queued) => {
+            GatePhase::Idle => self.ask_for_work(dice, now, at, views),
+            waits @ (GatePhase::Asking
+            | GatePhase::Beginning { .. }
+            | GatePhase::Attaching(_)
+            | GatePhase::Queued) => {
                 if dice.percent(5) {
                     self.gates[at].run += 1; // Ignores a later answer.
-                    self.gates[at].phase = Phase::Idle;
-                    if (matches!(waits, Phase::Queued) || dice.percent(50))
+                    self.gates[at].phase = GatePhase::Idle;
+                    if (matches!(waits, GatePhase::Queued) || dice.percent(50))
                         && let Ok(seq) = Seq::new(seq)
                     {
                         let by_seq = ReleaseLease::BySeq { session, seq };
@@ -223,13 +268,13 @@ impl Gates {
                     self.post(now, None, Command::KeepAlive(KeepAlive { session }));
                 }
             }
-            Phase::Leased {
+            GatePhase::Leased {
                 invoice,
                 token,
                 open,
             } => self.work(dice, now, at, (invoice, token), open, views),
-            Phase::Begun(charge) => self.charge(dice, now, at, charge),
-            Phase::Heard { charge, paid } => {
+            GatePhase::Begun(charge) => self.charge(dice, now, at, charge),
+            GatePhase::Heard { charge, paid } => {
                 let outcome = match paid {
                     Some(reference) => Outcome::Charged(charged(reference)),
                     None => {
@@ -245,10 +290,11 @@ impl Gates {
                         }
                     }
                 };
-                let command = settle(charge.token, &charge.attempt.idempotency_key, outcome);
+                let command =
+                    self.report(dice, charge.token, &charge.attempt.idempotency_key, outcome);
                 self.ask(dice, now, at, command);
             }
-            Phase::Looked {
+            GatePhase::Looked {
                 token, key, found, ..
             } => {
                 let outcome = match found {
@@ -256,7 +302,8 @@ impl Gates {
                     None if dice.percent(5) => Outcome::Undecided { detail: None },
                     found => Outcome::LookedUp(found.map(charged)),
                 };
-                self.ask(dice, now, at, settle(token, &key, outcome));
+                let command = self.report(dice, token, &key, outcome);
+                self.ask(dice, now, at, command);
             }
         }
     }
@@ -273,7 +320,7 @@ impl Gates {
         }
     }
 
-    fn look_for_work(&mut self, dice: &mut Dice, now: u64, at: usize, views: &Views) {
+    fn ask_for_work(&mut self, dice: &mut Dice, now: u64, at: usize, views: &Views) {
         if self.gates[at].seq == 0 {
             let open = OpenSession {
                 session: self.gates[at].session,
@@ -290,12 +337,21 @@ impl Gates {
         let done_below = self.gates[at].seq;
         let command = if dice.percent(40) {
             let max = ClaimMax::new(dice.between(1, 2)).expect("in bounds");
-            Command::ClaimInvoices(ClaimInvoices {
+            let claim = ClaimInvoices {
                 session,
                 seq,
                 done_below,
                 max,
-            })
+            };
+            if self.release >= 3 {
+                Command::ClaimWork(Box::new(ClaimWork {
+                    claim,
+                    account: ProviderAccount::from(&*self.provider.terms),
+                    source: None,
+                }))
+            } else {
+                Command::ClaimInvoices(claim)
+            }
         } else {
             let wait = WaitMs::new(*dice.pick(&[0, 0, 3_000, 30_000])).expect("in bounds");
             let ttl = if dice.percent(20) {
@@ -334,10 +390,11 @@ impl Gates {
             return;
         }
         // A restarted gate reads the open attempt from the cluster.
-        let open = open.or_else(|| {
-            let view = views.iter().find(|(id, _)| *id == invoice)?.1.as_ref()?;
-            view.open_attempt.clone()
-        });
+        let view = views
+            .iter()
+            .find(|(id, _)| *id == invoice)
+            .and_then(|(_, view)| view.as_ref());
+        let open = open.or_else(|| view?.open_attempt.clone());
         if open.is_none() && dice.percent(5) {
             let postpone = PostponeInvoice {
                 invoice,
@@ -349,7 +406,8 @@ impl Gates {
             return;
         }
         if let Some(attempt) = &open {
-            let (key, object) = (&attempt.idempotency_key, attempt.provider_object.as_ref());
+            let key = &attempt.idempotency_key;
+            let object = attempt.provider_object.as_ref();
             // An operator has cancelled the invoice, so the gate cancels the payment.
             if attempt.state == AttemptState::Withdrawn
                 && let Some(object) = object
@@ -364,7 +422,7 @@ impl Gates {
             let asked =
                 self.provider.terms.can_look_up && (over && dice.percent(80) || dice.percent(15));
             if asked {
-                self.gates[at].phase = Phase::Looked {
+                self.gates[at].phase = GatePhase::Looked {
                     invoice,
                     token,
                     key: key.clone(),
@@ -379,8 +437,14 @@ impl Gates {
             token,
             terms,
         };
-        self.ask(dice, now, at, Command::BeginCharge(begin));
-        self.gates[at].phase = Phase::Beginning {
+        let command = match view.and_then(|view| AmountMinor::new(view.balance.due).ok()) {
+            Some(amount) if self.release >= 3 => {
+                Command::BeginPayment(BeginPayment { begin, amount })
+            }
+            Some(_) | None => Command::BeginCharge(begin),
+        };
+        self.ask(dice, now, at, command);
+        self.gates[at].phase = GatePhase::Beginning {
             invoice,
             token,
             since: now,
@@ -389,7 +453,8 @@ impl Gates {
 
     fn charge(&mut self, dice: &mut Dice, now: u64, at: usize, mut charge: Charge) {
         let objects = self.provider.profile == Profile::Objects;
-        let (token, attempt) = (charge.token, &charge.attempt);
+        let token = charge.token;
+        let attempt = &charge.attempt;
         let key = attempt.idempotency_key.clone();
         if objects && attempt.provider_object.is_none() {
             if dice.percent(5) {
@@ -406,7 +471,7 @@ impl Gates {
             });
             charge.waits = false;
             self.ask(dice, now, at, attach);
-            self.gates[at].phase = Phase::Attaching(charge);
+            self.gates[at].phase = GatePhase::Attaching(charge);
             return;
         }
         if charge.waits && !dice.percent(15) {
@@ -441,7 +506,7 @@ impl Gates {
                 .send(dice, now, key, attempt.provider_object.clone(), (at, run));
             charge.sends += 1;
             charge.waits = true;
-            self.gates[at].phase = Phase::Begun(charge);
+            self.gates[at].phase = GatePhase::Begun(charge);
         } else {
             let command = settle(token, &key, Outcome::Unknown { detail: None });
             self.ask(dice, now, at, command);
@@ -449,16 +514,17 @@ impl Gates {
     }
 
     /// Delivers the provider's answer if the gate still waits for it in the same run.
-    fn hear(&mut self, dice: &mut Dice, reply: &Heard) {
+    fn hear(&mut self, dice: &mut Dice, reply: &ProviderReply) {
         let (at, run) = reply.caller;
         let gate = &mut self.gates[at];
         if gate.run != run || dice.percent(25) {
             return;
         }
-        let Phase::Begun(charge) = gate.phase.clone() else {
+        let GatePhase::Begun(charge) = gate.phase.clone() else {
             return;
         };
-        let (key, object) = (&reply.key, charge.attempt.provider_object.as_ref());
+        let key = &reply.key;
+        let object = charge.attempt.provider_object.as_ref();
         let paid = match reply.charged {
             // No clear answer, or one for an earlier key.
             None => return,
@@ -469,36 +535,38 @@ impl Gates {
                 None => return,
             },
         };
-        gate.phase = Phase::Heard { charge, paid };
+        gate.phase = GatePhase::Heard { charge, paid };
     }
 
     /// Delivers the ledger's answer to the gate that asked. It may be lost.
-    pub fn answer(&mut self, dice: &mut Dice, (at, run): Caller, told: &Told) {
+    pub fn answer(&mut self, dice: &mut Dice, (at, run): Caller, told: &LedgerResult) {
         if self.gates[at].run != run || dice.percent(4) {
             return;
         }
         let asked = self.gates[at].phase.clone();
         if !matches!(
             asked,
-            Phase::Asking | Phase::Beginning { .. } | Phase::Attaching(_)
+            GatePhase::Asking | GatePhase::Beginning { .. } | GatePhase::Attaching(_)
         ) {
             return;
         }
         self.gates[at].phase = match (told, asked) {
-            (Ok(Reply::Leased(it)), _) => leased(&it.lease, it.open_attempt.as_deref()),
+            (Ok(Reply::Leased(granted)), _) => {
+                leased(&granted.lease, granted.open_attempt.as_deref())
+            }
             (Ok(Reply::Claimed(claimed)), _) => match claimed.leased.last() {
                 Some(one) => leased(&one.lease, one.open_attempt.as_ref()),
-                None => Phase::Idle,
+                None => GatePhase::Idle,
             },
-            (Ok(Reply::Queued), _) => Phase::Queued,
+            (Ok(Reply::Queued), _) => GatePhase::Queued,
             (
                 Ok(Reply::Begun(attempt)),
-                Phase::Beginning {
+                GatePhase::Beginning {
                     invoice,
                     token,
                     since,
                 },
-            ) => Phase::Begun(Charge {
+            ) => GatePhase::Begun(Charge {
                 invoice,
                 token,
                 attempt: attempt.clone(),
@@ -506,16 +574,16 @@ impl Gates {
                 sends: 0,
                 waits: false,
             }),
-            (Ok(Reply::Attached { object }), Phase::Attaching(mut charge)) => {
+            (Ok(Reply::Attached { object }), GatePhase::Attaching(mut charge)) => {
                 charge.attempt.provider_object = Some(object.clone());
-                Phase::Begun(charge)
+                GatePhase::Begun(charge)
             }
             (Err(Rejection::SessionEnded { .. } | Rejection::SessionNotFound { .. }), _) => {
                 self.gates[at].session = self.new_session();
                 self.gates[at].seq = 0;
-                Phase::Idle
+                GatePhase::Idle
             }
-            _ => Phase::Idle,
+            _ => GatePhase::Idle,
         };
     }
 
@@ -523,12 +591,14 @@ impl Gates {
         let found = self.gates.iter().position(|gate| {
             gate.session == answer.session
                 && gate.seq == u64::from(answer.seq)
-                && matches!(gate.phase, Phase::Queued)
+                && matches!(gate.phase, GatePhase::Queued)
         });
         if let Some(at) = found {
             self.gates[at].phase = match &answer.result {
-                Ok(Reply::Leased(it)) => leased(&it.lease, it.open_attempt.as_deref()),
-                _ => Phase::Idle,
+                Ok(Reply::Leased(granted)) => {
+                    leased(&granted.lease, granted.open_attempt.as_deref())
+                }
+                _ => GatePhase::Idle,
             };
         }
     }
@@ -573,7 +643,7 @@ impl Gates {
     }
 
     /// The operator resolves an open attempt by the provider's books, or requeues the invoice.
-    fn person(&mut self, dice: &mut Dice, now: u64, views: &Views) {
+    fn act_as_operator(&mut self, dice: &mut Dice, now: u64, views: &Views) {
         let (id, Some(view)) = dice.pick(views) else {
             return;
         };
@@ -607,8 +677,8 @@ impl Gates {
     }
 }
 
-fn leased(lease: &LeaseView, open: Option<&ChargeAttempt>) -> Phase {
-    Phase::Leased {
+fn leased(lease: &LeaseView, open: Option<&ChargeAttempt>) -> GatePhase {
+    GatePhase::Leased {
         invoice: lease.invoice.clone(),
         token: lease.token,
         open: open.cloned(),

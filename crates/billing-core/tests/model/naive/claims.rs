@@ -4,16 +4,21 @@ use std::cmp::Reverse;
 
 use billing_core::*;
 
-use super::{Asked, Expected, Fate, Invoice, Model, Told};
+use super::{Expected, Invoice, LedgerResult, Model, RequestBody, RequestState};
 
 impl Model {
     /// Invoices in doubt come first, up to half of the claim. Then the others by due date, priority
-    /// and order of submission.
-    pub fn claim(&mut self, claim: &ClaimInvoices, told: &Told) -> Expected {
+    /// and order of submission. `account`: that of the worker, which only ClaimWork names.
+    pub fn claim(
+        &mut self,
+        claim: &ClaimInvoices,
+        account: Option<&ProviderAccount>,
+        told: &LedgerResult,
+    ) -> Expected {
         if !self.is_alive(claim.session) {
             return Err(self.session_reasons(claim.session));
         }
-        let asked = Asked::Claim {
+        let asked = RequestBody::Claim {
             max: claim.max.get(),
         };
         if let Some(before) = self.before(claim.session, claim.seq, claim.done_below, &asked, told)
@@ -28,16 +33,23 @@ impl Model {
             let over = vec![self.overloaded(Bound::LeasesPerSession)];
             return self.refused(claim.session, claim.seq, asked, over, told);
         }
+        if account.is_some() && !self.charges_allowed {
+            let reasons = vec![Rejection::ChargesNotAllowed];
+            return self.refused(claim.session, claim.seq, asked, reasons, told);
+        }
         let max = usize::from(claim.max.get()).min(room);
         let free = |invoice: &Invoice| {
             invoice.bill.is_some()
-                && invoice.rest.is_none()
+                && invoice.final_status.is_none()
                 && invoice.lease.is_none()
                 && invoice.next_try <= self.now
+                && self.can_charge(account, invoice)
         };
         let half = (max / 2).max(1);
-        let doubtful = |strict| self.ids_of(|it| free(it) && self.doubt_is_due(it, strict));
-        let (must, may) = (doubtful(true), doubtful(false));
+        let doubtful =
+            |strict| self.ids_of(|invoice| free(invoice) && self.doubt_is_due(invoice, strict));
+        let must = doubtful(true);
+        let may = doubtful(false);
         // The ledger may choose among several invoices in doubt.
         let mut chosen: Vec<InvoiceId> = match told {
             Ok(Reply::Claimed(told)) => told
@@ -54,8 +66,9 @@ impl Model {
             chosen.truncate(half);
         }
         let bill = |invoice: &Invoice| invoice.bill.clone().expect("it is free");
-        let mut due =
-            self.ids_of(|it| free(it) && it.live().is_none() && bill(it).due_at.0 <= self.wall_low);
+        let mut due = self.ids_of(|invoice| {
+            free(invoice) && invoice.live().is_none() && bill(invoice).due_at.0 <= self.wall_low
+        });
         due.sort_by_key(|id| {
             let invoice = &self.invoices[id];
             let bill = bill(invoice);
@@ -68,9 +81,38 @@ impl Model {
             self.grant(&id, claim.session, None);
             leases.push((id, FencingToken(self.token_last)));
         }
-        let fate = Fate::Claimed(leases.clone());
-        self.remember(claim.session, claim.seq, Some(asked), fate);
+        let state = RequestState::Claimed(leases.clone());
+        self.remember(claim.session, claim.seq, Some(asked), state);
         Ok(self.claimed(&leases))
+    }
+
+    /// Whether a claim gives this invoice to a worker of this account. A worker that names none
+    /// would charge the submitted amount, and knows no customer attempts.
+    fn can_charge(&self, account: Option<&ProviderAccount>, invoice: &Invoice) -> bool {
+        let running = invoice.live().and_then(|attempt| attempt.terms.as_ref());
+        let (can, otherwise) = match (account, running) {
+            (_, None) if invoice.has_object_to_close() => {
+                (false, "a claim skips an object to close")
+            }
+            (None, _) => (
+                invoice.amount_to_charge() == invoice.amount() && !invoice.has_customer_attempt(),
+                "an older claim skips a newer invoice",
+            ),
+            (Some(own), Some(terms)) => (
+                own.provider == terms.provider
+                    && own.account == terms.account
+                    && own.live == terms.live,
+                "a claim skips the attempt of another account",
+            ),
+            (Some(own), None) => (
+                self.allows_mode(&own.provider, own.live),
+                "a claim in test mode skips new work",
+            ),
+        };
+        if !can {
+            self.count(otherwise);
+        }
+        can
     }
 
     /// Whether a holder could resolve the attempt: the key may still be sent, or a look-up counts.
@@ -87,14 +129,17 @@ impl Model {
         };
         let send = send && attempt.state == AttemptState::Open;
         // A payment can be cancelled at the provider at any time.
-        let send = send || attempt.state == AttemptState::Withdrawn;
+        let send = send || attempt.state == AttemptState::Withdrawn || attempt.by_customer;
         invoice.pending_until <= self.now && (send || attempt.can_look_up() && look_up)
     }
 
     pub fn claimed(&self, leases: &[(InvoiceId, FencingToken)]) -> Reply {
         let leased = leases.iter().map(|(id, _)| ClaimedInvoice {
             lease: self.lease_view(id).expect("held"),
-            bill: self.invoices[id].bill.clone().expect("submitted"),
+            bill: Bill {
+                amount: AmountMinor::new(self.invoices[id].amount_to_charge()).expect("it is due"),
+                ..self.invoices[id].bill.clone().expect("submitted")
+            },
             open_attempt: self.open_attempt(id, &self.invoices[id]),
         });
         Reply::Claimed(Claimed {

@@ -3,7 +3,10 @@
 use billing_core::*;
 
 use super::refusals::*;
-use super::{Answer, Asked, End, Ended, Expected, Fate, Lease, Model, Rest, Session, Told, Waiter};
+use super::{
+    Answer, Ended, Expected, FinalStatus, Lease, LeaseEnd, LedgerResult, Model, QueuePlace,
+    RequestBody, RequestState, Session, Waiter,
+};
 
 impl Model {
     pub fn overloaded(&self, bound: Bound) -> Rejection {
@@ -22,8 +25,11 @@ impl Model {
     }
 
     pub fn leases_of(&self, session: SessionId) -> usize {
-        let leases = self.invoices.values().flat_map(|invoice| &invoice.lease);
-        leases.filter(|lease| lease.session == session).count()
+        self.invoices
+            .values()
+            .flat_map(|invoice| &invoice.lease)
+            .filter(|lease| lease.session == session)
+            .count()
     }
 
     pub fn grants_not_yet(&self) -> Option<Rejection> {
@@ -33,18 +39,18 @@ impl Model {
 
     /// All reasons why this invoice cannot be leased now. Empty: it can.
     pub fn cannot_lease(&self, id: &InvoiceId) -> Vec<Rejection> {
-        let mut reasons = Vec::from_iter(self.grants_not_yet());
+        let mut reasons: Vec<_> = self.grants_not_yet().into_iter().collect();
         let Some(invoice) = self.invoices.get(id) else {
             return reasons;
         };
         reasons.extend(self.held(id, invoice));
-        if invoice.rest.is_some() {
+        if invoice.final_status.is_some() {
             reasons.push(Rejection::NotLeasable {
                 invoice: id.clone(),
                 status: self.status(invoice),
             });
         }
-        if invoice.rest == Some(Rest::Paid) {
+        if invoice.final_status == Some(FinalStatus::Paid) {
             reasons.push(already_paid(id, invoice));
         }
         reasons
@@ -52,34 +58,36 @@ impl Model {
 
     /// Records the answer to a waiter. Takes the ledger's choice if it is a correct one.
     pub fn answer(&mut self, id: SessionId, seq: Seq, expected: Expected) {
-        let fate = match &expected {
+        let state = match &expected {
             Ok(Reply::Leased(leased)) => {
-                Fate::Granted(leased.lease.invoice.clone(), leased.lease.token)
+                RequestState::Granted(leased.lease.invoice.clone(), leased.lease.token)
             }
-            Ok(_) => Fate::Withdrawn,
+            Ok(_) => RequestState::Withdrawn,
             Err(reasons) => {
-                let mut answers = self.told.iter();
-                let told = answers.find(|told| told.session == id && told.seq == seq);
+                let told = self
+                    .told
+                    .iter()
+                    .find(|told| told.session == id && told.seq == seq && told.result.is_err());
                 match told.map(|told| &told.result) {
-                    Some(Err(told)) => Fate::Refused(told.clone()),
-                    _ => Fate::Refused(reasons[0].clone()),
+                    Some(Err(told)) => RequestState::Refused(told.clone()),
+                    _ => RequestState::Refused(reasons[0].clone()),
                 }
             }
         };
-        self.end_wait(id, seq, expected, fate);
+        self.end_wait(id, seq, expected, state);
     }
 
     /// An implicit session ends with a wait that has brought no lease.
-    fn end_wait(&mut self, id: SessionId, seq: Seq, expected: Expected, fate: Fate) {
+    pub fn end_wait(&mut self, id: SessionId, seq: Seq, expected: Expected, state: RequestState) {
         let refused = expected.is_err();
         self.answers.push((id, seq, expected));
         if let Some(session) = self.sessions.get_mut(&id) {
             if let Some(answer) = session.answers.get_mut(&u64::from(seq)) {
-                answer.fate = fate;
+                answer.state = state;
             }
             Self::drop_oldest(session, self.config.answers_kept_max);
             if session.implicit && refused {
-                self.end_session(id, End::Ended);
+                self.end_session(id, LeaseEnd::Ended);
             }
         }
     }
@@ -110,7 +118,7 @@ impl Model {
             let Some(invoice) = self.invoices.get_mut(id) else {
                 return;
             };
-            if invoice.rest.is_some() {
+            if invoice.final_status.is_some() {
                 let waiting = std::mem::take(&mut invoice.waiters);
                 if waiting.is_empty() {
                     return;
@@ -149,7 +157,8 @@ impl Model {
     pub fn grant(&mut self, id: &InvoiceId, session: SessionId, ttl: Option<u64>) -> Reply {
         self.token_last += 1;
         let token = FencingToken(self.token_last);
-        let (now, wall) = (self.now, self.wall_low);
+        let now = self.now;
+        let wall = self.wall_low;
         let owner = self.sessions.get_mut(&session).expect("alive");
         if owner.implicit {
             owner.deadline = Some(now + owner.ttl);
@@ -185,39 +194,58 @@ impl Model {
         }
     }
 
-    pub fn remember(&mut self, id: SessionId, seq: Seq, asked: Option<Asked>, fate: Fate) {
+    pub fn remember(
+        &mut self,
+        id: SessionId,
+        seq: Seq,
+        asked: Option<RequestBody>,
+        state: RequestState,
+    ) {
         let session = self.sessions.get_mut(&id).expect("alive");
         session
             .answers
-            .insert(u64::from(seq), Answer { asked, fate });
+            .insert(u64::from(seq), Answer { asked, state });
         Self::drop_oldest(session, self.config.answers_kept_max);
     }
 
     /// Drops the oldest answers beyond the bound. Requests that still wait are not counted.
     pub fn drop_oldest(session: &mut Session, kept_max: usize) {
-        let answered = session.answers.iter().filter(|(_, kept)| !kept.is_queued());
-        let dropped: Vec<u64> = answered.rev().skip(kept_max).map(|(seq, _)| *seq).collect();
+        let dropped: Vec<u64> = session
+            .answers
+            .iter()
+            .filter(|(_, kept)| !kept.is_queued())
+            .rev()
+            .skip(kept_max)
+            .map(|(seq, _)| *seq)
+            .collect();
         for seq in dropped {
             session.answers.remove(&seq);
             session.floor = session.floor.max(seq + 1);
         }
     }
 
-    /// The earlier answer to this seq. None: the request is new.
+    /// The earlier answer to this seq. None: the request is new, or that of an absent waiter.
     pub fn before(
         &mut self,
         id: SessionId,
         seq: Seq,
         done_below: u64,
-        asked: &Asked,
-        told: &Told,
+        asked: &RequestBody,
+        told: &LedgerResult,
     ) -> Option<Expected> {
         let session = self.sessions.get_mut(&id)?;
         if done_below > u64::from(seq) {
             return Some(Err(vec![invalid()])); // The client does not want the answer.
         }
         Self::raise_floor(session, done_below);
-        let (floor, answer) = (session.floor, session.answers.get(&u64::from(seq)).cloned());
+        let floor = session.floor;
+        let answer = session.answers.get(&u64::from(seq)).cloned();
+        if let Some(answer) = &answer
+            && matches!(answer.state, RequestState::Absent(_))
+            && answer.asked.as_ref() == Some(asked)
+        {
+            return None;
+        }
         let repeated = answer.map(|answer| self.repeated(seq, &answer, asked));
         if u64::from(seq) >= floor {
             return repeated;
@@ -238,19 +266,19 @@ impl Model {
         })
     }
 
-    pub fn repeated(&self, seq: Seq, answer: &Answer, asked: &Asked) -> Expected {
+    pub fn repeated(&self, seq: Seq, answer: &Answer, asked: &RequestBody) -> Expected {
         if answer.asked.as_ref().is_some_and(|before| before != asked) {
             return Err(vec![Rejection::SeqReused { seq }]);
         }
         let withdrawn = match asked {
-            Asked::Acquire { invoice, .. } => lease_ended(invoice, FencingToken::NONE),
-            Asked::Claim { .. } => Rejection::ClaimEnded { seq },
+            RequestBody::Acquire { invoice, .. } => lease_ended(invoice, FencingToken::NONE),
+            RequestBody::Claim { .. } => Rejection::ClaimEnded { seq },
         };
-        match &answer.fate {
-            Fate::Queued => Ok(Reply::Queued),
-            Fate::Granted(id, token) if self.stands(id, *token) => Ok(self.leased(id)),
-            Fate::Granted(id, token) => Err(vec![lease_ended(id, *token)]),
-            Fate::Claimed(leases) => {
+        match &answer.state {
+            RequestState::Queued => Ok(Reply::Queued),
+            RequestState::Granted(id, token) if self.stands(id, *token) => Ok(self.leased(id)),
+            RequestState::Granted(id, token) => Err(vec![lease_ended(id, *token)]),
+            RequestState::Claimed(leases) => {
                 let held: Vec<_> = leases
                     .iter()
                     .filter(|(id, token)| self.stands(id, *token))
@@ -258,8 +286,9 @@ impl Model {
                     .collect();
                 Ok(self.claimed(&held))
             }
-            Fate::Refused(reason) => Err(vec![reason.clone()]),
-            Fate::Withdrawn => Err(vec![withdrawn]),
+            RequestState::Refused(reason) => Err(vec![self.aged(reason)]),
+            RequestState::Absent(_) => unreachable!("its repeat is decided anew"),
+            RequestState::Withdrawn => Err(vec![withdrawn]),
         }
     }
 
@@ -270,18 +299,19 @@ impl Model {
             .is_some_and(|lease| lease.token == token)
     }
 
-    pub fn acquire(&mut self, acquire: &AcquireLease, told: &Told) -> Expected {
+    pub fn acquire(&mut self, acquire: &AcquireLease, told: &LedgerResult) -> Expected {
         let ttl = match &acquire.requester {
             Requester::Session { ttl, .. } => ttl.map(TtlMs::get),
             Requester::Implicit { ttl, .. } => Some(ttl.get()),
         };
         let (id, seq) = acquire.requester.slot();
         let wait = acquire.wait.get();
-        let asked = Asked::Acquire {
+        let asked = RequestBody::Acquire {
             invoice: acquire.invoice.clone(),
             wait,
             ttl,
         };
+        let place = self.place_of_absent(id, seq);
         let mut start = None;
         match &acquire.requester {
             Requester::Session { done_below, .. } => {
@@ -298,8 +328,17 @@ impl Model {
                         return Err(vec![Rejection::SeqReused { seq }]);
                     }
                     if let Some(before) = self.before(id, seq, 0, &asked, told) {
+                        if before == Ok(Reply::Queued) && self.release >= 4 {
+                            self.count("a repeat keeps a waiter present");
+                            self.keep(id);
+                        }
                         return before;
                     }
+                } else if place.is_some() {
+                    if self.sessions.len() >= self.config.sessions_open_max {
+                        return Err(vec![self.overloaded(Bound::SessionsOpen)]);
+                    }
+                    self.ended.remove(&id);
                 } else if let Some(ended) = self.ended.get(&id) {
                     return Err(self.used_before(id, seq, ended, &asked));
                 }
@@ -314,7 +353,11 @@ impl Model {
         }
         let mut reasons = self.cannot_lease(&acquire.invoice);
         let held = |reason: &Rejection| matches!(reason, Rejection::HeldByOther { .. });
-        if !reasons.is_empty() && reasons.iter().all(held) && wait > 0 {
+        let deadline = place.map_or(self.now + wait, |place| place.deadline);
+        if place.is_some() && deadline <= self.now {
+            self.count("an absent waiter returns after its deadline");
+        }
+        if !reasons.is_empty() && reasons.iter().all(held) && deadline > self.now {
             if self.invoices[&acquire.invoice].waiters.len() >= self.config.waiters_per_invoice_max
             {
                 over.push(self.overloaded(Bound::WaitersPerInvoice));
@@ -325,17 +368,27 @@ impl Model {
             if over.is_empty() {
                 if let Some(holder) = start {
                     self.start_session(id, holder, ttl.unwrap_or(0), true);
+                    if self.release >= 4 {
+                        let session = self.sessions.get_mut(&id).expect("just started");
+                        session.deadline = Some(self.now + session.ttl);
+                    }
                 }
-                self.remember(id, seq, Some(asked), Fate::Queued);
-                let deadline = self.now + wait;
+                self.remember(id, seq, Some(asked), RequestState::Queued);
+                self.arrivals += 1;
+                let arrival = place.map_or(self.arrivals, |place| place.arrival);
                 let waiter = Waiter {
                     session: id,
                     seq,
-                    deadline,
+                    place: QueuePlace { arrival, deadline },
                     ttl: own_ttl,
                 };
-                let invoice = self.invoices.get_mut(&acquire.invoice).expect("held");
-                invoice.waiters.push(waiter);
+                let queue = &mut self.invoice_mut(&acquire.invoice).waiters;
+                let is_ahead = queue.iter().any(|other| other.place.arrival > arrival);
+                queue.push(waiter);
+                queue.sort_by_key(|waiter| waiter.place.arrival);
+                if is_ahead {
+                    self.count("an absent waiter returns ahead of a later one");
+                }
                 return Ok(Reply::Queued);
             }
             return self.refused(id, seq, asked, over, told);
@@ -351,8 +404,8 @@ impl Model {
             self.start_session(id, holder, ttl.unwrap_or(0), true);
         }
         let leased = self.grant(&acquire.invoice, id, own_ttl);
-        let fate = Fate::Granted(acquire.invoice.clone(), FencingToken(self.token_last));
-        self.remember(id, seq, Some(asked), fate);
+        let state = RequestState::Granted(acquire.invoice.clone(), FencingToken(self.token_last));
+        self.remember(id, seq, Some(asked), state);
         Ok(leased)
     }
 
@@ -363,7 +416,7 @@ impl Model {
         id: SessionId,
         seq: Seq,
         ended: &Ended,
-        asked: &Asked,
+        asked: &RequestBody,
     ) -> Vec<Rejection> {
         let Some(answer) = ended.answer.as_ref().filter(|_| ended.implicit) else {
             return vec![Rejection::SessionEnded { session: id }];
@@ -374,18 +427,21 @@ impl Model {
             let other = asked_for(asked, first);
             [lease_ended(first, token), lease_ended(other, token)]
         };
-        match &answer.fate {
-            Fate::Granted(invoice, token) => reasons.extend(ended(invoice, *token)),
-            Fate::Refused(reason) => {
-                reasons.push(reason.clone());
-                if let (Rejection::SessionEnded { .. }, Asked::Acquire { invoice, .. }) =
+        match &answer.state {
+            RequestState::Granted(invoice, token) => reasons.extend(ended(invoice, *token)),
+            RequestState::Refused(reason) => {
+                reasons.push(self.aged(reason));
+                if let (Rejection::SessionEnded { .. }, RequestBody::Acquire { invoice, .. }) =
                     (reason, asked)
                 {
                     reasons.push(lease_ended(invoice, FencingToken::NONE));
                 }
             }
-            Fate::Queued | Fate::Withdrawn | Fate::Claimed(_) => {
-                if let Some(Asked::Acquire { invoice, .. }) = &answer.asked {
+            RequestState::Queued
+            | RequestState::Withdrawn
+            | RequestState::Claimed(_)
+            | RequestState::Absent(_) => {
+                if let Some(RequestBody::Acquire { invoice, .. }) = &answer.asked {
                     reasons.extend(ended(invoice, FencingToken::NONE));
                 }
             }
@@ -394,8 +450,11 @@ impl Model {
     }
 
     pub fn waiters_of(&self, session: SessionId) -> usize {
-        let waiters = self.invoices.values().flat_map(|invoice| &invoice.waiters);
-        waiters.filter(|waiter| waiter.session == session).count()
+        self.invoices
+            .values()
+            .flat_map(|invoice| &invoice.waiters)
+            .filter(|waiter| waiter.session == session)
+            .count()
     }
 
     /// Keeps the refusal for a repeat of the request. An implicit session ends with it.
@@ -403,21 +462,21 @@ impl Model {
         &mut self,
         id: SessionId,
         seq: Seq,
-        asked: Asked,
+        asked: RequestBody,
         reasons: Vec<Rejection>,
-        told: &Told,
+        told: &LedgerResult,
     ) -> Expected {
         let kept = match told {
             Err(told) => told.clone(),
             Ok(_) => reasons[0].clone(),
         };
         if self.is_alive(id) {
-            self.remember(id, seq, Some(asked), Fate::Refused(kept));
+            self.remember(id, seq, Some(asked), RequestState::Refused(kept));
         } else if kept != self.overloaded(Bound::SessionsOpen) {
             // A refusal because of too many sessions is not kept.
             let answer = Some(Answer {
                 asked: Some(asked),
-                fate: Fate::Refused(kept),
+                state: RequestState::Refused(kept),
             });
             self.remember_ended(id, true, answer);
         }
@@ -425,7 +484,11 @@ impl Model {
     }
 
     pub fn withdraw(&mut self, withdraw: &WithdrawWaiter) -> Expected {
-        let was_waiting = self.take_waiter(withdraw.session, withdraw.seq);
+        let was_waiting = if self.release >= 4 {
+            self.mark_absent(withdraw.session, withdraw.seq)
+        } else {
+            self.take_waiter(withdraw.session, withdraw.seq)
+        };
         Ok(Reply::WaiterWithdrawn { was_waiting })
     }
 
@@ -436,7 +499,7 @@ impl Model {
             return false;
         };
         let ended = lease_ended(id, FencingToken::NONE);
-        self.end_wait(session, seq, Err(vec![ended]), Fate::Withdrawn);
+        self.end_wait(session, seq, Err(vec![ended]), RequestState::Withdrawn);
         true
     }
 
@@ -496,7 +559,7 @@ impl Model {
         let mut was_current = false;
         for (id, token) in leases {
             if self.stands(id, *token) {
-                self.end_lease(id, End::Ended);
+                self.end_lease(id, LeaseEnd::Ended);
                 was_current = true;
             }
         }
@@ -504,29 +567,39 @@ impl Model {
     }
 
     pub fn release_by_seq(&mut self, id: SessionId, seq: Seq) -> Expected {
+        let is_absent = self.place_of_absent(id, seq).is_some();
+        if is_absent {
+            self.count("an absent waiter gives up its place");
+        }
         let Some(session) = self.sessions.get(&id) else {
+            if is_absent {
+                self.ended.remove(&id);
+            }
             if !self.ended.contains_key(&id) && seq != Seq::FIRST {
                 return Err(vec![Rejection::SessionNotFound { session: id }]);
             }
             // Perhaps an implicit request that has not arrived yet. It is refused when it does.
             let answer = Some(Answer {
                 asked: None,
-                fate: Fate::Withdrawn,
+                state: RequestState::Withdrawn,
             });
             self.remember_ended(id, true, answer);
             return Ok(Reply::Released { was_current: false });
         };
         let answer = session.answers.get(&u64::from(seq)).cloned();
-        match answer.as_ref().map(|answer| answer.fate.clone()) {
-            Some(Fate::Granted(invoice, token)) => return self.release(&[(invoice, token)]),
-            Some(Fate::Claimed(leases)) => return self.release(&leases),
-            Some(Fate::Refused(_)) => {}
+        match answer.as_ref().map(|answer| answer.state.clone()) {
+            Some(RequestState::Granted(invoice, token)) => {
+                return self.release(&[(invoice, token)]);
+            }
+            Some(RequestState::Claimed(leases)) => return self.release(&leases),
+            Some(RequestState::Refused(_)) => {}
             None if u64::from(seq) < session.floor => {} // The answer is no longer kept.
-            Some(Fate::Queued | Fate::Withdrawn) | None => {
+            Some(RequestState::Queued | RequestState::Withdrawn | RequestState::Absent(_))
+            | None => {
                 self.take_waiter(id, seq);
                 if self.is_alive(id) {
                     let asked = answer.and_then(|answer| answer.asked);
-                    self.remember(id, seq, asked, Fate::Withdrawn);
+                    self.remember(id, seq, asked, RequestState::Withdrawn);
                 }
             }
         }
@@ -539,17 +612,17 @@ impl Model {
         };
         let was_leased = invoice.lease.is_some();
         if was_leased {
-            self.end_lease(&force.invoice, End::Ended);
+            self.end_lease(&force.invoice, LeaseEnd::Ended);
         }
         let status = self.status_after(&force.invoice);
         Ok(Reply::ForceReleased { was_leased, status })
     }
 }
 
-fn asked_for<'a>(asked: &'a Asked, otherwise: &'a InvoiceId) -> &'a InvoiceId {
+fn asked_for<'a>(asked: &'a RequestBody, otherwise: &'a InvoiceId) -> &'a InvoiceId {
     match asked {
-        Asked::Acquire { invoice, .. } => invoice,
-        Asked::Claim { .. } => otherwise,
+        RequestBody::Acquire { invoice, .. } => invoice,
+        RequestBody::Claim { .. } => otherwise,
     }
 }
 

@@ -2,15 +2,15 @@
 
 use billing_core::*;
 
-use super::{Attempt, Invoice, Lease, Model, Rest};
+use super::{Attempt, FinalStatus, Invoice, Lease, Model};
 
 impl Model {
     pub fn status(&self, invoice: &Invoice) -> InvoiceStatus {
-        match &invoice.rest {
-            Some(Rest::Paid) => InvoiceStatus::Paid,
-            Some(Rest::Failed) => InvoiceStatus::Failed,
-            Some(Rest::Cancelled) => InvoiceStatus::Cancelled,
-            Some(Rest::Review(_)) => InvoiceStatus::Review,
+        match &invoice.final_status {
+            Some(FinalStatus::Paid) => InvoiceStatus::Paid,
+            Some(FinalStatus::Failed) => InvoiceStatus::Failed,
+            Some(FinalStatus::Cancelled) => InvoiceStatus::Cancelled,
+            Some(FinalStatus::Review(_)) => InvoiceStatus::Review,
             None => match (&invoice.lease, invoice.live()) {
                 (Some(_), Some(_)) => InvoiceStatus::Charging,
                 (Some(_), None) => InvoiceStatus::Processing,
@@ -23,8 +23,11 @@ impl Model {
 
     /// The ids of these invoices, in order.
     pub fn ids_of(&self, such: impl Fn(&Invoice) -> bool) -> Vec<InvoiceId> {
-        let found = self.invoices.iter().filter(|(_, invoice)| such(invoice));
-        found.map(|(id, _)| id.clone()).collect()
+        self.invoices
+            .iter()
+            .filter(|(_, invoice)| such(invoice))
+            .map(|(id, _)| id.clone())
+            .collect()
     }
 
     pub fn session_view(&self, id: SessionId) -> SessionView {
@@ -91,9 +94,46 @@ impl Model {
         })
     }
 
+    fn balance_view(invoice: &Invoice) -> Balance {
+        let mut balance = Balance::default();
+        if invoice.bill.is_some() {
+            balance.owed = invoice.owed();
+            balance.credited = invoice.credited();
+            balance.paid = invoice.paid_sum();
+            balance.due = invoice.due();
+            balance.to_refund = invoice.to_refund();
+        }
+        balance
+    }
+
+    /// The ledger's entries, with every field that the model knows set to the model's value.
+    fn entry_views(invoice: &Invoice, told: &[EntryView]) -> Result<Vec<EntryView>, String> {
+        if told.len() != invoice.entries.len() {
+            return Err(format!("ledger: {told:?}\n  model:  {:?}", invoice.entries));
+        }
+        let mut views = told.to_vec();
+        for (view, entry) in views.iter_mut().zip(&invoice.entries) {
+            view.id = entry.id.clone();
+            view.kind = entry.kind.clone();
+            view.amount = invoice.amount_of(entry);
+            view.at = Some(WallTime(entry.at));
+            view.own = entry.own;
+            view.struck = entry.struck;
+            view.in_question = entry.question.is_some() && !entry.struck;
+        }
+        Ok(views)
+    }
+
     /// Compares the ledger's view of an invoice with the model. The reason of a review may be any
-    /// correct one.
+    /// correct one. The next step and the stored form of newer fields are not compared.
     pub fn check_view(&self, id: &InvoiceId, told: Option<&InvoiceView>) -> Result<(), String> {
+        let has_balances = self.release >= 3;
+        let mut entries = told.map(|told| told.entries.clone()).unwrap_or_default();
+        if let Some(invoice) = self.invoices.get(id).filter(|_| has_balances) {
+            entries = Self::entry_views(invoice, &entries)
+                .map_err(|both| format!("entries of {id}\n  {both}"))?;
+        }
+        let stored = told.filter(|_| has_balances);
         let expected = self.invoices.get(id).map(|invoice| InvoiceView {
             invoice: id.clone(),
             bill: invoice.bill.clone(),
@@ -105,18 +145,27 @@ impl Model {
             charge_references: invoice.charges.clone(),
             struck_references: invoice.struck.clone(),
             attempts: invoice.highest,
-            balance: told.map(|told| told.balance).unwrap_or_default(),
-            entries: told.map(|told| told.entries.clone()).unwrap_or_default(),
-            object: told.and_then(|told| told.object.clone()),
+            balance: match told {
+                Some(told) if !has_balances => told.balance,
+                _ => Self::balance_view(invoice),
+            },
+            entries,
+            object: invoice.payable_object().map(|object| object.id.clone()),
             source: None,
-            closing_object: false,
-            attempt_outdated: false,
+            closing_object: invoice.has_object_to_close(),
+            attempt_outdated: invoice.is_withdrawn() && !invoice.is_cancelled(),
             order: None,
-            customer_wait_ms: None,
+            customer_wait_ms: invoice
+                .has_customer_attempt()
+                .then(|| invoice.pending_until.saturating_sub(self.now)),
             stated: invoice.bill.as_ref().map(|_| Stated {
                 owner: Owner::Operator,
-                revision: 1,
-                has_due_date: None,
+                revision: if self.release >= 4 {
+                    invoice.revision
+                } else {
+                    1
+                },
+                has_due_date: (self.release >= 4).then_some(invoice.has_due_date),
             }),
             awaits_debt: false,
             stop_reason: None,
@@ -125,11 +174,11 @@ impl Model {
             row_closed: false,
             waiters: invoice.waiters.len() as u64,
             next_try_in_ms: match told {
-                Some(told) if invoice.rest.is_some() => told.next_try_in_ms, // Has no meaning then.
+                Some(told) if invoice.final_status.is_some() => told.next_try_in_ms, // Has no meaning then.
                 _ => invoice.next_try.saturating_sub(self.now),
             },
-            review: match &invoice.rest {
-                Some(Rest::Review(reasons)) => told
+            review: match &invoice.final_status {
+                Some(FinalStatus::Review(reasons)) => told
                     .and_then(|told| told.review)
                     .filter(|reason| reasons.contains(reason))
                     .or(reasons.first().copied()),
@@ -137,8 +186,12 @@ impl Model {
             },
             declined: invoice.declined.clone(),
             reason: invoice.reason.clone(),
-            extension: Default::default(),
-            attempt_extension: Default::default(),
+            extension: stored
+                .map(|told| told.extension.clone())
+                .unwrap_or_default(),
+            attempt_extension: stored
+                .map(|told| told.attempt_extension.clone())
+                .unwrap_or_default(),
         });
         if expected.as_ref() == told {
             return Ok(());

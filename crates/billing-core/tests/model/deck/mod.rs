@@ -2,16 +2,23 @@
 //! copies, and ended sessions. An honest deck never reports a false payment outcome, so it can run
 //! beside the gates.
 
+mod newer;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use billing_core::*;
 
 use crate::dice::Dice;
-use crate::naive::{Model, Rest};
+use crate::naive::{FinalStatus, Model};
+
+pub use newer::payment_entry;
 
 const LEDGER: &str = "model";
 const HISTORY: usize = 64;
+const ACQUIRES_KEPT: usize = 12;
+/// The share of commands that aim at a rule of releases 3 and 4, in percent.
+const NEWER_RULES_PERCENT: u64 = 20;
 
 const KINDS: usize = 29;
 
@@ -25,6 +32,8 @@ pub struct Deck {
     requests: Vec<RequestId>,
     seqs: BTreeMap<SessionId, u64>,
     history: VecDeque<Command>,
+    /// The newest requests for a lease, which their nodes repeat.
+    acquires: VecDeque<AcquireLease>,
     terms: Vec<Arc<Terms>>,
     objects: u64,
     references: u64,
@@ -38,6 +47,21 @@ pub fn id16(number: u64) -> [u8; 16] {
     let mut bytes = [0; 16];
     bytes[8..].copy_from_slice(&number.to_be_bytes());
     bytes
+}
+
+/// The invoice's own customer. An excess on one invoice would put the other invoices of the same
+/// customer into REVIEW, and the model has no rules for that.
+pub fn customer_of(invoice: &InvoiceId) -> CustomerId {
+    CustomerId::new(&format!("cus-of-{invoice}")).expect("short")
+}
+
+/// The key of this attempt of an invoice.
+pub fn key_of(invoice: &InvoiceId, number: u64) -> IdempotencyKey {
+    IdempotencyKey {
+        ledger: LedgerId::new(LEDGER).expect("short"),
+        number: AttemptNumber::new(number).expect("in bounds"),
+        invoice: invoice.clone(),
+    }
 }
 
 pub fn evidence(text: &str) -> Evidence {
@@ -97,7 +121,8 @@ impl Deck {
             let can = (dice.percent(60), dice.percent(50));
             terms("stripe", "acct-1", true, b"a", times, can)
         };
-        let (usual, other) = (stripe(), stripe());
+        let usual = stripe();
+        let other = stripe();
         let mut choices = vec![usual; 6];
         choices.insert(1, other);
         choices.extend([
@@ -120,6 +145,7 @@ impl Deck {
             requests: Vec::new(),
             seqs: BTreeMap::new(),
             history: VecDeque::new(),
+            acquires: VecDeque::new(),
             terms: choices,
             objects: dice.between(1, 3),
             references: dice.between(1, 6),
@@ -133,7 +159,13 @@ impl Deck {
             let at = dice.index(self.history.len());
             return self.history[at].clone(); // A late copy.
         }
-        let mut command = self.fresh(dice, model);
+        let mut command = self.of_release(dice, model);
+        if let Command::AcquireLease(acquire) = &command
+            && !self.acquires.contains(acquire)
+        {
+            self.acquires.push_front(acquire.clone());
+            self.acquires.truncate(ACQUIRES_KEPT);
+        }
         if dice.percent(15) {
             command = self.many(dice, model, command);
         }
@@ -145,6 +177,20 @@ impl Deck {
             self.history.push_back(command.clone());
         }
         command
+    }
+
+    /// A command for the release that the ledger uses.
+    fn of_release(&mut self, dice: &mut Dice, model: &Model) -> Command {
+        if model.release < 3 {
+            return self.fresh(dice, model);
+        }
+        if dice.percent(NEWER_RULES_PERCENT)
+            && let Some(command) = self.for_newer_rule(dice, model)
+        {
+            return command;
+        }
+        let older = self.fresh(dice, model);
+        self.in_newer_form(dice, model, older)
     }
 
     /// Combines this command with more of its kind, if there is a command for several items.
@@ -283,9 +329,9 @@ impl Deck {
         let Some(invoice) = known.filter(|invoice| invoice.bill.is_some()) else {
             return self.submit(dice, model, id);
         };
-        match &invoice.rest {
-            Some(Rest::Paid) if dice.percent(10) => return self.strike(dice, model, id),
-            Some(Rest::Paid) => return self.keep_alive(dice, model),
+        match &invoice.final_status {
+            Some(FinalStatus::Paid) if dice.percent(10) => return self.strike(dice, model, id),
+            Some(FinalStatus::Paid) => return self.keep_alive(dice, model),
             Some(_) if dice.percent(20) => return self.resolve(dice, model, id),
             Some(_) if dice.percent(20) => return self.strike(dice, model, id),
             Some(_) if dice.below(3) == 0 => return retry(dice, id),
@@ -443,7 +489,8 @@ impl Deck {
             self.requests.push(request);
             request
         };
-        let (holder, ttl) = (holder(dice), *dice.pick(&[1_000, 4_000, 20_000]));
+        let holder = holder(dice);
+        let ttl = *dice.pick(&[1_000, 4_000, 20_000]);
         let ttl = TtlMs::new(ttl).expect("in bounds");
         Command::AcquireLease(AcquireLease {
             invoice,
@@ -484,9 +531,9 @@ impl Deck {
         let amount = recorded.map_or(1_000 + dice.below(3), |bill| u64::from(bill.amount));
         let amount = if odd { amount + dice.below(2) } else { amount };
         let customer = if odd && dice.percent(50) {
-            "cus-2"
+            CustomerId::new(&format!("other-of-{invoice}")).expect("short")
         } else {
-            "cus-1"
+            customer_of(&invoice)
         };
         let currency = if odd && dice.percent(50) {
             "USD"
@@ -495,7 +542,7 @@ impl Deck {
         };
         let submit = SubmitInvoice {
             invoice,
-            customer: CustomerId::new(customer).expect("short"),
+            customer,
             amount: AmountMinor::new(amount).expect("in bounds"),
             currency: Currency::new(currency).expect("known"),
             due_at,
@@ -533,7 +580,9 @@ impl Deck {
         }
         let known = model.invoices.get(&invoice);
         let recorded = known.map_or(&[][..], |invoice| invoice.charges.as_slice());
+        let entries = known.map_or(&[][..], |invoice| invoice.entries.as_slice());
         let reference = match recorded {
+            _ if !entries.is_empty() && dice.percent(30) => dice.pick(entries).id.clone(),
             [_, ..] if dice.percent(90) => dice.pick(recorded).clone(),
             _ => self.charged(dice).reference,
         };
@@ -563,13 +612,13 @@ impl Deck {
 
     fn begin(&mut self, dice: &mut Dice, model: &Model, invoice: InvoiceId) -> Command {
         let token = self.token(dice, model, &invoice);
-        let running = model
+        let terms = model
             .invoices
             .get(&invoice)
             .and_then(|invoice| invoice.live())
             .and_then(|attempt| attempt.terms.clone())
-            .filter(|_| dice.percent(70));
-        let terms = running.unwrap_or_else(|| dice.pick(&self.terms).clone());
+            .filter(|_| dice.percent(70))
+            .unwrap_or_else(|| dice.pick(&self.terms).clone());
         Command::BeginCharge(BeginCharge {
             invoice,
             token,
