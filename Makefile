@@ -15,6 +15,8 @@ RUN_TESTS = $(CARGO) $(TEST_RUNNER) --locked --workspace --no-fail-fast
 SKIPPED := $(CURDIR)/target/skipped-tests
 # The Python files that `make check` checks.
 PYTHON_FILES := tests/stalls.py proto/python crates/billing-bench/src/failover/callers.py
+# The shell scripts that `make check` checks. Most have no extension, so their first line finds them.
+SHELL_SCRIPTS = $(shell grep -rlIE '^.!/.*[/ ](ba)?sh$$' .ci crates/*/packaging crates/*/*.sh tests --exclude='*.rs')
 RUFF := ruff --config line-length=100 --config 'cache-dir="target/ruff"'
 DATA ?= data
 INVOICES ?= 10000
@@ -65,7 +67,7 @@ deb: $(BUILD_PROGRAMS) ## a Debian package in target/deb (PROGRAMS=target/profil
 dist: $(BUILD_PROGRAMS) ## an archive in target/dist: stripped programs, manual pages, the manual, protos and licence notices (PROGRAMS and VERSION as for deb)
 	@crates/billing-server/packaging/archive '$(PROGRAMS)' '$(VERSION)' target/dist
 
-check: ## format, clippy with warnings denied, the shipped features, and where their tools are installed licences, sources and Python
+check: ## format, clippy with warnings denied, the shipped features, and where their tools are installed licences, sources, Python and shell scripts
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	$(CARGO) clippy --locked --workspace --test faults -- -D warnings
@@ -75,6 +77,8 @@ check: ## format, clippy with warnings denied, the shipped features, and where t
 	@if command -v ruff >/dev/null && command -v mypy >/dev/null; then $(RUFF) check $(PYTHON_FILES) && $(RUFF) format --check $(PYTHON_FILES) && \
 	mypy --strict --cache-dir target/mypy $(PYTHON_FILES); \
 	else echo "ruff or mypy is not installed: Python not checked (pip install ruff mypy types-grpcio types-protobuf)"; fi
+	@if command -v shellcheck >/dev/null; then shellcheck $(SHELL_SCRIPTS); \
+	else echo "shellcheck is not installed: shell scripts not checked (apt-get install shellcheck)"; fi
 
 fix: ## format, and apply clippy's own suggestions
 	$(CARGO) fmt --all

@@ -13,7 +13,7 @@ if [ ! -e "$keys" ]; then
 fi
 mkdir -p "$folder/apt/lists/partial" "$folder/apt/archives/partial"
 # The mirror that this machine uses already.
-mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' | head -1)
+mirror=$(apt-get indextargets --format "\$(REPO_URI)" 'Created-By: Packages' | head -1)
 echo "deb [signed-by=$keys] $mirror unstable main" >"$folder/apt/sources.list"
 apt() {
   apt-get -qq -o Dir::Etc::sourcelist="$folder/apt/sources.list" -o Dir::Etc::sourceparts=/dev/null \

@@ -68,7 +68,7 @@ case $program in
     id) echo 0 ;;
     journalctl) cat "$ROOT/billingd.log" ;;
     systemd-run)
-        until [ "${1##*/}" = billing-worker ] && [ "$2" = '$FLAGS' ]; do
+        until [ "${1##*/}" = billing-worker ] && [ "$2" = "\$FLAGS" ]; do
             case $1 in
                 Environment=*) eval "export ${1#*=}" ;;
                 EnvironmentFile=-*) load "${1#*=-}" ;;
@@ -76,6 +76,7 @@ case $program in
             shift
         done
         shift 2
+        # shellcheck disable=SC2086 # systemd splits FLAGS into words too.
         exec billing-worker $FLAGS "$@"
         ;;
     systemctl)
