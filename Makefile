@@ -14,7 +14,7 @@ TEST_RUNNER = $(if $(NEXTEST),nextest run,test)
 RUN_TESTS = $(CARGO) $(TEST_RUNNER) --locked --workspace --no-fail-fast
 SKIPPED := $(CURDIR)/target/skipped-tests
 # The Python files that `make check` checks.
-PYTHON_FILES := tests/stalls.py proto/python crates/billing-bench/src/failover/callers.py
+PYTHON_FILES := tests/stalls.py tests/releases/python_api.py proto/python crates/billing-bench/src/failover/callers.py
 # The shell scripts that `make check` checks. Most have no extension, so their first line finds them.
 SHELL_SCRIPTS = $(shell grep -rlIE '^.!/.*[/ ](ba)?sh$$' .ci crates/*/packaging crates/*/*.sh tests --exclude='*.rs')
 RUFF := ruff --config line-length=100 --config 'cache-dir="target/ruff"'
@@ -61,7 +61,7 @@ profiled: ## faster binaries in target/profiled/release: built, put under load, 
 	rm -rf $(PROFILED)/release $(PROFILED)/runs
 	$(PROFILED_BUILD) --config 'build.rustflags=["-Cprofile-use=$(CURDIR)/$(PROFILED)/profile"]' $(SHIPPED) -p billing-bench
 
-deb: $(BUILD_PROGRAMS) ## a Debian package in target/deb (PROGRAMS=target/profiled/release, VERSION=0.4.0+local1)
+deb: $(BUILD_PROGRAMS) ## a Debian package in target/deb (PROGRAMS=target/profiled/release, VERSION=0.5.0+local1)
 	@crates/billing-server/packaging/deb/build '$(PROGRAMS)' '$(VERSION)' target/deb
 
 dist: $(BUILD_PROGRAMS) ## an archive in target/dist: stripped programs, manual pages, the manual, protos and licence notices (PROGRAMS and VERSION as for deb)

@@ -76,17 +76,30 @@ async fn check_answers(files: &Path, api: &str) -> Result<()> {
     today.check_includes(&released)
 }
 
+/// Rewrites the paths in the worker's state file, as if the release had run in `folder`.
+fn move_state_file(folder: &Path) -> Result<()> {
+    let path = folder.join("billing.toml.state");
+    let folder = folder.display().to_string();
+    let mut state = read_json(&path)?;
+    // The release stored the database's absolute path here, which its copy leaves out.
+    let mapping = state["mapping"].as_str().context("no mapping")?;
+    state["mapping"] = mapping
+        .replace("shop.db", &format!("{folder}/shop.db"))
+        .into();
+    // Since version 0.4, a worker refuses a database in another place than the registered one.
+    if let Some(place) = state["registered"]["place"].as_str() {
+        let (old_folder, _) = place.split_once("/shop.db").context("no database")?;
+        state["registered"]["place"] = place.replace(old_folder, &folder).into();
+    }
+    Ok(fs::write(path, state.to_string())?)
+}
+
 /// A worker with a settings file charges a new row. It needs no `--yes` if it accepts the state
 /// file, and books no payment again if it reads billingd's tables.
 async fn charge_new_row(files: &Path, endpoint: &str, sandbox: &str) -> Result<()> {
-    // The release stored the database's absolute path, which its copy leaves out.
-    let path = files.canonicalize()?.join("shop.db").display().to_string();
-    let state = files.join("billing.toml.state");
-    fs::write(
-        &state,
-        fs::read_to_string(&state)?.replace("shop.db", &path),
-    )?;
-    let shop = Database::open(&path)?;
+    let files = &files.canonicalize()?;
+    move_state_file(files)?;
+    let shop = Database::open(&files.join("shop.db").display().to_string())?;
     let insert = "INSERT INTO invoices VALUES (7, 'c7', 1007, 0, 'sent')";
     shop.query(insert, &[]).await?;
     let settings = format!(

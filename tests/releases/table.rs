@@ -1,7 +1,8 @@
 //! The table of released versions.
 //!
-//! To add one, add its row, and its folder in `tests/released/`. Then run these tests with its
-//! programs and `RECORD_RELEASE=VERSION`, which writes its facts there. Never record one again.
+//! To add one, add its row, and its folder in `tests/released/`. Copy `billingd/` and
+//! `tests/one_node.py` from `proto/python` to `python/` in that folder. Then run these tests with
+//! its programs and `RECORD_RELEASE=VERSION`, which writes its facts there. Never record one again.
 
 use std::path::{Path, PathBuf};
 
@@ -14,10 +15,11 @@ pub struct Release {
 }
 
 /// Oldest first.
-pub static RELEASES: [Release; 3] = [
+pub static RELEASES: [Release; 4] = [
     Release::new("0.1", "ff7b829", 1),
     Release::new("0.2", "27cb240", 2),
     Release::new("0.3", "1f04459", 3),
+    Release::new("0.4", "dc7e543", 4),
 ];
 
 /// The first number with the archive and corrections.
@@ -26,6 +28,8 @@ pub const ARCHIVE: u32 = 2;
 pub const FACTS: u32 = 2;
 /// The first number with the HTTP API, `billingctl dev` and bundles.
 pub const HTTP_API: u32 = 3;
+/// The first number with the Python client.
+pub const PYTHON_CLIENT: u32 = 4;
 
 impl Release {
     const fn new(version: &'static str, commit: &'static str, number: u32) -> Release {
@@ -62,4 +66,6 @@ fn the_changelog_and_the_manifests_name_these_versions() {
     }
     let image = include_str!("../../crates/billing-server/packaging/kubernetes/kustomization.yaml");
     assert!(image.contains(&format!("newTag: {}\n", billing_env::VERSION)));
+    let python = include_str!("../../proto/python/pyproject.toml");
+    assert!(python.contains(&format!("version = \"{}\"\n", billing_env::VERSION)));
 }

@@ -26,7 +26,10 @@ use billing_testkit::{
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::Value;
 
-use crate::table::{ARCHIVE, RELEASES, Release};
+use crate::{
+    leadership::{NODE_FLAGS, check_changes_of_leader, make_leader},
+    table::{ARCHIVE, RELEASES, Release},
+};
 
 /// How many settled invoices a released node keeps in memory. It archives the older ones.
 const SETTLED_KEPT: usize = 50_000;
@@ -41,8 +44,6 @@ const PAYERS_HEAD: &str = "customer_id,provider_customer,payment_method";
 const PATIENCE: Duration = Duration::from_secs(3);
 /// An unoptimized node needs seconds for a backup of this ledger.
 const CTL_TIMEOUT: &str = "--timeout=2m";
-/// The test chooses the leader. With these time-outs, a stall of a second starts no election.
-const NODE_FLAGS: [&str; 2] = ["--election-timeout-min=2s", "--election-timeout-max=2500ms"];
 
 /// An invoice of 10.09 that is declined under the old release, and paid in parts after the upgrade.
 const IN_PARTS: &str = "inv-9";
@@ -129,7 +130,7 @@ impl Upgrade {
     /// Node 1 is new and node 3 is old. Each leads in turn, and the other one forwards to it.
     async fn correct_archived_invoices(&mut self, old_billingctl: &Path) -> Result<()> {
         for (leader, follower) in [(3, 1), (1, 3)] {
-            self.make_leader(leader).await?;
+            make_leader(&self.cluster, leader).await?;
             for program in [old_billingctl, &binary("billingctl")?] {
                 self.paid_by_transfer += 1;
                 let id = settled(self.paid_by_transfer);
@@ -142,15 +143,6 @@ impl Upgrade {
         Ok(())
     }
 
-    /// The leader refuses to hand over while node `id` is far behind.
-    async fn make_leader(&self, id: u64) -> Result<()> {
-        let transfer = async || match self.cluster.client.transfer_leader(Some(id)).await {
-            Err(refused) if refused.to_string().contains("try again") => Ok(false),
-            result => Ok(result.map(|_| true)?),
-        };
-        wait_until(&format!("node {id} takes the lead"), TIMEOUT, transfer).await
-    }
-
     /// Node `id` leads, and must refuse the call with these words. On a stalled machine, the
     /// client's deadline may cut its last attempt short. Then the outcome is unknown, and the call
     /// is repeated.
@@ -160,7 +152,7 @@ impl Upgrade {
         words: &str,
         call: impl AsyncFn(&Client) -> Result<T, Failure>,
     ) -> Result<()> {
-        self.make_leader(id as u64).await?;
+        make_leader(&self.cluster, id).await?;
         let client = self.client_of(id, PATIENCE)?;
         wait_until(
             &format!("the call is refused with {words:?}"),
@@ -180,7 +172,7 @@ impl Upgrade {
     /// forwards a credit note to it.
     async fn record_credit_notes(&self) -> Result<()> {
         for (leader, follower, due_minor) in [(1, 3, 7_000), (3, 1, 6_000)] {
-            self.make_leader(leader).await?;
+            make_leader(&self.cluster, leader).await?;
             let id = format!("note-{leader}");
             let mut note = RecordEntryRequest::new(NOT_DUE, &id, EntryKind::CreditNote);
             note.amount_minor = 1_000;
@@ -456,11 +448,8 @@ async fn exchange_snapshots(
         let id = cluster.join(None, &["--voter", "--allow-even"])?;
         wait_until("the node that joined leads", TIMEOUT, async || {
             cluster.all_running()?;
-            Ok(cluster
-                .client
-                .transfer_leader(Some(id as u64))
-                .await
-                .is_ok())
+            let leader = cluster.client.transfer_leader(Some(id as u64)).await;
+            Ok(leader.is_ok_and(|leader| leader == id as u64))
         })
         .await?;
         let (first, joined) = (cluster.view(1).await?, cluster.view(id).await?);
@@ -505,7 +494,7 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
     let folder = tempfile::tempdir()?;
     let mut options = ClusterOptions::new(folder.path().join("cluster"));
     options.billingd = old.map(Path::to_path_buf);
-    // Upgraded nodes serve the page, and so greet the older ones more often.
+    // Upgraded nodes serve the page, and so send the older ones more handshakes.
     options.http = true;
     options.flags = NODE_FLAGS.map(String::from).into();
     let mut test = Upgrade {
@@ -534,8 +523,11 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
     let mut new_worker = test.provider.worker("new", &endpoints, &flags)?;
 
     test.restart(1, None).await?;
+    // Each restart begins with charges. These go through a new leader with two old followers.
+    make_leader(&test.cluster, 1).await?;
     test.restart(2, None).await?;
-    // The operator puts one node back.
+    // These go through an old leader with two new followers. Then the operator puts one node back.
+    make_leader(&test.cluster, 3).await?;
     test.restart(2, old).await?;
     test.restart(2, None).await?;
     test.wait_until_charged().await?;
@@ -550,6 +542,7 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
     // Without workers the ledgers stand still, and can be compared.
     old_worker.terminate(&[]).await?;
     new_worker.terminate(&[]).await?;
+    check_changes_of_leader(&mut test.cluster, &released.billingd).await?;
     let backup = test.compare_nodes(folder.path()).await?;
     let restored = folder.path().join("restored");
     exchange_snapshots(release, released, &backup, &restored).await?;

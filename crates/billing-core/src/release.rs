@@ -16,7 +16,7 @@ pub struct Formats {
 }
 
 /// Release 1 first. Lower format numbers were never released. The formats and rules of releases
-/// 1 to 3 are frozen: a change needs a new entry.
+/// 1 to 4 are frozen: a change needs a new entry.
 const RELEASES: &[Formats] = &[
     // 1: version 0.1.
     Formats {
@@ -33,7 +33,8 @@ const RELEASES: &[Formats] = &[
         log_entry: 6,
         ledger: 7,
     },
-    // 4: version 0.4. Owners and corrections of debts, money before its debt, shared payments.
+    // 4: versions 0.4 and 0.5. Owners and corrections of debts, money before its debt, shared
+    // payments.
     Formats {
         log_entry: 7,
         ledger: 8,

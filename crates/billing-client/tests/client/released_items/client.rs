@@ -536,6 +536,53 @@ functions! {
     }
 }
 
+// Since version 0.4.
+functions! {
+    Client: {
+        async fn state_debts(
+            this: &This, request: v1::StateDebtsRequest,
+        ) -> Result<v1::SubmitInvoicesResponse, Failure>;
+        async fn state_debt(this: &This, statement: v1::DebtStatement) -> Result<(), Failure>;
+        async fn cancel_debt(
+            this: &This, request: v1::CancelDebtRequest,
+        ) -> Result<v1::InvoiceStatus, Failure>;
+        async fn hold_invoice(
+            this: &This, request: v1::HoldInvoiceRequest,
+        ) -> Result<v1::InvoiceStatus, Failure>;
+        async fn split_payment(
+            this: &This, request: v1::SplitPaymentRequest,
+        ) -> Result<v1::InvoiceStatus, Failure>;
+        async fn retry_with_default_method(
+            this: &This, invoice_id: &str, reason: &str,
+        ) -> Result<v1::InvoiceStatus, Failure>;
+        async fn register_source(
+            this: &This, request: v1::RegisterSourceRequest,
+        ) -> Result<(), Failure>;
+        async fn count_payment(
+            this: &This, invoice_id: &str, entry_id: &str,
+        ) -> Result<v1::InvoiceStatus, Failure>;
+    }
+    InvoiceId: {
+        fn respell(text: &str) -> String;
+        fn min_release(this: &This) -> u32;
+    }
+    v1::Awaited: {
+        fn new(owner: v1::Owner, customer_id: &str) -> This;
+    }
+    v1::CancelDebtRequest: {
+        fn new(invoice_id: &str, reason: &str, stop_reason: v1::StopReason) -> This;
+    }
+    v1::DebtStatement: {
+        fn new(invoice: v1::Invoice, owner: v1::Owner) -> This;
+    }
+    v1::NextStep: {
+        fn new(kind: v1::NextStepKind, entry_id: &str, amount_minor: i64) -> This;
+    }
+    v1::SplitPaymentRequest: {
+        fn new(invoice_id: &str, entry_id: &str, to_invoice_id: &str, amount_minor: i64) -> This;
+    }
+}
+
 // Each of these types is also `Send` and `Sync`.
 traits! {
     AccountId, DeclineCode, Detail, Evidence, HolderId, IdempotencyKey, InvoiceId, LedgerId,

@@ -14,11 +14,12 @@ use std::{
 
 use billing_client::{Client, Failure, v1};
 use billing_core::{
-    AccountId, AmountMinor, Bill, ChargeAttempt, Charged, Currency, CustomerId, DeclineCode,
-    Detail, Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus,
-    ObjectId, OutOfBounds, ProviderId, RecordEntry, Reference, Rejection, Terms,
+    AccountId, AmountMinor, AuditRecord, Bill, ChargeAttempt, Charged, Currency, CustomerId,
+    DeclineCode, Detail, Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId,
+    InvoiceStatus, ObjectId, OutOfBounds, ProviderId, RecordEntry, RecordMoney, Reference,
+    Rejection, Terms,
 };
-use billing_env::{BootTime, Env};
+use billing_env::{BootTime, BoxFuture, Env};
 use billing_gate::*;
 use serde::{Serialize, de::DeserializeOwned};
 use tonic::codegen::http::{HeaderValue, StatusCode};
@@ -296,7 +297,7 @@ impl LedgerPort for Program {
     }
 }
 
-// All that follows is there since version 0.3.
+// Since version 0.3.
 
 growing_structs! {
     BadDetail { name: String, why: String }
@@ -439,4 +440,105 @@ const _: fn(&str) -> bool = is_obstacle;
 
 async fn check(config: GateConfig, options: CheckOptions) -> Result<CheckReport, CheckError> {
     urgently(check_assumptions(Env::real(), config, options, || false)).await
+}
+
+// Since version 0.4.
+
+growing_structs! {
+    LookSettings { invoice_key: Option<MetadataKey>, skip_search: bool, skip_charges_api: bool }
+    NamedCharge { charge: ProviderCharge, paid_by: PaidBy }
+    ProviderError {
+        attempt: u32, param: Option<String>, message: Option<String>, request_id: Option<String>,
+    }
+}
+
+growing_enums! {
+    ModeConflict { TestOnLive, LiveOnTest, }
+    PayerPayments { Nothing, Recorded, Running { 0: ObjectId }, }
+    RefusalKind { Bank, Request, Account, Obstacle, }
+}
+
+functions! {
+    Gate: {
+        fn with_looks(env: Env, config: GateConfig, looks: LookSettings) -> Result<Gate, GateError>;
+        fn looks(this: &This) -> &LookSettings;
+        fn searches_refused(this: &This) -> u64;
+        fn last_error(this: &This, invoice: &InvoiceId) -> Option<ProviderError>;
+        fn payer_ids(this: &This, recorded: &v1::InvoiceBalance) -> Vec<String>;
+        fn id_at_provider(this: &This, customer: &str) -> Option<String>;
+        async fn invoice_of(
+            this: &This, ledger: &impl LedgerPort, charge: &ProviderCharge,
+        ) -> Result<Option<InvoiceId>, Failure>;
+        async fn find_named_charge(
+            this: &This, reference: &str,
+        ) -> Result<Option<NamedCharge>, BooksError>;
+        async fn list_named_charges(
+            this: &This, created: Range<u64>, found: impl FnMut(NamedCharge) + Send,
+        ) -> Result<(), BooksError>;
+        async fn replace_object(
+            this: &This, ledger: &impl LedgerPort, object: &v1::ObjectToClose,
+        ) -> Result<Closed, Failure>;
+        async fn record_payments_of(
+            this: &This, ledger: &impl LedgerPort, bill: &Bill, customer: &str,
+        ) -> Result<PayerPayments, EventError>;
+    }
+    // The provided methods of `LedgerPort`.
+    Program: {
+        async fn balances(
+            this: &This, invoices: &[InvoiceId],
+        ) -> Result<Vec<v1::InvoiceBalance>, Failure>;
+        async fn history(this: &This, invoice: &InvoiceId) -> Result<Vec<AuditRecord>, Failure>;
+        async fn record_money(this: &This, money: RecordMoney) -> Result<InvoiceStatus, Failure>;
+    }
+    ChargeDetails: {
+        fn metadata(this: &'static This, key: &MetadataKey) -> Option<&'static str>;
+    }
+    EventRecorder: {
+        async fn receive_with(
+            this: &This, signature: &str, body: &[u8], rows: Option<&dyn RowPayers>,
+        ) -> Result<Receipt, EventError>;
+    }
+    MetadataKey: {
+        fn as_str(this: &This) -> &str;
+    }
+    ModeConflict: {
+        fn between(worker_live: bool, other_live: bool) -> Option<This>;
+    }
+    NamedCharge: {
+        async fn choose_invoice(this: &mut This, ledger: &impl LedgerPort) -> Result<(), Failure>;
+    }
+    Outcome: {
+        fn amount_changed(this: &This) -> bool;
+    }
+    PaidBy: {
+        fn new(in_metadata: Option<&str>, at_provider: Option<&str>) -> This;
+        fn is_among(this: &This, payer_ids: &[impl AsRef<str>]) -> bool;
+        fn at_provider(this: &This) -> Option<&str>;
+    }
+}
+
+traits! {
+    LookSettings, PaidBy, ProviderError: [Clone + Debug + Default + Eq];
+    MetadataKey: [Clone + Debug + Eq + FromStr<Err = String>];
+    ModeConflict, RefusalKind: [Copy + Debug + Eq];
+    NamedCharge, PayerPayments: [Clone + Debug + Eq];
+}
+
+const _: &str = UNKNOWN_CUSTOMER;
+const _: fn(&str) -> Vec<InvoiceId> = listed_ids;
+const _: fn(&str, bool) -> RefusalKind = refusal_kind;
+// A program cannot name the type of the rates, but it can read their fields.
+const _: fn(&Profile, bool) -> [f64; 2] = |profile, live| {
+    let rates = profile.rates(live);
+    [rates.all, rates.each_operation]
+};
+
+impl RowPayers for Program {
+    fn provider_customer<'a>(
+        &'a self,
+        _: &'a str,
+        _: &'a v1::Invoice,
+    ) -> BoxFuture<'a, Result<Option<String>, String>> {
+        any()
+    }
 }
