@@ -224,15 +224,18 @@ impl<R: Read> Reader<R> {
     pub fn open(mut from: R) -> Result<Reader<R>, BackupError> {
         let mut checker = Checker::new();
         // An unreadable first message means that the file is no backup, not that it is damaged.
-        let first = read(&mut from, 0).map_err(|error| match error {
-            BackupError::Damaged { what, .. } => BackupError::NotABackup(what),
-            BackupError::CutShort { .. } => BackupError::NotABackup("it ends too early"),
-            other => other,
-        })?;
-        let first = first.ok_or(BackupError::NotABackup("it is empty"))?;
+        let first = read(&mut from, 0)
+            .map_err(|error| match error {
+                BackupError::Damaged { what, .. } => BackupError::NotABackup(what),
+                BackupError::CutShort { .. } => BackupError::NotABackup("it ends too early"),
+                other => other,
+            })?
+            .ok_or(BackupError::NotABackup("it is empty"))?;
         checker.take(&first)?;
-        let header = checker.header().cloned();
-        let header = header.ok_or(BackupError::NotABackup("it does not begin with a header"))?;
+        let header = checker
+            .header()
+            .cloned()
+            .ok_or(BackupError::NotABackup("it does not begin with a header"))?;
         Ok(Reader {
             from,
             checker,
@@ -347,8 +350,11 @@ pub struct ClockBehind {
 /// The earlier of two times counts: that of the header, and that of the last log entry. A node with
 /// a wrong clock may have written either, and then the other one has a majority's time.
 pub fn check_clock(whole: &Whole, ledger: &Ledger, now: WallTime) -> Result<(), ClockBehind> {
-    let header = whole.header.wall_time.as_ref();
-    let header = header.and_then(|time| crate::convert::wall_time(time, "wall_time").ok());
+    let header = whole
+        .header
+        .wall_time
+        .as_ref()
+        .and_then(|time| crate::convert::wall_time(time, "wall_time").ok());
     let made = header.map_or(ledger.wall(), |header| header.min(ledger.wall()));
     match now.ms_until(made) {
         0..=CLOCK_BEHIND_MAX_MS => Ok(()),

@@ -130,7 +130,10 @@ pub fn rows(
         return Err(OutOfBounds::new("rows", "1..=1000 rows"));
     }
     Ok(request.rows.into_iter().map(move |row| {
-        let id = row.invoice.as_ref().map(|it| it.invoice_id.clone());
+        let id = row
+            .invoice
+            .as_ref()
+            .map(|invoice| invoice.invoice_id.clone());
         (id.unwrap_or_default(), report_row(row, source.clone()))
     }))
 }
@@ -139,8 +142,11 @@ fn report_row(row: v1::Row, source: SourceId) -> Result<ReportRow, OutOfBounds> 
     if row.counted_payment_ids.len() > ENTRIES_MAX {
         return Err(OutOfBounds::new("counted_payment_ids", "at most 64 ids"));
     }
-    let counted = row.counted_payment_ids.iter().map(|id| Reference::new(id));
-    let counted: Result<_, _> = counted.collect();
+    let counted: Result<_, _> = row
+        .counted_payment_ids
+        .iter()
+        .map(|id| Reference::new(id))
+        .collect();
     let invoice = row.invoice.ok_or(OutOfBounds::new("invoice", "set"))?;
     Ok(ReportRow {
         submit: invoice.try_into()?,
@@ -160,24 +166,29 @@ pub fn row_counting(found: &v1::InvoiceBalance, entry_id: &str) -> Result<v1::Ro
     }
     let mut entries = found.balance.clone().unwrap_or_default().entries;
     // Workers book our own payments. Only after a dispute does the shop book the rest of one.
-    let is_disputed = entries
-        .iter()
-        .any(|it| it.kind() == v1::EntryKind::Dispute && it.payment_id == entry_id && !it.struck);
-    let is_asked =
-        |it: &v1::Entry| it.doubtful && (!it.own || is_disputed) && it.payment_id.is_empty();
-    entries.retain(|it| it.counted_by_source || (it.entry_id == entry_id && is_asked(it)));
-    if entries.iter().all(|it| it.entry_id != entry_id) {
+    let is_disputed = entries.iter().any(|entry| {
+        entry.kind() == v1::EntryKind::Dispute && entry.payment_id == entry_id && !entry.struck
+    });
+    let is_asked = |entry: &v1::Entry| {
+        entry.doubtful && (!entry.own || is_disputed) && entry.payment_id.is_empty()
+    };
+    entries
+        .retain(|entry| entry.counted_by_source || (entry.entry_id == entry_id && is_asked(entry)));
+    if entries.iter().all(|entry| entry.entry_id != entry_id) {
         let bound = "that of a payment which the REVIEW asks about";
         return Err(OutOfBounds::new("reference", bound));
     }
-    let invoice = found.invoice.as_ref().and_then(|it| it.invoice.clone());
+    let invoice = found
+        .invoice
+        .as_ref()
+        .and_then(|invoice| invoice.invoice.clone());
     let mut row = v1::Row::new(v1::Invoice {
         amount_minor: found.row_open_minor,
         due_at: None,
         ..invoice.unwrap_or_default()
     });
     row.remainder = true;
-    row.counted_payment_ids = entries.into_iter().map(|it| it.entry_id).collect();
+    row.counted_payment_ids = entries.into_iter().map(|entry| entry.entry_id).collect();
     Ok(row)
 }
 
@@ -193,15 +204,20 @@ impl TryFrom<&v1::ProviderAccount> for ProviderAccount {
 }
 
 impl From<&ProviderAccount> for v1::ProviderAccount {
-    fn from(it: &ProviderAccount) -> v1::ProviderAccount {
-        v1::ProviderAccount::new(it.provider.as_str(), it.account.as_str(), it.live)
+    fn from(account: &ProviderAccount) -> v1::ProviderAccount {
+        v1::ProviderAccount::new(
+            account.provider.as_str(),
+            account.account.as_str(),
+            account.live,
+        )
     }
 }
 
 impl TryFrom<&v1::ClaimWorkRequest> for ClaimWork {
     type Error = OutOfBounds;
     fn try_from(request: &v1::ClaimWorkRequest) -> Result<ClaimWork, OutOfBounds> {
-        let (claim, account) = (request.claim.as_ref(), request.account.as_ref());
+        let claim = request.claim.as_ref();
+        let account = request.account.as_ref();
         Ok(ClaimWork {
             claim: claim.ok_or(OutOfBounds::new("claim", "set"))?.try_into()?,
             account: account
@@ -276,9 +292,9 @@ pub fn to_wire(view: InvoiceView, applied_index: u64) -> v1::InvoiceBalance {
         customer_wait_ms: view.customer_wait_ms.unwrap_or(0),
         attempt_was_pending: view.attempt_extension.was_pending.is_some(),
         debit_running: view.attempt_extension.debit_running.is_some(),
-        owner: view.stated.map_or(0, |it| it.owner.number()),
-        revision: view.stated.map_or(0, |it| it.revision),
-        has_due_date: view.stated.and_then(|it| it.has_due_date),
+        owner: view.stated.map_or(0, |stated| stated.owner.number()),
+        revision: view.stated.map_or(0, |stated| stated.revision),
+        has_due_date: view.stated.and_then(|stated| stated.has_due_date),
         awaits_debt: view.awaits_debt,
         awaited: view
             .extension
@@ -343,12 +359,12 @@ status_responses! {
 }
 
 impl From<ObjectToClose> for v1::ObjectToClose {
-    fn from(it: ObjectToClose) -> v1::ObjectToClose {
+    fn from(object: ObjectToClose) -> v1::ObjectToClose {
         v1::ObjectToClose {
-            invoice_id: it.invoice.to_string(),
-            provider_object: it.object.to_string(),
-            idempotency_key: it.key.to_string(),
-            account: Some((&it.account).into()),
+            invoice_id: object.invoice.to_string(),
+            provider_object: object.object.to_string(),
+            idempotency_key: object.key.to_string(),
+            account: Some((&object.account).into()),
         }
     }
 }

@@ -456,8 +456,11 @@ fn not_charged_to_wire(ended: &NotCharged) -> wire::NotCharged {
 }
 
 fn not_charged_from_wire(ended: &wire::NotCharged) -> Result<NotCharged, OutOfBounds> {
-    let waits = ended.retry_in_ms.iter().map(|wait| RetryInMs::new(*wait));
-    let waits = waits.collect::<Result<Vec<_>, _>>()?;
+    let waits = ended
+        .retry_in_ms
+        .iter()
+        .map(|wait| RetryInMs::new(*wait))
+        .collect::<Result<Vec<_>, _>>()?;
     Ok(NotCharged {
         code: DeclineCode::new(&ended.code)?,
         reason: value_or_none(&ended.reason, Detail::new)?,

@@ -83,7 +83,10 @@ pub fn statements(
         return Err(OutOfBounds::new("statements", "1..=1000 statements"));
     }
     Ok(request.statements.into_iter().map(|statement| {
-        let id = statement.invoice.as_ref().map(|it| it.invoice_id.clone());
+        let id = statement
+            .invoice
+            .as_ref()
+            .map(|invoice| invoice.invoice_id.clone());
         (id.unwrap_or_default(), state_debt(statement))
     }))
 }
@@ -105,7 +108,8 @@ fn state_debt(statement: v1::DebtStatement) -> Result<Command, OutOfBounds> {
 
 /// The oldest command that holds all fields of the request.
 pub fn entry_command(request: &v1::RecordEntryRequest) -> Result<Command, OutOfBounds> {
-    let (record, others) = (request.try_into()?, &request.other_invoice_ids);
+    let record = request.try_into()?;
+    let others = &request.other_invoice_ids;
     if request.awaited.is_none() && others.is_empty() {
         return Ok(Command::RecordEntry(Box::new(record)));
     }

@@ -94,11 +94,15 @@ pub fn requests(bytes: &[u8]) {
         BeginPayment::try_from(asked.clone())
     });
     command(bytes, |asked: &v1::ReportRowsRequest| {
-        Ok(Vec::from_iter(balance::rows(asked.clone())?))
+        Ok(balance::rows(asked.clone())?
+            .into_iter()
+            .collect::<Vec<_>>())
     });
     command(bytes, debt::entry_command);
     command(bytes, |asked: &v1::StateDebtsRequest| {
-        Ok(Vec::from_iter(debt::statements(asked.clone())?))
+        Ok(debt::statements(asked.clone())?
+            .into_iter()
+            .collect::<Vec<_>>())
     });
     command(bytes, |asked: &v1::CancelDebtRequest| {
         CancelDebt::try_from(asked.clone())

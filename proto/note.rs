@@ -9,9 +9,9 @@ use billing_core::{
 pub(crate) fn note(view: &InvoiceView) -> String {
     let mut notes = Vec::new();
     // Such a payment may have exactly the sum that the row showed.
-    let waits_for_table = view.entries.iter().any(|it| is_for_table(view, it));
+    let waits_for_table = view.entries.iter().any(|entry| is_for_table(view, entry));
     let step = view.next_step.as_ref();
-    let is_transfer = |it: &EntryView| it.kind == EntryKind::Transfer && !it.struck;
+    let is_transfer = |entry: &EntryView| entry.kind == EntryKind::Transfer && !entry.struck;
     let has_transfer = view.entries.iter().any(is_transfer);
     if let Some(other) = step.and_then(|step| step.other_invoice.as_ref()) {
         notes.push(format!(
@@ -22,9 +22,10 @@ pub(crate) fn note(view: &InvoiceView) -> String {
     } else if let Some(reason) = view.review
         && !(waits_for_table && reason == ReviewReason::OtherSum)
     {
-        notes.push(match has_transfer {
-            true => review_reason(reason),
-            false => reason.to_string(),
+        notes.push(if has_transfer {
+            review_reason(reason)
+        } else {
+            reason.to_string()
         });
     }
     if let [_, others @ ..] = view.charge_references.as_slice()
@@ -70,7 +71,8 @@ pub fn review_reason(reason: ReviewReason) -> String {
 fn about_balance(view: &InvoiceView) -> Vec<String> {
     let mut notes = Vec::new();
     let Some(bill) = &view.bill else { return notes };
-    let (balance, money) = (&view.balance, |minor| Money::new(minor, bill.currency));
+    let balance = &view.balance;
+    let money = |minor| Money::new(minor, bill.currency);
     // An invoice with only undated payments keeps the note that their release gave it.
     let is_dated = view.entries.iter().any(|entry| entry.at.is_some());
     // 130 were paid for 80. The other 50 are not refunded while they may pay another invoice.
@@ -81,7 +83,10 @@ fn about_balance(view: &InvoiceView) -> Vec<String> {
     if balance.gap > 0 {
         notes.push(format!("no entry covers {}", money(balance.gap)));
     }
-    let in_question = view.entries.iter().filter(|it| it.in_question && is_dated);
+    let in_question = view
+        .entries
+        .iter()
+        .filter(|entry| entry.in_question && is_dated);
     notes.extend(in_question.map(|entry| question(view, entry)));
     if balance.disputed > 0 && view.status != InvoiceStatus::Paid {
         notes.push(format!("the bank took back {}", money(balance.disputed)));
@@ -109,5 +114,9 @@ fn question(view: &InvoiceView, entry: &EntryView) -> String {
 }
 
 fn list(references: &[Reference]) -> String {
-    Vec::from_iter(references.iter().map(Reference::as_str)).join(", ")
+    references
+        .iter()
+        .map(Reference::as_str)
+        .collect::<Vec<_>>()
+        .join(", ")
 }

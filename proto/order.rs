@@ -15,8 +15,9 @@ impl TryFrom<v1::RequestChargeRequest> for RequestCharge {
     fn try_from(request: v1::RequestChargeRequest) -> Result<RequestCharge, OutOfBounds> {
         let invoice = request.invoice.ok_or(OutOfBounds::new("invoice", "set"))?;
         let account = request.account.ok_or(OutOfBounds::new("account", "set"))?;
-        let after_attempt = Some(request.after_attempt).filter(|number| *number != 0);
-        let after_attempt = after_attempt.map(|number| AttemptNumber::new(number.into()));
+        let after_attempt = Some(request.after_attempt)
+            .filter(|number| *number != 0)
+            .map(|number| AttemptNumber::new(number.into()));
         Ok(RequestCharge {
             submit: invoice.try_into()?,
             account: (&account).try_into()?,
@@ -33,7 +34,8 @@ impl TryFrom<v1::RequestChargeRequest> for RequestCharge {
 impl TryFrom<v1::RequestChargeRequest> for Command {
     type Error = OutOfBounds;
     fn try_from(request: v1::RequestChargeRequest) -> Result<Command, OutOfBounds> {
-        let (only, field) = (request.only_amount_minor, "only_amount_minor");
+        let only = request.only_amount_minor;
+        let field = "only_amount_minor";
         let request = RequestCharge::try_from(request)?;
         if only == 0 {
             return Ok(Command::RequestCharge(Box::new(request)));
@@ -73,12 +75,12 @@ impl From<&OrderView> for v1::Order {
         let declines = order
             .declines
             .iter()
-            .map(|(it, retry_in_ms)| v1::MethodDecline {
-                payment_method: it.method.to_string(),
-                attempt: it.attempt.get(),
-                code: it.code.to_string(),
-                reason: text_or_empty(it.reason.as_ref()),
-                counted: it.counted,
+            .map(|(method, retry_in_ms)| v1::MethodDecline {
+                payment_method: method.method.to_string(),
+                attempt: method.attempt.get(),
+                code: method.code.to_string(),
+                reason: text_or_empty(method.reason.as_ref()),
+                counted: method.counted,
                 is_final: retry_in_ms.is_none(),
                 retry_in_ms: retry_in_ms.unwrap_or(0),
             });

@@ -193,10 +193,11 @@ commands! {
     }
 
     (request: &v1::PauseProviderRequest) -> PauseProvider {
-        provider: ProviderId::new(match request.all {
-            true => limits::ALL_PROVIDERS,
-            false => &request.provider,
-        })?,
+        provider: ProviderId::new(if request.all {
+limits::ALL_PROVIDERS
+} else {
+&request.provider
+})?,
         paused: request.paused,
         reason: reason(&request.reason)?,
     }

@@ -66,8 +66,9 @@ mod tests {
             "ä123456789abcde",
         ] {
             let refused = text.parse::<RestoreId>().err();
-            let said = refused.map(|refused| refused.to_string());
-            let said = said.unwrap_or_default();
+            let said = refused
+                .map(|refused| refused.to_string())
+                .unwrap_or_default();
             assert!(said.contains(&format!("`{text}`")), "{text}: {said}");
             assert!(said.contains("16 of 0-9 and a-f"), "{text}: {said}");
         }

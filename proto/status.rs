@@ -164,7 +164,7 @@ impl From<Status> for Failure {
         let details = Details::of(&status);
         let unreadable = match details.rejection {
             Some(Ok(rejection)) => return Failure::Rejected(rejection),
-            Some(Err(Unreadable)) => true, // A newer server refused, so nothing changed.
+            Some(Err(UnreadableRejection)) => true, // A newer server refused, so nothing changed.
             None => false,
         };
         if unreadable || details.reason.as_deref() == Some(NOT_APPLIED) || never_connected(&status)
@@ -194,27 +194,27 @@ impl From<Status> for Failure {
     }
 }
 
-struct Unreadable;
+struct UnreadableRejection;
 
-fn read_rejection(bytes: &[u8]) -> Result<Rejection, Unreadable> {
+fn read_rejection(bytes: &[u8]) -> Result<Rejection, UnreadableRejection> {
     v1::Rejection::decode(bytes)
-        .map_err(|_| Unreadable)?
+        .map_err(|_| UnreadableRejection)?
         .try_into()
-        .map_err(|_| Unreadable)
+        .map_err(|_| UnreadableRejection)
 }
 
 /// The details of a status that this crate knows.
 #[derive(Default)]
 struct Details {
     /// `Err`: this build cannot read the refusal.
-    rejection: Option<Result<Rejection, Unreadable>>,
+    rejection: Option<Result<Rejection, UnreadableRejection>>,
     reason: Option<String>,
 }
 
 impl Details {
     fn of(status: &Status) -> Details {
         let mut known = Details::default();
-        // Unreadable details prove nothing, so they count as absent.
+        // UnreadableRejection details prove nothing, so they count as absent.
         let details = pb::Status::decode(status.details())
             .map(|status| status.details)
             .unwrap_or_default();

@@ -96,8 +96,8 @@ fn wire_reasons() -> anyhow::Result<BTreeSet<String>> {
         .iter()
         .filter(|file| file.package() == "billing.v1")
         .flat_map(|file| &file.message_type)
-        .find(|message| message.name() == "Rejection");
-    let message = message.ok_or_else(|| anyhow::anyhow!("no message billing.v1.Rejection"))?;
+        .find(|message| message.name() == "Rejection")
+        .ok_or_else(|| anyhow::anyhow!("no message billing.v1.Rejection"))?;
     Ok(message
         .field
         .iter()
@@ -137,8 +137,8 @@ fn error_info(status: &Status) -> anyhow::Result<pb::ErrorInfo> {
     let details = pb::Status::decode(status.details())?.details;
     let info = details
         .iter()
-        .find(|detail| detail.type_url.ends_with("/google.rpc.ErrorInfo"));
-    let info = info.ok_or_else(|| anyhow::anyhow!("no ErrorInfo in {details:?}"))?;
+        .find(|detail| detail.type_url.ends_with("/google.rpc.ErrorInfo"))
+        .ok_or_else(|| anyhow::anyhow!("no ErrorInfo in {details:?}"))?;
     Ok(pb::ErrorInfo::decode(info.value.as_slice())?)
 }
 

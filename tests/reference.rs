@@ -72,11 +72,13 @@ fn check(name: &str, text: &str) -> Result<()> {
 fn table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut text = format!("| {} |\n|{}\n", head.join(" | "), "---|".repeat(head.len()));
     for row in rows {
-        let cells = row.iter().map(|cell| {
-            let words: Vec<&str> = cell.split_whitespace().collect();
-            words.join(" ").replace('|', "\\|")
-        });
-        let cells: Vec<String> = cells.collect();
+        let cells: Vec<String> = row
+            .iter()
+            .map(|cell| {
+                let words: Vec<&str> = cell.split_whitespace().collect();
+                words.join(" ").replace('|', "\\|")
+            })
+            .collect();
         text += &format!("| {} |\n", cells.join(" | "));
     }
     text + "\n"
@@ -110,11 +112,10 @@ struct ProtoFile<'a> {
 
 /// The files of the API for clients, those with services first.
 fn proto_files(set: &FileDescriptorSet) -> Vec<ProtoFile<'_>> {
-    let ours = set
+    let mut files: Vec<ProtoFile<'_>> = set
         .file
         .iter()
-        .filter(|file| file.package() == "billing.v1");
-    let mut files: Vec<ProtoFile<'_>> = ours
+        .filter(|file| file.package() == "billing.v1")
         .map(|descriptor| {
             let info = descriptor.source_code_info.iter();
             let locations = info.flat_map(|info| &info.location);
@@ -146,9 +147,12 @@ impl ProtoFile<'_> {
     }
 
     fn service(&self, path: &[i32], service: &ServiceDescriptorProto) -> String {
-        let message = |streamed: bool, name: &str| match streamed {
-            true => format!("stream of {}", link(name)),
-            false => link(name),
+        let message = |streamed: bool, name: &str| {
+            if streamed {
+                format!("stream of {}", link(name))
+            } else {
+                link(name)
+            }
         };
         let calls = (0..).zip(&service.method).map(|(position, method)| {
             vec![
@@ -232,9 +236,10 @@ fn link(type_name: &str) -> String {
     let Some(name) = type_name.strip_prefix(".billing.v1.") else {
         return type_name.trim_start_matches('.').to_owned();
     };
-    let page = match name.starts_with("Rejection.") {
-        true => "errors.md",
-        false => "api.md",
+    let page = if name.starts_with("Rejection.") {
+        "errors.md"
+    } else {
+        "api.md"
     };
     let anchor = name.to_lowercase().replace('.', "");
     format!("[{name}]({page}#{anchor})")
@@ -273,8 +278,9 @@ most one is set.
 
 fn errors(files: &[ProtoFile<'_>]) -> Result<String> {
     let found = files.iter().find_map(|file| {
-        let mut messages = (0..).zip(&file.descriptor.message_type);
-        let found = messages.find(|(_, message)| message.name() == "Rejection");
+        let found = (0..)
+            .zip(&file.descriptor.message_type)
+            .find(|(_, message)| message.name() == "Rejection");
         found.map(|(position, message)| (file, [FILE_MESSAGE, position], message))
     });
     let (file, path, rejection) = found.context("no message Rejection")?;
@@ -382,7 +388,9 @@ impl Help {
             about: about.trim().to_owned(),
             usage,
             lists,
-            after: Vec::from_iter(blocks.filter(|it| !it.starts_with("Global options (")))
+            after: blocks
+                .filter(|block| !block.starts_with("Global options ("))
+                .collect::<Vec<_>>()
                 .join("\n\n"),
         })
     }
@@ -454,9 +462,11 @@ fn settings(rows: &[(String, String)]) -> String {
         let has_key = variable.is_some() && flag != "--config";
         let key = has_key.then(|| flag.trim_start_matches('-').replace('-', "_"));
         let default = default.or_else(|| (name == flag).then(|| "false".to_owned()));
-        let cells = [Some(name.clone()), variable, key, default];
-        let cells = cells.map(|cell| cell.as_deref().map(code).unwrap_or_default());
-        cells.into_iter().chain([meaning]).collect()
+        [Some(name.clone()), variable, key, default]
+            .map(|cell| cell.as_deref().map(code).unwrap_or_default())
+            .into_iter()
+            .chain([meaning])
+            .collect()
     });
     table(&["flag", "variable", "key", "default", "meaning"], rows)
 }
@@ -507,8 +517,11 @@ These flags are given once, at the first start of each node. They have no variab
     for command in ["join", "restore"] {
         let own = Help::read("billingd", command)?;
         let common: Vec<&(String, String)> = help.lists.values().flatten().collect();
-        let rows = own.lists.values().flatten();
-        let rows = rows.filter(|(name, _)| !common.iter().any(|(known, _)| known == name));
+        let rows = own
+            .lists
+            .values()
+            .flatten()
+            .filter(|(name, _)| !common.iter().any(|(known, _)| known == name));
         page += &format!("## billingd {command}\n\n{}\n\n", own.about);
         page += "The command takes the settings above, and:\n\n";
         page += &arguments(rows);
@@ -525,8 +538,9 @@ fn billingctl() -> Result<String> {
         "# billingctl\n\n{}\n\nEvery command takes these options:\n\n",
         help.about
     );
-    let global = ["Global options", "TLS and identity"].map(|heading| help.list(heading));
-    let global = global.concat();
+    let global = ["Global options", "TLS and identity"]
+        .map(|heading| help.list(heading))
+        .concat();
     page += &arguments(&global);
     let long = help_text("billingctl", "", "--help")?;
     let (_, after) = long
@@ -586,7 +600,7 @@ fn program(
             format!("{block}\n\n")
         };
     }
-    let mut lists = Vec::from_iter(&help.lists);
+    let mut lists: Vec<_> = help.lists.iter().collect();
     lists.sort_by_key(|(heading, _)| *heading != "Options");
     for (heading, rows) in lists {
         page += &format!("## {heading}\n\n{}", table(rows));
@@ -607,8 +621,12 @@ fn command_section(program: &str, words: &str, shared: &[(String, String)]) -> R
     if commands.is_empty() {
         let usage = format!("{}\n\n{}", help.usage, help.after);
         text += &format!("```text\n{}\n```\n\n", usage.trim_end());
-        let own = help.lists.values().flatten();
-        let own: Vec<_> = own.filter(|row| !shared.contains(row)).collect();
+        let own: Vec<_> = help
+            .lists
+            .values()
+            .flatten()
+            .filter(|row| !shared.contains(row))
+            .collect();
         if !own.is_empty() {
             text += &arguments(own);
         }

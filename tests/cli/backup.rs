@@ -12,8 +12,8 @@ use crate::{
 fn run(script: &Script, folder: &Path, words: &str) -> CliResult {
     // The folder's name differs in each run.
     let folder = folder.to_str().expect("a path in UTF-8");
-    let words = words.replace("DIR", folder);
-    let words: Vec<&str> = words.split_whitespace().collect();
+    let line = words.replace("DIR", folder);
+    let words: Vec<&str> = line.split_whitespace().collect();
     let mut result = run_billingctl(script, &Terminal::default(), &words);
     for text in [&mut result.stdout, &mut result.stderr] {
         *text = text.replace(folder, "DIR");
@@ -32,26 +32,30 @@ fn check(script: &Script, folder: &Path, words: &str, code: u8, said: &str) {
 /// Replaces hashes and sizes with placeholders: they change with the ledger's encoding, which this
 /// test does not check.
 fn without_hashes_and_sizes(text: &str) -> String {
-    let lines = text.split_inclusive('\n').map(|line| {
-        let is_size = line.starts_with("size ") || line.trim_start().starts_with("\"bytes\": ");
-        match line.find(|c: char| c.is_ascii_digit()) {
-            Some(at) if is_size => {
-                let rest = line[at..].trim_start_matches(|c: char| c.is_ascii_digit());
-                format!("{}SIZE{rest}", &line[..at])
+    let text: String = text
+        .split_inclusive('\n')
+        .map(|line| {
+            let is_size = line.starts_with("size ") || line.trim_start().starts_with("\"bytes\": ");
+            match line.find(|c: char| c.is_ascii_digit()) {
+                Some(at) if is_size => {
+                    let rest = line[at..].trim_start_matches(|c: char| c.is_ascii_digit());
+                    format!("{}SIZE{rest}", &line[..at])
+                }
+                Some(_) | None => line.to_owned(),
             }
-            Some(_) | None => line.to_owned(),
-        }
-    });
-    let text: String = lines.collect();
-    let words = text.split_inclusive([' ', '\n']).map(|word| {
-        let bare = word.trim_matches(|c: char| !c.is_ascii_alphanumeric());
-        let hash = bare.len() == 64 && bare.chars().all(|c| c.is_ascii_hexdigit());
-        match hash {
-            true => word.replace(bare, "HASH"),
-            false => word.to_owned(),
-        }
-    });
-    words.collect()
+        })
+        .collect();
+    text.split_inclusive([' ', '\n'])
+        .map(|word| {
+            let bare = word.trim_matches(|c: char| !c.is_ascii_alphanumeric());
+            let hash = bare.len() == 64 && bare.chars().all(|c| c.is_ascii_hexdigit());
+            if hash {
+                word.replace(bare, "HASH")
+            } else {
+                word.to_owned()
+            }
+        })
+        .collect()
 }
 
 #[test]

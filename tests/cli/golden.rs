@@ -42,8 +42,11 @@ pub fn replay_with(name: &str, run: impl Fn(&str, &str) -> (u8, String)) {
     let mut text = String::new();
     for record in golden.split(PROMPT).skip(1) {
         let (command, rest) = record.split_once('\n').unwrap_or((record, ""));
-        let input = rest.lines().map_while(|line| line.strip_prefix("< "));
-        let input: String = input.flat_map(|line| [line, "\n"]).collect();
+        let input: String = rest
+            .lines()
+            .map_while(|line| line.strip_prefix("< "))
+            .flat_map(|line| [line, "\n"])
+            .collect();
         let (code, output) = run(command, &input);
         assert!(
             record.trim_end().ends_with(&format!("\n[{code}]")),

@@ -28,7 +28,7 @@ impl CliResult {
     /// The output as a transcript shows it: stdout, then stderr with `2> ` before each line.
     pub fn output(&self) -> String {
         let stderr = self.stderr.lines().flat_map(|line| ["2> ", line, "\n"]);
-        self.stdout.clone() + &String::from_iter(stderr)
+        self.stdout.clone() + &stderr.collect::<String>()
     }
 }
 
@@ -62,11 +62,13 @@ pub fn run_billingctl(script: &Script, terminal: &Terminal, line: &[&str]) -> Cl
         random: Arc::new(CountingRandom(AtomicU8::new(0))),
         ..Env::real()
     };
-    let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
+    let mut stdout = Vec::new();
+    let mut stderr = Vec::new();
     let mut closed = ClosedPipe;
-    let out: &mut dyn Write = match terminal.stdout_closed {
-        true => &mut closed,
-        false => &mut stdout,
+    let out: &mut dyn Write = if terminal.stdout_closed {
+        &mut closed
+    } else {
+        &mut stdout
     };
     let exit = run(
         ["billingctl"].iter().chain(line).map(Into::into).collect(),

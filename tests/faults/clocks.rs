@@ -111,7 +111,8 @@ impl TestBed {
 /// the lease, and when ben gets it. Both count from ana's request.
 async fn hand_over(client: &Client, name: &str, ttl: Duration) -> Result<(Duration, Duration)> {
     let options = AcquireOptions::default().ttl(ttl);
-    let (mut begun, mut tries) = (Instant::now(), 0);
+    let mut begun = Instant::now();
+    let mut tries = 0;
     // On a busy machine, the lease may have ended when the answer arrives. The client then reports
     // a refusal.
     let ana = wait_for("ana has a lease", TIMEOUT, async || {

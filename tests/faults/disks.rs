@@ -85,7 +85,8 @@ async fn power_fails() -> Result<()> {
     private_mounts()?;
     let folder = tempfile::tempdir()?;
     let program = lossy_disk(folder.path())?;
-    let (mut disks, mut hosts) = (Vec::new(), Vec::new());
+    let mut disks = Vec::new();
+    let mut hosts = Vec::new();
     for id in 1..=NODES {
         let mut disk = Disk::new(&program, folder.path(), id)?;
         disk.power_on().await?;

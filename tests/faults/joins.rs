@@ -37,8 +37,8 @@ const KILL_AT: &str = "kill-at";
 const CHANGES: &str = "changes";
 
 async fn killed_at_every_step(is_busy: bool) -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let folder = folder.path();
+    let temporary = tempfile::tempdir()?;
+    let folder = temporary.path();
     let mut options = restored(folder).await?;
     options.hosts = vec![NodeHost::here([]); NODES];
     options
@@ -76,9 +76,12 @@ fn steps(changes: &str) -> Vec<usize> {
         .chain(changes.lines())
         .chain([""])
         .collect();
-    let steps = (1..).zip(lines.windows(3));
-    let steps = steps.filter(|(_, around)| around[0] != around[1] || around[1] != around[2]);
-    steps.map(|(step, _)| step).take(STEPS_MAX).collect()
+    (1..)
+        .zip(lines.windows(3))
+        .filter(|(_, around)| around[0] != around[1] || around[1] != around[2])
+        .map(|(step, _)| step)
+        .take(STEPS_MAX)
+        .collect()
 }
 
 /// Kills the newest node, and lets a new one replace it. True: the join was killed and repeated.
@@ -132,7 +135,8 @@ async fn restored(folder: &Path) -> Result<ClusterOptions> {
 
 /// A process on this host takes the file [`KILL_AT`] if it exists, and is then watched and killed.
 fn interrupted_host(folder: &Path) -> Result<NodeHost> {
-    let (library, disk) = (folder.join("interrupt.so"), folder.join("disk"));
+    let library = folder.join("interrupt.so");
+    let disk = folder.join("disk");
     let source =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/billing-store/tests/interrupt.c");
     ensure!(compile_library(&source, &library)?, "no C compiler");

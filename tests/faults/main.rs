@@ -74,7 +74,9 @@ fn main() -> ExitCode {
         disks::FAULTS,
         joins::FAULTS,
     ];
-    let (mut passed, mut skipped, mut failed) = (0, 0, 0);
+    let mut passed = 0;
+    let mut skipped = 0;
+    let mut failed = 0;
     let mut used_a_tool = false;
     for fault in all.into_iter().flatten() {
         if !wanted.is_empty() && !wanted.iter().any(|word| fault.name.contains(word.as_str())) {

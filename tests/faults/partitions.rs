@@ -116,10 +116,13 @@ impl TestBed {
 
 async fn leader_is_alone() -> Result<()> {
     let test = TestBed::start().await?;
-    let (old_leader, term) = (test.leader, test.term);
-    let (client, options) = (test.cluster.client.clone(), AcquireOptions::default());
+    let old_leader = test.leader;
+    let term = test.term;
+    let client = test.cluster.client.clone();
+    let options = AcquireOptions::default();
     let held = client.acquire("held", "ana", options).await?;
-    let (read, acquire) = (["lease", "get", "held"], ["lease", "acquire", "new"]);
+    let read = ["lease", "get", "held"];
+    let acquire = ["lease", "acquire", "new"];
     test.lan.disconnect(old_leader)?;
     // Immediately after the cut, the old leader still believes that it leads.
     test.expect_failure_at(old_leader, &read).await?;
@@ -206,8 +209,14 @@ async fn leader_partly_cut_off(cut: Cut) -> Result<()> {
     let elapsed = test.load.wait_for_grants(GRANTS).await?;
     println!("  {GRANTS} later grants took {elapsed:.1?}");
     // Asks only the nodes that the clients can reach.
-    let views = test.cluster.views().await.into_iter().flatten();
-    let terms = Vec::from_iter(views.map(|view| (view.node_id, view.term, view.leader_id)));
+    let terms: Vec<_> = test
+        .cluster
+        .views()
+        .await
+        .into_iter()
+        .flatten()
+        .map(|view| (view.node_id, view.term, view.leader_id))
+        .collect();
     println!("  (node, term, leader) during the cut: {terms:?}");
     let highest = terms.iter().map(|(_, term, _)| *term).max();
     ensure!(

@@ -110,7 +110,7 @@ async fn a_data_folder_is_used_only_by_the_node_that_created_it() -> Result<()> 
             "not made by billingd & inbox & empty folder",
         ),
     ] {
-        let words = Vec::from_iter(words.split(" & "));
+        let words: Vec<_> = words.split(" & ").collect();
         setup.refuses(flags, EXIT_FOLDER, &words).await?;
     }
     assert_eq!(fs::read_to_string(setup.path("mail/inbox"))?, "hello");
@@ -162,7 +162,7 @@ async fn a_log_that_sled_cannot_read_is_reported_as_damage() -> Result<()> {
     const RECORD: usize = 8 * 1024;
     let setup = bootstrapped().await?;
     let disk = billing_store::open(&setup.path("data"), 1, None)?;
-    let first = disk.log.state()?.last.context("it was founded")? + 1;
+    let first = disk.log.state()?.last.context("it was bootstrapped")? + 1;
     let mut writes = Vec::new();
     for number in 0..SEGMENTS * SEGMENT / RECORD {
         let entry = billing_store::Entry {
@@ -203,7 +203,8 @@ async fn a_log_that_sled_cannot_read_is_reported_as_damage() -> Result<()> {
 
 #[tokio::test]
 async fn a_port_in_use_is_reported_before_a_folder_is_created() -> Result<()> {
-    let (one, two) = (NodeSetup::new()?, NodeSetup::new()?);
+    let one = NodeSetup::new()?;
+    let two = NodeSetup::new()?;
     for (setup, address, flag) in [
         (&one, &one.client, "--listen"),
         (&two, &two.raft, "--raft-listen"),
@@ -224,7 +225,8 @@ async fn connect(setup: &NodeSetup) -> Result<Channel> {
 
 /// Starts the node under `ulimit`. The shell replaces itself with the node, so signals reach it.
 fn start_limited(setup: &NodeSetup, ulimit: &str, flags: &str) -> Result<Process> {
-    let (node, mut shell) = (setup.command(flags)?, Command::new("sh"));
+    let node = setup.command(flags)?;
+    let mut shell = Command::new("sh");
     shell
         .args(["-c", &format!("ulimit {ulimit} && exec \"$0\" \"$@\"")])
         .arg(node.get_program())

@@ -13,7 +13,8 @@ use crate::common::{back_up, restore, start_cluster};
 async fn balances(client: &Client) -> Result<Vec<v1::InvoiceBalance>> {
     let mut request = v1::ListBalancesRequest::default();
     let list = request.list.get_or_insert_default();
-    (list.page_size, list.stale_ok) = (1_000, true);
+    list.page_size = 1_000;
+    list.stale_ok = true;
     let mut all: Vec<_> = client.balances(request).try_collect().await?;
     for invoice in all.iter_mut().flat_map(|shown| &mut shown.invoice) {
         invoice.applied_index = 0;
@@ -27,8 +28,11 @@ async fn balances_survive_a_kill_a_snapshot_and_a_restore() -> Result<()> {
     let client = cluster.client.clone();
 
     // More rows than one request takes, by their number and by their bytes.
-    let ids = Vec::from_iter((0..1_100).map(|nth| format!("row-{nth:04}")));
-    let mut rows = Vec::from_iter(ids.iter().map(|id| v1::Row::new(invoice(id, "ana", 500))));
+    let ids: Vec<_> = (0..1_100).map(|nth| format!("row-{nth:04}")).collect();
+    let mut rows: Vec<_> = ids
+        .iter()
+        .map(|id| v1::Row::new(invoice(id, "ana", 500)))
+        .collect();
     for row in &mut rows[..80] {
         row.counted_payment_ids = (0..64).map(|nth| format!("{nth:0128}")).collect();
     }
@@ -37,7 +41,7 @@ async fn balances_survive_a_kill_a_snapshot_and_a_restore() -> Result<()> {
     // The client repeats a request whose answer is late, and the repeat finds its rows unchanged.
     assert_eq!(reported.submitted + reported.unchanged, 1_099);
     assert_eq!(reported.refused[0].position, 1_099);
-    let ids = Vec::from_iter(ids.iter().map(String::as_str));
+    let ids: Vec<_> = ids.iter().map(String::as_str).collect();
     let found = client.get_balances(&ids, false).await?;
     assert_eq!(found.iter().position(Option::is_none), Some(1_099));
 
@@ -50,7 +54,8 @@ async fn balances_survive_a_kill_a_snapshot_and_a_restore() -> Result<()> {
         ("du_1", EntryKind::Dispute, 100, "pi_1"),
     ] {
         let mut entry = RecordEntryRequest::new("inv-1", id, kind);
-        (entry.amount_minor, entry.payment_id) = (amount_minor, payment_id.to_owned());
+        entry.amount_minor = amount_minor;
+        entry.payment_id = payment_id.to_owned();
         client.record_entry(entry).await?;
     }
     let before = balances(&client).await?;

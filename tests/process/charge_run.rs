@@ -94,7 +94,8 @@ async fn invoices_that_a_worker_may_not_charge_do_not_delay_the_others() -> Resu
 async fn a_run_does_not_wait_for_a_lease_on_an_id_that_is_no_invoice() -> Result<()> {
     let mut test = TestBed::start(&[]).await?;
     test.cluster.submit(invoices(3)).await?;
-    let (client, options) = (&test.cluster.client, AcquireOptions::default());
+    let client = &test.cluster.client;
+    let options = AcquireOptions::default();
     let report_job = client.acquire("report-job", "cron", options).await?;
     let mut worker = worker(&test, "w", &["--until-empty"])?;
     worker.expect_exit(0, &["charged=3"]).await?;

@@ -146,7 +146,8 @@ pub async fn back_up(cluster: &Cluster) -> Result<()> {
 /// addresses of the lost ones.
 pub async fn restore(lost: &Cluster, name: &str) -> Result<Cluster> {
     let mut options = ClusterOptions::new(lost.folder().join(name));
-    (options.nodes, options.ports) = (lost.endpoints().len(), lost.ports());
+    options.nodes = lost.endpoints().len();
+    options.ports = lost.ports();
     std::fs::create_dir_all(&options.folder)?;
     let mut line = format!("cluster restore backup --peers {}", lost.peers());
     // Each path ends in `/`, as a shell completes it.
@@ -178,8 +179,9 @@ pub fn python_with_client() -> Option<Command> {
 
 /// The first block of code in this language on a page of the manual.
 pub fn code_block<'a>(page: &'a str, language: &str) -> Result<&'a str> {
-    let mut blocks = page.split("```");
-    let block = blocks.find_map(|block| block.strip_prefix(language));
+    let block = page
+        .split("```")
+        .find_map(|block| block.strip_prefix(language));
     block.with_context(|| format!("the page has no {language} block"))
 }
 
@@ -205,7 +207,8 @@ impl Worker {
         terms: Option<v1::ChargeTerms>,
     ) -> Result<(LeaseGuard, String)> {
         let lease = self.session.acquire(id, AcquireOptions::default()).await?;
-        let (client, token) = (&self.client, lease.token());
+        let client = &self.client;
+        let token = lease.token();
         let begun = client.begin_charge(id, token, terms).await?;
         let object = format!("pi_{id}");
         client.attach_provider_object(id, token, &object).await?;

@@ -16,12 +16,15 @@ const DEV_COMMANDS: [&str; 2] = ["make dev", "billingctl dev"];
 
 /// The commands of a page without their comments, each with the output that the page shows.
 fn commands(page: &str) -> Vec<(&str, &str)> {
-    let blocks = page.split("```console").skip(1);
-    let blocks = blocks.filter_map(|rest| rest.split("\n```").next());
-    let typed = blocks.flat_map(|block| block.split("\n$ ").skip(1));
-    let typed = typed.map(|typed| typed.split_once('\n').unwrap_or((typed, "")));
-    let typed = typed.map(|(line, shown)| (line.split(" #").next().unwrap_or(line).trim(), shown));
-    typed.collect()
+    let typed = page
+        .split("```console")
+        .skip(1)
+        .filter_map(|rest| rest.split("\n```").next())
+        .flat_map(|block| block.split("\n$ ").skip(1));
+    typed
+        .map(|typed| typed.split_once('\n').unwrap_or((typed, "")))
+        .map(|(line, shown)| (line.split(" #").next().unwrap_or(line).trim(), shown))
+        .collect()
 }
 
 fn line_matches(shown: &str, printed: &str) -> bool {
@@ -29,8 +32,9 @@ fn line_matches(shown: &str, printed: &str) -> bool {
         return shown == printed;
     };
     printed.strip_prefix(start).is_some_and(|printed| {
-        let mut ends = (0..=printed.len()).filter_map(|skipped| printed.get(skipped..));
-        ends.any(|end| line_matches(rest, end))
+        (0..=printed.len())
+            .filter_map(|skipped| printed.get(skipped..))
+            .any(|end| line_matches(rest, end))
     })
 }
 
@@ -47,8 +51,8 @@ fn lines_match(shown: &[String], printed: &[String]) -> bool {
 }
 
 fn output_matches(shown: &str, printed: &str) -> bool {
-    let words = |line: &str| Vec::from_iter(line.split_whitespace()).join(" ");
-    let lines = |text: &str| Vec::from_iter(text.lines().map(words));
+    let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+    let lines = |text: &str| text.lines().map(words).collect::<Vec<_>>();
     lines_match(&lines(shown), &lines(printed))
 }
 
@@ -67,7 +71,7 @@ async fn follow(page: &str) -> Result<()> {
     let with_worker = commands.iter().any(|(command, _)| starts_dev(command));
     let flags = if with_worker { "" } else { MAKE_CLUSTER };
     let running = Dev::start(folder.path(), dev(&billingctl, flags)).await?;
-    let mut default_ports = Vec::from_iter(running.endpoints().into_iter().zip(7101..));
+    let mut default_ports: Vec<_> = running.endpoints().into_iter().zip(7101..).collect();
     default_ports.push((running.address("nodes/0/web_ui")?, 8101));
     if with_worker {
         default_ports.push((running.address("api")?, 7300));

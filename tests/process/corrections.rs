@@ -20,7 +20,8 @@ impl Worker {
     /// Makes an attempt that succeeds. Returns its token and key.
     async fn charge(&self, id: &str) -> Result<(FencingToken, String)> {
         let (lease, key) = self.begin(id, None).await?;
-        let (token, paid) = (lease.token(), Outcome::charged(&format!("pi_{id}"))?);
+        let token = lease.token();
+        let paid = Outcome::charged(&format!("pi_{id}"))?;
         self.client.settle_charge(id, token, &key, &paid).await?;
         lease.settled();
         Ok((token, key))

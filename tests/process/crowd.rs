@@ -45,8 +45,8 @@ async fn wait_for_counts(
         let view = cluster.view(1).await?;
         last = (view.leases, view.waiters, view.sessions);
         Ok(wanted(view.leases, view.waiters, view.sessions))
-    });
-    let counted = counted.await;
+    })
+    .await;
     counted.with_context(|| format!("leases, waiters, sessions: {last:?}"))
 }
 
@@ -55,8 +55,10 @@ async fn wait_for_counts(
 fn open_dead_sessions(endpoint: &str) -> Result<()> {
     let runtime = tokio::runtime::Runtime::new()?;
     runtime.block_on(async {
-        let client = Client::builder().endpoints([endpoint]);
-        let client = client.deadline(TIMEOUT).build()?;
+        let client = Client::builder()
+            .endpoints([endpoint])
+            .deadline(TIMEOUT)
+            .build()?;
         for number in 0..DEAD_SESSIONS {
             let options = SessionOptions::new(format!("dead-{number}"), DEAD_SESSION_TTL);
             let session = client.open_session(options).await?;
@@ -99,7 +101,7 @@ async fn hundreds_of_waiters_are_served_in_order_and_no_session_is_lost() -> Res
         .buffered(CONCURRENT_REQUESTS)
         .try_collect()
         .await?;
-    let first_deadlines = Vec::from_iter(sessions.iter().map(Session::valid_until));
+    let first_deadlines: Vec<_> = sessions.iter().map(Session::valid_until).collect();
 
     // Other clients acquire and release leases during the whole test.
     let stop = Arc::new(AtomicBool::new(false));
@@ -108,7 +110,8 @@ async fn hundreds_of_waiters_are_served_in_order_and_no_session_is_lost() -> Res
         .take(LOAD_CLIENTS)
         .enumerate()
         .map(|(caller, session)| {
-            let (session, stop) = (session.clone(), stop.clone());
+            let session = session.clone();
+            let stop = stop.clone();
             tokio::spawn(async move {
                 let mut pairs = 0_u64;
                 while !stop.load(Ordering::Relaxed) {
@@ -165,8 +168,10 @@ async fn hundreds_of_waiters_are_served_in_order_and_no_session_is_lost() -> Res
     })
     .await?;
     wait_until("every session was kept alive", TIMEOUT, async || {
-        let mut deadlines = sessions.iter().zip(&first_deadlines);
-        Ok(deadlines.all(|(session, first)| session.valid_until() > *first))
+        Ok(sessions
+            .iter()
+            .zip(&first_deadlines)
+            .all(|(session, first)| session.valid_until() > *first))
     })
     .await?;
     stop.store(true, Ordering::Relaxed);

@@ -39,7 +39,12 @@ fn advised(test: &TestBed, id: &str) -> Result<String> {
 async fn charged(test: &TestBed) -> Result<Vec<u64>> {
     test.charge_all(&[], &[]).await?;
     let books = test.provider.books().await?;
-    Ok(books.invoices.values().flatten().map(|it| it.1).collect())
+    Ok(books
+        .invoices
+        .values()
+        .flatten()
+        .map(|charge| charge.1)
+        .collect())
 }
 
 #[tokio::test]
@@ -107,7 +112,8 @@ async fn a_gap_is_listed_until_the_lost_entries_are_recorded_again() -> Result<(
     let test = TestBed::start(&[]).await?;
     let client = &test.cluster.client;
     let mut payment = v1::RecordEntryRequest::new("a", "pi_1", v1::EntryKind::Payment);
-    (payment.amount_minor, payment.currency) = (4_000, "EUR".into());
+    payment.amount_minor = 4_000;
+    payment.currency = "EUR".into();
     payment.idempotency_key = format!("{}.1.a", client.ledger(false).await?.ledger_id);
     payment.awaited = Some(Default::default());
     client.record_entry(payment).await?;
@@ -125,7 +131,8 @@ async fn a_gap_is_listed_until_the_lost_entries_are_recorded_again() -> Result<(
 async fn an_operator_confirms_a_credit_note_that_waited_for_another_owner() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let mut note = v1::RecordEntryRequest::new("Nº 1", "CN-1", v1::EntryKind::CreditNote);
-    (note.amount_minor, note.currency) = (1_000, "EUR".into());
+    note.amount_minor = 1_000;
+    note.currency = "EUR".into();
     note.awaited = Some(v1::Awaited::new(v1::Owner::Api, ""));
     test.cluster.client.record_entry(note).await?;
     ctl(&test, &submit(&test, "Nº 1,ana,8000,EUR")?, 0, &[])?;

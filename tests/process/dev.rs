@@ -67,15 +67,20 @@ impl Dev {
 
     /// The nodes' addresses for clients.
     pub fn endpoints(&self) -> Vec<String> {
-        let nodes = (0..).map(|node| self.address(&format!("nodes/{node}/clients")));
-        nodes.map_while(Result::ok).collect()
+        (0..)
+            .map(|node| self.address(&format!("nodes/{node}/clients")))
+            .map_while(Result::ok)
+            .collect()
     }
 
     /// Runs the `curl` line that it has printed, for this invoice. Returns the answer.
     pub fn charge(&self, invoice: &str) -> Result<String> {
         let printed = self.printed();
-        let line = printed.lines().find(|line| line.starts_with("  curl "));
-        let line = line.context("no curl line")?.replace("inv-7", invoice);
+        let line = printed
+            .lines()
+            .find(|line| line.starts_with("  curl "))
+            .context("no curl line")?
+            .replace("inv-7", invoice);
         let line = format!("{line} --retry 30 --retry-delay 1 --retry-connrefused");
         let mut shell = Command::new("sh");
         run(shell.args(["-c", &line]).env("no_proxy", "127.0.0.1"))?.expect(0, &[r#""paid""#])
@@ -135,7 +140,8 @@ async fn ledger_and_sandbox_both_remember_a_charge_after_a_restart() -> Result<(
     if !require_command("curl", &["--version"]) {
         return Ok(());
     }
-    let (folder, billingctl) = (tempfile::tempdir()?, binary("billingctl")?);
+    let folder = tempfile::tempdir()?;
+    let billingctl = binary("billingctl")?;
     let first = Dev::start(folder.path(), dev(&billingctl, "")).await?;
     first.charge("inv-1")?;
     first.stop().await?;
@@ -160,14 +166,18 @@ async fn killed_processes_start_again_and_none_outlives_a_killed_billingctl() ->
     if !require_command("curl", &["--version"]) {
         return Ok(());
     }
-    let (folder, billingctl) = (tempfile::tempdir()?, binary("billingctl")?);
+    let folder = tempfile::tempdir()?;
+    let billingctl = binary("billingctl")?;
     let three = Dev::start(folder.path(), dev(&billingctl, "--nodes 3")).await?;
     three.charge("inv-1")?;
     let kills = ["sandbox", "node-1", "worker"].map(|name| three.kill_child(name));
     futures::future::try_join_all(kills).await?;
     three.charge("inv-2")?;
     let books = books::ask(&three.address("sandbox")?).await?;
-    assert_eq!(Vec::from_iter(books.invoices.keys()), ["inv-1", "inv-2"]);
+    assert_eq!(
+        books.invoices.keys().collect::<Vec<_>>(),
+        ["inv-1", "inv-2"]
+    );
     three.kill(5).await
 }
 
@@ -188,9 +198,10 @@ async fn make_cluster_replaces_a_killed_leader_and_stops_when_a_node_fails() -> 
     let view_of = async |id: u64| client.status_of(&endpoints[id as usize - 1]).await.ok();
     let first = wait_for("node 1 knows the leader", TIMEOUT, async || {
         Ok(view_of(1).await.filter(|view| view.leader_id != 0))
-    });
-    let first = first.await?;
-    let (leader, before_kill) = (format!("node-{}", first.leader_id), Instant::now());
+    })
+    .await?;
+    let leader = format!("node-{}", first.leader_id);
+    let before_kill = Instant::now();
     cluster.kill_child(&leader).await?;
     assert!(before_kill.elapsed() >= Duration::from_secs(5));
     wait_until("it is back, under a new leader", TIMEOUT, async || {
@@ -210,13 +221,16 @@ async fn make_cluster_replaces_a_killed_leader_and_stops_when_a_node_fails() -> 
 
 #[tokio::test]
 async fn nodes_alone_end_with_a_killed_make_and_keep_their_data() -> Result<()> {
-    let (folder, billingctl) = (tempfile::tempdir()?, binary("billingctl")?);
+    let folder = tempfile::tempdir()?;
+    let billingctl = binary("billingctl")?;
     let mut make = Command::new("sh");
     make.args(["-c", r#""$@"; exit"#, "sh"]).arg(&billingctl);
     make.args(["dev", "--nodes-only", "--exit-with-parent"]);
     let first = Dev::start(folder.path(), make).await?;
-    let client = Client::builder().endpoints(first.endpoints());
-    let client = client.deadline(TIMEOUT).build()?;
+    let client = Client::builder()
+        .endpoints(first.endpoints())
+        .deadline(TIMEOUT)
+        .build()?;
     client.submit_invoices(invoices(1), |_| {}).await?;
     let data = first.data.clone();
     first.kill(1).await?;
@@ -282,13 +296,17 @@ async fn billing_demo_cluster_opens_the_folder_of_an_earlier_release() -> Result
     assert!(!cluster.printed().contains("INFO"));
     let children = cluster.children();
     cluster.process.terminate(&["stays in old"]).await?;
-    assert_eq!(Vec::from_iter(children.into_iter().map(runs)), [false; 3]);
+    assert_eq!(
+        children.into_iter().map(runs).collect::<Vec<_>>(),
+        [false; 3]
+    );
     Ok(())
 }
 
 #[tokio::test]
 async fn it_says_why_it_does_not_start() -> Result<()> {
-    let (folder, billingctl) = (tempfile::tempdir()?, binary("billingctl")?);
+    let folder = tempfile::tempdir()?;
+    let billingctl = binary("billingctl")?;
     let try_with = |flags: &str, key: &str| {
         let mut command = dev(&billingctl, &format!("--free-ports {flags}"));
         run(command
@@ -330,7 +348,8 @@ async fn it_says_why_it_does_not_start() -> Result<()> {
 async fn after_cargo_install_it_names_missing_programs_and_finds_them_on_the_path() -> Result<()> {
     // A hard link needs the file system of the programs.
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
-    let (built, installed) = (binary("billingctl")?, folder.path().join("bin/billingctl"));
+    let built = binary("billingctl")?;
+    let installed = folder.path().join("bin/billingctl");
     fs::create_dir(folder.path().join("bin"))?;
     fs::hard_link(&built, &installed)?;
     let list = r#""billingctl 0.1.0 (git+https://example.org/b?tag=v1#0a1b)" = ["billingctl"]"#;
@@ -376,7 +395,7 @@ async fn a_rehearsal_charges_the_due_rows_and_leaves_the_database_alone() -> Res
     rehearsal.process.wait_for_words(outcome).await?;
     assert!(rehearsal.printed().contains("ana has no payment method"));
     let books = books::ask(&rehearsal.address("sandbox")?).await?;
-    assert_eq!(Vec::from_iter(books.invoices.keys()), ["a", "b"]);
+    assert_eq!(books.invoices.keys().collect::<Vec<_>>(), ["a", "b"]);
     let data = rehearsal.data.clone();
     rehearsal.stop().await?;
     assert!(fs::read(&file)? == before, "the database has changed");

@@ -171,7 +171,7 @@ async fn a_node_with_a_failing_or_full_disk_stops_and_the_cluster_continues() ->
 #[tokio::test]
 async fn nodes_started_on_full_disks_recover_when_there_is_space() -> Result<()> {
     const STARTS_PER_NODE: usize = 3;
-    const LOOK_AGAIN: Duration = Duration::from_millis(20);
+    const POLL_INTERVAL: Duration = Duration::from_millis(20);
     let Some(mut test) = TestCluster::with_faulty_disks().await? else {
         return Ok(());
     };
@@ -189,7 +189,7 @@ async fn nodes_started_on_full_disks_recover_when_there_is_space() -> Result<()>
         }
         let mut restarts = 0;
         wait_until("the nodes exit again and again", TIMEOUT, async || {
-            restarts += test.cluster.supervise(EXIT_DISK, LOOK_AGAIN).await?;
+            restarts += test.cluster.supervise(EXIT_DISK, POLL_INTERVAL).await?;
             Ok(restarts >= STARTS_PER_NODE * affected.len())
         })
         .await?;
@@ -198,7 +198,7 @@ async fn nodes_started_on_full_disks_recover_when_there_is_space() -> Result<()>
         }
         // A node that has found its disk full may exit long after the disk has space again.
         wait_until("every node has recovered its log", TIMEOUT, async || {
-            test.cluster.supervise(EXIT_DISK, LOOK_AGAIN).await?;
+            test.cluster.supervise(EXIT_DISK, POLL_INTERVAL).await?;
             let views = test.cluster.views().await;
             let answers = views.iter().flatten();
             Ok(answers.filter(|view| view.applied_index >= applied).count() == NODES)
@@ -259,10 +259,8 @@ async fn a_data_folder_restored_from_an_older_copy_is_detected() -> Result<()> {
     let restored = test.leader_or_follower(false).await?;
     test.cluster.wait_until_caught_up(restored).await?;
     test.cluster.kill(restored)?;
-    let (data, older) = (
-        test.cluster.data(restored),
-        test.folder.path().join("older"),
-    );
+    let data = test.cluster.data(restored);
+    let older = test.folder.path().join("older");
     copy_folder(&data, &older)?;
     test.cluster.start_node(restored)?;
     test.acquire(20).await?;
@@ -270,8 +268,13 @@ async fn a_data_folder_restored_from_an_older_copy_is_detected() -> Result<()> {
     // A node applies entries before the leader has heard that it has them.
     let newest = test.cluster.view(leader).await?.applied_index;
     wait_until("the leader has its acknowledgement", TIMEOUT, async || {
-        let mut members = test.cluster.view(leader).await?.members.into_iter();
-        Ok(members.any(|it| it.node_id == restored as u64 && it.matched_index >= newest))
+        Ok(test
+            .cluster
+            .view(leader)
+            .await?
+            .members
+            .into_iter()
+            .any(|member| member.node_id == restored as u64 && member.matched_index >= newest))
     })
     .await?;
     test.cluster.kill(restored)?;

@@ -16,9 +16,13 @@ async fn start(ids: &[&str]) -> Result<TestBed> {
 
 /// Runs `billingctl LINE`, and checks its exit code and words, however wide its columns are.
 async fn check(cluster: &Cluster, line: &str, code: i32, words: &[&str]) -> Result<()> {
-    let finished = cluster.billingctl(&Vec::from_iter(line.split(' '))).await?;
-    let printed = format!("{} {}", finished.stdout, finished.stderr);
-    let printed = Vec::from_iter(printed.split_whitespace()).join(" ");
+    let finished = cluster
+        .billingctl(&line.split(' ').collect::<Vec<_>>())
+        .await?;
+    let printed = format!("{} {}", finished.stdout, finished.stderr)
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ");
     assert_eq!(finished.code, Some(code), "{line}: {printed}");
     for words in words {
         assert!(printed.contains(words), "{line}: no {words:?} in {printed}");
@@ -30,7 +34,11 @@ async fn check(cluster: &Cluster, line: &str, code: i32, words: &[&str]) -> Resu
 /// because one stalled sync of a busy machine is the 99th percentile of a new node.
 async fn check_doctor(cluster: &Cluster, words: &str) -> Result<()> {
     let finished = cluster.billingctl(&["doctor"]).await?;
-    let printed = Vec::from_iter(finished.stdout.split_whitespace()).join(" ");
+    let printed = finished
+        .stdout
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ");
     let failures = i32::from(printed.contains("FAIL disk"));
     assert_eq!(finished.code, Some(failures), "{finished:?}");
     for words in [words, &format!("WARN, {failures} FAIL")] {
@@ -84,7 +92,7 @@ async fn a_worker_charges_what_is_left_after_a_part_payment_and_a_credit_note() 
     test.charge_all(&[], &["charged=1"]).await?;
     let books = test.provider.books().await?;
     let charged = books.invoices.values().flatten().map(|charge| charge.1);
-    assert_eq!(Vec::from_iter(charged), [4_000]);
+    assert_eq!(charged.collect::<Vec<_>>(), [4_000]);
     let story = [
         "It is paid.",
         r#"The amount of "t1" is 30.00 EUR."#,

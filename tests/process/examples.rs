@@ -99,8 +99,9 @@ async fn the_python_program_of_the_manual_leases_and_charges_an_invoice() -> Res
     cluster.submit([invoice("inv-7", "cus-1", 1_250)]).await?;
 
     let page = include_str!("../../docs/clients/grpc.md");
-    let blocks = page.split("```python\n").skip(1);
-    let program: Vec<_> = blocks
+    let program: Vec<_> = page
+        .split("```python\n")
+        .skip(1)
         .filter_map(|block| block.split("```").next())
         .collect();
     ensure!(

@@ -32,8 +32,8 @@ async fn only_one_process_at_a_time_holds_an_invoice_while_the_leader_is_killed(
     }
     let count = fs::read_to_string(folder.path().join("count"))?;
     assert_eq!(count.trim(), PROCESSES.to_string());
-    let tokens = fs::read_to_string(folder.path().join("tokens"))?;
-    let tokens: Vec<u64> = tokens.lines().map(str::parse).collect::<Result<_, _>>()?;
+    let written = fs::read_to_string(folder.path().join("tokens"))?;
+    let tokens: Vec<u64> = written.lines().map(str::parse).collect::<Result<_, _>>()?;
     assert!(tokens.is_sorted_by(|one, next| one < next), "{tokens:?}");
     cluster.stop().await
 }

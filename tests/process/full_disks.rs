@@ -129,7 +129,9 @@ async fn nodes_with_full_disks_refuse_new_work_and_resume_by_themselves() -> Res
         // After a time-out or a partial submission, the batch is sent again.
         let batch = large(submitted..submitted + BATCH);
         let answer = hurried.submit_invoices(batch, |_| {}).await;
-        submitted += BATCH * usize::from(answer.is_ok());
+        if answer.is_ok() {
+            submitted += BATCH;
+        }
         refusal(answer)
     })
     .await?;

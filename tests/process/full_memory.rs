@@ -26,16 +26,21 @@ async fn a_node_at_its_memory_limit_refuses_new_invoices_and_goes_on_charging() 
     let cluster = &test.cluster;
     cluster.submit([invoice("first", "cus-1", 1_000)]).await?;
 
-    let hurried = Client::builder().endpoints(cluster.endpoints());
-    let hurried = hurried.deadline(Duration::from_secs(2)).build()?;
+    let hurried = Client::builder()
+        .endpoints(cluster.endpoints())
+        .deadline(Duration::from_secs(2))
+        .build()?;
     let mut ids = (0_u64..).map(|number| format!("inv-{number:0>100}"));
     let row = |id: &str| vec![v1::Row::new(invoice(id, "cus-1", 900))];
     let debt = |id: &str| v1::DebtStatement::new(invoice(id, "cus-1", 1_000), v1::Owner::Operator);
     // The node accepts invoices again when its memory falls below the limit, so the test fills it
     // until the node refuses a batch, the next new debt and the next new row.
     let refusals = wait_for("all that is new is refused", TIMEOUT, async || {
-        let batch = ids.by_ref().take(1_000);
-        let batch: Vec<_> = batch.map(|id| invoice(&id, &id, 1_000)).collect();
+        let batch: Vec<_> = ids
+            .by_ref()
+            .take(1_000)
+            .map(|id| invoice(&id, &id, 1_000))
+            .collect();
         let Some(of_batch) = refusal(hurried.submit_invoices(batch, |_| {}).await)? else {
             return Ok(None);
         };

@@ -91,10 +91,8 @@ impl Site {
         if !billing_testkit::require("the right to mount", private_mounts().is_ok()) {
             return Ok(false);
         }
-        let (real, fake) = (
-            self.folder.path().join("sh"),
-            self.folder.path().join("fake"),
-        );
+        let real = self.folder.path().join("sh");
+        let fake = self.folder.path().join("fake");
         fs::copy("/bin/sh", &real)?;
         fs::write(&fake, format!("#!{}\n{script}", real.display()))?;
         fs::set_permissions(&fake, fs::Permissions::from_mode(0o700))?;

@@ -18,8 +18,11 @@ const CLIENTS: usize = 1;
 const GRANTS: usize = 15;
 
 fn voters(view: &NodeView) -> Vec<u64> {
-    let voters = view.members.iter().filter(|member| member.voter);
-    voters.map(|member| member.node_id).collect()
+    view.members
+        .iter()
+        .filter(|member| member.voter)
+        .map(|member| member.node_id)
+        .collect()
 }
 
 /// Waits until these nodes are the voters, as the leader reports them.
@@ -146,12 +149,12 @@ async fn a_node_that_has_joined_listens_where_the_members_know_it() -> Result<()
     let (_folder, mut cluster) = start_cluster(3, &["--snapshot-every", "100"]).await?;
     let fourth = cluster.join(None, &[])?;
     cluster.wait_until_caught_up(fourth).await?;
-    for founded_or_joined in [2, fourth] {
+    for bootstrapped_or_joined in [2, fourth] {
         // The node finds its addresses only if its log holds the membership.
-        cluster.wait_until_caught_up(founded_or_joined).await?;
-        cluster.kill(founded_or_joined)?;
-        cluster.start_node_without_addresses(founded_or_joined)?;
-        cluster.wait_until_caught_up(founded_or_joined).await?;
+        cluster.wait_until_caught_up(bootstrapped_or_joined).await?;
+        cluster.kill(bootstrapped_or_joined)?;
+        cluster.start_node_without_addresses(bootstrapped_or_joined)?;
+        cluster.wait_until_caught_up(bootstrapped_or_joined).await?;
     }
     let load = AcquireLoad::start(&cluster.client, CLIENTS).await?;
     while cluster.view(fourth).await?.snapshot_index == 0 {

@@ -62,7 +62,8 @@ fn addresses<const N: usize>() -> Result<[String; N]> {
 }
 
 #[tokio::test]
-async fn a_founder_is_ready_without_a_quorum_and_a_new_node_when_it_has_joined() -> Result<()> {
+async fn a_bootstrapping_node_is_ready_without_a_quorum_and_a_new_node_when_it_has_joined()
+-> Result<()> {
     let folder = tempfile::tempdir()?;
     let [client_1, raft_1, client_2, raft_2, client_3, raft_3] = addresses()?;
     let node = |id, arguments: &str| {

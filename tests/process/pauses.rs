@@ -26,11 +26,12 @@ const STABLE_FOR: Duration = Duration::from_secs(3);
 async fn suspend(process: &mut Process) -> Result<()> {
     process.signal(Signal::STOP)?;
     wait_until("every thread has stopped", TIMEOUT, async || {
-        let mut threads = fs::read_dir(format!("/proc/{}/task", process.pid()))?.flatten();
-        Ok(threads.all(|thread| {
-            let status = fs::read_to_string(thread.path().join("status"));
-            status.is_ok_and(|status| status.contains("(stopped)"))
-        }))
+        Ok(fs::read_dir(format!("/proc/{}/task", process.pid()))?
+            .flatten()
+            .all(|thread| {
+                let status = fs::read_to_string(thread.path().join("status"));
+                status.is_ok_and(|status| status.contains("(stopped)"))
+            }))
     })
     .await
 }
@@ -232,7 +233,8 @@ async fn suspend_and_resume_at(
     // Starts here, because the test's own requests name the invoice, too.
     held_proxy.hold_at(point.direction, point.words.as_bytes());
     let name = format!("suspended-{}", point.name);
-    let (nodes, proxy_address) = (node_proxy.addresses(), &provider_proxy.addresses()[0]);
+    let nodes = node_proxy.addresses();
+    let proxy_address = &provider_proxy.addresses()[0];
     let mut worker = provider.worker_through(proxy_address, &name, nodes, &flags)?;
     wait_until("the worker reaches the point", TIMEOUT, async || {
         worker.check_running()?;

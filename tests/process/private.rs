@@ -64,7 +64,7 @@ async fn other_users_cannot_read_data_folders_or_backups() -> Result<()> {
     // A node that has applied nothing takes no snapshot.
     cluster.submit([invoice("inv-1", "ana", 100)]).await?;
     billingctl(&cluster, "cluster snapshot", 0, &[]).await?;
-    let count = expect_private(&cluster.data(1)).context("founded")?;
+    let count = expect_private(&cluster.data(1)).context("bootstrapped")?;
     ensure!(count > ENTRIES_MIN, "{count} files and folders");
 
     let joined = cluster.join(None, &[])?;

@@ -74,11 +74,12 @@ async fn a_lease_outlasts_a_leader_that_is_cut_off_from_the_other_nodes() -> Res
     }
     let lan = lan?;
     let cut_off = |_: &mut Cluster, leader| {
-        let mut others = (1..=3).filter(|other| *other != leader);
-        others.try_for_each(|other| {
-            lan.block_packets_from(leader, other)?;
-            lan.block_packets_from(other, leader)
-        })
+        (1..=3)
+            .filter(|other| *other != leader)
+            .try_for_each(|other| {
+                lan.block_packets_from(leader, other)?;
+                lan.block_packets_from(other, leader)
+            })
     };
     keeps_its_lease(Some(&lan), cut_off).await
 }

@@ -30,8 +30,10 @@ impl TestBed {
         let finished = self.worker(&format!("reconcile -o json {flags}"))?;
         let report: Value =
             serde_json::from_str(&finished.expect((!expected.is_empty()).into(), &[])?)?;
-        let findings = report["findings"].as_array().context("no findings")?.iter();
-        let findings: Vec<_> = findings
+        let findings: Vec<_> = report["findings"]
+            .as_array()
+            .context("no findings")?
+            .iter()
             .map(|finding| {
                 format!("{} {}", finding["invoice_id"], finding["kind"]).replace('"', "")
             })
@@ -99,11 +101,10 @@ impl TestBed {
     /// The invoices of the PaymentIntents that have this status, in order.
     pub async fn intents(&self, status: &str) -> Result<Vec<String>> {
         let objects = self.provider.call("GET /_config/objects", "").await?;
-        let intents = objects["payment_intents"]
+        let mut invoices: Vec<_> = objects["payment_intents"]
             .as_array()
             .context("no list")?
-            .iter();
-        let mut invoices: Vec<_> = intents
+            .iter()
             .filter(|intent| intent["status"] == status)
             .filter_map(|intent| Some(intent["metadata"]["invoice_id"].as_str()?.to_owned()))
             .collect();
@@ -292,7 +293,8 @@ async fn money_that_goes_back_is_found_at_any_age_of_its_payment() -> Result<()>
     test.worker("--until-empty")?.expect(0, &[])?;
     test.submit(&["disputed", "refunded"]).await?;
     let day = |ago: u64| anyhow::Ok(std::time::UNIX_EPOCH.elapsed()?.as_secs() - ago * 86_400);
-    let (paid_at, disputed_at) = (day(200)?, day(90)?);
+    let paid_at = day(200)?;
+    let disputed_at = day(90)?;
     let mut payments = Vec::new();
     for id in ["disputed", "refunded"] {
         let form = format!(
@@ -320,7 +322,7 @@ async fn money_that_goes_back_is_found_at_any_age_of_its_payment() -> Result<()>
         .iter()
         .flat_map(|entry| entry.at)
         .map(|at| at.seconds.unsigned_abs());
-    assert_eq!(Vec::from_iter(dates), [paid_at, disputed_at]);
+    assert_eq!(dates.collect::<Vec<_>>(), [paid_at, disputed_at]);
     Ok(())
 }
 

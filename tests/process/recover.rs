@@ -17,7 +17,7 @@ const DEBIT: &str = "--payment-method pm_usBankAccount_processing";
 impl TestBed {
     async fn restorable() -> Result<TestBed> {
         let flags = vec!["--ttl-max=5s".to_owned()];
-        TestBed::with_options(&[], |options| options.founding_flags = flags).await
+        TestBed::with_options(&[], |options| options.bootstrap_flags = flags).await
     }
 
     /// A day later, when the provider has forgotten the idempotency keys.

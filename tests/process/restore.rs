@@ -27,7 +27,7 @@ const ELECTED_WITHIN: Duration = Duration::from_secs(3);
 async fn start_cluster(count: usize) -> Result<(TempDir, Cluster)> {
     let folder = tempfile::tempdir()?;
     let mut options = ClusterOptions::new(folder.path());
-    options.founding_flags = vec!["--ttl-max=2s".to_owned()];
+    options.bootstrap_flags = vec!["--ttl-max=2s".to_owned()];
     let mut cluster = Cluster::start(options).await?;
     submit_to_all_nodes(&mut cluster, count).await?;
     Ok((folder, cluster))
@@ -294,9 +294,12 @@ async fn restoring_the_first_node_prints_the_restore_id_for_the_others() -> Resu
     ensure!(!lost.data(1).exists(), "a folder was made");
 
     let first = restore_node(&lost, 1, "backup")?;
-    let mut lines = first.stdout.lines();
-    let id = lines.find_map(|line| line.strip_prefix("restore id: "));
-    let id = id.context("an id")?.to_owned();
+    let id = first
+        .stdout
+        .lines()
+        .find_map(|line| line.strip_prefix("restore id: "))
+        .context("an id")?
+        .to_owned();
     first.expect(0, &[&format!("with --restore-id {id}")])?;
     for node in 2..=3 {
         let other = restore_node(&lost, node, &format!("backup --restore-id {id}"))?;

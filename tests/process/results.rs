@@ -41,7 +41,8 @@ async fn unpaid_invoices_are_listed_explained_and_changed_together() -> Result<(
 
     let csv = check(cluster, "list -o csv", 0, &["\n'=1+1,cem,1250,EUR,"]).await?;
     test.write("list.csv", &csv)?;
-    let (three, two) = (["3 invoices, 37.50 EUR"], ["2 invoices, 25.00 EUR"]);
+    let three = ["3 invoices, 37.50 EUR"];
+    let two = ["2 invoices, 25.00 EUR"];
     let listed = "cancel --file list.csv --reason x";
     check(cluster, &format!("{listed} --dry-run"), 1, &three).await?;
     check(cluster, "cancel --unpaid --reason x --yes", 1, &three).await?;

@@ -115,11 +115,12 @@ fn is_documented_for(role: &str, method: &str) -> bool {
 
 async fn actors_of(client: &Client, what: &str) -> Result<String> {
     let records: Vec<_> = client.read_audit_log(0, 0).try_collect().await?;
-    let records = records
+    let actors: BTreeSet<String> = records
         .into_iter()
-        .filter(|record| record.what.contains(what));
-    let actors: BTreeSet<String> = records.map(|record| record.actor).collect();
-    Ok(Vec::from_iter(actors).join(", "))
+        .filter(|record| record.what.contains(what))
+        .map(|record| record.actor)
+        .collect();
+    Ok(actors.into_iter().collect::<Vec<_>>().join(", "))
 }
 
 #[tokio::test]
@@ -150,8 +151,10 @@ async fn every_method_and_every_pipelined_request_needs_its_documented_role() ->
     let health = code_of(&channel, "/grpc.health.v1.Health/Check", Request::new(()));
     assert_eq!(health.await?, Code::Ok);
 
-    let mut messages = files.iter().flat_map(|file| &file.message_type);
-    let pipelined = messages.find(|message| message.name() == "PipelineRequest");
+    let pipelined = files
+        .iter()
+        .flat_map(|file| &file.message_type)
+        .find(|message| message.name() == "PipelineRequest");
     let fields = pipelined.context("no PipelineRequest")?.field.iter();
     for field in fields.filter(|field| !["tag", "cancel"].contains(&field.name())) {
         let method = field
@@ -229,7 +232,8 @@ async fn sessions_and_leases_keep_their_owner_across_nodes_and_restarts() -> Res
     let is_foreign = |failure: &Failure| failure.to_string().contains("another identity");
     for (granted, chosen) in granted.into_iter().zip([[7; 16], [8; 16]]) {
         let lease = granted?.lease.context("no lease")?;
-        let (id, token) = (&lease.invoice_id, billing_core::FencingToken(lease.token));
+        let id = &lease.invoice_id;
+        let token = billing_core::FencingToken(lease.token);
         let sessions = [
             SessionId::new(chosen),
             SessionId::from_slice(&lease.session_id)?,
@@ -486,7 +490,8 @@ async fn without_the_operator_token_a_worker_charges_and_corrects_nothing() -> R
         (v1::EntryKind::CreditNote, "", true),
     ] {
         let mut entry = v1::RecordEntryRequest::new("outside", &format!("{kind:?}"), kind);
-        (entry.amount_minor, entry.payment_id) = (100, payment_id.to_owned());
+        entry.amount_minor = 100;
+        entry.payment_id = payment_id.to_owned();
         let failure = client.record_entry(entry).await.err();
         assert_eq!(
             failure.as_ref().map(is_denied),
@@ -494,12 +499,12 @@ async fn without_the_operator_token_a_worker_charges_and_corrects_nothing() -> R
             "{failure:?}"
         );
     }
-    let rows = Vec::from_iter(invoices(1).map(v1::Row::new));
+    let rows: Vec<_> = invoices(1).map(v1::Row::new).collect();
     assert!(
         client
             .report_rows("shop", rows)
             .await
-            .is_err_and(|it| is_denied(&it))
+            .is_err_and(|error| is_denied(&error))
     );
 
     let secret = test.write("secret", "whsec_0123456789abcdef0123456789abcdef")?;

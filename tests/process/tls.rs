@@ -166,8 +166,10 @@ async fn expect_denied<T>(
 /// Checks that node `id` reports a change as not applied. The client repeats it until its deadline,
 /// which may cut off the last attempt.
 async fn expect_not_forwarded(site: &Site, cluster: &Cluster, id: usize) -> Result<()> {
-    let client = site.operator(vec![cluster.endpoint(id)])?;
-    let client = client.deadline(Duration::from_secs(3)).build()?;
+    let client = site
+        .operator(vec![cluster.endpoint(id)])?
+        .deadline(Duration::from_secs(3))
+        .build()?;
     wait_until("the node answers in time", TIMEOUT, async || {
         match client.force_release("inv-0", "a test").await {
             Err(Failure::NotApplied(_)) => Ok(true),
@@ -224,8 +226,12 @@ async fn doctor_warns_of_a_certificate_that_expires_soon() -> Result<()> {
     let renew = "issue-cert --dir tls --node 1=127.0.0.1 --renew --valid-for 2d => 0";
     site.check("billingctl cluster", renew)?;
     let cluster = site.start(site.options("data", 1)).await?;
-    let printed = site.run(&format!("{} {ANA} doctor", billingctl(&cluster)))?;
-    let printed = Vec::from_iter(printed.stdout.split_whitespace()).join(" ");
+    let printed = site
+        .run(&format!("{} {ANA} doctor", billingctl(&cluster)))?
+        .stdout
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ");
     let warning = "WARN tls the certificate of node 1 expires in 1d 23h next: renew it";
     assert!(printed.contains(warning), "{printed}");
     Ok(())
@@ -347,8 +353,10 @@ async fn a_plain_cluster_switches_to_tls_replaces_a_node_and_is_restored() -> Re
     cluster.node(new)?.wait_for_words("has a vote").await?;
     // With one endpoint down, the message is still about the certificate.
     site.create_certificates("other")?;
-    let stranger = client(cluster.endpoints()).tls(Tls::new(site.path("other/ca.crt"))?);
-    let stranger = stranger.deadline(Duration::from_secs(1)).build()?;
+    let stranger = client(cluster.endpoints())
+        .tls(Tls::new(site.path("other/ca.crt"))?)
+        .deadline(Duration::from_secs(1))
+        .build()?;
     wait_until(
         "the last attempt ends in time",
         TIMEOUT,
@@ -363,7 +371,8 @@ async fn a_plain_cluster_switches_to_tls_replaces_a_node_and_is_restored() -> Re
     let backup = format!("cluster backup --out backup {ANA} => 0");
     site.check(&billingctl(&cluster), &backup)?;
 
-    let (peers, ports) = (cluster.peers(), cluster.ports());
+    let peers = cluster.peers();
+    let ports = cluster.ports();
     drop(cluster);
     let restore = format!("billingctl cluster restore backup --peers {peers}");
     site.check(
@@ -387,7 +396,8 @@ async fn a_certificate_gives_its_roles_and_its_name_to_the_audit_log() -> Result
     let site = Site::new()?;
     let cluster = site.start(site.options("data", 1)).await?;
     cluster.submit(invoices(1)).await?;
-    let (worker, node) = (ANA.replace("ana", "worker"), ANA.replace("ana", "node-1"));
+    let worker = ANA.replace("ana", "worker");
+    let node = ANA.replace("ana", "node-1");
     let pause = "cluster pause-charges --reason test";
     let lines = format!(
         "{node} lease acquire inv-1                => 2 => role worker; node-1 has reader,node
@@ -414,7 +424,8 @@ async fn callers_without_the_right_credentials_are_told_at_once() -> Result<()> 
     let token = site.run("billingctl token create --hashes hashes --name ben --roles reader")?;
     fs::write(site.path("token"), token.expect(0, &[])?)?;
     let mut cluster = site.start(site.options("data", 1)).await?;
-    let (endpoint, raft_port) = (cluster.endpoint(1), cluster.ports()[1]);
+    let endpoint = cluster.endpoint(1);
+    let raft_port = cluster.ports()[1];
     let resolve = "charge resolve inv-9 --key local.1.inv-9 --not-charged --evidence none";
     let lines = format!(
         "lease list                                            => 2 => speaks only TLS => --cacert

@@ -221,7 +221,8 @@ async fn a_struck_payment_is_not_charged_again_unless_its_dispute_is_lost() -> R
         let charge = test.event("charge.succeeded").await?;
         let path = format!("/_config/return/{}", object_id(&charge));
         test.stripe(&path, &format!("status={status}")).await?;
-        let (client, paid) = (&test.cluster.client, test.invoice().await?);
+        let client = &test.cluster.client;
+        let paid = test.invoice().await?;
         client
             .strike_payment(INVOICE, &paid.charge_reference, "disputed")
             .await?;
@@ -235,7 +236,8 @@ async fn a_struck_payment_is_not_charged_again_unless_its_dispute_is_lost() -> R
 async fn a_payment_intent_and_its_charge_are_one_payment() -> Result<()> {
     let mut test = TestBed::start("stripe", SECURE_CARD, Status::Failed).await?;
     let failure = test.event(FAILED).await?;
-    let (id, card) = (object_id(&failure), format!("payment_method={SECURE_CARD}"));
+    let id = object_id(&failure);
+    let card = format!("payment_method={SECURE_CARD}");
     test.stripe(&format!("/v1/payment_intents/{id}/confirm"), &card)
         .await?;
     test.stripe(&format!("/_config/authenticate/{id}"), "outcome=success")
@@ -341,7 +343,8 @@ async fn the_shops_payments_refunds_and_disputes_give_one_balance_in_either_orde
         let first = test.pay_the_shop(1_200, &metadata).await?;
         let second = test.pay_the_shop(3_000, &metadata).await?;
         test.check(&first, "200 recorded", Status::Failed).await?;
-        let (first, second) = (object_id(&first), object_id(&second));
+        let first = object_id(&first);
+        let second = object_id(&second);
         test.stripe("/v1/refunds", &format!("payment_intent={first}&amount=200"))
             .await?;
         test.stripe(&format!("/_config/return/{second}"), "amount=1000")
@@ -458,7 +461,8 @@ async fn forged_and_foreign_events_pay_nothing() -> Result<()> {
     ] {
         assert!(test.send(&success, &signature).await?.starts_with("400"));
     }
-    let (mut live, mut connected) = (success.clone(), success.clone());
+    let mut live = success.clone();
+    let mut connected = success.clone();
     live["livemode"] = json!(true);
     connected["account"] = json!("acct_1");
     let ledger = test.cluster.client.status().await?.ledger_id;
@@ -508,7 +512,8 @@ async fn limits_and_outages_lose_no_event() -> Result<()> {
     let long = Request::new("POST /").header("X", &"x".repeat(32 * 1024));
     assert_eq!(long.send(&test.address).await?.status, 431);
     test.cluster.kill(1)?;
-    let (address, signature) = (&test.address, sign(SECRET, &success, 0)?);
+    let address = &test.address;
+    let signature = sign(SECRET, &success, 0)?;
     let (large, slow_head, slow_body, unrecorded) = tokio::try_join!(
         send_unfinished(address, "POST / HTTP/1.1\r\nContent-Length: 524289\r\n\r\n"),
         send_unfinished(address, "POST / HT"),

@@ -40,7 +40,8 @@ async fn free_address(port: &Value) -> Result<String> {
 
 /// Fails unless the API gives the recorded invoices, and its events begin with the recorded ones.
 async fn check_answers(files: &Path, api: &str) -> Result<()> {
-    let (mut released, mut today) = (Facts::default(), Facts::default());
+    let mut released = Facts::default();
+    let mut today = Facts::default();
     let get = async |path: &str| {
         http::get(&format!("http://{api}{path}"))
             .await?
@@ -126,7 +127,10 @@ async fn charge_new_row(files: &Path, endpoint: &str, sandbox: &str) -> Result<(
     let books = books::ask(sandbox).await?;
     for id in 2..=7 {
         let charges = books.invoices.get(&id.to_string()).into_iter().flatten();
-        ensure!(charges.filter(|it| it.succeeded()).count() == 1, "row {id}");
+        ensure!(
+            charges.filter(|charge| charge.succeeded()).count() == 1,
+            "row {id}"
+        );
     }
     Ok(())
 }

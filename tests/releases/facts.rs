@@ -27,11 +27,13 @@ impl Facts {
     /// One line for each fact that `other` lacks.
     pub fn missing_in(&self, other: &Facts) -> Vec<String> {
         let none = BTreeSet::new();
-        let missing = self.0.iter().flat_map(|(subject, facts)| {
-            let missing = facts.difference(other.0.get(subject).unwrap_or(&none));
-            missing.map(move |fact| format!("{subject}: {fact}"))
-        });
-        missing.collect()
+        self.0
+            .iter()
+            .flat_map(|(subject, facts)| {
+                let missing = facts.difference(other.0.get(subject).unwrap_or(&none));
+                missing.map(move |fact| format!("{subject}: {fact}"))
+            })
+            .collect()
     }
 
     /// Fails unless these facts include the released ones.
@@ -52,10 +54,10 @@ impl Facts {
         let path = release.folder().join(name);
         if env::var("RECORD_RELEASE").is_ok_and(|name| release.is_named(&name)) {
             let lines = self.0.iter().map(|(subject, facts)| {
-                let facts = Vec::from_iter(facts.iter().map(String::as_str));
+                let facts: Vec<_> = facts.iter().map(String::as_str).collect();
                 format!("{subject}\t{}\n", facts.join("\t"))
             });
-            return Ok(fs::write(path, String::from_iter(lines))?);
+            return Ok(fs::write(path, lines.collect::<String>())?);
         }
         let shown = || format!("{name} of version {}", release.version);
         let text = fs::read_to_string(&path).with_context(shown)?;
@@ -63,8 +65,10 @@ impl Facts {
         for line in text.lines() {
             let (subject, facts) = line.split_once('\t').context("a line without facts")?;
             for fact in facts.split('\t') {
-                let announced = ANNOUNCED.iter().find(|it| (it.0, it.1) == (subject, fact));
-                released.add(subject, announced.map_or(fact, |it| it.2));
+                let announced = ANNOUNCED
+                    .iter()
+                    .find(|change| (change.0, change.1) == (subject, fact));
+                released.add(subject, announced.map_or(fact, |change| change.2));
             }
         }
         self.check_includes(&released).with_context(shown)

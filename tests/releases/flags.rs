@@ -11,9 +11,10 @@ use crate::facts::Facts;
 /// The entries of a help text, each with its section and on one line. An entry begins with an
 /// indentation of at most 6, and its description continues with more.
 fn entries(help: &str) -> Vec<(&str, String)> {
-    let (mut section, mut entries) = ("", Vec::<(&str, String)>::new());
+    let mut section = "";
+    let mut entries = Vec::<(&str, String)>::new();
     for line in help.lines().filter(|line| !line.trim().is_empty()) {
-        let words = Vec::from_iter(line.split_whitespace()).join(" ");
+        let words = line.split_whitespace().collect::<Vec<_>>().join(" ");
         match (line.len() - line.trim_start().len(), entries.last_mut()) {
             (0, _) => section = line,
             (7.., Some((_, entry))) => *entry += &format!(" {words}"),
@@ -30,11 +31,11 @@ fn bracket<'a>(entry: &'a str, start: &str) -> Option<&'a str> {
 
 /// Adds what an entry says in brackets and in its list of values.
 fn add_details(facts: &mut Facts, subject: &str, entry: &str) {
-    if let Some(variable) = bracket(entry, "[env: ").and_then(|it| it.split('=').next()) {
+    if let Some(variable) = bracket(entry, "[env: ").and_then(|setting| setting.split('=').next()) {
         facts.add(subject, format!("variable {variable}"));
     }
     // A default with a space is a sentence, whose words may change.
-    if let Some(default) = bracket(entry, "[default: ").filter(|it| !it.contains(' ')) {
+    if let Some(default) = bracket(entry, "[default: ").filter(|default| !default.contains(' ')) {
         facts.add(subject, format!("default {default}"));
     }
     for (start, kind) in [
@@ -42,7 +43,10 @@ fn add_details(facts: &mut Facts, subject: &str, entry: &str) {
         ("[aliases: ", "alias"),
         ("[possible values: ", "value"),
     ] {
-        for item in bracket(entry, start).iter().flat_map(|it| it.split(", ")) {
+        for item in bracket(entry, start)
+            .iter()
+            .flat_map(|list| list.split(", "))
+        {
             facts.add(subject, format!("{kind} {item}"));
         }
     }
@@ -69,18 +73,19 @@ fn global_entries<'a>(
     let Some((_, note)) = own.split_once("\nGlobal options (") else {
         return Ok(Vec::new());
     };
-    let named = note.split("\n\n").next().unwrap_or_default();
-    let named = Vec::from_iter(named.split([' ', ',', '\n']));
-    let (mut global, mut line) = (Vec::new(), command.to_owned());
+    let paragraph = note.split("\n\n").next().unwrap_or_default();
+    let named: Vec<_> = paragraph.split([' ', ',', '\n']).collect();
+    let mut global = Vec::new();
+    let mut line = command.to_owned();
     for (section, entry) in entries(program) {
         let mut words = entry.split(' ').skip_while(|word| word.ends_with(','));
         let flag = words
             .next()
-            .filter(|it| it.starts_with("--") && named.contains(it));
+            .filter(|word| word.starts_with("--") && named.contains(word));
         let Some(flag) = flag else { continue };
         line += &format!(" {flag}");
         if words.next().is_some_and(|word| word.starts_with('<')) {
-            let default = bracket(&entry, "[default: ").filter(|it| !it.contains(' '));
+            let default = bracket(&entry, "[default: ").filter(|default| !default.contains(' '));
             line += &format!("={}", default.unwrap_or("1"));
         }
         global.push((section, entry));
@@ -95,7 +100,7 @@ fn add_command(facts: &mut Facts, command: &str, program: &str) -> Result<()> {
     facts.add(command, "command");
     let mut arguments = 0;
     for (section, entry) in [entries(&help), global_entries(command, &help, program)?].concat() {
-        let words = Vec::from_iter(entry.split(' '));
+        let words: Vec<_> = entry.split(' ').collect();
         let (short, flag, next) = match (section, &words[..]) {
             ("Commands:", [name, ..]) if *name != "help" => {
                 add_command(facts, &format!("{command} {name}"), program)?;

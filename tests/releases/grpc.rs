@@ -53,12 +53,17 @@ fn add_message(api: &mut Facts, scope: &str, message: &DescriptorProto) {
     let scope = format!("{scope}.{}", message.name());
     api.add(&scope, "message");
     for field in &message.field {
-        let (name, number, json) = (field.name(), field.number(), field.json_name());
-        let (label, kind) = (field.label().as_str_name(), field.r#type().as_str_name());
+        let name = field.name();
+        let number = field.number();
+        let json = field.json_name();
+        let label = field.label().as_str_name();
+        let kind = field.r#type().as_str_name();
         let of = field.type_name();
         // An `optional` field is in a oneof of its own.
-        let oneof = field.oneof_index.map(|index| index as usize);
-        let oneof = oneof.map(|index| message.oneof_decl[index].name());
+        let oneof = field
+            .oneof_index
+            .map(|index| index as usize)
+            .map(|index| message.oneof_decl[index].name());
         let fact = format!("{name} = {number}: {label} {kind} {of}, JSON {json}, oneof {oneof:?}");
         api.add(&scope, fact);
     }
@@ -79,7 +84,8 @@ fn add_enum(api: &mut Facts, scope: &str, values: &EnumDescriptorProto) {
 
 /// The API of all releases together, and today's.
 fn apis(services_only: &[&str]) -> Result<(Facts, Facts)> {
-    let (mut released, mut today) = (Facts::default(), Facts::default());
+    let mut released = Facts::default();
+    let mut today = Facts::default();
     for release in &RELEASES {
         let descriptors = fs::read(release.folder().join("descriptors.binpb"))?;
         add_api(&mut released, &descriptors, services_only)?;
@@ -109,9 +115,12 @@ fn no_released_message_enum_or_service_has_a_new_member() -> Result<()> {
 /// The descriptors do not show what `build.rs` and prost decide: boxes, byte types, derived traits.
 #[test]
 fn generated_types_keep_their_fields_and_traits() -> Result<()> {
-    let code = include_str!(concat!(env!("OUT_DIR"), "/billing.v1.rs"));
-    let lines = code.lines().filter(|line| !line.trim().starts_with("//"));
-    let code: String = lines.flat_map(str::split_whitespace).collect();
+    let generated = include_str!(concat!(env!("OUT_DIR"), "/billing.v1.rs"));
+    let code: String = generated
+        .lines()
+        .filter(|line| !line.trim().starts_with("//"))
+        .flat_map(str::split_whitespace)
+        .collect();
     let code = code.replace(",>", ">").replace(",)", ")");
     // `build.rs` adds traits in an attribute of its own.
     let code = code.replace(")]#[derive(", ",");

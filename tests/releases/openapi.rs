@@ -77,8 +77,9 @@ fn breaking_changes(released: &Value, today: &Value) -> Vec<String> {
         released.0.contains_key(subject) && !subject.contains(" responses")
     });
     let new = today.missing_in(&released);
-    let gone = gone.iter().map(|fact| format!("gone: {fact}"));
-    gone.chain(new.iter().map(|fact| format!("new: {fact}")))
+    gone.iter()
+        .map(|fact| format!("gone: {fact}"))
+        .chain(new.iter().map(|fact| format!("new: {fact}")))
         .collect()
 }
 

@@ -199,11 +199,12 @@ async fn outputs(release: &Path) -> Result<Facts> {
     for (compare, formats, lines) in COMMANDS {
         for (format, line) in formats
             .iter()
-            .flat_map(|it| lines.iter().map(move |line| (*it, line)))
+            .flat_map(|format| lines.iter().map(move |line| (*format, line)))
         {
             let subject = format!("{} -o {format}", line.replace("FORMAT", format));
-            let line = subject.replace("PUBLIC_KEY", public_key.trim());
-            let line = line.replace("NEW_NODE", &new.endpoint(1));
+            let line = subject
+                .replace("PUBLIC_KEY", public_key.trim())
+                .replace("NEW_NODE", &new.endpoint(1));
             let (program, arguments) = line.split_once(' ').context("no arguments")?;
             let finished = run(Command::new(binary(program)?)
                 .args(arguments.split(' '))
@@ -213,8 +214,10 @@ async fn outputs(release: &Path) -> Result<Facts> {
                 .env("BILLING_WORKER_ENDPOINTS", cluster.endpoint(1))
                 .env("BILLING_WORKER_PROVIDER_URL", &provider_url)
                 .env("BILLING_PROVIDER_KEY", TEST_KEY))?;
-            let code = finished.code.filter(|code| *code < 2);
-            let code = code.with_context(|| format!("neither done nor refused: {finished:?}"))?;
+            let code = finished
+                .code
+                .filter(|code| *code < 2)
+                .with_context(|| format!("neither done nor refused: {finished:?}"))?;
             facts.add(&subject, format!("exit code {code}"));
             match format {
                 "csv" => add_csv(&mut facts, &subject, &finished.stdout, compare),
@@ -234,7 +237,7 @@ async fn outputs(release: &Path) -> Result<Facts> {
     for (_, facts) in facts
         .0
         .iter_mut()
-        .filter(|it| it.0.contains("paid inv-040"))
+        .filter(|subject_and_facts| subject_and_facts.0.contains("paid inv-040"))
     {
         facts.retain(|fact| !fact.starts_with(".at="));
     }
@@ -276,7 +279,10 @@ fn a_bundle_keeps_its_files_and_settings() -> Result<()> {
 fn every_released_metric_keeps_its_name_and_labels() -> Result<()> {
     let mut facts = Facts::default();
     for row in include_str!("../../docs/operate/monitor.md").lines() {
-        let cells = Vec::from_iter(row.split('|').map(|cell| cell.trim_matches([' ', '`'])));
+        let cells: Vec<_> = row
+            .split('|')
+            .map(|cell| cell.trim_matches([' ', '`']))
+            .collect();
         if let ["", name, labels, ..] = cells[..]
             && (name.starts_with("billingd_") || name.starts_with("process_"))
         {

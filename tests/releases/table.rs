@@ -54,14 +54,19 @@ impl Release {
 
 /// The releases with this number or a higher one.
 pub fn since(number: u32) -> impl Iterator<Item = &'static Release> {
-    RELEASES.iter().filter(move |it| it.number >= number)
+    RELEASES
+        .iter()
+        .filter(move |release| release.number >= number)
 }
 
 #[test]
 fn the_changelog_and_the_manifests_name_these_versions() {
     let changelog = include_str!("../../docs/CHANGELOG.md");
-    for it in &RELEASES {
-        let row = format!("| {} | {} | {} |", it.version, it.commit, it.number);
+    for release in &RELEASES {
+        let row = format!(
+            "| {} | {} | {} |",
+            release.version, release.commit, release.number
+        );
         assert!(changelog.contains(&row), "the changelog lacks {row}");
     }
     let image = include_str!("../../crates/billing-server/packaging/kubernetes/kustomization.yaml");

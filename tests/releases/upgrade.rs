@@ -93,10 +93,14 @@ impl Upgrade {
         };
         let numbers = 0..ARCHIVED + SETTLED_KEPT;
         // A stream that breaks is sent again, which changes no invoice twice.
-        for part in Vec::from_iter(numbers.clone()).chunks(1_000) {
+        for part in numbers.clone().collect::<Vec<_>>().chunks(1_000) {
             wait_until("the invoices are submitted", TIMEOUT, async || {
                 let invoices = part.iter().map(|n| invoice(settled(*n), "solvent", 700));
-                Ok(self.cluster.submit(Vec::from_iter(invoices)).await.is_ok())
+                Ok(self
+                    .cluster
+                    .submit(invoices.collect::<Vec<_>>())
+                    .await
+                    .is_ok())
             })
             .await?;
         }
@@ -178,8 +182,11 @@ impl Upgrade {
             note.amount_minor = 1_000;
             let client = self.client_of(follower, TIMEOUT)?;
             client.record_entry(note).await?;
-            let balance = client.get_balance(NOT_DUE, false).await?.balance;
-            let balance = balance.context("a balance")?;
+            let balance = client
+                .get_balance(NOT_DUE, false)
+                .await?
+                .balance
+                .context("a balance")?;
             ensure!(balance.due_minor == due_minor, "{balance:?}");
         }
         Ok(())
@@ -231,7 +238,8 @@ impl Upgrade {
                 .is_err()
         );
 
-        let (client, void) = (self.client_of(id, TIMEOUT)?, format!("settled-void-{id}"));
+        let client = self.client_of(id, TIMEOUT)?;
+        let void = format!("settled-void-{id}");
         self.cluster
             .submit([invoice(&void, "solvent", 700)])
             .await?;
@@ -253,12 +261,19 @@ impl Upgrade {
         let mut worker =
             self.provider
                 .worker("rest", &self.cluster.endpoints(), &["--payers", payers])?;
-        (self.solvent, self.broke) = (self.solvent + 1, self.broke - 1);
+        self.solvent += 1;
+        self.broke -= 1;
         self.wait_until_charged().await?;
         worker.terminate(&[]).await?;
         let books = self.provider.books().await?;
-        let charges = books.invoices.get(IN_PARTS).into_iter().flatten();
-        let charged = Vec::from_iter(charges.filter(|it| it.succeeded()).map(|it| it.1));
+        let charged: Vec<_> = books
+            .invoices
+            .get(IN_PARTS)
+            .into_iter()
+            .flatten()
+            .filter(|charge| charge.succeeded())
+            .map(|charge| charge.1)
+            .collect();
         ensure!(charged == [1_209], "{charged:?}");
         Ok(())
     }
@@ -349,8 +364,10 @@ impl Upgrade {
         wait_until("no invoice is open", TIMEOUT, async || {
             let status = self.cluster.client.status().await?;
             let count = |wanted: InvoiceStatus| {
-                let mut counts = status.invoices.iter();
-                let found = counts.find(|count| count.status() == wanted);
+                let found = status
+                    .invoices
+                    .iter()
+                    .find(|count| count.status() == wanted);
                 found.map_or(0, |count| count.count)
             };
             let paid = self.solvent + self.paid_by_transfer;
@@ -393,9 +410,13 @@ impl Upgrade {
         for id in 1..=3 {
             let client = self.client_of(id, TIMEOUT)?;
             let report = client.report(0, true).await?;
-            let totals = report.currencies.iter().flat_map(|it| &it.totals);
-            let paid = totals.filter(|it| it.group() == v1::ReportGroup::Collected);
-            let paid: u64 = paid.map(|it| it.count).sum();
+            let paid: u64 = report
+                .currencies
+                .iter()
+                .flat_map(|currency| &currency.totals)
+                .filter(|total| total.group() == v1::ReportGroup::Collected)
+                .map(|total| total.count)
+                .sum();
             ensure!(
                 paid == (self.solvent + self.paid_by_transfer) as u64,
                 "{report:?}"
@@ -452,7 +473,8 @@ async fn exchange_snapshots(
             Ok(leader.is_ok_and(|leader| leader == id as u64))
         })
         .await?;
-        let (first, joined) = (cluster.view(1).await?, cluster.view(id).await?);
+        let first = cluster.view(1).await?;
+        let joined = cluster.view(id).await?;
         ensure!(joined.snapshot_index > 0, "{joined:?}");
         ensure!(joined.invoices == first.invoices, "{joined:?}\n{first:?}");
         if release.number >= ARCHIVE {
@@ -474,14 +496,17 @@ async fn a_cluster_is_upgraded_node_by_node_during_a_charge_run() -> Result<()> 
     let selected: Vec<&Release> = match env::var("UPGRADE_FROM").unwrap_or_default().as_str() {
         "" => RELEASES.last().into_iter().collect(),
         "all" => RELEASES.iter().collect(),
-        name => RELEASES.iter().filter(|it| it.is_named(name)).collect(),
+        name => RELEASES
+            .iter()
+            .filter(|release| release.is_named(name))
+            .collect(),
     };
     let versions = RELEASES.each_ref().map(|release| release.version);
     ensure!(
         !selected.is_empty(),
         "UPGRADE_FROM is `all` or one of {versions:?}"
     );
-    let commits = Vec::from_iter(selected.iter().map(|release| release.commit));
+    let commits: Vec<_> = selected.iter().map(|release| release.commit).collect();
     for (release, programs) in selected.iter().zip(ReleasedPrograms::build(&commits)?) {
         let upgraded = upgrade_from(release, &programs).await;
         upgraded.with_context(|| format!("upgrade from version {}", release.version))?;
@@ -605,9 +630,10 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
     ] {
         // Version 0.1 cannot hash the kinds of audit records that came later.
         let is_new_only = line == "audit verify" && release.number < ARCHIVE;
-        let program = match is_new_only {
-            true => binary("billingctl")?,
-            false => released.billingctl.clone(),
+        let program = if is_new_only {
+            binary("billingctl")?
+        } else {
+            released.billingctl.clone()
         };
         test.billingctl(&program, 1, line, words)?;
     }

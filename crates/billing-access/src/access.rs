@@ -88,9 +88,10 @@ impl Access {
     }
 
     fn principal(&self, identity: &Identity) -> Principal {
-        let owner = match self.operator_only {
-            true => OPERATOR_TOKEN_NAME,
-            false => identity.name(),
+        let owner = if self.operator_only {
+            OPERATOR_TOKEN_NAME
+        } else {
+            identity.name()
         };
         Principal::proved(identity.clone(), owner)
     }
@@ -109,14 +110,16 @@ impl Access {
             });
             tokens.insert(hash, principal);
         }
-        let revoked = old.values().filter_map(|principal| principal.revoked());
-        revoked.for_each(CancellationToken::cancel);
+        old.values()
+            .filter_map(|principal| principal.revoked())
+            .for_each(CancellationToken::cancel);
     }
 
     /// Reloads the token file whenever it changes. While the file is missing or invalid, no token
     /// of it counts: the change may have been meant to revoke one.
     pub async fn follow(self: Arc<Self>, path: PathBuf, clock: Arc<dyn Clock>) {
-        let (mut previous, mut in_use) = (None, None);
+        let mut previous = None;
+        let mut in_use = None;
         loop {
             clock.sleep(READ_EVERY).await;
             let file = path.clone();
@@ -130,7 +133,8 @@ impl Access {
             } else if in_use != previous {
                 in_use.clone_from(&previous);
                 let parse = |text: String| text.parse::<TokenFile>().map_err(|e| e.to_string());
-                let (tokens, file) = (text.and_then(parse), path.display());
+                let tokens = text.and_then(parse);
+                let file = path.display();
                 match &tokens {
                     Ok(read) => tracing::info!(%file, tokens = read.entries.len(), "tokens loaded"),
                     Err(error) => {

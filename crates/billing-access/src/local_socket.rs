@@ -54,8 +54,11 @@ pub(crate) fn listens(uid: u32, port: SocketAddr) -> io::Result<bool> {
         SocketAddr::V6(port) => ("/proc/net/tcp6", port.ip().octets().to_vec()),
     };
     // The kernel prints an address as 32-bit words in the machine's byte order.
-    let words = octets.as_chunks::<4>().0.iter();
-    let words = words.map(|word| hex::encode_upper(u32::from_ne_bytes(*word).to_be_bytes()));
+    let words = octets
+        .as_chunks::<4>()
+        .0
+        .iter()
+        .map(|word| hex::encode_upper(u32::from_ne_bytes(*word).to_be_bytes()));
     let wanted = format!("{}:{:04X}", words.collect::<String>(), port.port());
     for line in io::BufRead::lines(io::BufReader::new(std::fs::File::open(table)?)) {
         let line = line?;

@@ -46,7 +46,8 @@ impl OperatorToken {
     /// With a wrong token the origin has no identity.
     pub async fn check(&self, stream: &mut UnixStream, port: SocketAddr) -> io::Result<Origin> {
         send(stream, self.folder.as_os_str().as_bytes()).await?;
-        let (token, sudo_user) = (receive(stream).await?, receive(stream).await?);
+        let token = receive(stream).await?;
+        let sudo_user = receive(stream).await?;
         let mut origin = Origin::from(port);
         if sha256(&token) == self.hash {
             origin.certificate = unix_identity(peer_uid(stream)?, &sudo_user).map(Arc::new);
@@ -130,7 +131,8 @@ impl OperatorNet {
 
 impl Net for OperatorNet {
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<BoxIo>> {
-        let (net, address) = (self.0.clone(), address.to_owned());
+        let net = self.0.clone();
+        let address = address.to_owned();
         Box::pin(async move {
             match present_token(&address).await {
                 Ok(stream) => Ok(Box::new(stream) as BoxIo),

@@ -87,8 +87,9 @@ impl TokenEntry {
         });
         let (hash, (roles, name)) = fields.ok_or("expected `sha256:HEX ROLES NAME`")?;
         let roles: Result<BTreeSet<Role>, _> = roles.split(',').map(str::parse).collect();
-        let identity = roles.and_then(|roles| Identity::new(name.trim(), roles));
-        let identity = identity.map_err(|error| error.to_string())?;
+        let identity = roles
+            .and_then(|roles| Identity::new(name.trim(), roles))
+            .map_err(|error| error.to_string())?;
         Ok(TokenEntry { hash, identity })
     }
 }
@@ -117,9 +118,10 @@ impl TokenFile {
         // Locks the folder, because each change replaces the file.
         let folder = files::folder_of(&path)?;
         flock(&folder, FlockOperation::LockExclusive).map_err(io::Error::from)?;
-        let before = match path.try_exists()? {
-            true => TokenFile::read(&path)?,
-            false => TokenFile::default(),
+        let before = if path.try_exists()? {
+            TokenFile::read(&path)?
+        } else {
+            TokenFile::default()
         };
         let mut after = before.clone();
         let result = change(&mut after);
@@ -157,12 +159,14 @@ impl FromStr for TokenFile {
     type Err = TokenFileError;
 
     fn from_str(text: &str) -> Result<TokenFile, TokenFileError> {
-        let lines = (1..).zip(text.lines().map(str::trim));
-        let mut lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
+        let mut lines = (1..)
+            .zip(text.lines().map(str::trim))
+            .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
         if lines.next().is_some_and(|(_, first)| first != HEADER) {
             return Err(TokenFileError::Header);
         }
-        let (mut entries, mut hashes) = (Vec::new(), BTreeSet::new());
+        let mut entries = Vec::new();
+        let mut hashes = BTreeSet::new();
         for (number, line) in lines {
             let invalid = |why| TokenFileError::Line(number, why);
             let entry = TokenEntry::parse(line).map_err(invalid)?;
@@ -179,7 +183,8 @@ impl fmt::Display for TokenFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{HEADER}")?;
         for TokenEntry { hash, identity } in &self.entries {
-            let (hash, roles) = (hex::encode(hash), Role::list(identity.roles()));
+            let hash = hex::encode(hash);
+            let roles = Role::list(identity.roles());
             writeln!(f, "sha256:{hash} {roles} {}", identity.name())?;
         }
         Ok(())

@@ -47,7 +47,8 @@ fn a_file_of_version_1_proves_the_token_and_not_its_hash() -> Result<()> {
 #[test]
 fn concurrent_edits_keep_all_tokens_the_owner_the_mode_and_the_link() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let (path, link) = (folder.path().join("tokens"), folder.path().join("link"));
+    let path = folder.path().join("tokens");
+    let link = folder.path().join("link");
     fs::write(&path, "")?;
     symlink(&path, &link)?;
     fs::set_permissions(&path, Permissions::from_mode(0o640))?;
@@ -95,7 +96,8 @@ fn no_id_leads_to_the_session_of_another_caller() -> Result<()> {
     let mut file = TokenFile::default();
     let tokens = ["ana", "ben"].map(|name| create(&mut file, name));
     let access = Access::new(file, None);
-    let (ana, ben) = (bearer(&access, &tokens[0])?, bearer(&access, &tokens[1])?);
+    let ana = bearer(&access, &tokens[0])?;
+    let ben = bearer(&access, &tokens[1])?;
     // Sessions must survive an upgrade.
     assert_eq!(
         hex::encode(ana.session([0; 16])),
@@ -105,7 +107,8 @@ fn no_id_leads_to_the_session_of_another_caller() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let access = Access::operator_only(&OperatorToken::open(folder.path(), &RealRandom)?);
     let token = fs::read_to_string(folder.path().join("operator-token"))?;
-    let (operator, anonymous) = (bearer(&access, &token)?, access.identify(None, None)?);
+    let operator = bearer(&access, &token)?;
+    let anonymous = access.identify(None, None)?;
     assert_eq!(anonymous.session([7; 16]), [7; 16]);
 
     for (owner, other) in [
@@ -124,10 +127,8 @@ fn no_id_leads_to_the_session_of_another_caller() -> Result<()> {
 #[tokio::test]
 async fn a_program_presents_only_a_token_file_of_the_nodes_user() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let (path, moved) = (
-        folder.path().join("operator-token"),
-        folder.path().join("moved"),
-    );
+    let path = folder.path().join("operator-token");
+    let moved = folder.path().join("moved");
     let token = OperatorToken::open(folder.path(), &RealRandom)?;
     let env = OperatorNet::around(&Env::real());
     let port = env.net.listen("127.0.0.1:0").await?;

@@ -112,7 +112,8 @@ mod tests {
     #[tokio::test]
     async fn the_real_clocks_advance_by_the_time_slept() {
         let clock = RealClock::new();
-        let (mono, boot) = (clock.monotonic(), clock.boottime());
+        let mono = clock.monotonic();
+        let boot = clock.boottime();
         clock.sleep(Duration::from_millis(20)).await;
         assert!(clock.monotonic().since(mono) >= Duration::from_millis(20));
         assert!(clock.boottime().since(boot) >= Duration::from_millis(20));

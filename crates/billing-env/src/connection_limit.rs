@@ -20,7 +20,7 @@ use crate::{BoxFuture, BoxIo, Clock, Listener, MonoTime, within};
 /// A connection is not replaced for this long after its accept and after each write. So it has time
 /// for its handshake, its request, and the next part of a streamed response.
 const AGE_MIN: Duration = Duration::from_millis(250);
-/// How often a full listener looks for a connection that it may replace.
+/// How often a full listener searches for a connection that it may replace.
 const REPLACE_RETRY: Duration = Duration::from_millis(25);
 
 /// What happens to a new connection while the server works on all others.
@@ -34,9 +34,9 @@ pub enum WhenBusy {
 
 /// The open connections of one listener. Clones share them.
 #[derive(Clone)]
-pub struct ConnectionLimit(Arc<Shared>);
+pub struct ConnectionLimit(Arc<OpenConnections>);
 
-struct Shared {
+struct OpenConnections {
     max: usize,
     when_busy: WhenBusy,
     clock: Arc<dyn Clock>,
@@ -47,10 +47,10 @@ struct Shared {
 
 /// Whether one connection waits for its client or for the server. Clones share the state.
 #[derive(Clone, Default)]
-pub struct ConnectionState(Arc<Mutex<State>>);
+pub struct ConnectionState(Arc<Mutex<ConnectionActivity>>);
 
 #[derive(Default)]
-struct State {
+struct ConnectionActivity {
     client: Option<SocketAddr>,
     /// At first, the time of the accept. Reads don't count: a slow client could send one byte after the other.
     written_at: MonoTime,
@@ -76,7 +76,7 @@ impl ConnectionState {
 impl ConnectionLimit {
     /// Allows `max` connections at the same time.
     pub fn new(max: usize, when_busy: WhenBusy, clock: Arc<dyn Clock>) -> ConnectionLimit {
-        ConnectionLimit(Arc::new(Shared {
+        ConnectionLimit(Arc::new(OpenConnections {
             max,
             when_busy,
             clock,
@@ -99,14 +99,16 @@ impl ConnectionLimit {
     #[must_use]
     pub fn state_of(&self, client: SocketAddr) -> ConnectionState {
         let open = self.0.open.lock();
-        let found = open.iter().rfind(|it| it.0.lock().client == Some(client));
+        let found = open
+            .iter()
+            .rfind(|connection| connection.0.lock().client == Some(client));
         found.cloned().unwrap_or_default()
     }
 }
 
-impl Shared {
+impl OpenConnections {
     /// Waits until another connection fits. False: the new connection is refused.
-    async fn make_room(&self) -> bool {
+    async fn free_a_slot(&self) -> bool {
         loop {
             let closed = self.closed.notified();
             {
@@ -125,10 +127,12 @@ impl Shared {
 }
 
 fn replace_one(open: &[ConnectionState], now: MonoTime) {
-    let states = open.iter().map(|connection| connection.0.lock());
-    let waiting = states.filter(|it| !it.busy && !it.replaced);
-    let old = waiting.filter(|it| now.since(it.written_at) >= AGE_MIN);
-    if let Some(mut state) = old.min_by_key(|it| it.written_at) {
+    let old = open
+        .iter()
+        .map(|connection| connection.0.lock())
+        .filter(|state| !state.busy && !state.replaced)
+        .filter(|state| now.since(state.written_at) >= AGE_MIN);
+    if let Some(mut state) = old.min_by_key(|state| state.written_at) {
         state.replaced = true;
         if let Some(waker) = state.waker.take() {
             waker.wake();
@@ -138,8 +142,8 @@ fn replace_one(open: &[ConnectionState], now: MonoTime) {
 
 struct LimitedListener {
     listener: Box<dyn Listener>,
-    limit: Arc<Shared>,
-    /// The connection that waits for room. It is kept here, so that `accept` is safe to cancel.
+    limit: Arc<OpenConnections>,
+    /// The connection that waits for a free slot. It is kept here, so that `accept` is safe to cancel.
     next: Option<(BoxIo, SocketAddr)>,
 }
 
@@ -154,7 +158,7 @@ impl Listener for LimitedListener {
                 if self.next.is_none() {
                     self.next = Some(self.listener.accept().await?);
                 }
-                let fits = self.limit.make_room().await;
+                let fits = self.limit.free_a_slot().await;
                 if let Some((io, client)) = self.next.take().filter(|_| fits) {
                     let io = LimitedIo::new(io, client, self.limit.clone());
                     return Ok((Box::new(io) as BoxIo, client));
@@ -168,16 +172,16 @@ impl Listener for LimitedListener {
 struct LimitedIo {
     io: BoxIo,
     state: ConnectionState,
-    limit: Arc<Shared>,
+    limit: Arc<OpenConnections>,
 }
 
 impl LimitedIo {
-    fn new(io: BoxIo, client: SocketAddr, limit: Arc<Shared>) -> LimitedIo {
+    fn new(io: BoxIo, client: SocketAddr, limit: Arc<OpenConnections>) -> LimitedIo {
         let now = limit.clock.monotonic();
-        let state = ConnectionState(Arc::new(Mutex::new(State {
+        let state = ConnectionState(Arc::new(Mutex::new(ConnectionActivity {
             client: Some(client),
             written_at: now,
-            ..State::default()
+            ..ConnectionActivity::default()
         })));
         limit.open.lock().push(state.clone());
         LimitedIo { io, state, limit }

@@ -73,8 +73,11 @@ impl Listener for RealListener {
 /// allows it with `insecure`. Only loopback IP addresses and `localhost` count as local; names are
 /// not resolved.
 pub fn loopback_or_insecure(address: &str, insecure: bool) -> Result<(), String> {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    let host = host.trim_start_matches('[').trim_end_matches(']');
+    let host = address
+        .rsplit_once(':')
+        .map_or(address, |(host, _)| host)
+        .trim_start_matches('[')
+        .trim_end_matches(']');
     let loopback = host == "localhost"
         || host
             .parse::<std::net::IpAddr>()
@@ -115,7 +118,8 @@ mod tests {
         let mut listener = RealNet.listen("127.0.0.1:0").await?;
         let address = listener.local_addr()?.to_string();
         let (near, far) = tokio::join!(RealNet.connect(&address), listener.accept());
-        let (mut near, mut far) = (near?, far?.0);
+        let mut near = near?;
+        let mut far = far?.0;
         near.write_all(b"ping").await?;
         let mut got = [0; 4];
         far.read_exact(&mut got).await?;

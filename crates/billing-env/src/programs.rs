@@ -22,21 +22,25 @@ pub fn find_programs<const N: usize>(names: [&str; N]) -> Result<[PathBuf; N], M
     let path = env::var_os("PATH").unwrap_or_default();
     let mut missing = Vec::new();
     let found = names.map(|name| {
-        let folders = [beside.to_owned()].into_iter();
-        let folders = folders.chain(env::split_paths(&path));
-        let mut files = folders.map(|folder| folder.join(name));
-        let found = files.find(|file| file.is_absolute() && is_program(file));
+        let found = [beside.to_owned()]
+            .into_iter()
+            .chain(env::split_paths(&path))
+            .map(|folder| folder.join(name))
+            .find(|file| file.is_absolute() && is_program(file));
         missing.extend(found.is_none().then_some(name));
         found.unwrap_or_default()
     });
     if missing.is_empty() {
         return Ok(found);
     }
-    let packages = missing.iter().map(|name| match *name {
-        "billingd" => "billing-server",
-        name => name,
-    });
-    let packages = Vec::from_iter(packages).join(" ");
+    let packages = missing
+        .iter()
+        .map(|name| match *name {
+            "billingd" => "billing-server",
+            name => name,
+        })
+        .collect::<Vec<_>>()
+        .join(" ");
     let installed = crate::read_small_text(&beside.with_file_name(".crates.toml"));
     Err(MissingPrograms {
         what: format!(
@@ -64,8 +68,8 @@ fn is_program(file: &Path) -> bool {
 /// The repository and the commit from which `cargo install` took billingd's programs, by its list of
 /// lines such as `"billingctl 0.1.0 (git+URL?branch=main#COMMIT)" = ["billingctl"]`.
 fn git_source(installed: &str) -> Option<(&str, &str)> {
-    let mut lines = installed.lines();
-    let line = lines
+    let line = installed
+        .lines()
         .find(|line| line.starts_with("\"billingctl ") || line.starts_with("\"billing-sandbox "))?;
     let (source, _) = line.split_once("(git+")?.1.split_once(')')?;
     let (url, commit) = source.split_once('#')?;

@@ -74,14 +74,16 @@ impl HttpServer {
         accept: impl FnOnce(Box<dyn Listener>) -> Connections + Send + 'static,
         router: Router,
     ) -> io::Result<HttpServer> {
-        let (stop, listen) = (CancellationToken::new(), RealNet.listen(address));
+        let stop = CancellationToken::new();
+        let listen = RealNet.listen(address);
         let (report_address, address) = oneshot::channel();
         let (report_end, ended) = oneshot::channel();
         let guard = stop.clone().drop_guard();
         // A socket belongs to the runtime that binds it, so the new thread must bind it.
         let bind = move || {
-            let mut runtime = tokio::runtime::Builder::new_current_thread();
-            let runtime = runtime.enable_all().build()?;
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()?;
             let listener = runtime.block_on(listen)?;
             io::Result::Ok((runtime, listener))
         };
@@ -125,7 +127,8 @@ async fn serve(
     let mut open = JoinSet::new();
     while let Some(Some((io, origin))) = stop.run_until_cancelled(accepted.next()).await {
         while open.try_join_next().is_some() {}
-        let (state, router) = (limit.state_of(origin.address), router.clone());
+        let state = limit.state_of(origin.address);
+        let router = router.clone();
         open.spawn(serve_connection(io, origin, state, router, stop.clone()));
     }
     drop(accepted);

@@ -204,8 +204,9 @@ mod tests {
     async fn a_connection_without_a_preface_is_closed_and_one_with_it_may_be_silent()
     -> io::Result<()> {
         let mut listener = TestListener::new(8);
-        let (_silent, mut slow, mut spoke) =
-            (listener.connect(), listener.connect(), listener.connect());
+        let _silent = listener.connect();
+        let mut slow = listener.connect();
+        let mut spoke = listener.connect();
         let mut read = Vec::new();
         for _ in 0..3 {
             let mut io = listener.acceptor.accept().await?;
@@ -226,7 +227,8 @@ mod tests {
             [PREFACE_WITHIN; 3]
         );
         listener.clock.over.cancel();
-        let (silent_read, slow_read) = (read.remove(0).await?, read.remove(0).await?);
+        let silent_read = read.remove(0).await?;
+        let slow_read = read.remove(0).await?;
         assert_eq!(silent_read, Err(io::ErrorKind::TimedOut));
         assert_eq!(slow_read, Err(io::ErrorKind::TimedOut));
         spoke.write_u8(7).await?;

@@ -96,7 +96,8 @@ impl TlsListener {
     }
 
     fn log_refusal(&self, from: SocketAddr, why: &str) {
-        let (now, port) = (self.clock.monotonic(), self.port);
+        let now = self.clock.monotonic();
+        let port = self.port;
         let mut next_warning = self.next_warning.lock();
         if now >= *next_warning {
             *next_warning = now + WARN_EVERY;

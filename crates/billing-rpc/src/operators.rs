@@ -33,7 +33,10 @@ pub fn serve_operators(
     stop: CancellationToken,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let (token, api, clock, stop) = (&token, &api, &*clock, &stop);
+        let token = &token;
+        let api = &api;
+        let clock = &*clock;
+        let stop = &stop;
         let connections = stream::unfold(listener, |listener| async move {
             loop {
                 match stop.run_until_cancelled(listener.accept()).await? {

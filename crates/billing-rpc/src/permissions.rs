@@ -62,7 +62,7 @@ pub fn stricter_name(command: &Command) -> Option<&'static str> {
 
 fn stricter_entry_name(kind: &EntryKind) -> Option<&'static str> {
     match kind {
-        // A plain charge run records these when it looks for payments before a charge.
+        // A plain charge run records these when it searches for earlier payments.
         EntryKind::Payment | EntryKind::Refund { .. } => None,
         EntryKind::Transfer | EntryKind::CreditNote => Some("RecordEntry by hand"),
         EntryKind::Dispute { .. } => Some("RecordEntry of a dispute"),

@@ -9,15 +9,15 @@ use crate::limits::AMOUNT_MAX;
 const STRIPE_MAX: u64 = 999_999_999_999;
 
 /// A currency with Stripe's minimum, in minor units, and its format in messages.
-struct Listed {
+struct ListedCurrency {
     currency: &'static str,
     minimum: u64,
     /// `#` is replaced by the number.
     written: &'static str,
 }
 
-const fn listed(currency: &'static str, minimum: u64, written: &'static str) -> Listed {
-    Listed {
+const fn listed(currency: &'static str, minimum: u64, written: &'static str) -> ListedCurrency {
+    ListedCurrency {
         currency,
         minimum,
         written,
@@ -25,7 +25,7 @@ const fn listed(currency: &'static str, minimum: u64, written: &'static str) -> 
 }
 
 /// From Stripe's page on currencies. They hold for accounts that settle in the same currency.
-const LISTED: [Listed; 31] = [
+const LISTED: [ListedCurrency; 31] = [
     listed("usd", 50, "$#"),
     listed("aed", 200, "#"),
     listed("ars", 50, "#"),
@@ -100,12 +100,13 @@ impl Limits {
     }
 }
 
-impl Listed {
+impl ListedCurrency {
     /// `$999,999.99`
     fn write(&self, amount: u64) -> String {
-        let (whole, cents) = match ZERO_DECIMAL.contains(&self.currency) {
-            true => (amount, String::new()),
-            false => (amount / 100, format!(".{:02}", amount % 100)),
+        let (whole, cents) = if ZERO_DECIMAL.contains(&self.currency) {
+            (amount, String::new())
+        } else {
+            (amount / 100, format!(".{:02}", amount % 100))
         };
         let digits = whole.to_string();
         let mut number = String::new();

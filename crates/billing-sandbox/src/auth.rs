@@ -30,9 +30,10 @@ impl ApiKey {
         let prefix = &self.account[..self.account.len() - secret.len()];
         let hidden = secret.chars().count().saturating_sub(SHOWN);
         // The end of a short key stays hidden, too: it would show most of the key.
-        let end: String = match hidden > SHOWN {
-            true => secret.chars().skip(hidden).collect(),
-            false => String::new(),
+        let end: String = if hidden > SHOWN {
+            secret.chars().skip(hidden).collect()
+        } else {
+            String::new()
         };
         format!("{prefix}********{end}")
     }
@@ -70,7 +71,8 @@ pub fn api_key(headers: &HeaderMap, live_keys: bool) -> Result<ApiKey, ApiError>
 
 fn decode_base64(text: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::with_capacity(text.len() * 3 / 4);
-    let (mut bits, mut count) = (0_u32, 0);
+    let mut bits = 0_u32;
+    let mut count = 0;
     for letter in text.trim_end_matches('=').bytes() {
         let value = match letter {
             b'A'..=b'Z' => letter - b'A',

@@ -29,17 +29,17 @@ impl Decline {
 
 /// The result of confirming a payment with this method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Behaviour {
+pub enum MethodBehaviour {
     Succeeds,
     Declines(Decline),
     /// The customer must authenticate first (3D Secure). Off session, the payment is declined.
     /// `then` follows after a successful authentication.
     RequiresAction {
-        then: &'static Behaviour,
+        then: &'static MethodBehaviour,
     },
     /// A bank debit: it is `processing` first, and then succeeds, fails, or stays `processing`
     /// forever.
-    Processes(Ending),
+    Processes(DebitEnding),
     /// The customer gets instructions for a bank transfer, which never expire.
     AwaitsTransfer,
     /// The method was removed from its customer, and cannot be used again.
@@ -47,7 +47,7 @@ pub enum Behaviour {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub enum DebitEnding {
     Succeeds,
     Fails(Decline),
     Never,
@@ -55,14 +55,14 @@ pub enum Ending {
 
 /// The fixed properties of a payment method.
 #[derive(Clone, Copy, Debug)]
-pub struct Traits {
+pub struct MethodTraits {
     pub brand: &'static str,
     pub last4: &'static str,
     /// Stripe's `type`.
     pub kind: &'static str,
     /// Attaching it to a customer is declined.
     pub attach_declines: bool,
-    pub behaviour: Behaviour,
+    pub behaviour: MethodBehaviour,
 }
 
 const TRY_AGAIN_LATER: Option<&str> = Some("try_again_later");
@@ -201,16 +201,20 @@ pub const MANDATE_CANCELED: Decline = Decline {
 /// The decline that `decline_share` causes.
 pub const INJECTED: Decline = GENERIC;
 
-const DEBITS: Behaviour = Behaviour::Processes(Ending::Succeeds);
-const CHALLENGED: Behaviour = Behaviour::RequiresAction {
-    then: &Behaviour::Succeeds,
+const DEBITS: MethodBehaviour = MethodBehaviour::Processes(DebitEnding::Succeeds);
+const CHALLENGED: MethodBehaviour = MethodBehaviour::RequiresAction {
+    then: &MethodBehaviour::Succeeds,
 };
-const CHALLENGED_WITHOUT_FUNDS: Behaviour = Behaviour::RequiresAction {
-    then: &Behaviour::Declines(INSUFFICIENT),
+const CHALLENGED_WITHOUT_FUNDS: MethodBehaviour = MethodBehaviour::RequiresAction {
+    then: &MethodBehaviour::Declines(INSUFFICIENT),
 };
 
-const fn card(brand: &'static str, last4: &'static str, behaviour: Behaviour) -> Traits {
-    Traits {
+const fn card(
+    brand: &'static str,
+    last4: &'static str,
+    behaviour: MethodBehaviour,
+) -> MethodTraits {
+    MethodTraits {
         brand,
         last4,
         kind: "card",
@@ -219,19 +223,19 @@ const fn card(brand: &'static str, last4: &'static str, behaviour: Behaviour) ->
     }
 }
 
-const fn declining(last4: &'static str, decline: Decline) -> Traits {
-    Traits {
+const fn declining(last4: &'static str, decline: Decline) -> MethodTraits {
+    MethodTraits {
         attach_declines: true,
-        ..card("visa", last4, Behaviour::Declines(decline))
+        ..card("visa", last4, MethodBehaviour::Declines(decline))
     }
 }
 
-const fn bank(ending: Ending) -> Traits {
-    other("us_bank_account", Behaviour::Processes(ending))
+const fn bank(ending: DebitEnding) -> MethodTraits {
+    other("us_bank_account", MethodBehaviour::Processes(ending))
 }
 
-const fn other(kind: &'static str, behaviour: Behaviour) -> Traits {
-    Traits {
+const fn other(kind: &'static str, behaviour: MethodBehaviour) -> MethodTraits {
+    MethodTraits {
         kind,
         ..card("STRIPE TEST BANK", "6789", behaviour)
     }
@@ -262,13 +266,13 @@ const NUMBERS: &[(&str, &str)] = &[
 ];
 
 /// `name`: what follows `pm_card_` or `tok_`.
-fn test_card(name: &str) -> Option<Traits> {
+fn test_card(name: &str) -> Option<MethodTraits> {
     // Stripe accepts both spellings, with and without the brand.
     Some(match name.strip_prefix("visa_").unwrap_or(name) {
-        "visa" => card("visa", "4242", Behaviour::Succeeds),
-        "debit" => card("visa", "5556", Behaviour::Succeeds),
-        "mastercard" => card("mastercard", "4444", Behaviour::Succeeds),
-        "amex" => card("amex", "0005", Behaviour::Succeeds),
+        "visa" => card("visa", "4242", MethodBehaviour::Succeeds),
+        "debit" => card("visa", "5556", MethodBehaviour::Succeeds),
+        "mastercard" => card("mastercard", "4444", MethodBehaviour::Succeeds),
+        "amex" => card("amex", "0005", MethodBehaviour::Succeeds),
         "chargeDeclined" => declining("0002", GENERIC),
         "chargeDeclinedInsufficientFunds" => declining("9995", INSUFFICIENT),
         "chargeDeclinedLostCard" => declining("9987", LOST),
@@ -279,7 +283,7 @@ fn test_card(name: &str) -> Option<Traits> {
         "chargeDeclinedProcessingError" => declining("0119", PROCESSING_ERROR),
         "radarBlock" => declining("0019", FRAUDULENT),
         // Can be attached, and is declined when charged.
-        "chargeCustomerFail" => card("visa", "0341", Behaviour::Declines(GENERIC)),
+        "chargeCustomerFail" => card("visa", "0341", MethodBehaviour::Declines(GENERIC)),
         "authenticationRequiredOnSetup" => card("visa", "3155", CHALLENGED),
         "authenticationRequired" => card("visa", "3184", CHALLENGED),
         "authenticationRequiredChargeDeclinedInsufficientFunds" => {
@@ -291,32 +295,32 @@ fn test_card(name: &str) -> Option<Traits> {
 
 /// The properties of a test payment method or token, such as `pm_card_visa` or `tok_visa`. `None`
 /// if there is no such name.
-pub fn by_name(name: &str) -> Option<Traits> {
+pub fn by_name(name: &str) -> Option<MethodTraits> {
     if let Some(name) = name.strip_prefix("pm_card_").or(name.strip_prefix("tok_")) {
         return test_card(name);
     }
     Some(match name {
-        "pm_usBankAccount" | "pm_usBankAccount_success" => bank(Ending::Succeeds),
-        "pm_usBankAccount_insufficientFunds" => bank(Ending::Fails(BANK_FUNDS)),
-        "pm_usBankAccount_accountClosed" => bank(Ending::Fails(BANK_CLOSED)),
-        "pm_usBankAccount_noAccount" => bank(Ending::Fails(BANK_NO_ACCOUNT)),
-        "pm_usBankAccount_debitNotAuthorized" => bank(Ending::Fails(BANK_NOT_AUTHORIZED)),
-        "pm_usBankAccount_processing" => bank(Ending::Never),
+        "pm_usBankAccount" | "pm_usBankAccount_success" => bank(DebitEnding::Succeeds),
+        "pm_usBankAccount_insufficientFunds" => bank(DebitEnding::Fails(BANK_FUNDS)),
+        "pm_usBankAccount_accountClosed" => bank(DebitEnding::Fails(BANK_CLOSED)),
+        "pm_usBankAccount_noAccount" => bank(DebitEnding::Fails(BANK_NO_ACCOUNT)),
+        "pm_usBankAccount_debitNotAuthorized" => bank(DebitEnding::Fails(BANK_NOT_AUTHORIZED)),
+        "pm_usBankAccount_processing" => bank(DebitEnding::Never),
         // These names are the sandbox's own.
-        "pm_sandbox_paypal" => other("paypal", Behaviour::Succeeds),
+        "pm_sandbox_paypal" => other("paypal", MethodBehaviour::Succeeds),
         "pm_sandbox_acssDebit" => other("acss_debit", DEBITS),
         "pm_sandbox_sepaDebit" => other("sepa_debit", DEBITS),
         "pm_sandbox_indianCard" => card("visa", "0123", DEBITS),
         "pm_sandbox_incorrectZip" => declining("0036", ZIP),
-        "pm_sandbox_detached" => card("visa", "4242", Behaviour::Detached),
-        "pm_sandbox_bankTransfer" => other("customer_balance", Behaviour::AwaitsTransfer),
+        "pm_sandbox_detached" => card("visa", "4242", MethodBehaviour::Detached),
+        "pm_sandbox_bankTransfer" => other("customer_balance", MethodBehaviour::AwaitsTransfer),
         _ => return None,
     })
 }
 
 /// The properties of a card number. Like Stripe, refuses numbers with a wrong check digit, and
 /// numbers that are not test cards.
-pub fn by_number(number: &str) -> Result<Traits, ApiError> {
+pub fn by_number(number: &str) -> Result<MethodTraits, ApiError> {
     let digits = number.replace([' ', '-'], "");
     let known = NUMBERS.iter().find(|(known, _)| *known == digits);
     match known.and_then(|(_, name)| test_card(name)) {

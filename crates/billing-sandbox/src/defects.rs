@@ -4,7 +4,7 @@
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use crate::error::Answer;
+use crate::error::ApiResult;
 use crate::form::Params;
 use crate::objects::IntentStatus::{
     self, Canceled, Processing, RequiresAction, RequiresConfirmation, RequiresPaymentMethod,
@@ -85,7 +85,7 @@ impl Defect {
         self,
         provider: &mut Provider,
         request: &ReceivedRequest,
-        answer: &mut Answer,
+        answer: &mut ApiResult,
         now: Moment,
     ) {
         match (self, request.endpoint().as_str(), answer) {

@@ -4,7 +4,7 @@ use http::StatusCode;
 use serde_json::{Map, Value, json};
 
 /// The result of a request.
-pub type Answer = Result<Value, ApiError>;
+pub type ApiResult = Result<Value, ApiError>;
 
 /// An error of Stripe's API.
 #[derive(Clone, Debug)]

@@ -211,7 +211,8 @@ impl FaultGenerator {
     }
 
     pub fn pause(&mut self, range: &RangeInclusive<u64>) -> Duration {
-        let (low, high) = (*range.start(), *range.end());
+        let low = *range.start();
+        let high = *range.end();
         if low >= high {
             Duration::from_millis(low)
         } else {

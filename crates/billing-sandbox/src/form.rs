@@ -70,8 +70,11 @@ impl Params {
 
     /// Takes `prefix[key]=value` pairs, and drops those with an empty value.
     pub fn take_map(&mut self, prefix: &str) -> Result<BTreeMap<String, String>, ApiError> {
-        let changes = self.take_map_changes(prefix)?.into_iter();
-        Ok(changes.filter(|(_, value)| !value.is_empty()).collect())
+        Ok(self
+            .take_map_changes(prefix)?
+            .into_iter()
+            .filter(|(_, value)| !value.is_empty())
+            .collect())
     }
 
     /// Takes `prefix[key]=value` pairs. An empty value clears the field.
@@ -98,8 +101,10 @@ impl Params {
 
     /// Takes the items of `key[]=a&key[]=b`.
     pub fn take_list(&mut self, key: &str) -> Vec<String> {
-        let items = self.take_group(key).into_iter();
-        items.map(|(_, value)| value).collect()
+        self.take_group(key)
+            .into_iter()
+            .map(|(_, value)| value)
+            .collect()
     }
 
     /// Drops a parameter, or all parameters with this prefix, that clients send and the sandbox

@@ -74,7 +74,7 @@ pub fn form(bytes: &[u8]) {
 /// Parses an authorization header, and the ranges and shares of command line flags.
 pub fn header(bytes: &[u8]) {
     if let Ok(value) = HeaderValue::from_bytes(bytes) {
-        let headers = HeaderMap::from_iter([(AUTHORIZATION, value)]);
+        let headers: HeaderMap = [(AUTHORIZATION, value)].into_iter().collect();
         for live_keys in [false, true] {
             if let Ok(key) = auth::api_key(&headers, live_keys) {
                 let mode = if key.live { "live" } else { "test" };

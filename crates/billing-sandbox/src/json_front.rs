@@ -89,8 +89,7 @@ mod tests {
     #[test]
     fn a_payment_becomes_a_charge_with_its_key_in_the_metadata() {
         let body = br#"{"amount":1500,"currency":"EUR","source":"pm_card_visa","invoice":"inv-1"}"#;
-        let charge = charge_form(Some("main.1.inv-1"), body);
-        let charge = charge.expect("it is translated");
+        let charge = charge_form(Some("main.1.inv-1"), body).expect("it is translated");
         assert_eq!(
             charge,
             "amount=1500&currency=EUR&source=pm_card_visa&metadata%5Binvoice_id%5D=inv-1&metadata%5Bidempotency_key%5D=main.1.inv-1"

@@ -133,8 +133,9 @@ fn amount_min(text: &str) -> Result<Limits, String> {
     if text == "stripe" {
         return Ok(Limits::Stripe);
     }
-    let minor = text.parse().map(Limits::AtLeast);
-    minor.map_err(|_| format!("`{text}` is neither a number of minor units nor `stripe`"))
+    text.parse()
+        .map(Limits::AtLeast)
+        .map_err(|_| format!("`{text}` is neither a number of minor units nor `stripe`"))
 }
 
 fn tls(args: &Args) -> anyhow::Result<Option<Tls>> {
@@ -203,10 +204,8 @@ fn start(args: Args) -> anyhow::Result<()> {
 }
 
 async fn run(args: Args) -> anyhow::Result<()> {
-    let (mut interrupt, mut terminate) = (
-        signal(SignalKind::interrupt())?,
-        signal(SignalKind::terminate())?,
-    );
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     let settings = settings(&args)?;
     let scheme = if settings.tls.is_some() {
         "https"

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use billing_env::MonoTime;
 use serde_json::{Value, json};
 
-use crate::cards::{Decline, Traits};
+use crate::cards::{Decline, MethodTraits};
 use crate::details::Details;
 use crate::error::ApiError;
 use crate::limits::METADATA_PAIRS_MAX;
@@ -55,14 +55,14 @@ impl Customer {
 pub struct Method {
     pub id: String,
     pub created: u64,
-    pub traits: Traits,
+    pub traits: MethodTraits,
     pub customer: Option<String>,
     pub metadata: Metadata,
 }
 
 impl Method {
     pub fn to_json(&self) -> Value {
-        let Traits {
+        let MethodTraits {
             kind, brand, last4, ..
         } = self.traits;
         let details = match kind {
@@ -173,12 +173,13 @@ impl Intent {
             "never"
         };
         let details = &self.details;
-        let (automatic, method_types) = match details.method_types.is_empty() {
-            true => (
+        let (automatic, method_types) = if details.method_types.is_empty() {
+            (
                 json!({ "enabled": true, "allow_redirects": redirects }),
                 json!(["card"]),
-            ),
-            false => (Value::Null, json!(details.method_types)),
+            )
+        } else {
+            (Value::Null, json!(details.method_types))
         };
         json!({
             "id": self.id, "object": "payment_intent", "created": self.created, "livemode": false,

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::amounts::Limits;
 use crate::cards;
 use crate::details::Details;
-use crate::error::{Answer, ApiError};
+use crate::error::{ApiError, ApiResult};
 use crate::expand::expand;
 use crate::faults::{FaultGenerator, Faults, parse_range, parse_share};
 use crate::form::Params;
@@ -49,7 +49,7 @@ impl Context<'_> {
 }
 
 /// An operation takes the `{id}` of its path, which may be empty, and the parameters.
-pub type Operation = fn(&mut Context<'_>, &str, Params) -> Answer;
+pub type Operation = fn(&mut Context<'_>, &str, Params) -> ApiResult;
 
 /// The operation that the router chose for a request.
 #[derive(Clone)]
@@ -63,7 +63,7 @@ pub struct Call {
 
 impl Call {
     /// Executes the operation, and expands ids in the response.
-    pub fn execute(&self, context: &mut Context<'_>, mut params: Params) -> Answer {
+    pub fn execute(&self, context: &mut Context<'_>, mut params: Params) -> ApiResult {
         context.provider.advance(context.now);
         let expanded = params.take_list("expand");
         let operation = self.operation.clone()?;
@@ -73,33 +73,33 @@ impl Call {
     }
 }
 
-pub fn create_customer(context: &mut Context<'_>, _: &str, params: Params) -> Answer {
+pub fn create_customer(context: &mut Context<'_>, _: &str, params: Params) -> ApiResult {
     let id = context.id("cus");
     new_customer(id, params, context)
 }
 
-pub fn import_customer(context: &mut Context<'_>, _: &str, mut params: Params) -> Answer {
+pub fn import_customer(context: &mut Context<'_>, _: &str, mut params: Params) -> ApiResult {
     let id = chosen_id(&mut params)?;
     new_customer(id, params, context)
 }
 
-pub fn update_customer(context: &mut Context<'_>, id: &str, mut params: Params) -> Answer {
+pub fn update_customer(context: &mut Context<'_>, id: &str, mut params: Params) -> ApiResult {
     let change = customer_change(&mut params)?;
     params.finish()?;
     context.provider.update_customer(id, change)
 }
 
-pub fn get_customer(context: &mut Context<'_>, id: &str, params: Params) -> Answer {
+pub fn get_customer(context: &mut Context<'_>, id: &str, params: Params) -> ApiResult {
     params.finish()?;
     context.provider.customer(id)
 }
 
-pub fn delete_customer(context: &mut Context<'_>, id: &str, params: Params) -> Answer {
+pub fn delete_customer(context: &mut Context<'_>, id: &str, params: Params) -> ApiResult {
     params.finish()?;
     context.provider.delete_customer(id)
 }
 
-pub fn get_method(context: &mut Context<'_>, id: &str, params: Params) -> Answer {
+pub fn get_method(context: &mut Context<'_>, id: &str, params: Params) -> ApiResult {
     params.finish()?;
     // The name of a test method creates a new method, as at Stripe.
     let Some(traits) = cards::by_name(id).filter(|_| context.provider.method(id).is_err()) else {
@@ -111,42 +111,43 @@ pub fn get_method(context: &mut Context<'_>, id: &str, params: Params) -> Answer
         .create_method(fresh, traits, Default::default()))
 }
 
-pub fn attach_method(context: &mut Context<'_>, id: &str, mut params: Params) -> Answer {
+pub fn attach_method(context: &mut Context<'_>, id: &str, mut params: Params) -> ApiResult {
     let customer = params.require("customer")?;
     params.finish()?;
     let fresh = context.id("pm");
     context.provider.attach(id, &customer, fresh)
 }
 
-pub fn detach_method(context: &mut Context<'_>, id: &str, params: Params) -> Answer {
+pub fn detach_method(context: &mut Context<'_>, id: &str, params: Params) -> ApiResult {
     params.finish()?;
     context.provider.detach(id)
 }
 
-pub fn list_intents(context: &mut Context<'_>, _: &str, mut params: Params) -> Answer {
+pub fn list_intents(context: &mut Context<'_>, _: &str, mut params: Params) -> ApiResult {
     let customer = params.take("customer");
     let page = page(&mut params)?;
     params.finish()?;
     context.provider.list_intents(customer.as_deref(), &page)
 }
 
-pub fn search_intents(context: &mut Context<'_>, _: &str, params: Params) -> Answer {
+pub fn search_intents(context: &mut Context<'_>, _: &str, params: Params) -> ApiResult {
     search(Provider::search_intents, params, context)
 }
 
-pub fn get_intent(context: &mut Context<'_>, id: &str, mut params: Params) -> Answer {
+pub fn get_intent(context: &mut Context<'_>, id: &str, mut params: Params) -> ApiResult {
     check_client_secret(context, id, &mut params)?;
     params.finish()?;
     context.provider.intent(id)
 }
 
-pub fn confirm_intent(context: &mut Context<'_>, id: &str, mut params: Params) -> Answer {
+pub fn confirm_intent(context: &mut Context<'_>, id: &str, mut params: Params) -> ApiResult {
     check_client_secret(context, id, &mut params)?;
     let confirm = confirm(&mut params, context)?;
     let mut details = context.provider.details(id)?;
     details.change_on_confirmation(&mut params)?;
     params.finish()?;
-    let (charge, fresh) = (context.id("ch"), context.id("pm"));
+    let charge = context.id("ch");
+    let fresh = context.id("pm");
     context
         .provider
         .confirm(id, &confirm, details, charge, fresh)
@@ -163,30 +164,31 @@ fn check_client_secret(
     }
 }
 
-pub fn update_intent(context: &mut Context<'_>, id: &str, mut params: Params) -> Answer {
+pub fn update_intent(context: &mut Context<'_>, id: &str, mut params: Params) -> ApiResult {
     let description = params.take("description");
     let metadata = params.take_map_changes("metadata")?;
     params.finish()?;
     context.provider.update_intent(id, description, metadata)
 }
 
-pub fn capture_intent(context: &mut Context<'_>, id: &str, params: Params) -> Answer {
+pub fn capture_intent(context: &mut Context<'_>, id: &str, params: Params) -> ApiResult {
     params.finish()?;
     context.provider.capture(id)
 }
 
-pub fn cancel_intent(context: &mut Context<'_>, id: &str, mut params: Params) -> Answer {
+pub fn cancel_intent(context: &mut Context<'_>, id: &str, mut params: Params) -> ApiResult {
     let reason = params.take("cancellation_reason");
     params.finish()?;
     context.provider.cancel(id, reason)
 }
 
-pub fn search_charges(context: &mut Context<'_>, _: &str, params: Params) -> Answer {
+pub fn search_charges(context: &mut Context<'_>, _: &str, params: Params) -> ApiResult {
     search(Provider::search_charges, params, context)
 }
 
-pub fn list_charges(context: &mut Context<'_>, _: &str, mut params: Params) -> Answer {
-    let (customer, intent) = (params.take("customer"), params.take("payment_intent"));
+pub fn list_charges(context: &mut Context<'_>, _: &str, mut params: Params) -> ApiResult {
+    let customer = params.take("customer");
+    let intent = params.take("payment_intent");
     params.ignore("include");
     let page = page(&mut params)?;
     params.finish()?;
@@ -195,12 +197,12 @@ pub fn list_charges(context: &mut Context<'_>, _: &str, mut params: Params) -> A
         .list_charges(customer.as_deref(), intent.as_deref(), &page)
 }
 
-pub fn get_charge(context: &mut Context<'_>, id: &str, params: Params) -> Answer {
+pub fn get_charge(context: &mut Context<'_>, id: &str, params: Params) -> ApiResult {
     params.finish()?;
     context.provider.charge_json(id)
 }
 
-pub fn refund(context: &mut Context<'_>, _: &str, mut params: Params) -> Answer {
+pub fn refund(context: &mut Context<'_>, _: &str, mut params: Params) -> ApiResult {
     let refund = NewRefund {
         id: context.id("re"),
         charge: params.take("charge"),
@@ -213,7 +215,7 @@ pub fn refund(context: &mut Context<'_>, _: &str, mut params: Params) -> Answer 
     context.provider.refund(refund)
 }
 
-pub fn forget_objects(context: &mut Context<'_>, _: &str, params: Params) -> Answer {
+pub fn forget_objects(context: &mut Context<'_>, _: &str, params: Params) -> ApiResult {
     params.finish()?;
     Ok(json!({ "forgotten": context.provider.forget_objects() }))
 }
@@ -230,54 +232,55 @@ fn outcome(params: &mut Params) -> Result<bool, ApiError> {
     }
 }
 
-pub fn end_debit(context: &mut Context<'_>, id: &str, mut params: Params) -> Answer {
+pub fn end_debit(context: &mut Context<'_>, id: &str, mut params: Params) -> ApiResult {
     context.provider.end_debit(id, outcome(&mut params)?)
 }
 
-pub fn authenticate(context: &mut Context<'_>, id: &str, mut params: Params) -> Answer {
+pub fn authenticate(context: &mut Context<'_>, id: &str, mut params: Params) -> ApiResult {
     let passes = outcome(&mut params)?;
     let charge = context.id("ch");
     context.provider.authenticate(id, passes, charge)
 }
 
-pub fn receive_transfer(context: &mut Context<'_>, id: &str, mut params: Params) -> Answer {
+pub fn receive_transfer(context: &mut Context<'_>, id: &str, mut params: Params) -> ApiResult {
     let amount = params.take_integer("amount")?.unwrap_or(u64::MAX);
     params.finish()?;
     let charge = context.id("ch");
     context.provider.receive_transfer(id, amount, charge)
 }
 
-pub fn return_charge(context: &mut Context<'_>, id: &str, mut params: Params) -> Answer {
-    let (status, amount) = (params.take("status"), params.take_integer("amount")?);
+pub fn return_charge(context: &mut Context<'_>, id: &str, mut params: Params) -> ApiResult {
+    let status = params.take("status");
+    let amount = params.take_integer("amount")?;
     params.finish()?;
     let status = status.as_deref().unwrap_or("lost");
     context.provider.return_charge(id, status, amount)
 }
 
-pub fn fail_refund(context: &mut Context<'_>, id: &str, params: Params) -> Answer {
+pub fn fail_refund(context: &mut Context<'_>, id: &str, params: Params) -> ApiResult {
     params.finish()?;
     context.provider.fail_refund(id)
 }
 
-pub fn get_refund(context: &mut Context<'_>, id: &str, params: Params) -> Answer {
+pub fn get_refund(context: &mut Context<'_>, id: &str, params: Params) -> ApiResult {
     params.finish()?;
     context.provider.find_return(ReturnKind::Refund, id)
 }
 
-pub fn get_dispute(context: &mut Context<'_>, id: &str, params: Params) -> Answer {
+pub fn get_dispute(context: &mut Context<'_>, id: &str, params: Params) -> ApiResult {
     params.finish()?;
     context.provider.find_return(ReturnKind::Dispute, id)
 }
 
-pub fn list_refunds(context: &mut Context<'_>, _: &str, params: Params) -> Answer {
+pub fn list_refunds(context: &mut Context<'_>, _: &str, params: Params) -> ApiResult {
     list_returns(ReturnKind::Refund, params, context)
 }
 
-pub fn list_disputes(context: &mut Context<'_>, _: &str, params: Params) -> Answer {
+pub fn list_disputes(context: &mut Context<'_>, _: &str, params: Params) -> ApiResult {
     list_returns(ReturnKind::Dispute, params, context)
 }
 
-fn list_returns(kind: ReturnKind, mut params: Params, context: &Context<'_>) -> Answer {
+fn list_returns(kind: ReturnKind, mut params: Params, context: &Context<'_>) -> ApiResult {
     let payment = params.take("charge").or(params.take("payment_intent"));
     let page = page(&mut params)?;
     params.finish()?;
@@ -286,19 +289,19 @@ fn list_returns(kind: ReturnKind, mut params: Params, context: &Context<'_>) -> 
         .list_returns(kind, payment.as_deref(), &page)
 }
 
-pub fn objects(context: &mut Context<'_>, _: &str, _: Params) -> Answer {
+pub fn objects(context: &mut Context<'_>, _: &str, _: Params) -> ApiResult {
     Ok(context.provider.objects())
 }
 
-pub fn take_events(context: &mut Context<'_>, _: &str, _: Params) -> Answer {
+pub fn take_events(context: &mut Context<'_>, _: &str, _: Params) -> ApiResult {
     Ok(context.provider.take_events())
 }
 
-pub fn books(context: &mut Context<'_>, _: &str, _: Params) -> Answer {
+pub fn books(context: &mut Context<'_>, _: &str, _: Params) -> ApiResult {
     Ok(context.provider.books())
 }
 
-fn new_customer(id: String, mut params: Params, context: &mut Context<'_>) -> Answer {
+fn new_customer(id: String, mut params: Params, context: &mut Context<'_>) -> ApiResult {
     let source = params.take("source");
     let is_source = source.is_some();
     let method = source.or_else(|| params.take("payment_method"));
@@ -334,7 +337,7 @@ fn customer_change(params: &mut Params) -> Result<CustomerChange, ApiError> {
     Ok(change)
 }
 
-pub fn create_method(context: &mut Context<'_>, _: &str, mut params: Params) -> Answer {
+pub fn create_method(context: &mut Context<'_>, _: &str, mut params: Params) -> ApiResult {
     let kind = params.require("type")?;
     if kind != "card" {
         let message = "The sandbox creates cards; for a bank debit use pm_usBankAccount.";
@@ -356,7 +359,7 @@ pub fn create_method(context: &mut Context<'_>, _: &str, mut params: Params) -> 
 }
 
 /// Creates a card with an id of the caller's choice. Its charges succeed.
-pub fn import_method(context: &mut Context<'_>, _: &str, mut params: Params) -> Answer {
+pub fn import_method(context: &mut Context<'_>, _: &str, mut params: Params) -> ApiResult {
     let id = chosen_id(&mut params)?;
     params.finish()?;
     if context.provider.method(&id).is_ok() || cards::by_name(&id).is_some() {
@@ -367,17 +370,17 @@ pub fn import_method(context: &mut Context<'_>, _: &str, mut params: Params) -> 
     Ok(context.provider.create_method(id, visa, Default::default()))
 }
 
-pub fn list_methods(context: &mut Context<'_>, _: &str, mut params: Params) -> Answer {
+pub fn list_methods(context: &mut Context<'_>, _: &str, mut params: Params) -> ApiResult {
     let customer = params.require("customer")?;
     methods_page(context, &customer, params, "/v1/payment_methods")
 }
 
-pub fn list_customer_methods(context: &mut Context<'_>, id: &str, params: Params) -> Answer {
+pub fn list_customer_methods(context: &mut Context<'_>, id: &str, params: Params) -> ApiResult {
     let url = format!("/v1/customers/{id}/payment_methods");
     methods_page(context, id, params, &url)
 }
 
-fn methods_page(context: &Context<'_>, id: &str, mut params: Params, url: &str) -> Answer {
+fn methods_page(context: &Context<'_>, id: &str, mut params: Params, url: &str) -> ApiResult {
     let kind = params.take("type");
     let page = page(&mut params)?;
     params.finish()?;
@@ -405,7 +408,7 @@ fn amount_and_currency(
     Ok((amount, currency))
 }
 
-pub fn charge_directly(context: &mut Context<'_>, _: &str, mut params: Params) -> Answer {
+pub fn charge_directly(context: &mut Context<'_>, _: &str, mut params: Params) -> ApiResult {
     let (amount, currency) = amount_and_currency(&mut params, context)?;
     if params
         .take("capture")
@@ -429,11 +432,12 @@ pub fn charge_directly(context: &mut Context<'_>, _: &str, mut params: Params) -
         params.ignore(ignored);
     }
     params.finish()?;
-    let (id, fresh) = (context.id("ch"), context.id("pm"));
+    let id = context.id("ch");
+    let fresh = context.id("pm");
     context.provider.charge_directly(id, new, fresh)
 }
 
-pub fn create_intent(context: &mut Context<'_>, _: &str, mut params: Params) -> Answer {
+pub fn create_intent(context: &mut Context<'_>, _: &str, mut params: Params) -> ApiResult {
     let (amount, currency) = amount_and_currency(&mut params, context)?;
     let manual_capture = match params.take("capture_method").as_deref() {
         None | Some("automatic" | "automatic_async") => false,
@@ -473,7 +477,8 @@ pub fn create_intent(context: &mut Context<'_>, _: &str, mut params: Params) -> 
     } else {
         None
     };
-    let (id, fresh) = (context.id("pi"), context.id("pm"));
+    let id = context.id("pi");
+    let fresh = context.id("pm");
     context.provider.create_intent(id, new, confirm, fresh)
 }
 
@@ -532,9 +537,9 @@ fn created(params: &mut Params) -> Result<RangeInclusive<u64>, ApiError> {
 }
 
 /// A search function: provider, query, limit, and the latest time of creation.
-type Search = fn(&Provider, &Query, usize, MonoTime) -> Answer;
+type Search = fn(&Provider, &Query, usize, MonoTime) -> ApiResult;
 
-fn search(search_objects: Search, mut params: Params, context: &Context<'_>) -> Answer {
+fn search(search_objects: Search, mut params: Params, context: &Context<'_>) -> ApiResult {
     let query = params.require("query")?;
     let page = page(&mut params)?;
     params.finish()?;

@@ -17,7 +17,8 @@ pub struct Query {
 impl Query {
     pub fn parse(text: &str) -> Result<Query, ApiError> {
         let invalid = |why: String| ApiError::invalid_value("query", why);
-        let (mut clauses, mut any) = (Vec::new(), None);
+        let mut clauses = Vec::new();
+        let mut any = None;
         let mut rest = text.trim();
         loop {
             let read = first_clause(rest);
@@ -50,9 +51,10 @@ impl Query {
             Some(key) => object["metadata"][key] == *wanted,
             None => object[field] == *wanted,
         };
-        match self.any {
-            true => self.clauses.iter().any(holds),
-            false => self.clauses.iter().all(holds),
+        if self.any {
+            self.clauses.iter().any(holds)
+        } else {
+            self.clauses.iter().all(holds)
         }
     }
 }
@@ -64,7 +66,7 @@ fn first_clause(text: &str) -> Option<((String, String), &str)> {
     let mut letters = quoted.trim_start().chars();
     let quote = letters
         .next()
-        .filter(|it| known && matches!(it, '\'' | '"'))?;
+        .filter(|quote| known && matches!(quote, '\'' | '"'))?;
     let mut value = String::new();
     loop {
         match letters.next()? {

@@ -22,8 +22,11 @@ impl Races {
         let name = headers.get("sandbox-race")?.to_str().ok()?;
         let count = name.split_once(' ')?.0.parse().ok()?;
         self.0.retain(|_, race| race.strong_count() > 0);
-        let race = self.0.get(name).and_then(Weak::upgrade);
-        let race = race.unwrap_or_else(|| Arc::new(Barrier::new(count)));
+        let race = self
+            .0
+            .get(name)
+            .and_then(Weak::upgrade)
+            .unwrap_or_else(|| Arc::new(Barrier::new(count)));
         self.0.insert(name.to_owned(), Arc::downgrade(&race));
         Some(Racer(race))
     }

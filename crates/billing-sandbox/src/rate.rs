@@ -95,11 +95,13 @@ mod tests {
     #[test]
     fn stripe_limits_each_endpoint_and_all_together() {
         for (live, expected) in [(true, [25, 25, 25, 25, 0]), (false, [25, 0, 0, 0, 0])] {
-            let (mut limiter, limits) = (RateLimiter::default(), RateLimits::stripe(live));
+            let mut limiter = RateLimiter::default();
+            let limits = RateLimits::stripe(live);
             let admitted = ["a", "b", "c", "d", "e"].map(|endpoint| {
-                let answers =
-                    (0..30).map(|_| limiter.admit("a", endpoint.into(), limits, MonoTime(0)));
-                answers.flatten().count()
+                (0..30)
+                    .map(|_| limiter.admit("a", endpoint.into(), limits, MonoTime(0)))
+                    .flatten()
+                    .count()
             });
             assert_eq!(admitted, expected);
             let refused = 150 - expected.iter().sum::<usize>();

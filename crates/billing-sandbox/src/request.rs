@@ -25,8 +25,11 @@ pub struct ReceivedRequest {
 impl ReceivedRequest {
     /// The method and the path without its id. Each endpoint has a rate limit of its own.
     pub fn endpoint(&self) -> String {
-        let segments = self.path.trim_end_matches('/').split('/');
-        let segments = segments.map(|segment| if segment == self.call.id { "" } else { segment });
+        let segments = self
+            .path
+            .trim_end_matches('/')
+            .split('/')
+            .map(|segment| if segment == self.call.id { "" } else { segment });
         format!("{} {}", self.method, segments.collect::<Vec<_>>().join("/"))
     }
 }

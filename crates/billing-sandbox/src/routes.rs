@@ -122,7 +122,7 @@ const OPERATIONS: &[(MethodFilter, &str, Operation)] = &[
     (POST, "/_config/events", op::take_events),
 ];
 
-type Shared = State<Arc<Service>>;
+type SharedService = State<Arc<Service>>;
 
 /// All routes. The handlers under `/_config/` await nothing but the body, because
 /// `Witness::configure` polls them only once.
@@ -161,23 +161,29 @@ fn operation_routes<T: 'static, S: Clone + Send + Sync + 'static>(
 pub fn route(method: Method, path: &[u8]) -> Option<Call> {
     static ROUTER: LazyLock<Router> =
         LazyLock::new(|| operation_routes(|call: Call| async { Extension(call) }).with_state(()));
-    let request = Request::builder().method(method).uri(path);
-    let request = request.body(axum::body::Body::empty()).ok()?;
+    let request = Request::builder()
+        .method(method)
+        .uri(path)
+        .body(axum::body::Body::empty())
+        .ok()?;
     // Routing awaits nothing.
     let Ok(mut response) = ROUTER.clone().oneshot(request).now_or_never()?;
     response.extensions_mut().remove()
 }
 
-async fn execute(State(service): Shared, request: ReceivedRequest) -> Response {
-    match request.path.starts_with("/v1/") {
-        true => service.serve_detached(request).await,
-        false => plain_response(&service.execute_for_operator(&request)),
+async fn execute(State(service): SharedService, request: ReceivedRequest) -> Response {
+    if request.path.starts_with("/v1/") {
+        service.serve_detached(request).await
+    } else {
+        plain_response(&service.execute_for_operator(&request))
     }
 }
 
-async fn create_payment(State(service): Shared, mut request: ReceivedRequest) -> Response {
-    let key = request.headers.get(IDEMPOTENCY_KEY);
-    let key = key.and_then(|value| value.to_str().ok());
+async fn create_payment(State(service): SharedService, mut request: ReceivedRequest) -> Response {
+    let key = request
+        .headers
+        .get(IDEMPOTENCY_KEY)
+        .and_then(|value| value.to_str().ok());
     let form = json_front::charge_form(key, &request.body);
     request.headers.remove(http::header::CONTENT_TYPE);
     // Both APIs share their idempotency keys, and a key is bound to its first path.
@@ -192,7 +198,7 @@ async fn create_payment(State(service): Shared, mut request: ReceivedRequest) ->
     .await
 }
 
-async fn find_payments(State(service): Shared, mut request: ReceivedRequest) -> Response {
+async fn find_payments(State(service): SharedService, mut request: ReceivedRequest) -> Response {
     request.call.operation = Ok(op::search_charges);
     let query = json_front::search_query(&request.query);
     serve_json(
@@ -215,21 +221,21 @@ async fn serve_json(service: Arc<Service>, request: Result<ReceivedRequest, ApiE
     Response::from_parts(parts, body.into())
 }
 
-async fn show_faults(State(service): Shared) -> Response {
+async fn show_faults(State(service): SharedService) -> Response {
     plain_response(&Ok(op::faults_json(&service.state().faults)))
 }
 
-async fn change_faults(State(service): Shared, request: ReceivedRequest) -> Response {
+async fn change_faults(State(service): SharedService, request: ReceivedRequest) -> Response {
     let faults = &mut service.state().faults;
     let changed = Params::parse(&request.body).and_then(|params| op::change_faults(faults, params));
     plain_response(&changed.map(|()| op::faults_json(faults)))
 }
 
-async fn count_requests(State(service): Shared) -> Response {
+async fn count_requests(State(service): SharedService) -> Response {
     plain_response(&Ok(service.state().rate.counts()))
 }
 
-async fn forget_keys(State(service): Shared) -> Response {
+async fn forget_keys(State(service): SharedService) -> Response {
     let forgotten = service.state().keys.forget_all();
     plain_response(&Ok(json!({ "forgotten": forgotten })))
 }

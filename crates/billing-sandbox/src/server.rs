@@ -102,12 +102,15 @@ pub struct Witness {
 
 impl Witness {
     pub fn new(env: Env, settings: Settings) -> Result<Witness, StartError> {
-        let journal = settings.journal.as_ref().map(|path| {
-            let file = File::options().create(true).append(true).open(path);
-            let path = path.display().to_string();
-            file.map_err(|source| StartError::Journal { path, source })
-        });
-        let journal = journal.transpose()?;
+        let journal = settings
+            .journal
+            .as_ref()
+            .map(|path| {
+                let file = File::options().create(true).append(true).open(path);
+                let path = path.display().to_string();
+                file.map_err(|source| StartError::Journal { path, source })
+            })
+            .transpose()?;
         let service = Arc::new(Service::new(env, settings, journal));
         if let Some(path) = &service.settings.state_file {
             let restored = service.restore(path, routes::route);
@@ -145,9 +148,10 @@ impl Witness {
     /// Executes a request of the API at once, without a key and without faults, as for a customer
     /// or in the dashboard. `path` begins with `/v1/` or `/_config/`, and may have a query.
     pub fn execute(&self, method: &str, path: &str, form: &str) -> Result<Value, Value> {
-        match path.starts_with("/v1/") {
-            true => self.answer_at_once(method, &format!("/_config{path}"), form),
-            false => self.answer_at_once(method, path, form),
+        if path.starts_with("/v1/") {
+            self.answer_at_once(method, &format!("/_config{path}"), form)
+        } else {
+            self.answer_at_once(method, path, form)
         }
     }
 
@@ -157,8 +161,11 @@ impl Witness {
             return Err(no_route());
         }
         let answer = async {
-            let request = Request::builder().method(method).uri(path);
-            let request = request.body(form.to_owned().into()).ok()?;
+            let request = Request::builder()
+                .method(method)
+                .uri(path)
+                .body(form.to_owned().into())
+                .ok()?;
             let (parts, body) = self.answer(request).await?.into_parts();
             let body = axum::body::to_bytes(body, usize::MAX).await.ok()?;
             Some((parts.status, serde_json::from_slice(&body).ok()?))

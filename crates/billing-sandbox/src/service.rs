@@ -21,7 +21,7 @@ use tokio::sync::Semaphore;
 use crate::auth::{self, ApiKey};
 use crate::browser;
 use crate::defects::Defect;
-use crate::error::{Answer, ApiError};
+use crate::error::{ApiError, ApiResult};
 use crate::faults::{FaultGenerator, Faults, PostFaults, RefuseAll};
 use crate::form::Params;
 use crate::keys::{KeyCheck, Keys, StoredResponse};
@@ -50,11 +50,11 @@ const SHOULD_RETRY: HeaderName = HeaderName::from_static("stripe-should-retry");
 pub struct Service {
     pub env: Env,
     pub settings: Settings,
-    state: Mutex<State>,
+    state: Mutex<ServiceState>,
     running_requests: Arc<Semaphore>,
 }
 
-pub struct State {
+pub struct ServiceState {
     pub provider: Provider,
     pub keys: Keys,
     generator: FaultGenerator,
@@ -84,7 +84,7 @@ struct ResponseHeaders {
 
 impl Service {
     pub fn new(env: Env, settings: Settings, journal: Option<File>) -> Service {
-        let state = State {
+        let state = ServiceState {
             provider: Provider::new(settings.processing),
             keys: Keys::new(settings.key_retention),
             generator: FaultGenerator::new(settings.seed),
@@ -116,7 +116,8 @@ impl Service {
             Some(replay.execute_at(state, &call, change.params.clone(), change.time()))
         })?;
         let mut state = self.state();
-        (state.provider, state.file) = (replay.state.into_inner().provider, Some(file));
+        state.provider = replay.state.into_inner().provider;
+        state.file = Some(file);
         Ok(())
     }
 
@@ -141,7 +142,7 @@ impl Service {
         }
     }
 
-    pub fn state(&self) -> MutexGuard<'_, State> {
+    pub fn state(&self) -> MutexGuard<'_, ServiceState> {
         self.state.lock()
     }
 
@@ -326,12 +327,12 @@ impl Service {
     /// Executes a request. The response shows the objects as the caller's API key sees them.
     fn execute(
         &self,
-        state: &mut State,
+        state: &mut ServiceState,
         request: &ReceivedRequest,
         mut params: Params,
         caller: &ApiKey,
         on_arrival: Option<IntentStatus>,
-    ) -> Answer {
+    ) -> ApiResult {
         let now = self.now();
         self.execute_late_requests(state, now);
         let adapt = |value: &mut Value| {
@@ -356,7 +357,12 @@ impl Service {
 
     /// Queues a request for later. It is executed at the first access after that time, with that
     /// time as its date.
-    fn queue_late_request(&self, state: &mut State, request: &ReceivedRequest, params: Params) {
+    fn queue_late_request(
+        &self,
+        state: &mut ServiceState,
+        request: &ReceivedRequest,
+        params: Params,
+    ) {
         let later = Duration::from_millis(state.faults.complete_late_ms);
         let now = self.now();
         let work = LateWork {
@@ -373,14 +379,14 @@ impl Service {
     }
 
     /// Executes the queued requests that are due.
-    fn execute_late_requests(&self, state: &mut State, now: Moment) {
+    fn execute_late_requests(&self, state: &mut ServiceState, now: Moment) {
         while let Some(work) = state.late.pop_due(now) {
             let due = work.due;
             self.execute_late_request(state, work, due);
         }
     }
 
-    fn execute_late_request(&self, state: &mut State, work: LateWork, at: Moment) {
+    fn execute_late_request(&self, state: &mut ServiceState, work: LateWork, at: Moment) {
         // The client has already received a 500. Only the books show the result.
         if let Err(error) = self.execute_at(state, &work.call, work.params, at) {
             tracing::debug!(?error, id = work.call.id, "a late request was refused");
@@ -388,7 +394,13 @@ impl Service {
     }
 
     /// Executes a request at the given time, and writes the journal.
-    fn execute_at(&self, state: &mut State, call: &Call, params: Params, now: Moment) -> Answer {
+    fn execute_at(
+        &self,
+        state: &mut ServiceState,
+        call: &Call,
+        params: Params,
+        now: Moment,
+    ) -> ApiResult {
         let mut context = Context {
             provider: &mut state.provider,
             now,
@@ -433,7 +445,7 @@ impl Service {
     }
 
     fn delay_before_execution(&self, request: &ReceivedRequest) -> Duration {
-        let State {
+        let ServiceState {
             generator, faults, ..
         } = &mut *self.state();
         let mut delay = generator.pause(&faults.delay_ms);
@@ -461,12 +473,13 @@ impl Service {
                 &key.masked(),
             ));
         }
-        let limits = match state.faults.stripe_limits {
-            true => RateLimits::stripe(key.live),
-            false => RateLimits {
+        let limits = if state.faults.stripe_limits {
+            RateLimits::stripe(key.live)
+        } else {
+            RateLimits {
                 all: state.faults.rate,
                 each_endpoint: 0,
-            },
+            }
         };
         state
             .rate
@@ -486,12 +499,13 @@ impl Service {
     }
 
     /// Executes a request under `/_config/`. It needs no API key, and no fault applies.
-    pub fn execute_for_operator(&self, request: &ReceivedRequest) -> Answer {
+    pub fn execute_for_operator(&self, request: &ReceivedRequest) -> ApiResult {
         let mut params = match request.method {
             Method::GET => Params::parse(request.query.as_bytes())?,
             _ => Params::parse(&request.body)?,
         };
-        let (mut state, mut now) = (self.state(), self.now());
+        let mut state = self.state();
+        let mut now = self.now();
         self.execute_late_requests(&mut state, now);
         now.unix_s = params.take_integer("at")?.unwrap_or(now.unix_s);
         let decline_share = std::mem::take(&mut state.faults.decline_share);
@@ -502,7 +516,7 @@ impl Service {
 }
 
 /// A response without a request id or an idempotency key.
-pub fn plain_response(answer: &Answer) -> Response {
+pub fn plain_response(answer: &ApiResult) -> Response {
     reply(&answer_to(answer), &ResponseHeaders::default())
 }
 
@@ -552,7 +566,7 @@ fn mark_live(value: &mut Value) {
     }
 }
 
-fn answer_to(result: &Answer) -> (StatusCode, Bytes) {
+fn answer_to(result: &ApiResult) -> (StatusCode, Bytes) {
     match result {
         Ok(value) => (StatusCode::OK, Bytes::from(value.to_string())),
         Err(error) => (error.status, Bytes::from(error.to_json().to_string())),

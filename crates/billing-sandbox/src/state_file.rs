@@ -10,7 +10,7 @@ use std::sync::Arc;
 use billing_env::{MonoTime, RandomSource};
 use serde::{Deserialize, Serialize};
 
-use crate::error::Answer;
+use crate::error::ApiResult;
 use crate::faults::FaultGenerator;
 use crate::form::Params;
 use crate::operations::{Call, Context};
@@ -51,7 +51,7 @@ impl StateFile {
     pub fn open(
         path: &Path,
         random: Arc<dyn RandomSource>,
-        mut execute: impl FnMut(&Change) -> Option<Answer>,
+        mut execute: impl FnMut(&Change) -> Option<ApiResult>,
     ) -> io::Result<StateFile> {
         let mut options = File::options();
         let file = options.read(true).append(true).create(true).open(path)?;
@@ -59,7 +59,9 @@ impl StateFile {
             return Err(io::Error::other("not a regular file"));
         }
         file.try_lock()?;
-        let (mut reader, mut line, mut length) = (BufReader::new(&file), Vec::new(), 0);
+        let mut reader = BufReader::new(&file);
+        let mut line = Vec::new();
+        let mut length = 0;
         for number in 1.. {
             line.clear();
             reader.read_until(b'\n', &mut line)?;
@@ -82,7 +84,7 @@ impl StateFile {
     }
 
     /// Executes a call, and records it if it may have changed an object.
-    pub fn execute(&mut self, call: &Call, context: Context<'_>, params: Params) -> Answer {
+    pub fn execute(&mut self, call: &Call, context: Context<'_>, params: Params) -> ApiResult {
         let seed = self.random.next_u64();
         let mut context = Context {
             generator: &mut FaultGenerator::new(seed),
@@ -114,7 +116,7 @@ impl StateFile {
 }
 
 /// The id and status of the object, or the HTTP status of the error.
-fn outcome(answer: &Answer) -> String {
+fn outcome(answer: &ApiResult) -> String {
     match answer {
         Ok(object) => ["id", "status"]
             .map(|field| object[field].as_str().unwrap_or_default())

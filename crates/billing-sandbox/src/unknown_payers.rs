@@ -29,8 +29,9 @@ impl CreatePayers {
         let in_path = segments.next().zip(segments.next());
         let in_query = form_urlencoded::parse(request.query.as_bytes());
         let in_body = form_urlencoded::parse(&request.body);
-        let named = in_body.chain(in_query).chain(in_path);
-        named
+        in_body
+            .chain(in_query)
+            .chain(in_path)
             .filter_map(|(name, id)| self.import(&name, &id))
             .collect()
     }

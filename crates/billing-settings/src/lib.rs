@@ -145,8 +145,9 @@ pub fn command<S: Args>() -> Command {
 /// The settings among the arguments of `command`, each with its key.
 pub fn settings(command: &Command) -> impl Iterator<Item = (String, &Arg)> {
     let arguments = command.get_arguments();
-    let settings = arguments.filter(|arg| arg.get_env().is_some() && flag(arg) != CONFIG_FLAG);
-    settings.map(|arg| (key_of(arg), arg))
+    arguments
+        .filter(|arg| arg.get_env().is_some() && flag(arg) != CONFIG_FLAG)
+        .map(|arg| (key_of(arg), arg))
 }
 
 /// The values that flags and environment give.
@@ -180,8 +181,12 @@ fn variable(arg: &Arg) -> String {
 }
 
 fn texts(matches: &ArgMatches, arg: &Arg) -> Vec<OsString> {
-    let texts = matches.get_raw(arg.get_id().as_str()).into_iter().flatten();
-    texts.map(ToOwned::to_owned).collect()
+    matches
+        .get_raw(arg.get_id().as_str())
+        .into_iter()
+        .flatten()
+        .map(ToOwned::to_owned)
+        .collect()
 }
 
 /// Reads a TOML file. An unknown key is an error, since it may be a misspelt setting. No error
@@ -212,7 +217,7 @@ pub fn read_file(command: &Command, path: &Path) -> Result<Values, ConfigError> 
             let why = unknown_key(command, &key);
             return Err(malformed(format!("line {line}: {why}")));
         };
-        let form = Form::of_setting(arg);
+        let form = SettingForm::of_setting(arg);
         let texts = form
             .texts(&value)
             .ok_or_else(|| malformed(format!("line {line}: {key} must be {}", form.name())))?;
@@ -239,15 +244,15 @@ fn unknown_key(command: &Command, key: &str) -> String {
 
 /// How a setting is written in the file.
 #[derive(Clone, Copy)]
-enum Form {
+enum SettingForm {
     Boolean,
     Number,
     Text,
     List,
 }
 
-impl Form {
-    fn of_setting(arg: &Arg) -> Form {
+impl SettingForm {
+    fn of_setting(arg: &Arg) -> SettingForm {
         let value = arg.get_value_parser().type_id();
         let numbers = [
             TypeId::of::<u16>(),
@@ -255,29 +260,31 @@ impl Form {
             TypeId::of::<u64>(),
         ];
         match arg.get_action() {
-            ArgAction::SetTrue => Form::Boolean,
-            ArgAction::Append => Form::List,
-            _ if numbers.iter().any(|number| value == *number) => Form::Number,
-            _ => Form::Text,
+            ArgAction::SetTrue => SettingForm::Boolean,
+            ArgAction::Append => SettingForm::List,
+            _ if numbers.iter().any(|number| value == *number) => SettingForm::Number,
+            _ => SettingForm::Text,
         }
     }
 
     fn name(self) -> &'static str {
         match self {
-            Form::Boolean => "true or false",
-            Form::Number => "a number",
-            Form::Text => "a string in quotes",
-            Form::List => "a list of strings in quotes",
+            SettingForm::Boolean => "true or false",
+            SettingForm::Number => "a number",
+            SettingForm::Text => "a string in quotes",
+            SettingForm::List => "a list of strings in quotes",
         }
     }
 
     /// The value as on the command line, or `None` when it has another form.
     fn texts(self, value: &toml::Value) -> Option<Vec<OsString>> {
         match (self, value) {
-            (Form::Boolean, toml::Value::Boolean(yes)) => Some(vec![yes.to_string().into()]),
-            (Form::Number, toml::Value::Integer(number)) => Some(vec![number.to_string().into()]),
-            (Form::Text, toml::Value::String(text)) => Some(vec![text.into()]),
-            (Form::List, toml::Value::Array(items)) => items
+            (SettingForm::Boolean, toml::Value::Boolean(yes)) => Some(vec![yes.to_string().into()]),
+            (SettingForm::Number, toml::Value::Integer(number)) => {
+                Some(vec![number.to_string().into()])
+            }
+            (SettingForm::Text, toml::Value::String(text)) => Some(vec![text.into()]),
+            (SettingForm::List, toml::Value::Array(items)) => items
                 .iter()
                 .map(|item| item.as_str().map(OsString::from))
                 .collect(),
@@ -294,10 +301,10 @@ impl Form {
             parsed.map_or_else(|_| text.to_string(), |number| number.to_string())
         };
         match self {
-            Form::Boolean => texts.iter().map(|text| text.to_string_lossy()).collect(),
-            Form::Number => texts.iter().map(number).collect(),
-            Form::Text => texts.iter().map(quoted).collect(),
-            Form::List => format!(
+            SettingForm::Boolean => texts.iter().map(|text| text.to_string_lossy()).collect(),
+            SettingForm::Number => texts.iter().map(number).collect(),
+            SettingForm::Text => texts.iter().map(quoted).collect(),
+            SettingForm::List => format!(
                 "[{}]",
                 texts.iter().map(quoted).collect::<Vec<_>>().join(", ")
             ),
@@ -311,10 +318,10 @@ pub fn as_flags(command: &Command, values: &Values) -> Vec<OsString> {
     for (key, arg) in settings(command) {
         for text in values.get(&key).iter().flat_map(|value| &value.texts) {
             let mut word = OsString::from(format!("--{}", flag(arg)));
-            match Form::of_setting(arg) {
-                Form::Boolean if text == "false" => continue,
-                Form::Boolean => {}
-                Form::Number | Form::Text | Form::List => {
+            match SettingForm::of_setting(arg) {
+                SettingForm::Boolean if text == "false" => continue,
+                SettingForm::Boolean => {}
+                SettingForm::Number | SettingForm::Text | SettingForm::List => {
                     word.push("=");
                     word.push(text);
                 }
@@ -338,10 +345,13 @@ pub fn parse<S: Args>(values: &mut Values) -> Result<S, ConfigError> {
         }
     }
     // The environment is among the values already.
-    let parser = declared.clone().mut_args(|arg| arg.env(None));
-    let parser = parser.no_binary_name(true);
-    let matches = parser.try_get_matches_from(as_flags(&declared, values));
-    let matches = matches.map_err(|error| wrong_value(&error, values))?;
+    let parser = declared
+        .clone()
+        .mut_args(|arg| arg.env(None))
+        .no_binary_name(true);
+    let matches = parser
+        .try_get_matches_from(as_flags(&declared, values))
+        .map_err(|error| wrong_value(&error, values))?;
     let parsed = S::from_arg_matches(&matches).map_err(|error| wrong_value(&error, values))?;
     for (key, arg) in settings(&declared) {
         if matches.contains_id(arg.get_id().as_str()) {
@@ -377,7 +387,10 @@ pub fn wrong_value(error: &clap::Error, values: &Values) -> ConfigError {
 pub fn as_toml(command: &Command, values: &Values) -> Vec<(String, String)> {
     let line = |(key, arg): (String, &Arg)| {
         let value = values.get(&key)?;
-        let line = format!("{key} = {}", Form::of_setting(arg).write(&value.texts));
+        let line = format!(
+            "{key} = {}",
+            SettingForm::of_setting(arg).write(&value.texts)
+        );
         Some((line, value.source.to_string()))
     };
     settings(command).filter_map(line).collect()

@@ -222,7 +222,8 @@ mod tests {
 
         let other_sum = r#"{"invoices":{"a":[["ch_1",999,"usd","succeeded"]]}}"#;
         let once = r#"{"invoices":{"a":[["ch_1",1500,"usd","succeeded"]]}}"#;
-        let (paid, failed) = ([("a", Status::Paid)], [("a", Status::Failed)]);
+        let paid = [("a", Status::Paid)];
+        let failed = [("a", Status::Failed)];
         for (case, entries, json) in [
             ("paid without a charge", &paid[..], r#"{"invoices":{}}"#),
             ("charged with another sum", &paid[..], other_sum),

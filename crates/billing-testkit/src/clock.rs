@@ -95,7 +95,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_stall_takes_no_time_and_a_sleep_does() {
-        let (clock, pause) = (IdleClock::current(), Duration::from_millis(50));
+        let clock = IdleClock::current();
+        let pause = Duration::from_millis(50);
         let began = clock.monotonic();
         std::thread::sleep(pause);
         assert_eq!(clock.monotonic(), began);
@@ -105,7 +106,8 @@ mod tests {
 
     #[tokio::test]
     async fn waiting_for_a_socket_does_not_end_a_time_limit() -> std::io::Result<()> {
-        let (clock, limit) = (IdleClock::current(), Duration::from_secs(60));
+        let clock = IdleClock::current();
+        let limit = Duration::from_secs(60);
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let connecting = TcpStream::connect(listener.local_addr()?);
         let _connection = tokio::time::timeout(limit, connecting).await??;

@@ -70,8 +70,9 @@ impl Request {
 
     /// Sends the request in plain text to `address` (`host:port`).
     pub async fn send(&self, address: &str) -> Result<Response> {
-        let stream = TcpStream::connect(address).await;
-        let stream = stream.with_context(|| format!("cannot connect to {address}"))?;
+        let stream = TcpStream::connect(address)
+            .await
+            .with_context(|| format!("cannot connect to {address}"))?;
         self.exchange(stream, address).await
     }
 
@@ -100,8 +101,9 @@ impl Request {
         };
         // hyper also passes an error of the connection to the exchange.
         let both = async { tokio::join!(exchange, connection).0 };
-        let response = tokio::time::timeout(RESPONSE_WITHIN, both).await;
-        let response = response.unwrap_or_else(|late| Err(late.into()));
+        let response = tokio::time::timeout(RESPONSE_WITHIN, both)
+            .await
+            .unwrap_or_else(|late| Err(late.into()));
         response.with_context(|| format!("no response to {}", self.line))
     }
 

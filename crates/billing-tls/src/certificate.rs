@@ -44,8 +44,10 @@ pub(crate) fn authority_expires_unix(
     let top = chain.last().and_then(parse);
     let issuer = top.as_ref().map(|top| top.issuer().as_raw());
     let authorities = || authorities.iter().filter_map(parse);
-    let issuers = authorities().filter(|authority| Some(authority.subject().as_raw()) == issuer);
-    let expires = issuers.map(not_after).max();
+    let expires = authorities()
+        .filter(|authority| Some(authority.subject().as_raw()) == issuer)
+        .map(not_after)
+        .max();
     expires.or_else(|| authorities().map(not_after).max())
 }
 

@@ -20,7 +20,9 @@ impl Tls {
         address: &str,
         timeout: Duration,
     ) -> BoxFuture<'static, io::Result<BoxIo>> {
-        let (tls, env, address) = (self.clone(), env.clone(), address.to_owned());
+        let tls = self.clone();
+        let env = env.clone();
+        let address = address.to_owned();
         Box::pin(async move {
             let host = certificate::server_name(&address)?;
             let io = in_time(&env, timeout, env.net.connect(&address)).await?;

@@ -98,8 +98,11 @@ pub(crate) fn explain_certificate(error: &rustls::Error) -> String {
             presented,
         } => {
             // rustls lists them as `DnsName("a")` and `IpAddress(10.0.0.1)`.
-            let hosts = presented.iter().filter_map(|name| name.split(['(', ')']).nth(1));
-            let hosts: Vec<_> = hosts.map(|host| host.trim_matches('"')).collect();
+            let hosts: Vec<_> = presented
+                .iter()
+                .filter_map(|name| name.split(['(', ')']).nth(1))
+                .map(|host| host.trim_matches('"'))
+                .collect();
             format!(
                 "is for the hosts [{}], not for {}: use one of them, or add the host with `billingctl cluster issue-cert --renew --node`",
                 hosts.join(", ").escape_debug(),

@@ -64,7 +64,8 @@ impl Files {
             ..Contents::default()
         };
         if let Some((cert, key)) = &self.own {
-            (contents.cert, contents.key) = (read(cert)?, read(key)?);
+            contents.cert = read(cert)?;
+            contents.key = read(key)?;
         }
         Ok(contents)
     }
@@ -74,9 +75,12 @@ impl Files {
         #[allow(deprecated)]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let authorities = certificates(&self.cacert, &contents.cacert)?;
-        let own = self.own.as_ref();
-        let own = own.map(|(cert, key)| certified_key(cert, key, &contents, &provider));
-        let own = own.transpose()?.map(Arc::new);
+        let own = self
+            .own
+            .as_ref()
+            .map(|(cert, key)| certified_key(cert, key, &contents, &provider))
+            .transpose()?
+            .map(Arc::new);
         let loaded = Loaded::new(contents, &authorities, own.as_ref(), &provider)
             .map_err(|error| CredentialsError::in_file(&self.cacert, error))?;
         if let (Some(own), Some((cert, _)), Some(addresses)) =
@@ -159,7 +163,8 @@ impl Loaded {
         let [leaf, intermediates @ ..] = chain else {
             return Err(rustls::Error::NoCertificatesPresented);
         };
-        let (servers, clients) = (&self.server_verifier, &self.client_verifier);
+        let servers = &self.server_verifier;
+        let clients = &self.client_verifier;
         let now = UnixTime::now();
         if let Some(host) = host {
             servers.verify_server_cert(leaf, intermediates, host, &[], now)?;

@@ -19,9 +19,9 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// The trusted CAs, and optionally this program's certificate and key. Changes to the files
 /// take effect within two seconds. Cheap to clone.
 #[derive(Clone)]
-pub struct Tls(Arc<Shared>);
+pub struct Tls(Arc<SharedTls>);
 
-struct Shared {
+struct SharedTls {
     files: Files,
     loaded: Mutex<Arc<Loaded>>,
     /// One for each open connection whose peer presented a certificate.
@@ -68,7 +68,7 @@ impl Tls {
     }
 
     fn start(files: Files) -> Result<Tls, CredentialsError> {
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(SharedTls {
             loaded: Mutex::new(Arc::new(files.load(files.read()?)?)),
             files,
             peers: Mutex::default(),
@@ -128,7 +128,7 @@ impl fmt::Debug for Tls {
 }
 
 /// Runs until the last [`Tls`] is dropped.
-fn follow(shared: &Weak<Shared>) {
+fn follow(shared: &Weak<SharedTls>) {
     let mut previous = None;
     let mut warned = false;
     loop {
@@ -140,7 +140,8 @@ fn follow(shared: &Weak<Shared>) {
         // Files count once two reads agree, since an operator replaces them one after another.
         // Refused files are tried again, because a certificate may become valid later.
         if previous.as_ref() != Some(&read) {
-            (previous, warned) = (Some(read), false);
+            previous = Some(read);
+            warned = false;
         } else if let Err(error) = read.and_then(|contents| tls.reload(&contents))
             && !warned
         {

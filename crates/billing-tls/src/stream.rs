@@ -43,12 +43,13 @@ pub(crate) fn watched(
 
 impl WatchedStream {
     fn open(&mut self) -> io::Result<Pin<&mut TlsStream<BoxIo>>> {
-        match self.close.closed.load(Ordering::Acquire) {
-            true => Err(io::Error::new(
+        if self.close.closed.load(Ordering::Acquire) {
+            Err(io::Error::new(
                 io::ErrorKind::ConnectionAborted,
                 "the certificate of this connection is no longer valid",
-            )),
-            false => Ok(Pin::new(&mut self.stream)),
+            ))
+        } else {
+            Ok(Pin::new(&mut self.stream))
         }
     }
 }

@@ -45,7 +45,8 @@ impl Authority {
         subject.push(DnType::CommonName, name);
         subject.push(DnType::OrganizationName, roles);
         params.not_after = end.into();
-        let (key, folder) = (KeyPair::generate()?, self.folder.path().join(name));
+        let key = KeyPair::generate()?;
+        let folder = self.folder.path().join(name);
         let certificate = params.signed_by(&key, &self.issuer)?;
         fs::create_dir(&folder)?;
         fs::write(folder.join("ca"), self.issuer.pem())?;
@@ -120,7 +121,8 @@ async fn a_worker_can_neither_call_the_port_for_nodes_nor_pose_as_a_node() -> Re
     let authority = Authority::new("ours")?;
     let node = load(&authority.issue("node-1", "node")?)?;
     let files = authority.issue("node", "worker,operator")?;
-    let (worker, anonymous) = (load(&files)?, Tls::new(files.join("ca"))?);
+    let worker = load(&files)?;
+    let anonymous = Tls::new(files.join("ca"))?;
     let (_, accepted) = handshake(&node, &node, Port::Nodes).await?;
     assert!(matches!(accepted?, Accepted::Secure(..)));
     let (_, accepted) = handshake(&worker, &node, Port::Nodes).await?;
@@ -131,7 +133,8 @@ async fn a_worker_can_neither_call_the_port_for_nodes_nor_pose_as_a_node() -> Re
 
 #[tokio::test]
 async fn another_authority_host_or_port_is_refused_before_any_request() -> Result<()> {
-    let (ours, theirs) = (Authority::new("ours")?, Authority::new("theirs")?);
+    let ours = Authority::new("ours")?;
+    let theirs = Authority::new("theirs")?;
     let node = load(&ours.issue("node-1", "node")?)?;
     let stranger = theirs.issue("node-1", "node")?;
     expect_refusal(&load(&stranger)?, &node, Port::Nodes, "is not signed").await?;
@@ -161,12 +164,15 @@ async fn both_ends_close_a_connection_when_the_others_certificate_expires() -> R
 
 #[tokio::test]
 async fn a_removed_authority_loses_its_connections_and_others_keep_theirs() -> Result<()> {
-    let (old, new) = (Authority::new("old")?, Authority::new("new")?);
-    let (files, ana) = (new.issue("node-1", "node")?, old.issue("ana", "reader")?);
+    let old = Authority::new("old")?;
+    let new = Authority::new("new")?;
+    let files = new.issue("node-1", "node")?;
+    let ana = old.issue("ana", "reader")?;
     for folder in [&files, &ana] {
         fs::write(folder.join("ca"), old.issuer.pem() + &new.issuer.pem())?;
     }
-    let (node, ana) = (load(&files)?, load(&ana)?);
+    let node = load(&files)?;
+    let ana = load(&ana)?;
     let mut kept = connected(&node, &node).await?;
     let mut lost = connected(&ana, &node).await?;
     fs::write(files.join("ca"), new.issuer.pem())?;
@@ -200,8 +206,10 @@ async fn files_behind_a_swapped_link_are_reloaded() -> Result<()> {
 
 #[test]
 fn a_node_names_the_file_that_is_wrong() -> Result<()> {
-    let (ours, theirs) = (Authority::new("ours")?, Authority::new("theirs")?);
-    let (root, now) = (ours.folder.path(), SystemTime::now());
+    let ours = Authority::new("ours")?;
+    let theirs = Authority::new("theirs")?;
+    let root = ours.folder.path();
+    let now = SystemTime::now();
     let pem = fs::read(ours.issue("good", "node")?.join("cert"))?;
     ours.issue("ana", "operator")?;
     ours.issue_for("old", "node", HOST, now - HOUR)?;

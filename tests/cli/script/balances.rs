@@ -7,33 +7,39 @@ use super::*;
 fn entry(kind: EntryKind, id: &str, amount_minor: i64) -> v1::Entry {
     let mut entry = v1::Entry::default();
     entry.set_kind(kind);
-    (entry.entry_id, entry.currency) = (id.into(), "EUR".into());
-    (entry.amount_minor, entry.at) = (amount_minor, Some(DUE));
+    entry.entry_id = id.into();
+    entry.currency = "EUR".into();
+    entry.amount_minor = amount_minor;
+    entry.at = Some(DUE);
     entry.own = kind == EntryKind::Payment;
     entry
 }
 
 /// The scripted state of an invoice, with the balance that fits it.
 fn balance(id: &str, mut state: v1::GetInvoiceResponse) -> v1::InvoiceBalance {
-    let (mut read, mut sums) = (v1::InvoiceBalance::default(), v1::Balance::default());
+    let mut read = v1::InvoiceBalance::default();
+    let mut sums = v1::Balance::default();
     let payments = state.charge_references.iter();
-    sums.entries
-        .extend(payments.map(|id| match id.starts_with("pi_") {
-            true => entry(EntryKind::Payment, id, 1_250),
-            false => entry(EntryKind::Transfer, id, 1_250),
-        }));
+    sums.entries.extend(payments.map(|id| {
+        if id.starts_with("pi_") {
+            entry(EntryKind::Payment, id, 1_250)
+        } else {
+            entry(EntryKind::Transfer, id, 1_250)
+        }
+    }));
     let is_cancelled = state.status() == InvoiceStatus::Cancelled || id == "inv-late";
     sums.owed_minor = if is_cancelled { 0 } else { 1_250 };
     let attempt = state.open_attempt.as_ref();
     read.provider_object = attempt
-        .map(|it| it.provider_object.clone())
+        .map(|attempt| attempt.provider_object.clone())
         .unwrap_or_default();
     match id {
         "inv-part" => {
             sums.entries
                 .push(entry(EntryKind::Transfer, "transfer 5", 500));
             sums.entries.push(entry(EntryKind::CreditNote, "CN-1", 150));
-            (sums.owed_minor, sums.credited_minor) = (1_100, 150);
+            sums.owed_minor = 1_100;
+            sums.credited_minor = 150;
             state.charge_references = vec!["transfer 5".into()];
         }
         "inv-disputed" => {
@@ -46,39 +52,46 @@ fn balance(id: &str, mut state: v1::GetInvoiceResponse) -> v1::InvoiceBalance {
         }
         "inv-table" => {
             let mut outside = entry(EntryKind::Payment, "pi_9", 500);
-            (outside.own, outside.doubtful) = (false, true);
-            (sums.entries, read.source) = (vec![outside], "shop".into());
+            outside.own = false;
+            outside.doubtful = true;
+            sums.entries = vec![outside];
+            read.source = "shop".into();
             state.set_status(InvoiceStatus::Review);
             state.charge_references = vec!["pi_9".into()];
         }
         "inv-outdated" => {
             sums.entries.push(entry(EntryKind::CreditNote, "CN-1", 150));
-            (sums.owed_minor, sums.credited_minor) = (1_100, 150);
+            sums.owed_minor = 1_100;
+            sums.credited_minor = 150;
             let mut withdrawn = super::attempt(id, v1::AttemptState::Closing);
-            (withdrawn.withdrawn, read.attempt_outdated) = (true, true);
-            (state.open_attempt, read.provider_object) = (Some(withdrawn), "pi_3MtwBw".into());
+            withdrawn.withdrawn = true;
+            read.attempt_outdated = true;
+            state.open_attempt = Some(withdrawn);
+            read.provider_object = "pi_3MtwBw".into();
             state.set_status(InvoiceStatus::InDoubt);
         }
         "inv-challenge" => {
-            (state.note, read.provider_object) =
-                ("declined: awaits_customer".into(), "pi_9".into());
+            state.note = "declined: awaits_customer".into();
+            read.provider_object = "pi_9".into();
             state.reason = "the customer has not completed 3-D Secure for pi_9".into();
             state.next_attempt_in_ms = 1_800_000;
         }
         "inv-closing" => {
-            (read.closing_object, read.provider_object) = (true, "pi_9".into());
+            read.closing_object = true;
+            read.provider_object = "pi_9".into();
             state.set_status(InvoiceStatus::Cancelled);
             sums.owed_minor = 0;
         }
         _ => {}
     }
     let is_receipt =
-        |it: &&v1::Entry| matches!(it.kind(), EntryKind::Payment | EntryKind::Transfer);
+        |entry: &&v1::Entry| matches!(entry.kind(), EntryKind::Payment | EntryKind::Transfer);
     let received = sums.entries.iter().filter(is_receipt);
-    sums.paid_minor = received.map(|it| it.amount_minor).sum::<i64>() - sums.disputed_minor;
+    sums.paid_minor = received.map(|entry| entry.amount_minor).sum::<i64>() - sums.disputed_minor;
     sums.due_minor = (sums.owed_minor - sums.paid_minor).max(0);
     sums.to_refund_minor = (sums.paid_minor - sums.owed_minor).max(0);
-    (read.invoice, read.balance) = (Some(state), Some(sums));
+    read.invoice = Some(state);
+    read.balance = Some(sums);
     read
 }
 
@@ -131,7 +144,8 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
         .unary(|_, _: v1::ListObjectsToCloseRequest| Ok(v1::ListObjectsToCloseResponse::default()));
     answers.unary(|_, _: v1::GetLedgerRequest| {
         let mut ledger = v1::GetLedgerResponse::default();
-        (ledger.release, ledger.has_test_attempts) = (3, true);
+        ledger.release = 3;
+        ledger.has_test_attempts = true;
         Ok(ledger)
     });
 }

@@ -85,8 +85,11 @@ impl Node {
 
     /// All members, except a joining node.
     fn members(&self) -> Vec<v1::Member> {
-        let nodes = self.script.nodes.iter().zip(1..);
-        let mut members: Vec<_> = nodes
+        let mut members: Vec<_> = self
+            .script
+            .nodes
+            .iter()
+            .zip(1..)
             .map(|(address, id)| self.member(id, address, true))
             .collect();
         if self.script.lagging_learner {
@@ -194,9 +197,10 @@ impl Node {
             release_in_use: 2,
             disk_free_bytes: 40 << 30,
             disk_size_bytes: 64 << 30,
-            not_ready: match status_requests < self.script.not_ready_answers {
-                true => "the cluster is not bootstrapped yet".into(),
-                false => String::new(),
+            not_ready: if status_requests < self.script.not_ready_answers {
+                "the cluster is not bootstrapped yet".into()
+            } else {
+                String::new()
             },
             ..Default::default()
         };
@@ -213,9 +217,10 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
     answers.unary(|_, request: v1::ForceReleaseRequest| {
         scripted_error(&request.invoice_id)?;
         let was_leased = request.invoice_id != "inv-free";
-        let status = match was_leased {
-            true => v1::InvoiceStatus::InDoubt,
-            false => v1::InvoiceStatus::Pending,
+        let status = if was_leased {
+            v1::InvoiceStatus::InDoubt
+        } else {
+            v1::InvoiceStatus::Pending
         };
         Ok(v1::ForceReleaseResponse {
             was_leased,
@@ -235,7 +240,8 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
         })
     });
     answers.unary(|node, request: v1::PromoteMemberRequest| {
-        let (node_id, replaces) = (request.node_id, request.replaces);
+        let node_id = request.node_id;
+        let replaces = request.replaces;
         if node_id == 4 {
             let lag = "its log lacks 8346 entries";
             return Err(not_changed(node_id, Lags, lag));

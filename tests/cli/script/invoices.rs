@@ -29,9 +29,10 @@ fn page(
         Ok(size @ 1..) => size.min(2),
         _ => 2,
     };
-    let next_page_token = match first + size < matching.len() {
-        true => (first + size).to_string(),
-        false => String::new(),
+    let next_page_token = if first + size < matching.len() {
+        (first + size).to_string()
+    } else {
+        String::new()
     };
     v1::ListInvoicesResponse {
         invoices: matching.into_iter().skip(first).take(size).collect(),
@@ -57,7 +58,8 @@ fn submit(
     let mut amounts = BTreeMap::from([("inv-6".to_owned(), 1_250)]);
     for (position, request) in (0..).zip(requests) {
         let invoice = request.invoice.unwrap_or_default();
-        let (id, presented) = (invoice.invoice_id, invoice.amount_minor);
+        let id = invoice.invoice_id;
+        let presented = invoice.amount_minor;
         scripted_error(&id)?;
         let rejection = match amounts.get(&id) {
             _ if id == "inv-3" => Rejection::HeldByOther {
@@ -104,7 +106,8 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
     });
     answers.unary(|_, request: v1::ListInvoicesRequest| Ok(list(&request)));
     answers.unary(|_, request: v1::FindInvoicesRequest| {
-        let (reference, provider) = (&request.reference, &request.provider);
+        let reference = &request.reference;
+        let provider = &request.provider;
         Ok(page(request.page_size, &request.page_token, |state| {
             (reference.is_empty() || state.charge_references.contains(reference))
                 && (provider.is_empty() || provider == "stripe" && state.attempts > 0)

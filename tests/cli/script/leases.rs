@@ -131,9 +131,10 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
         };
         // Returns one row per page, so that `billingctl` has to read several pages.
         let first: usize = request.page_token.parse().unwrap_or(0);
-        let next_page_token = match first + 1 < all.len() {
-            true => (first + 1).to_string(),
-            false => String::new(),
+        let next_page_token = if first + 1 < all.len() {
+            (first + 1).to_string()
+        } else {
+            String::new()
         };
         Ok(v1::ListLeasesResponse {
             leases: all.into_iter().skip(first).take(1).collect(),

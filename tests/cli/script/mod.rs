@@ -81,7 +81,8 @@ impl Script {
 
     /// New nodes that follow this script.
     pub fn server(&self) -> FakeServer {
-        let (mut server, transfers) = (FakeServer::default(), Arc::default());
+        let mut server = FakeServer::default();
+        let transfers = Arc::default();
         for (address, id) in self.nodes.iter().zip(1..) {
             let mut answers = Answers::new(Node {
                 id,

@@ -34,7 +34,10 @@ async fn without_tokens_only_programs_of_this_machine_are_served() -> Result<()>
         ("0.0.0.0:0 --api-token-hashes tokens", "plain text"),
         ("127.0.0.1:0 --provider stripe-charges", "PaymentIntents"),
     ] {
-        let flags = Vec::from_iter(["--api-listen"].into_iter().chain(flags.split(' ')));
+        let flags: Vec<_> = ["--api-listen"]
+            .into_iter()
+            .chain(flags.split(' '))
+            .collect();
         let mut refused = test.start_worker("refused", &flags)?;
         refused.expect_exit(2, &[words]).await?;
     }
@@ -52,7 +55,8 @@ async fn without_tokens_only_programs_of_this_machine_are_served() -> Result<()>
 async fn over_tls_an_application_charges_and_only_accounting_credits() -> Result<()> {
     let mut test = TestBed::without_workers(1, &[]).await?;
     test.at_desk("cluster init-tls --dir tls --node 1=127.0.0.1")?;
-    let (application, accounting) = (test.token("application")?, test.token("accounting")?);
+    let application = test.token("application")?;
+    let accounting = test.token("accounting")?;
     let file = |name| test.folder.path().join(name).display().to_string();
     let [hashes, cert, key] = ["tokens", "tls/node-1.crt", "tls/node-1.key"].map(file);
     test.add_worker(&[
@@ -93,12 +97,11 @@ async fn a_hanging_provider_blocks_only_charges_and_the_metrics_show_it() -> Res
     test.add_worker(&["--http-listen", &metrics]).await?;
     test.decline("inv-1", POOR).await?;
     test.provider.process().signal(Signal::STOP)?;
-    let (address, mut waiting) = (&test.addresses[0], JoinSet::new());
+    let address = &test.addresses[0];
+    let mut waiting = JoinSet::new();
     for nth in 0..=256 {
-        let (request, address) = (
-            charge_request(&format!("m{nth}"), json!({})),
-            address.clone(),
-        );
+        let request = charge_request(&format!("m{nth}"), json!({}));
+        let address = address.clone();
         waiting.spawn(async move { request.send(&address).await });
     }
     let refused = waiting.join_next().await.context("no call")???;
@@ -127,7 +130,8 @@ async fn a_hanging_provider_blocks_only_charges_and_the_metrics_show_it() -> Res
 #[tokio::test]
 async fn a_worker_whose_key_is_refused_is_not_ready_until_a_charge_succeeds() -> Result<()> {
     let mut test = TestBed::start(&[]).await?;
-    let (address, ready) = (&test.addresses[0], Request::new("GET /readyz"));
+    let address = &test.addresses[0];
+    let ready = Request::new("GET /readyz");
     let refuse = |form| test.provider.call("POST /_config/faults", form);
     refuse("refuse_all=401").await?;
     test.cluster.submit(invoices(1)).await?;

@@ -13,7 +13,8 @@ async fn a_hundred_calls_at_three_workers_make_one_charge_although_the_leader_is
     for _ in 0..3 {
         test.add_worker(&[]).await?;
     }
-    let (addresses, request) = (test.addresses.clone(), charge_request("inv-1", json!({})));
+    let addresses = test.addresses.clone();
+    let request = charge_request("inv-1", json!({}));
     let calls = (0..100).map(|nth| repeated(&addresses[nth % 3], &request));
     let kill = async {
         let leader = test.cluster.wait_for_leader().await?;
@@ -59,8 +60,8 @@ async fn the_details_reach_stripe_and_leave_the_ledger() -> Result<()> {
 
     let paid = test
         .charge("inv-1", json!({"description": "later"}))
-        .await?;
-    let paid = paid.is(200, json!({"status": "paid", "replayed": false}));
+        .await?
+        .is(200, json!({"status": "paid", "replayed": false}));
     assert!(has(&test.intent(&paid["payment"]).await?, &details));
     assert!(order().await?.is_some_and(|order| order.details.is_empty()));
     let asked = ["An application asked"];
@@ -187,14 +188,15 @@ async fn credits_cancellations_and_debits_show_in_the_balance_and_the_events() -
     let cancel = test.call("POST /v1/invoices/inv-1/cancel").await?;
     cancel.is(409, json!({"code": "invoice_already_paid"}));
 
-    let (mut kinds, mut cursor) = (Vec::new(), String::new());
+    let mut kinds = Vec::new();
+    let mut cursor = String::new();
     loop {
         let page = test
             .call(&format!("GET /v1/events?limit=2&after={cursor}"))
-            .await?;
-        let page = page.is(200, json!({}));
+            .await?
+            .is(200, json!({}));
         let events = page["events"].as_array().context("no events")?;
-        kinds.extend(events.iter().map(|it| it["kind"].clone()));
+        kinds.extend(events.iter().map(|event| event["kind"].clone()));
         cursor = page["cursor"].as_str().context("no cursor")?.to_owned();
         if page["has_more"] == false {
             break;

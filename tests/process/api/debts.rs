@@ -55,7 +55,8 @@ async fn the_payer_changes_only_if_the_former_one_has_paid_nothing() -> Result<(
 #[tokio::test]
 async fn money_and_a_cancellation_can_come_before_the_first_call() -> Result<()> {
     let test = TestBed::start(&[]).await?;
-    let (id, encoded) = ("Nº 2026/17", "N%C2%BA%202026%2F17");
+    let id = "Nº 2026/17";
+    let encoded = "N%C2%BA%202026%2F17";
     let recorded = test.credit(encoded, "t1", "transfer", 900).await?;
     recorded.is(200, json!({"invoice_id": id, "status": "awaiting_debt"}));
     test.pay_in_shop(encoded, "pm_card_visa").await?;

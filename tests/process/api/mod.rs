@@ -47,7 +47,9 @@ impl Expect for Response {
 
 fn has(found: &Value, wanted: &Value) -> bool {
     match wanted.as_object() {
-        Some(fields) => fields.iter().all(|(name, it)| has(&found[name], it)),
+        Some(fields) => fields
+            .iter()
+            .all(|(name, expected)| has(&found[name], expected)),
         None => found == wanted,
     }
 }
@@ -203,7 +205,11 @@ impl TestBed {
     async fn books(&self, id: &str) -> Result<(Vec<u64>, usize)> {
         let mut books = self.provider.books().await?;
         let all = books.invoices.remove(id).unwrap_or_default();
-        let taken = Vec::from_iter(all.iter().filter(|it| it.succeeded()).map(|it| it.1));
+        let taken: Vec<_> = all
+            .iter()
+            .filter(|charge| charge.succeeded())
+            .map(|charge| charge.1)
+            .collect();
         let declines = all.len() - taken.len();
         Ok((taken, declines))
     }

@@ -10,7 +10,8 @@ const PAY_NOW: &str = "POST /v1/invoices/inv-1/pay-now";
 /// Confirms as Stripe.js does.
 async fn confirm(test: &TestBed, form: &Value, method: &str) -> Result<Response> {
     let text = |name| form[name].as_str().context(name);
-    let (object, secret) = (text("payment_intent")?, text("client_secret")?);
+    let object = text("payment_intent")?;
+    let secret = text("client_secret")?;
     let line = format!("POST /v1/payment_intents/{object}/confirm");
     let body = format!("client_secret={secret}&payment_method={method}");
     let request = Request::new(&line).bearer("pk_test_shop").form(&body);
@@ -28,8 +29,9 @@ async fn the_customer_pays_the_declined_object_while_charges_wait() -> Result<()
 
     let offered = json!({"status": "awaiting_customer", "payment_intent": object});
     let form = test.call(PAY_NOW).await?.is(200, offered.clone());
-    let charge = charge_request("inv-1", json!({}));
-    let charge = charge.send(&test.addresses[0]).await?;
+    let charge = charge_request("inv-1", json!({}))
+        .send(&test.addresses[0])
+        .await?;
     charge.is(503, json!({"code": "unresolved"}));
     confirm(&test, &form, POOR).await?.is(402, json!({}));
     confirm(&test, &form, SECURE)

@@ -10,14 +10,16 @@ const CHARGE: &str = "amount=4900&currency=eur&customer=cus_42&confirm=true&off_
 #[track_caller]
 fn assert_names(refusal: &Response, status: u16, words: &[&str]) {
     let message = refusal.is(status, json!({}))["error"]["message"].to_string();
-    assert!(words.iter().all(|it| message.contains(it)), "{message}");
+    assert!(words.iter().all(|word| message.contains(word)), "{message}");
 }
 
 impl TestBed {
     /// A job's call, in euro cents.
     async fn ask(&self, id: &str, amount: u64, more: &str) -> Result<Response> {
-        let form = CHARGE.replace("4900", &amount.to_string());
-        let form = form.replace("inv-1", id) + more;
+        let form = CHARGE
+            .replace("4900", &amount.to_string())
+            .replace("inv-1", id)
+            + more;
         self.send(Request::new(CREATE).form(&form)).await
     }
 }
@@ -34,7 +36,9 @@ async fn a_public_job_charges_once_or_learns_all_that_it_lacks() -> Result<()> {
     let mut test = TestBed::without_workers(1, &[]).await?;
     let jobs: serde_json::Map<String, Value> = toml::from_str(include_str!("jobs.toml"))?;
     for (id, job) in jobs {
-        let flags = job["key"].as_str().map(|it| ["--invoice-metadata-key", it]);
+        let flags = job["key"]
+            .as_str()
+            .map(|key| ["--invoice-metadata-key", key]);
         test.add_worker(flags.as_slice().as_flattened()).await?;
         let own = job["form"].as_str().context("no form")?.replace("ID", &id);
         let form = format!(
@@ -43,7 +47,7 @@ async fn a_public_job_charges_once_or_learns_all_that_it_lacks() -> Result<()> {
         let request = Request::new(job["line"].as_str().unwrap_or(CREATE)).form(&form);
         let first = test.send(request.clone()).await?;
         if let Some(words) = job["refused"].as_array() {
-            let words = Vec::from_iter(words.iter().filter_map(Value::as_str));
+            let words: Vec<_> = words.iter().filter_map(Value::as_str).collect();
             assert_names(&first, 400, &words);
         } else {
             let paid = first.is(200, job.get("shows").cloned().unwrap_or(json!({})));
@@ -117,9 +121,10 @@ async fn a_job_states_no_debt_over_money_that_has_come_first() -> Result<()> {
         assert_advises(&test.ask(id, 1000, "").await?, "state_debt", &["entry-1"]);
         test.state_debt(id, whole, 0).await?.ok()?;
         let answer = test.ask(id, 1000, "").await?;
-        match taken.is_empty() {
-            true => assert_advises(&answer, "stop_collecting", &["entry-1"]),
-            false => drop(answer.is(200, json!({"amount": 1000}))),
+        if taken.is_empty() {
+            assert_advises(&answer, "stop_collecting", &["entry-1"])
+        } else {
+            drop(answer.is(200, json!({"amount": 1000})))
         }
         assert_eq!(test.books(id).await?.0, taken, "{id}");
     }
@@ -150,7 +155,8 @@ async fn billingd_s_own_payment_is_never_taken_for_a_deposit() -> Result<()> {
     let client = &test.cluster.client;
     let mut own = RecordEntryRequest::new("inv-1", "pi_own", EntryKind::Payment);
     own.idempotency_key = format!("{}.2.inv-1", client.ledger(false).await?.ledger_id);
-    (own.amount_minor, own.test) = (400, true);
+    own.amount_minor = 400;
+    own.test = true;
     client.record_entry(own).await?;
     let answer = test.ask("inv-1", 1400, "").await?;
     assert_advises(&answer, "stop_collecting", &["pi_own of 400"]);

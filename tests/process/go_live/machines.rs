@@ -74,7 +74,8 @@ impl Site {
     pub fn run(&self, machine: usize, line: &str) -> Result<Finished> {
         let root = self.folder.path().join(machine.to_string());
         let programs = binary("billingd")?.with_file_name("");
-        let (bin, path) = (root.join("bin"), std::env::var("PATH")?);
+        let bin = root.join("bin");
+        let path = std::env::var("PATH")?;
         let line = match machine {
             0 => format!("[ ! -d setup ] || . setup/billingctl.env\n{line}"),
             _ => line.to_owned(),

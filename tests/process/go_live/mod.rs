@@ -59,8 +59,10 @@ async fn a_run_waits_for_one_real_payment_and_the_total_of_the_books() -> Result
     let Some(site) = rehearsal(1, &[1], &[1]).await? else {
         return Ok(());
     };
-    let (test, live) = (charge("test", 1, "inv-1"), charge("live", 1, "inv-1"));
-    let (second, third) = (submit("inv-2"), submit("inv-3"));
+    let test = charge("test", 1, "inv-1");
+    let live = charge("live", 1, "inv-1");
+    let second = submit("inv-2");
+    let third = submit("inv-3");
     let waiting = are("PENDING", "inv-2 inv-3");
     site.check(&format!(
         r#"desk$ {test} => 0 => "paid"
@@ -104,7 +106,8 @@ async fn a_ledger_that_may_have_real_money_stays_as_it_is() -> Result<()> {
     let Some(site) = rehearsal(2, &[1], &[2]).await? else {
         return Ok(());
     };
-    let (first, second) = (submit("inv-1"), submit("inv-2"));
+    let first = submit("inv-1");
+    let second = submit("inv-2");
     let state = "cd $ROOT; ls var/lib; cat etc/*/*.toml etc/*/*.env";
     let before = site.run(1, state)?.stdout;
     let worker = "$ROOT/etc/billing-worker";
@@ -167,7 +170,8 @@ async fn no_worker_charges_in_the_other_ledger_while_only_some_machines_are_live
         "grep 'waiting, and changing nothing: the cluster has' $ROOT/*.log",
     )
     .await?;
-    let (pending, live) = (are("PENDING", "inv-1"), charge("live", 4, "inv-2"));
+    let pending = are("PENDING", "inv-1");
+    let live = charge("live", 4, "inv-2");
     site.check(&format!(
         r#"desk$ {pending} => 0
            4$ {GO_LIVE} => 0
@@ -246,9 +250,11 @@ async fn check_interruptions(boots: bool) -> Result<()> {
     let Some(site) = rehearsal(1, &[1], &[1]).await? else {
         return Ok(());
     };
-    let (test, live) = (charge("test", 1, "inv-1"), charge("live", 1, "inv-2"));
+    let test = charge("test", 1, "inv-1");
+    let live = charge("live", 1, "inv-2");
     site.check(&format!(r#"desk$ {test} => 0 => "paid""#))?;
-    let (interrupt, mut tried) = (site.path().join("1/interrupt"), String::new());
+    let interrupt = site.path().join("1/interrupt");
+    let mut tried = String::new();
     loop {
         fs::write(&interrupt, &tried)?;
         let finished = site.run(1, GO_LIVE)?;
@@ -263,7 +269,8 @@ async fn check_interruptions(boots: bool) -> Result<()> {
         }
     }
     assert!(tried.lines().count() >= 15, "{tried}");
-    let (only_new, only_old) = (are("PAID", "inv-2"), are("PAID", "inv-1"));
+    let only_new = are("PAID", "inv-2");
+    let only_old = are("PAID", "inv-1");
     site.check(&format!(
         r#"desk$ {live} => 0 => "paid"
            desk$ {only_new} => 0

@@ -35,6 +35,10 @@ pub async fn value(address: &str, series: &str) -> Result<f64> {
 
 /// Waits until a series has reached `least`.
 pub async fn wait_for_value(address: &str, series: &str, least: f64) -> Result<()> {
-    let reached = async || Ok(value(address, series).await.is_ok_and(|it| it >= least));
+    let reached = async || {
+        Ok(value(address, series)
+            .await
+            .is_ok_and(|measured| measured >= least))
+    };
     wait_until(&format!("{series} is {least}"), TIMEOUT, reached).await
 }

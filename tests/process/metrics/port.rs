@@ -38,16 +38,17 @@ async fn a_node_starts_without_its_default_port_but_not_without_a_named_one() ->
 
 #[tokio::test]
 async fn the_default_port_is_left_to_a_member() -> Result<()> {
-    let (one, mut two) = (NodeSetup::new()?, NodeSetup::new()?);
+    let one = NodeSetup::new()?;
+    let mut two = NodeSetup::new()?;
     two.client.clone_from(&one.http);
     let peers = format!(
         "1={}/{},2={}/{}",
         one.client, one.raft, two.client, two.raft
     );
-    let founding = format!("--bootstrap --ledger-id test --peers {peers}");
-    let mut first = one.start(&founding)?;
+    let bootstrap = format!("--bootstrap --ledger-id test --peers {peers}");
+    let mut first = one.start(&bootstrap)?;
     first.wait_for_words("belongs to the member").await?;
-    let second = command(&format!("billingd {founding} --node-id 2 --data-dir data"))?;
+    let second = command(&format!("billingd {bootstrap} --node-id 2 --data-dir data"))?;
     let second = start_in(two.folder(), "billingd", second)?;
     first.wait_for_words(SERVING).await?;
     drop((first, second));

@@ -103,8 +103,10 @@ fn dashboard_queries(ledger: &str) -> Result<Vec<(String, String)>> {
 }
 
 fn panel(title: &str, ledger: &str) -> Result<String> {
-    let mut queries = dashboard_queries(ledger)?.into_iter();
-    let (_, query) = queries.find(|query| query.0 == title).context("no panel")?;
+    let (_, query) = dashboard_queries(ledger)?
+        .into_iter()
+        .find(|query| query.0 == title)
+        .context("no panel")?;
     Ok(format!("({query})"))
 }
 
@@ -195,8 +197,9 @@ async fn metrics_need_a_reader_and_probes_do_not() -> Result<()> {
     let issue = "billingctl cluster issue-cert --dir . --name ana --roles reader";
     run_in(setup.folder(), issue)?.expect(0, &[])?;
     // More unfinished handshakes than the port takes connections.
-    let silent = (0..300).map(|_| std::net::TcpStream::connect(&setup.http));
-    let _silent = silent.collect::<Result<Vec<_>, _>>()?;
+    let _silent = (0..300)
+        .map(|_| std::net::TcpStream::connect(&setup.http))
+        .collect::<Result<Vec<_>, _>>()?;
     let metrics = || Request::new("GET /metrics");
     for (request, caller, status) in [
         (Request::new("GET /livez"), None, 200),
@@ -219,7 +222,8 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
         return Ok(());
     }
     let mut test = TestBed::with_http(3, &["--delay-ms", "25"]).await?;
-    let (cluster, folder) = (&test.cluster, &test.folder);
+    let cluster = &test.cluster;
+    let folder = &test.folder;
     let secure = NodeSetup::new()?;
     let _secure_node = secure_node(&secure).await?;
     let ports = free_ports(4)?;
@@ -337,9 +341,10 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
 /// Every query of the dashboard returns data, and every rule runs on metrics that exist.
 async fn check_queries(prometheus: &mut Prometheus) -> Result<()> {
     for (title, query) in dashboard_queries("local")? {
-        match query.contains("certificate") {
-            true => prometheus.expect(&panel(&title, "secure")?).await?,
-            false => prometheus.expect(&query).await?,
+        if query.contains("certificate") {
+            prometheus.expect(&panel(&title, "secure")?).await?
+        } else {
+            prometheus.expect(&query).await?
         }
     }
     let rules = prometheus.api("rules").await?;
@@ -347,12 +352,12 @@ async fn check_queries(prometheus: &mut Prometheus) -> Result<()> {
     for rule in items(&rules["groups"]).flat_map(|group| items(&group["rules"])) {
         ensure!(rule["health"] == "ok", "{rule}");
         // Prometheus prints a selector with its labels as one word.
+        // This test has neither Kubernetes nor a scheduled reconcile.
         let words = rule["query"]
             .as_str()
             .context("no query")?
-            .split([' ', '(', ')', '[']);
-        // This test has neither Kubernetes nor a scheduled reconcile.
-        let words = words.filter(|word| !word.contains("billingd-") && !word.contains("reconcile"));
+            .split([' ', '(', ')', '['])
+            .filter(|word| !word.contains("billingd-") && !word.contains("reconcile"));
         metrics.extend(words.filter(|word| word.contains("billingd") || word.contains("process_")));
     }
     ensure!(metrics.len() > 20, "{metrics:?}");
@@ -371,7 +376,7 @@ async fn check_manual(prometheus: &Prometheus) -> Result<()> {
             serde_json::from_value(series["metric"].clone())?;
         let name = labels.remove("__name__").context("no name")?;
         labels.retain(|label, _| !["job", "instance", "ledger"].contains(&label.as_str()));
-        let labels = Vec::from_iter(labels.into_keys()).join(", ");
+        let labels = labels.into_keys().collect::<Vec<_>>().join(", ");
         found.insert(name.trim_end_matches("_count").to_owned(), labels);
     }
     for row in fs::read_to_string(MANUAL)?.replace('`', "").lines() {

@@ -38,7 +38,8 @@ async fn timed<T>(work: impl Future<Output = T>) -> (T, Range<SystemTime>) {
 async fn ages_count_from_the_due_date_the_lease_and_the_attempt() -> Result<()> {
     let test = TestBed::with_http(1, &[]).await?;
     let cluster = &test.cluster;
-    let (node, client) = (&cluster.http_address(1), &cluster.client);
+    let node = &cluster.http_address(1);
+    let client = &cluster.client;
     let due = |id, time: SystemTime| {
         let mut bill = invoice(id, "ana", 100);
         bill.due_at = Some(time.into());
@@ -84,7 +85,8 @@ async fn ages_count_from_the_due_date_the_lease_and_the_attempt() -> Result<()> 
 async fn pauses_and_snapshots_are_reported() -> Result<()> {
     let test = TestBed::with_http(1, &[]).await?;
     let cluster = &test.cluster;
-    let (node, client) = (&cluster.http_address(1), &cluster.client);
+    let node = &cluster.http_address(1);
+    let client = &cluster.client;
     let all = r#"provider_paused{provider="*"}"#;
     client.pause_provider("acme", true, "test").await?;
     assert_eq!(value(node, &all.replace('*', "acme")).await?, 1.0);

@@ -42,7 +42,8 @@ async fn attempt(worker: &Worker, id: &str, valid_for_ms: u64, outcomes: &[Outco
         ..(&Terms::manual()).into()
     };
     let (lease, key) = worker.begin(id, Some(terms)).await?;
-    let (client, token) = (&worker.client, lease.token());
+    let client = &worker.client;
+    let token = lease.token();
     for outcome in outcomes {
         client.settle_charge(id, token, &key, outcome).await?;
     }
@@ -130,12 +131,12 @@ async fn a_viewer_sees_sums_names_and_the_mode() -> Result<()> {
         let bills = bills
             .iter()
             .map(|(id, amount)| invoice(*id, "ben", *amount));
-        cluster.submit(Vec::from_iter(bills)).await?;
+        cluster.submit(bills.collect::<Vec<_>>()).await?;
         if card != "pm_card_visa" {
             let part =
                 "invoice|paid|large|--amount=100.00|--date=2020-02-03T12:00:00Z|--reference=Ü 4711";
             cluster
-                .billingctl(&Vec::from_iter(part.split('|')))
+                .billingctl(&part.split('|').collect::<Vec<_>>())
                 .await?
                 .expect(0, &[])?;
         }
@@ -151,7 +152,8 @@ async fn a_clerk_works_through_a_day() -> Result<()> {
         return Ok(());
     }
     let mut test = TestBed::with_http(1, &[]).await?;
-    let (cluster, bakery) = (&test.cluster, "B%C3%A4ckerei%20M%C3%BCller");
+    let cluster = &test.cluster;
+    let bakery = "B%C3%A4ckerei%20M%C3%BCller";
     for (id, customer, amount, card) in [
         ("twice", "Bolt", 15_000, "visa"),
         ("secure", bakery, 8_000, "authenticationRequired"),
@@ -201,9 +203,11 @@ async fn put_into_review(cluster: &Cluster) -> Result<()> {
         ("unknown", "pi_unknown", Payment, 4_000, "EUR", None),
     ] {
         let mut entry = v1::RecordEntryRequest::new(id, reference, kind);
-        (entry.amount_minor, entry.currency) = (amount_minor, currency.into());
-        let key = own_attempt.map(|number| format!("local.{number}.{id}"));
-        entry.idempotency_key = key.unwrap_or_default();
+        entry.amount_minor = amount_minor;
+        entry.currency = currency.into();
+        entry.idempotency_key = own_attempt
+            .map(|number| format!("local.{number}.{id}"))
+            .unwrap_or_default();
         client.record_entry(entry).await?;
     }
     let less = Outcome::Charged(Charged {

@@ -50,7 +50,7 @@ impl Sandbox {
     async fn start(flags: &str) -> Result<Sandbox> {
         let folder = tempfile::tempdir()?;
         std::fs::write(folder.path().join("acme.toml"), ACME)?;
-        let flags = Vec::from_iter(flags.split_whitespace());
+        let flags: Vec<_> = flags.split_whitespace().collect();
         let provider = Provider::start(folder.path(), &flags).await?;
         Ok(Sandbox { provider, folder })
     }
@@ -97,8 +97,11 @@ async fn expect_failures(sandbox: &str, check: &str, names: &str) -> Result<()> 
     let report: Value =
         serde_json::from_str(&finished.stdout).with_context(|| format!("{finished:?}"))?;
     let rows = report["assumptions"].as_array().context("no rows")?;
-    let failed = rows.iter().filter(|row| row["verdict"] == "fail");
-    let failed = Vec::from_iter(failed.filter_map(|row| row["name"].as_str()));
+    let failed: Vec<_> = rows
+        .iter()
+        .filter(|row| row["verdict"] == "fail")
+        .filter_map(|row| row["name"].as_str())
+        .collect();
     assert_eq!(failed.join(" "), names, "{sandbox}: {report}");
     finished.expect(1, &[]).map(drop)
 }

@@ -52,10 +52,13 @@ impl TlsProxy {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let url = format!("https://localhost:{}", listener.local_addr()?.port());
         let ended_by_provider = Arc::new(AtomicUsize::new(0));
-        let (target, ended) = (target.to_owned(), ended_by_provider.clone());
+        let target = target.to_owned();
+        let ended = ended_by_provider.clone();
         let listener = tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
-                let (acceptor, target, ended) = (acceptor.clone(), target.clone(), ended.clone());
+                let acceptor = acceptor.clone();
+                let target = target.clone();
+                let ended = ended.clone();
                 tokio::spawn(async move {
                     if forward(client, &acceptor, &target).await.unwrap_or(false) {
                         ended.fetch_add(1, Ordering::Relaxed);
@@ -90,8 +93,8 @@ async fn forward(client: TcpStream, acceptor: &TlsAcceptor, target: &str) -> Res
     let client = acceptor.accept(client).await?;
     let provider = TcpStream::connect(target).await?;
     provider.set_nodelay(true)?;
-    let ((mut client_in, mut client_out), (mut provider_in, mut provider_out)) =
-        (split(client), split(provider));
+    let (mut client_in, mut client_out) = split(client);
+    let (mut provider_in, mut provider_out) = split(provider);
     Ok(tokio::select! {
         copied = copy(&mut provider_in, &mut client_out) => copied.is_ok(),
         _ = copy(&mut client_in, &mut provider_out) => false,

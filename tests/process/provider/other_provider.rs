@@ -72,8 +72,11 @@ fn amount(number: usize) -> i64 {
 }
 
 fn charged(books: &Books) -> usize {
-    let rows = books.values().flatten();
-    rows.filter(|row| row.2 == "succeeded").count()
+    books
+        .values()
+        .flatten()
+        .filter(|row| row.2 == "succeeded")
+        .count()
 }
 
 async fn expect_one_charge_each(flags: &[&str]) -> Result<()> {

@@ -67,7 +67,9 @@ async fn check(folder: &Path, endpoints: &str, case: &str) -> Result<()> {
 async fn an_unusable_provider_is_reported_with_its_cause_and_the_invoice_stays_pending()
 -> Result<()> {
     let mut test = TestBed::start(&[]).await?;
-    let (cluster, provider, folder) = (&test.cluster, &test.provider, &test.folder);
+    let cluster = &test.cluster;
+    let provider = &test.provider;
+    let folder = &test.folder;
     cluster.submit([invoice("inv-1", "ana", 1_500)]).await?;
     let plain = format!("http://{}", provider.address());
 
@@ -85,11 +87,14 @@ async fn an_unusable_provider_is_reported_with_its_cause_and_the_invoice_stays_p
     let start_proxy =
         |name, expired| TlsProxy::start(provider.address(), folder.path(), name, expired);
     let right = start_proxy("localhost", false).await?;
-    let (secure, ca) = (&right.url, &right.authority);
-    let expired = start_proxy("localhost", true).await?;
-    let (expired, expired_ca) = (&expired.url, &expired.authority);
+    let secure = &right.url;
+    let ca = &right.authority;
+    let expired_proxy = start_proxy("localhost", true).await?;
+    let expired = &expired_proxy.url;
+    let expired_ca = &expired_proxy.authority;
     let other = start_proxy("pay.example", false).await?;
-    let (other_name, other_ca) = (&other.url, &other.authority);
+    let other_name = &other.url;
+    let other_ca = &other.authority;
     // The socket never listens. It keeps other tests from taking the port.
     let reserved = TcpSocket::new_v4()?;
     reserved.bind("127.0.0.1:0".parse()?)?;

@@ -86,11 +86,17 @@ impl Billing<'_> {
 
     /// The invoices that have a PaymentIntent which can still succeed.
     async fn payable(&self) -> Result<String> {
-        let list = self.provider.call("GET /v1/payment_intents?limit=100", "");
-        let list = list.await?;
-        let intents = list["data"].as_array().context("a list")?.iter();
-        let open = intents.filter(|it| it["status"] != "canceled" && it["status"] != "succeeded");
-        let mut ids = Vec::from_iter(open.filter_map(|it| it["metadata"]["invoice_id"].as_str()));
+        let list = self
+            .provider
+            .call("GET /v1/payment_intents?limit=100", "")
+            .await?;
+        let mut ids: Vec<_> = list["data"]
+            .as_array()
+            .context("a list")?
+            .iter()
+            .filter(|intent| intent["status"] != "canceled" && intent["status"] != "succeeded")
+            .filter_map(|intent| intent["metadata"]["invoice_id"].as_str())
+            .collect();
         ids.sort_unstable();
         Ok(ids.join(" "))
     }
@@ -99,13 +105,15 @@ impl Billing<'_> {
     /// could claim the invoice between the two steps.
     async fn lease_elsewhere(&self, id: &str) -> Result<LeaseGuard> {
         self.cluster.submit([invoice(id, "ana", 500)]).await?;
-        let (client, options) = (&self.cluster.client, AcquireOptions::default());
+        let client = &self.cluster.client;
+        let options = AcquireOptions::default();
         Ok(client.acquire(id, "application", options).await?)
     }
 
     /// Begins a live attempt of another program, and gives up the lease.
     async fn begin_elsewhere(&self, lease: LeaseGuard) -> Result<()> {
-        let (client, id) = (&self.cluster.client, lease.invoice_id());
+        let client = &self.cluster.client;
+        let id = lease.invoice_id();
         let terms = v1::ChargeTerms {
             provider: "stripe".to_owned(),
             account: "other".to_owned(),
@@ -415,7 +423,7 @@ async fn a_running_worker_changes_nothing_after_a_restore_until_charges_are_allo
     let shop = Shop::sqlite()?;
     open_shop(&shop, &[DECLINED, DECLINED]).await?;
     let mut options = one_node(shop.path("first"));
-    options.founding_flags = vec!["--ttl-max=5s".to_owned()];
+    options.bootstrap_flags = vec!["--ttl-max=5s".to_owned()];
     let mut billing = Billing::start(&shop).await?;
     billing.cluster = Cluster::start(options).await?;
     let mut worker = billing.worker("--source billing.toml --yes --session-ttl 5s")?;

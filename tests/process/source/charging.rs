@@ -193,9 +193,11 @@ async fn killed_workers_charge_and_write_each_row_once(shop: Shop) -> Result<()>
     let shop = shop.with_invoices(ROWS).await?;
     let billing = Billing::start(&shop).await?;
     // The test leases the last row, so that one charge is left when the database refuses the login.
-    let (client, last_id) = (&billing.cluster.client, ROWS.to_string());
-    let last_row = client.acquire(&last_id, "test", AcquireOptions::default());
-    let last_row = last_row.await?;
+    let client = &billing.cluster.client;
+    let last_id = ROWS.to_string();
+    let last_row = client
+        .acquire(&last_id, "test", AcquireOptions::default())
+        .await?;
     let flags = "--source billing.toml --yes --concurrency 4 --rate 150";
     for charged in [1, 12, 24] {
         let worker = billing.worker(flags)?;

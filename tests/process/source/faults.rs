@@ -310,7 +310,7 @@ async fn a_migration_stops_the_charges_and_shows_in_the_probes(shop: Shop) -> Re
 #[tokio::test]
 async fn refused_payments_stop_the_charges() -> Result<()> {
     let shop = Shop::sqlite()?;
-    let rows = Vec::from_iter((1..=20).map(|id| format!("({id}, 'ana')")));
+    let rows: Vec<_> = (1..=20).map(|id| format!("({id}, 'ana')")).collect();
     let config = QUERIES.replace("cents AS amount", "1000 AS amount");
     open_shop(&shop, &config, &rows.join(", ")).await?;
     shop.sql("UPDATE invoices SET cents = 13").await?;
@@ -420,7 +420,8 @@ async fn a_read_only_file_gets_no_charge() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop(&shop, COLUMNS, "(1, 'ana')").await?;
     let billing = Billing::start(&shop).await?;
-    let (folder, file) = (shop.folder.path(), Path::new(&shop.url));
+    let folder = shop.folder.path();
+    let file = Path::new(&shop.url);
     // Another user may have no access to the folder of the build.
     let program = folder.join("billing-worker");
     run(Command::new("cp")

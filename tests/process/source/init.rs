@@ -45,11 +45,13 @@ fn init(shop: &Shop, flags: &[&str], questions: &[&str]) -> Result<String> {
 /// An SQLite table with `columns` beside those of [`PLAIN`]. A row has id, status and `columns`.
 async fn plain_shop(columns: &str, rows: &str) -> Result<Shop> {
     let shop = Shop::sqlite()?;
-    let names = columns.split(", ").filter_map(|it| it.split(' ').next());
+    let names = columns
+        .split(", ")
+        .filter_map(|column| column.split(' ').next());
     shop.sql(&format!(
         "CREATE TABLE invoices ({PLAIN}, {columns});
         INSERT INTO invoices (id, status, {}) VALUES {rows}",
-        Vec::from_iter(names).join(", ")
+        names.collect::<Vec<_>>().join(", ")
     ))
     .await?;
     Ok(shop)
@@ -164,7 +166,7 @@ async fn all_questions_come_in_one_run(shop: Shop) -> Result<()> {
         init(
             &shop,
             &flags,
-            &open.iter().map(|it| it.0).collect::<Vec<_>>(),
+            &open.iter().map(|row| row.0).collect::<Vec<_>>(),
         )?;
         shop.check(1, &[open[0].0])?;
         flags.push(open.remove(0).1);
@@ -184,7 +186,7 @@ async fn all_questions_come_in_one_run(shop: Shop) -> Result<()> {
 async fn names_and_values_stay_text(mut shop: Shop) -> Result<()> {
     let quote = if shop.mariadb.is_some() { "`" } else { "\"" };
     let [table, order, total] =
-        ["it's :id '''", "order", "Sum \\ #"].map(|it| format!("{quote}{it}{quote}"));
+        ["it's :id '''", "order", "Sum \\ #"].map(|name| format!("{quote}{name}{quote}"));
     shop.sql(&format!(
         "CREATE TABLE {table} (id integer PRIMARY KEY, {order} integer, {total} integer, status text);
         INSERT INTO {table} VALUES (1, 7, 100, 'o''pen :amount'), (2, 7, 200, 'x\"\"\"\nversion = 1')"
@@ -478,7 +480,8 @@ async fn adopt(shop: &Shop, case: &Value) -> Result<()> {
         None => text("sql").context("no schema")?.replace("PLAIN", PLAIN),
     };
     shop.admin(&schema).await?;
-    let (mut flags, mut said) = (vec!["--force"], String::new());
+    let mut flags = vec!["--force"];
+    let mut said = String::new();
     for step in list(case, "runs") {
         let asks = texts(step, "asks");
         flags.extend(texts(step, "add"));
@@ -490,7 +493,7 @@ async fn adopt(shop: &Shop, case: &Value) -> Result<()> {
         }
     }
     ensure!(
-        texts(case, "says").iter().all(|it| said.contains(it)),
+        texts(case, "says").iter().all(|words| said.contains(words)),
         "{said}"
     );
     if text("owed").is_none() {

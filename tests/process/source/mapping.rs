@@ -31,7 +31,7 @@ async fn write(table: &Source, row: &Row, token: u64, stage: Stage) -> Result<bo
         due: payment.as_ref().map_or(debt.amount.get(), |_| 0),
         debt,
         stage,
-        payments: Vec::from_iter(payment),
+        payments: payment.into_iter().collect(),
         disputes: Vec::new(),
         struck: Vec::new(),
         attempts: 1,
@@ -109,12 +109,17 @@ async fn each_of_many_rows_gets_its_own_payments(shop: Shop) -> Result<()> {
         payments = "WITH own AS (SELECT * FROM payments WHERE invoice = :id) SELECT reference FROM own""#,
     )?;
     let table = shop.table().await?;
-    let (mut rows, mut listed) = (due_rows(&shop, &table).await?, Vec::new());
+    let mut rows = due_rows(&shop, &table).await?;
+    let mut listed = Vec::new();
     table.prefetch_payments(rows.iter_mut().collect()).await?;
     shop.sql("DROP TABLE payments").await?;
     for row in &mut rows {
         table.add_counted(row).await?;
-        listed.extend(row.counted.iter().map(|it| format!("{}:{it}", row.id)));
+        listed.extend(
+            row.counted
+                .iter()
+                .map(|payment| format!("{}:{payment}", row.id)),
+        );
     }
     assert_eq!(listed, ["2:a", "2:b", "52:c"]);
     Ok(())
@@ -157,7 +162,10 @@ async fn only_rows_that_are_due_in_the_files_zone_are_read(mut shop: Shop) -> Re
     let table = shop.table().await?;
     table.create_tables().await?;
     let rows = due_rows(&shop, &table).await?;
-    let read = Vec::from_iter(rows.iter().map(|row| (&*row.id, row.debt.is_ok())));
+    let read: Vec<_> = rows
+        .iter()
+        .map(|row| (&*row.id, row.debt.is_ok()))
+        .collect();
     assert_eq!(read, [("1", true), ("4", false)]);
     assert!(pay(&table, &rows[0], 1).await?);
     assert_eq!(shop.count(&format!("paid_at = '{paid_at}'")).await?, 1);

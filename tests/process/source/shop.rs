@@ -213,11 +213,14 @@ impl Shop {
         let csv = self
             .source(&["check", "--rows", "-o", "csv"])?
             .expect(0, &[])?;
-        let rows = csv.lines().skip(1).map(|line| {
-            let cells: Vec<_> = line.split(',').collect();
-            format!("{}:{}:{}", cells[0], cells[2], cells[3])
-        });
-        let mut rows: Vec<_> = rows.collect();
+        let mut rows: Vec<_> = csv
+            .lines()
+            .skip(1)
+            .map(|line| {
+                let cells: Vec<_> = line.split(',').collect();
+                format!("{}:{}:{}", cells[0], cells[2], cells[3])
+            })
+            .collect();
         rows.sort();
         Ok(rows.join(" "))
     }
@@ -230,8 +233,9 @@ impl Shop {
             (_, server) => ("mysql", server.as_ref().context("no server")?.port, "shop"),
         };
         for line in lines.lines() {
-            let cells = Vec::from_iter(line.split('|').map(str::trim));
-            let (login, options) = (cells[0], cells[1]);
+            let cells: Vec<_> = line.split('|').map(str::trim).collect();
+            let login = cells[0];
+            let options = cells[1];
             self.url = format!("{scheme}://billing_worker:{login}:{port}/{database}?{options}");
             let check = self.source(&["check"])?;
             let printed = format!("{}{}", check.stdout, check.stderr);
@@ -363,12 +367,15 @@ impl Billing<'_> {
     /// The provider's successful charges, as `invoice:amount`.
     pub async fn charges(&self) -> Result<String> {
         let books = self.provider.books().await?.invoices;
-        let charges = books.iter().flat_map(|(id, charges)| {
-            charges
-                .iter()
-                .filter(|charge| charge.succeeded())
-                .map(move |charge| format!("{id}:{}", charge.1))
-        });
-        Ok(charges.collect::<Vec<_>>().join(" "))
+        Ok(books
+            .iter()
+            .flat_map(|(id, charges)| {
+                charges
+                    .iter()
+                    .filter(|charge| charge.succeeded())
+                    .map(move |charge| format!("{id}:{}", charge.1))
+            })
+            .collect::<Vec<_>>()
+            .join(" "))
     }
 }

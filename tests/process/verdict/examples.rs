@@ -24,11 +24,16 @@ const THROUGH_BILLINGD: usize = 3;
 
 /// Checks one cell of the page's table.
 fn check(python: &str, example: &str, column: usize, variable: Option<(&str, &str)>) -> Result<()> {
-    let mut page = include_str!("../../../docs/verdict.md").lines();
-    let row = page.find(|line| line.starts_with(&format!("| [{example}]")));
+    let row = include_str!("../../../docs/verdict.md")
+        .lines()
+        .find(|line| line.starts_with(&format!("| [{example}]")));
     let cell = row.and_then(|row| row.split('|').nth(3 + column));
-    let named = cell.expect("the page has the cell").trim().split(", ");
-    let twice: Vec<_> = named.filter(|name| *name != "none").collect();
+    let twice: Vec<_> = cell
+        .expect("the page has the cell")
+        .trim()
+        .split(", ")
+        .filter(|name| *name != "none")
+        .collect();
 
     let script = format!("{EXAMPLES}/{example}");
     let folder = tempfile::tempdir()?;
@@ -61,9 +66,8 @@ fn billingd_cures_the_cron_loop() -> Result<()> {
 
 #[tokio::test]
 async fn a_redis_lock_prevents_only_the_overlap_and_billingd_the_rest() -> Result<()> {
-    let python = python_with("stripe, redis");
-    let Some(python) =
-        python.filter(|_| billing_testkit::require_command("redis-server", &["--version"]))
+    let Some(python) = python_with("stripe, redis")
+        .filter(|_| billing_testkit::require_command("redis-server", &["--version"]))
     else {
         return Ok(());
     };

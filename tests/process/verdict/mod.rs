@@ -32,8 +32,12 @@ fn expect_twice(command: &mut Command, invoices: &[&str]) -> Result<Value> {
     let code = i32::from(!invoices.is_empty());
     let printed = run(command)?.expect(code, &[r#""problems": []"#])?;
     let report: Value = serde_json::from_str(&printed)?;
-    let twice = report["charged_twice"].as_array().context("no list")?;
-    let twice: Vec<_> = twice.iter().map(|entry| entry["invoice"].clone()).collect();
+    let twice: Vec<_> = report["charged_twice"]
+        .as_array()
+        .context("no list")?
+        .iter()
+        .map(|entry| entry["invoice"].clone())
+        .collect();
     assert_eq!(twice, invoices, "{command:?}: {printed}");
     Ok(report)
 }
@@ -44,8 +48,11 @@ fn expect_cured(command: &mut Command) -> Result<()> {
     assert_eq!(report["invoices_charged"], 4);
     let faults = report["faults"].as_array().context("no list")?;
     let of = |caller: &str| {
-        let own = faults.iter().filter(|fault| fault["caller"] == caller);
-        BTreeSet::from_iter(own.filter_map(|fault| fault["fault"].as_str()))
+        faults
+            .iter()
+            .filter(|fault| fault["caller"] == caller)
+            .filter_map(|fault| fault["fault"].as_str())
+            .collect::<BTreeSet<_>>()
     };
     let on_both_links = BTreeSet::from(["kill", "lost_reply", "outage"]);
     assert_eq!(of("job"), on_both_links);
@@ -76,9 +83,10 @@ async fn stripes_python_library_works_with_the_sandbox() -> Result<()> {
 
 #[tokio::test]
 async fn stripes_node_library_works_with_the_sandbox() -> Result<()> {
-    match has_node_library() {
-        true => check_library("node", "library.js").await,
-        false => Ok(()),
+    if has_node_library() {
+        check_library("node", "library.js").await
+    } else {
+        Ok(())
     }
 }
 

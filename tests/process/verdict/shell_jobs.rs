@@ -133,8 +133,10 @@ fn billingd_cannot_cure_a_job_whose_invoice_ids_change() -> Result<()> {
     let mut command = verdict(folder.path(), flags)?;
     command.args(["sh", "-c", &format!("{FUNCTIONS}all intent")]);
     let printed = run(&mut command)?.expect(1, &words)?;
-    let lines = printed.lines().filter(|line| line.starts_with("  worker"));
-    let lost = lines.filter(|line| line.contains("reply lost in an outage"));
+    let lost = printed
+        .lines()
+        .filter(|line| line.starts_with("  worker"))
+        .filter(|line| line.contains("reply lost in an outage"));
     assert_eq!(lost.count(), 3, "{printed}");
     Ok(())
 }

@@ -4,9 +4,9 @@
 use http::StatusCode;
 
 use super::{INVOICE_KEY, NO_INVOICE, Provider, missing_customer};
-use crate::cards::{AUTHENTICATION_REQUIRED, Behaviour, Decline, Ending, INJECTED};
+use crate::cards::{AUTHENTICATION_REQUIRED, DebitEnding, Decline, INJECTED, MethodBehaviour};
 use crate::details::Details;
-use crate::error::{Answer, ApiError};
+use crate::error::{ApiError, ApiResult};
 use crate::objects::{Charge, ChargeStatus};
 
 /// The parameters of a direct charge.
@@ -30,7 +30,12 @@ pub enum PendingDebit {
 
 impl Provider {
     /// Charges the source at once. Like Stripe, a decline leaves a failed charge in the books.
-    pub fn charge_directly(&mut self, id: String, new: DirectCharge, fresh_id: String) -> Answer {
+    pub fn charge_directly(
+        &mut self,
+        id: String,
+        new: DirectCharge,
+        fresh_id: String,
+    ) -> ApiResult {
         if let Some(customer) = &new.customer
             && !self.customers.contains_key(customer)
         {
@@ -38,18 +43,18 @@ impl Provider {
         }
         let method = self.usable_method(&new.source, new.customer.as_deref(), fresh_id)?;
         let behaviour = match self.methods.get(&method) {
-            _ if new.injected_decline => Behaviour::Declines(INJECTED),
+            _ if new.injected_decline => MethodBehaviour::Declines(INJECTED),
             Some(method) => method.traits.behaviour,
             None => return Err(ApiError::missing("source")),
         };
         let (status, failure) = match behaviour {
-            Behaviour::Succeeds => (ChargeStatus::Succeeded, None),
-            Behaviour::Processes(_) => (ChargeStatus::Pending, None),
-            Behaviour::Declines(decline) => (ChargeStatus::Failed, Some(decline)),
-            Behaviour::Detached => return Err(ApiError::detached_method()),
-            Behaviour::AwaitsTransfer => return Err(ApiError::missing("source")),
+            MethodBehaviour::Succeeds => (ChargeStatus::Succeeded, None),
+            MethodBehaviour::Processes(_) => (ChargeStatus::Pending, None),
+            MethodBehaviour::Declines(decline) => (ChargeStatus::Failed, Some(decline)),
+            MethodBehaviour::Detached => return Err(ApiError::detached_method()),
+            MethodBehaviour::AwaitsTransfer => return Err(ApiError::missing("source")),
             // Without a PaymentIntent, the customer cannot authenticate.
-            Behaviour::RequiresAction { .. } => {
+            MethodBehaviour::RequiresAction { .. } => {
                 (ChargeStatus::Failed, Some(AUTHENTICATION_REQUIRED))
             }
         };
@@ -73,7 +78,8 @@ impl Provider {
         if let Some(decline) = failure {
             return Err(decline.error().of_charge(&id));
         }
-        if let Behaviour::Processes(Ending::Succeeds | Ending::Fails(_)) = behaviour {
+        if let MethodBehaviour::Processes(DebitEnding::Succeeds | DebitEnding::Fails(_)) = behaviour
+        {
             let due = self.now.mono + self.processing_for;
             self.processing
                 .push_back((due, PendingDebit::Charge(position)));
@@ -113,12 +119,12 @@ impl Provider {
     }
 
     /// How a bank debit with this payment method ends.
-    pub(super) fn ending_of(&self, method: Option<&str>) -> Ending {
+    pub(super) fn ending_of(&self, method: Option<&str>) -> DebitEnding {
         method
             .and_then(|id| self.methods.get(id))
-            .map_or(Ending::Never, |method| match method.traits.behaviour {
-                Behaviour::Processes(ending) => ending,
-                _ => Ending::Succeeds,
+            .map_or(DebitEnding::Never, |method| match method.traits.behaviour {
+                MethodBehaviour::Processes(ending) => ending,
+                _ => DebitEnding::Succeeds,
             })
     }
 }

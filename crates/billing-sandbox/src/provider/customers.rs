@@ -5,8 +5,8 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::{Page, Provider, missing_customer, missing_method};
-use crate::cards::{Behaviour, Traits};
-use crate::error::{Answer, ApiError};
+use crate::cards::{MethodBehaviour, MethodTraits};
+use crate::error::{ApiError, ApiResult};
 use crate::objects::{Customer, Metadata, Method, changed_metadata};
 
 /// Changes of a customer. `None` keeps a field, and an empty text clears it.
@@ -29,7 +29,7 @@ impl Provider {
         method: Option<(String, String)>,
         is_source: bool,
         mut change: CustomerChange,
-    ) -> Answer {
+    ) -> ApiResult {
         if self.customer(&id).is_ok() {
             let message = "Customer already exists.";
             return Err(ApiError::invalid("resource_already_exists", "id", message));
@@ -63,7 +63,7 @@ impl Provider {
         created
     }
 
-    pub fn update_customer(&mut self, id: &str, change: CustomerChange) -> Answer {
+    pub fn update_customer(&mut self, id: &str, change: CustomerChange) -> ApiResult {
         let Some(customer) = self.customers.get_mut(id) else {
             return Err(missing_customer(id, StatusCode::NOT_FOUND));
         };
@@ -97,7 +97,7 @@ impl Provider {
     }
 
     /// The customer's payments stay.
-    pub fn delete_customer(&mut self, id: &str) -> Answer {
+    pub fn delete_customer(&mut self, id: &str) -> ApiResult {
         if self.customers.remove(id).is_none() {
             return Err(missing_customer(id, StatusCode::NOT_FOUND));
         }
@@ -105,7 +105,7 @@ impl Provider {
         self.customer(id)
     }
 
-    pub fn customer(&self, id: &str) -> Answer {
+    pub fn customer(&self, id: &str) -> ApiResult {
         if self.deleted_customers.contains(id) {
             return Ok(json!({ "id": id, "object": "customer", "deleted": true }));
         }
@@ -125,7 +125,7 @@ impl Provider {
 
     /// Lists the payment methods of a customer, the newest first. Stripe's libraries request the
     /// next page from `url`.
-    pub fn list_methods(&self, id: &str, kind: Option<&str>, page: &Page, url: &str) -> Answer {
+    pub fn list_methods(&self, id: &str, kind: Option<&str>, page: &Page, url: &str) -> ApiResult {
         let Some(customer) = self.customers.get(id) else {
             return Err(missing_customer(id, StatusCode::NOT_FOUND));
         };
@@ -141,7 +141,7 @@ impl Provider {
         Ok(json!({ "object": "list", "url": url, "has_more": has_more, "data": data }))
     }
 
-    pub fn create_method(&mut self, id: String, traits: Traits, metadata: Metadata) -> Value {
+    pub fn create_method(&mut self, id: String, traits: MethodTraits, metadata: Metadata) -> Value {
         let method = Method {
             id: id.clone(),
             created: self.now.unix_s,
@@ -154,7 +154,7 @@ impl Provider {
         json
     }
 
-    pub fn method(&self, id: &str) -> Answer {
+    pub fn method(&self, id: &str) -> ApiResult {
         self.methods
             .get(id)
             .map(Method::to_json)
@@ -162,13 +162,15 @@ impl Provider {
     }
 
     /// Removes a payment method from its customer, also as the default one.
-    pub fn detach(&mut self, id: &str) -> Answer {
-        let method = self.methods.get_mut(id);
-        let method = method.ok_or_else(|| missing_method(id, StatusCode::NOT_FOUND))?;
+    pub fn detach(&mut self, id: &str) -> ApiResult {
+        let method = self
+            .methods
+            .get_mut(id)
+            .ok_or_else(|| missing_method(id, StatusCode::NOT_FOUND))?;
         let Some(owner) = method.customer.take() else {
             return Err(ApiError::malformed("The payment method has no customer."));
         };
-        method.traits.behaviour = Behaviour::Detached;
+        method.traits.behaviour = MethodBehaviour::Detached;
         if let Some(customer) = self.customers.get_mut(&owner) {
             customer.methods.retain(|method| method != id);
             customer.default_method.take_if(|method| method == id);
@@ -177,7 +179,7 @@ impl Provider {
         Ok(method.to_json())
     }
 
-    pub fn attach(&mut self, id: &str, customer: &str, fresh_id: String) -> Answer {
+    pub fn attach(&mut self, id: &str, customer: &str, fresh_id: String) -> ApiResult {
         if !self.customers.contains_key(customer) {
             return Err(missing_customer(customer, StatusCode::BAD_REQUEST));
         }
@@ -196,7 +198,7 @@ impl Provider {
                 "The payment method you provided has already been attached to a customer.",
             ));
         }
-        if let (true, Behaviour::Declines(decline)) =
+        if let (true, MethodBehaviour::Declines(decline)) =
             (method.traits.attach_declines, method.traits.behaviour)
         {
             return Err(decline.error());

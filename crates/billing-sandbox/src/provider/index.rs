@@ -69,9 +69,10 @@ impl Index {
             };
             Some(positions.map_or(&[][..], Vec::as_slice))
         });
-        let selected: Option<Vec<_>> = match query.any {
-            true => indexed.collect(),
-            false => indexed.find_map(|positions| Some(vec![positions?])),
+        let selected: Option<Vec<_>> = if query.any {
+            indexed.collect()
+        } else {
+            indexed.find_map(|positions| Some(vec![positions?]))
         };
         let selected = selected.ok_or_else(|| {
             ApiError::malformed("The sandbox searches by a metadata pair or by customer.")

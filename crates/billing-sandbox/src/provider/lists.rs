@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::index::Index;
 use super::{NO_INVOICE, Provider};
-use crate::error::{Answer, ApiError};
+use crate::error::{ApiError, ApiResult};
 use crate::objects::{Charge, ChargeStatus, Intent, ReturnKind};
 use crate::query::Query;
 
@@ -37,7 +37,7 @@ impl Provider {
         found.ok()
     }
 
-    pub fn list_intents(&self, customer: Option<&str>, page: &Page) -> Answer {
+    pub fn list_intents(&self, customer: Option<&str>, page: &Page) -> ApiResult {
         let mut selected = self.intent_index.select(customer);
         selected.retain(|position| page.created.contains(&self.intents[*position].created));
         list(
@@ -49,7 +49,7 @@ impl Provider {
         )
     }
 
-    pub fn charge_json(&self, id: &str) -> Answer {
+    pub fn charge_json(&self, id: &str) -> ApiResult {
         match self.charge_index.position(id) {
             Some(position) => Ok(self.charges[position].to_json()),
             None => Err(ApiError::no_such("charge", id, "id", StatusCode::NOT_FOUND)),
@@ -61,7 +61,7 @@ impl Provider {
         customer: Option<&str>,
         intent: Option<&str>,
         page: &Page,
-    ) -> Answer {
+    ) -> ApiResult {
         let mut selected = match intent {
             None => self.charge_index.select(customer),
             Some(_) if customer.is_some() => {
@@ -82,9 +82,17 @@ impl Provider {
 
     /// Finds the PaymentIntents that match the query, the newest first. Ignores those created after
     /// `visible_until`.
-    pub fn search_intents(&self, query: &Query, limit: usize, visible_until: MonoTime) -> Answer {
-        let candidates = self.intent_index.candidates(query)?.into_iter().rev();
-        let visible = candidates
+    pub fn search_intents(
+        &self,
+        query: &Query,
+        limit: usize,
+        visible_until: MonoTime,
+    ) -> ApiResult {
+        let visible = self
+            .intent_index
+            .candidates(query)?
+            .into_iter()
+            .rev()
             .map(|position| &self.intents[position])
             .filter(|intent| intent.created_at <= visible_until)
             .map(Intent::to_json);
@@ -92,9 +100,17 @@ impl Provider {
     }
 
     /// Finds charges in the same way as `search_intents`.
-    pub fn search_charges(&self, query: &Query, limit: usize, visible_until: MonoTime) -> Answer {
-        let candidates = self.charge_index.candidates(query)?.into_iter().rev();
-        let visible = candidates
+    pub fn search_charges(
+        &self,
+        query: &Query,
+        limit: usize,
+        visible_until: MonoTime,
+    ) -> ApiResult {
+        let visible = self
+            .charge_index
+            .candidates(query)?
+            .into_iter()
+            .rev()
             .map(|position| &self.charges[position])
             .filter(|charge| charge.created_at <= visible_until)
             .map(Charge::to_json);
@@ -159,11 +175,13 @@ impl Provider {
     pub fn objects(&self) -> Value {
         let returns = |kind| {
             let positions = 0..self.returns(kind).all.len();
-            Vec::from_iter(positions.map(|position| self.return_json(kind, position)))
+            positions
+                .map(|position| self.return_json(kind, position))
+                .collect::<Vec<_>>()
         };
         json!({
-            "payment_intents": Vec::from_iter(self.intents.iter().map(Intent::to_json)),
-            "charges": Vec::from_iter(self.charges.iter().map(Charge::to_json)),
+            "payment_intents": self.intents.iter().map(Intent::to_json).collect::<Vec<_>>(),
+            "charges": self.charges.iter().map(Charge::to_json).collect::<Vec<_>>(),
             "refunds": returns(ReturnKind::Refund), "disputes": returns(ReturnKind::Dispute),
         })
     }
@@ -184,7 +202,7 @@ pub(super) fn list(
     index: &Index,
     page: &Page,
     to_json: impl Fn(usize) -> Value,
-) -> Answer {
+) -> ApiResult {
     let end = match &page.starting_after {
         None => selected.len(),
         Some(id) => {
@@ -195,8 +213,11 @@ pub(super) fn list(
         }
     };
     let start = end.saturating_sub(page.limit);
-    let newest_first = selected[start..end].iter().rev();
-    let data: Vec<Value> = newest_first.map(|position| to_json(*position)).collect();
+    let data: Vec<Value> = selected[start..end]
+        .iter()
+        .rev()
+        .map(|position| to_json(*position))
+        .collect();
     Ok(json!({
         "object": "list", "url": format!("/v1/{what}s"), "has_more": start > 0, "total_count": selected.len(), "data": data,
     }))

@@ -17,11 +17,11 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use crate::cards::{
-    self, AUTHENTICATION_FAILED, AUTHENTICATION_REQUIRED, BANK_FUNDS, Behaviour, Decline, Ending,
-    INJECTED, MANDATE_CANCELED, Traits,
+    self, AUTHENTICATION_FAILED, AUTHENTICATION_REQUIRED, BANK_FUNDS, DebitEnding, Decline,
+    INJECTED, MANDATE_CANCELED, MethodBehaviour, MethodTraits,
 };
 use crate::details::Details;
-use crate::error::{Answer, ApiError};
+use crate::error::{ApiError, ApiResult};
 use crate::objects::{
     Action, Charge, ChargeStatus, Customer, Intent, IntentStatus, Metadata, Method,
     changed_metadata,
@@ -128,9 +128,9 @@ impl Provider {
                 }
                 PendingDebit::Charge(position) => {
                     match self.ending_of(Some(&self.charges[position].method)) {
-                        Ending::Never => {}
-                        Ending::Succeeds => self.end_charge(position, None),
-                        Ending::Fails(decline) => self.end_charge(position, Some(decline)),
+                        DebitEnding::Never => {}
+                        DebitEnding::Succeeds => self.end_charge(position, None),
+                        DebitEnding::Fails(decline) => self.end_charge(position, Some(decline)),
                     }
                 }
             }
@@ -138,32 +138,32 @@ impl Provider {
     }
 
     /// The bank decides a debit that would otherwise stay `processing` for ever.
-    pub fn end_debit(&mut self, id: &str, succeeds: bool) -> Answer {
+    pub fn end_debit(&mut self, id: &str, succeeds: bool) -> ApiResult {
         let position = self.position(id)?;
         let intent = &self.intents[position];
         let ending = self.ending_of(intent.method.as_deref());
-        if intent.status != IntentStatus::Processing || ending != Ending::Never {
+        if intent.status != IntentStatus::Processing || ending != DebitEnding::Never {
             let message = "This PaymentIntent has no debit without an end.";
             return Err(ApiError::unexpected_state(message, intent.to_json()));
         }
         let ending = if succeeds {
-            Ending::Succeeds
+            DebitEnding::Succeeds
         } else {
-            Ending::Fails(BANK_FUNDS)
+            DebitEnding::Fails(BANK_FUNDS)
         };
         self.end_intent(position, ending);
         Ok(self.intents[position].to_json())
     }
 
-    fn end_intent(&mut self, position: usize, ending: Ending) {
+    fn end_intent(&mut self, position: usize, ending: DebitEnding) {
         let intent = &self.intents[position];
         match (ending, intent.charges.last().copied()) {
-            (Ending::Never, _) | (_, None) => {}
-            (Ending::Succeeds, Some(charge)) => {
+            (DebitEnding::Never, _) | (_, None) => {}
+            (DebitEnding::Succeeds, Some(charge)) => {
                 self.end_charge(charge, None);
                 self.intents[position].status = IntentStatus::Succeeded;
             }
-            (Ending::Fails(decline), Some(charge)) => {
+            (DebitEnding::Fails(decline), Some(charge)) => {
                 self.end_charge(charge, Some(decline));
                 self.decline_intent(position, &decline);
             }
@@ -176,7 +176,7 @@ impl Provider {
         new: NewIntent,
         confirm: Option<(Confirm, String)>,
         fresh_id: String,
-    ) -> Answer {
+    ) -> ApiResult {
         if let Some(customer) = &new.customer
             && !self.customers.contains_key(customer)
         {
@@ -222,7 +222,7 @@ impl Provider {
         }
     }
 
-    pub fn intent(&self, id: &str) -> Answer {
+    pub fn intent(&self, id: &str) -> ApiResult {
         self.position(id)
             .map(|position| self.intents[position].to_json())
     }
@@ -260,7 +260,7 @@ impl Provider {
         details: Details,
         charge_id: String,
         fresh_id: String,
-    ) -> Answer {
+    ) -> ApiResult {
         let position = self.position(id)?;
         let intent = &self.intents[position];
         match intent.status {
@@ -292,7 +292,7 @@ impl Provider {
         self.confirm_at(position, confirm, charge_id)
     }
 
-    pub fn cancel(&mut self, id: &str, reason: Option<String>) -> Answer {
+    pub fn cancel(&mut self, id: &str, reason: Option<String>) -> ApiResult {
         let position = self.position(id)?;
         let intent = &mut self.intents[position];
         match intent.status {
@@ -328,7 +328,7 @@ impl Provider {
         id: &str,
         description: Option<String>,
         metadata: Vec<(String, String)>,
-    ) -> Answer {
+    ) -> ApiResult {
         let position = self.position(id)?;
         let intent = &mut self.intents[position];
         let details = &mut intent.details;
@@ -339,14 +339,14 @@ impl Provider {
         Ok(intent.to_json())
     }
 
-    pub fn capture(&mut self, id: &str) -> Answer {
+    pub fn capture(&mut self, id: &str) -> ApiResult {
         let position = self.position_with(id, IntentStatus::RequiresCapture)?;
-        self.end_intent(position, Ending::Succeeds);
+        self.end_intent(position, DebitEnding::Succeeds);
         Ok(self.intents[position].to_json())
     }
 
     /// A bank transfer arrives. After 30 of 80, the PaymentIntent waits for the other 50.
-    pub fn receive_transfer(&mut self, id: &str, amount: u64, charge_id: String) -> Answer {
+    pub fn receive_transfer(&mut self, id: &str, amount: u64, charge_id: String) -> ApiResult {
         let position = self.position_with(id, IntentStatus::RequiresAction)?;
         match &mut self.intents[position].action {
             Action::Transfer { remaining } if amount < *remaining => *remaining -= amount,
@@ -361,12 +361,14 @@ impl Provider {
     }
 
     /// The customer authenticates, or fails to. For a real customer, a browser does this.
-    pub fn authenticate(&mut self, id: &str, passes: bool, charge_id: String) -> Answer {
+    pub fn authenticate(&mut self, id: &str, passes: bool, charge_id: String) -> ApiResult {
         let position = self.position_with(id, IntentStatus::RequiresAction)?;
         let then = self.traits_of(position).map(|traits| traits.behaviour);
         match then {
-            Some(Behaviour::RequiresAction { then }) if passes => match then {
-                Behaviour::Declines(decline) => drop(self.refuse(position, decline, charge_id)),
+            Some(MethodBehaviour::RequiresAction { then }) if passes => match then {
+                MethodBehaviour::Declines(decline) => {
+                    drop(self.refuse(position, decline, charge_id))
+                }
                 _ => self.succeed(position, charge_id),
             },
             _ => self.decline_intent(position, &AUTHENTICATION_FAILED),
@@ -408,7 +410,7 @@ impl Provider {
         Ok(position)
     }
 
-    fn traits_of(&self, position: usize) -> Option<Traits> {
+    fn traits_of(&self, position: usize) -> Option<MethodTraits> {
         let id = self.intents[position].method.as_ref()?;
         self.methods.get(id).map(|method| method.traits)
     }
@@ -435,7 +437,9 @@ impl Provider {
             .ok_or_else(|| missing_method(name, StatusCode::BAD_REQUEST))?;
         let method = &self.methods[&id];
         match method.customer.as_deref() {
-            _ if method.traits.behaviour == Behaviour::Detached => Err(ApiError::detached_method()),
+            _ if method.traits.behaviour == MethodBehaviour::Detached => {
+                Err(ApiError::detached_method())
+            }
             Some(owner) if Some(owner) != customer => Err(ApiError::malformed(
                 "The payment method belongs to another Customer: name that customer on the PaymentIntent.",
             )),
@@ -443,7 +447,7 @@ impl Provider {
         }
     }
 
-    fn confirm_at(&mut self, position: usize, confirm: &Confirm, charge_id: String) -> Answer {
+    fn confirm_at(&mut self, position: usize, confirm: &Confirm, charge_id: String) -> ApiResult {
         let Some(traits) = self.traits_of(position) else {
             return Err(ApiError::missing("payment_method"));
         };
@@ -463,37 +467,37 @@ impl Provider {
                 .of_intent(self.intents[position].to_json()));
         }
         let behaviour = if confirm.injected_decline {
-            Behaviour::Declines(INJECTED)
+            MethodBehaviour::Declines(INJECTED)
         } else {
             traits.behaviour
         };
         self.intents[position].last_error = None;
         match behaviour {
-            Behaviour::Succeeds => self.succeed(position, charge_id),
-            Behaviour::Declines(decline) => {
+            MethodBehaviour::Succeeds => self.succeed(position, charge_id),
+            MethodBehaviour::Declines(decline) => {
                 return Err(self.refuse(position, &decline, charge_id));
             }
-            Behaviour::RequiresAction { .. }
+            MethodBehaviour::RequiresAction { .. }
                 if confirm.off_session || confirm.error_on_requires_action =>
             {
                 return Err(self.refuse(position, &AUTHENTICATION_REQUIRED, charge_id));
             }
-            Behaviour::RequiresAction { .. } | Behaviour::AwaitsTransfer => {
+            MethodBehaviour::RequiresAction { .. } | MethodBehaviour::AwaitsTransfer => {
                 let intent = &mut self.intents[position];
                 intent.status = IntentStatus::RequiresAction;
                 intent.action = match behaviour {
-                    Behaviour::AwaitsTransfer => Action::Transfer {
+                    MethodBehaviour::AwaitsTransfer => Action::Transfer {
                         remaining: intent.amount,
                     },
                     _ if confirm.has_return_url => Action::Redirect,
                     _ => Action::Challenge,
                 };
             }
-            Behaviour::Detached => return Err(ApiError::detached_method()),
-            Behaviour::Processes(ending) => {
+            MethodBehaviour::Detached => return Err(ApiError::detached_method()),
+            MethodBehaviour::Processes(ending) => {
                 self.charge(position, ChargeStatus::Pending, None, charge_id);
                 self.intents[position].status = IntentStatus::Processing;
-                if ending != Ending::Never {
+                if ending != DebitEnding::Never {
                     let due = self.now.mono + self.processing_for;
                     self.processing
                         .push_back((due, PendingDebit::Intent(position)));
@@ -509,9 +513,10 @@ impl Provider {
             self.intents[position].status != IntentStatus::Succeeded,
             "a PaymentIntent succeeds at most once"
         );
-        let (of_charge, of_intent) = match self.intents[position].manual_capture {
-            true => (ChargeStatus::Authorized, IntentStatus::RequiresCapture),
-            false => (ChargeStatus::Succeeded, IntentStatus::Succeeded),
+        let (of_charge, of_intent) = if self.intents[position].manual_capture {
+            (ChargeStatus::Authorized, IntentStatus::RequiresCapture)
+        } else {
+            (ChargeStatus::Succeeded, IntentStatus::Succeeded)
         };
         self.charge(position, of_charge, None, charge_id);
         self.intents[position].status = of_intent;

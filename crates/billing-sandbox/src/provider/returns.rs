@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::index::Index;
 use super::lists::list;
 use super::{Page, Provider};
-use crate::error::{Answer, ApiError};
+use crate::error::{ApiError, ApiResult};
 use crate::objects::{ChargeStatus, Metadata, ReturnKind};
 
 /// The parameters of a refund. Names a charge or a PaymentIntent.
@@ -51,7 +51,7 @@ impl Returns {
 
 impl Provider {
     /// Refunds a charge in full or in part. The charge stays in the books.
-    pub fn refund(&mut self, new: NewRefund) -> Answer {
+    pub fn refund(&mut self, new: NewRefund) -> ApiResult {
         let named = new.charge.as_ref().or(new.intent.as_ref());
         let position =
             self.paid_charge(named.ok_or_else(|| ApiError::missing("payment_intent"))?)?;
@@ -85,7 +85,7 @@ impl Provider {
     }
 
     /// The customer's bank does not accept a refund, and the money returns to the merchant.
-    pub fn fail_refund(&mut self, id: &str) -> Answer {
+    pub fn fail_refund(&mut self, id: &str) -> ApiResult {
         let position = self.return_position(ReturnKind::Refund, id)?;
         let refund = &mut self.refunds.all[position];
         if std::mem::replace(&mut refund.status, "failed") != "failed" {
@@ -98,7 +98,7 @@ impl Provider {
     /// The bank takes a successful payment back. As at Stripe, that is a lost dispute, also for a
     /// debit. Another `status` than `lost` leaves the dispute open, or lets the merchant win it.
     /// Without `amount`, this decides the payment's last dispute, or opens one about all of it.
-    pub fn return_charge(&mut self, payment: &str, status: &str, amount: Option<u64>) -> Answer {
+    pub fn return_charge(&mut self, payment: &str, status: &str, amount: Option<u64>) -> ApiResult {
         let status = ["lost", "needs_response", "under_review", "won"]
             .into_iter()
             .find(|known| *known == status)
@@ -128,16 +128,21 @@ impl Provider {
             }
         };
         self.disputes.all[dispute].status = status;
-        let all = self.disputes.index.select(Some(&charge.id)).into_iter();
-        let all = all.map(|dispute| &self.disputes.all[dispute]);
-        let lost = all.filter(|dispute| dispute.status == "lost");
-        charge.lost = lost.map(|dispute| dispute.amount).sum();
+        charge.lost = self
+            .disputes
+            .index
+            .select(Some(&charge.id))
+            .into_iter()
+            .map(|dispute| &self.disputes.all[dispute])
+            .filter(|dispute| dispute.status == "lost")
+            .map(|dispute| dispute.amount)
+            .sum();
         charge.disputed = true;
         Ok(self.return_json(ReturnKind::Dispute, dispute))
     }
 
     /// Lists the refunds or disputes of a charge or PaymentIntent, or else of the account.
-    pub fn list_returns(&self, kind: ReturnKind, payment: Option<&str>, page: &Page) -> Answer {
+    pub fn list_returns(&self, kind: ReturnKind, payment: Option<&str>, page: &Page) -> ApiResult {
         let returns = self.returns(kind);
         let mut selected = match payment.map(|id| self.last_charge(id)).transpose()? {
             None => returns.index.select(None),
@@ -150,7 +155,7 @@ impl Provider {
         })
     }
 
-    pub fn find_return(&self, kind: ReturnKind, id: &str) -> Answer {
+    pub fn find_return(&self, kind: ReturnKind, id: &str) -> ApiResult {
         Ok(self.return_json(kind, self.return_position(kind, id)?))
     }
 

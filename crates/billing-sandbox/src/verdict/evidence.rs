@@ -9,18 +9,20 @@ const INVOICE_KEYS: [&str; 3] = ["invoiceid", "invoice", "invoicenumber"];
 
 /// A value of `--invoice-from`.
 #[derive(Clone)]
-pub enum Field {
+pub enum InvoiceField {
     Metadata(String),
     TopLevel(String),
 }
 
-impl FromStr for Field {
+impl FromStr for InvoiceField {
     type Err = &'static str;
 
-    fn from_str(text: &str) -> Result<Field, Self::Err> {
+    fn from_str(text: &str) -> Result<InvoiceField, Self::Err> {
         match (text, text.strip_prefix("metadata.")) {
-            ("description" | "customer" | "amount", _) => Ok(Field::TopLevel(text.to_owned())),
-            (_, Some(key)) if !key.is_empty() => Ok(Field::Metadata(key.to_owned())),
+            ("description" | "customer" | "amount", _) => {
+                Ok(InvoiceField::TopLevel(text.to_owned()))
+            }
+            (_, Some(key)) if !key.is_empty() => Ok(InvoiceField::Metadata(key.to_owned())),
             _ => Err("expected metadata.KEY, description, customer or amount"),
         }
     }
@@ -32,8 +34,10 @@ pub struct Payment<'a>(&'a Value);
 impl<'a> Payment<'a> {
     /// The payments in a response: the object itself, the items of a list, or that of an error.
     pub fn all_in(response: &'a Value) -> impl Iterator<Item = Payment<'a>> {
-        let listed = response["data"].as_array().into_iter().flatten();
-        listed
+        response["data"]
+            .as_array()
+            .into_iter()
+            .flatten()
             .chain([response, &response["error"]["payment_intent"]])
             .filter(|object| object["object"] == "payment_intent" || object["object"] == "charge")
             .map(Payment)
@@ -54,7 +58,7 @@ impl<'a> Payment<'a> {
     }
 
     /// The name of its invoice. `None` if the payment lacks one of the fields.
-    pub fn invoice(&self, fields: &[Field]) -> Option<String> {
+    pub fn invoice(&self, fields: &[InvoiceField]) -> Option<String> {
         let metadata = self.0["metadata"].as_object()?;
         if fields.is_empty() {
             return INVOICE_KEYS.iter().find_map(|wanted| {
@@ -62,11 +66,16 @@ impl<'a> Payment<'a> {
                 text(metadata.iter().find(|(key, _)| plain(key) == *wanted)?.1)
             });
         }
-        let values = fields.iter().map(|field| match field {
-            Field::Metadata(key) => text(metadata.get(key)?),
-            Field::TopLevel(name) => text(&self.0[name]),
-        });
-        Some(values.collect::<Option<Vec<_>>>()?.join(" / "))
+        Some(
+            fields
+                .iter()
+                .map(|field| match field {
+                    InvoiceField::Metadata(key) => text(metadata.get(key)?),
+                    InvoiceField::TopLevel(name) => text(&self.0[name]),
+                })
+                .collect::<Option<Vec<_>>>()?
+                .join(" / "),
+        )
     }
 
     /// Its customer and its sum, as words.
@@ -78,8 +87,11 @@ impl<'a> Payment<'a> {
 
     /// The fields that `--invoice-from` could name, with their values.
     pub fn fields(&self) -> String {
-        let metadata = self.0["metadata"].as_object().into_iter().flatten();
-        let metadata = metadata.map(|(key, value)| format!("metadata.{key}={value}"));
+        let metadata = self.0["metadata"]
+            .as_object()
+            .into_iter()
+            .flatten()
+            .map(|(key, value)| format!("metadata.{key}={value}"));
         let others = ["description", "customer", "amount"]
             .into_iter()
             .filter(|name| !self.0[name].is_null())

@@ -13,7 +13,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use evidence::Field;
+use evidence::InvoiceField;
 use trial::Trial;
 
 const AFTER_HELP: &str = "\
@@ -45,7 +45,7 @@ pub struct Args {
     /// The fields of a payment that identify its invoice: metadata.KEY, description, customer,
     /// amount [default: metadata.invoice_id, or a similar key].
     #[arg(long, value_name = "FIELD,...", value_delimiter = ',')]
-    invoice_from: Vec<Field>,
+    invoice_from: Vec<InvoiceField>,
     /// Forget all idempotency keys after the kill, as if the next run began a day later.
     #[arg(long)]
     expire_keys: bool,
@@ -82,7 +82,9 @@ impl Args {
     /// The key that the worker reads beside `invoice_id`.
     fn worker_metadata_key(&self) -> Option<&str> {
         match (&self.invoice_metadata_key, self.invoice_from.as_slice()) {
-            (Some(key), _) | (None, [Field::Metadata(key)]) if key != "invoice_id" => Some(key),
+            (Some(key), _) | (None, [InvoiceField::Metadata(key)]) if key != "invoice_id" => {
+                Some(key)
+            }
             _ => None,
         }
     }

@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 const CONNECT_PAUSE: Duration = Duration::from_millis(20);
 
 /// A request that waits for its reply.
-pub struct Call {
+pub struct PendingRequest {
     /// The run of the job that sent it. `None`: billingd's worker did.
     pub run: Option<usize>,
     pub request: Request<Bytes>,
@@ -31,13 +31,13 @@ pub struct Call {
 }
 
 /// A response, and its body as JSON.
-pub type Answer = (Response, Value);
+pub type JsonResponse = (Response, Value);
 
 /// Passes the requests of one caller to the trial. Dropping the future closes all connections.
 pub async fn accept(
     listener: TcpListener,
     run: Option<usize>,
-    requests: mpsc::Sender<Call>,
+    requests: mpsc::Sender<PendingRequest>,
 ) -> std::io::Result<()> {
     let mut connections = JoinSet::new();
     loop {
@@ -50,14 +50,14 @@ pub async fn accept(
     }
 }
 
-async fn serve(stream: TcpStream, run: Option<usize>, requests: mpsc::Sender<Call>) {
+async fn serve(stream: TcpStream, run: Option<usize>, requests: mpsc::Sender<PendingRequest>) {
     let requests = &requests;
     let service = service_fn(|request: Request<Incoming>| async move {
         let (parts, body) = request.into_parts();
         let request = Request::from_parts(parts, to_bytes(Body::new(body), BODY_BYTES_MAX).await?);
         let (reply_to, reply) = oneshot::channel();
         requests
-            .send(Call {
+            .send(PendingRequest {
                 run,
                 request,
                 reply_to,
@@ -72,14 +72,17 @@ async fn serve(stream: TcpStream, run: Option<usize>, requests: mpsc::Sender<Cal
 }
 
 /// Lets the provider execute a request.
-pub async fn ask_provider(provider: &Witness, request: &Request<Bytes>) -> anyhow::Result<Answer> {
+pub async fn ask_provider(
+    provider: &Witness,
+    request: &Request<Bytes>,
+) -> anyhow::Result<JsonResponse> {
     let response = provider.answer(request.clone().map(Body::from)).await;
     read(response.context("the sandbox failed")?).await
 }
 
 /// Passes a request to the worker at `address`. Waits for a worker that is not running, as a load
 /// balancer would. Fails if the worker dies before it has answered.
-pub async fn ask_worker(address: &str, request: &Request<Bytes>) -> anyhow::Result<Answer> {
+pub async fn ask_worker(address: &str, request: &Request<Bytes>) -> anyhow::Result<JsonResponse> {
     let stream = loop {
         match TcpStream::connect(address).await {
             Ok(stream) => break TokioIo::new(stream),
@@ -95,7 +98,7 @@ pub async fn ask_worker(address: &str, request: &Request<Bytes>) -> anyhow::Resu
     tokio::join!(answer, connection).0
 }
 
-async fn read(response: Response) -> anyhow::Result<Answer> {
+async fn read(response: Response) -> anyhow::Result<JsonResponse> {
     let (parts, body) = response.into_parts();
     let body = to_bytes(body, usize::MAX).await?;
     let json = serde_json::from_slice(&body).unwrap_or_default();

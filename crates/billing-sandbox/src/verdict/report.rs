@@ -88,7 +88,7 @@ pub struct InjectedFault {
 
 #[derive(Clone, Copy, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Verdict {
+pub enum TrialVerdict {
     ChargedOnce = 0,
     ChargedTwice = 1,
     Inconclusive = 2,
@@ -96,7 +96,7 @@ pub enum Verdict {
 
 #[derive(Serialize)]
 pub struct Report {
-    pub verdict: Verdict,
+    pub verdict: TrialVerdict,
     pub runs: usize,
     pub invoices_charged: usize,
     pub expire_keys: bool,
@@ -116,7 +116,8 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (position, history) in self.charged_twice.iter().enumerate() {
-            let (invoice, times) = (printable(&history.invoice), history.charges.len());
+            let invoice = printable(&history.invoice);
+            let times = history.charges.len();
             writeln!(out, "{invoice} was charged {times} times")?;
             let shown = if position < SHOWN_MAX { SHOWN_MAX } else { 0 };
             for request in history.requests.iter().take(shown) {
@@ -129,14 +130,16 @@ impl fmt::Display for Report {
         for problem in &self.problems {
             writeln!(out, "Incomplete: {}", printable(problem))?;
         }
-        let (twice, all, runs) = (self.charged_twice.len(), self.invoices_charged, self.runs);
+        let twice = self.charged_twice.len();
+        let all = self.invoices_charged;
+        let runs = self.runs;
         match self.verdict {
-            Verdict::ChargedTwice => write!(
+            TrialVerdict::ChargedTwice => write!(
                 out,
                 "Verdict: {twice} of {all} invoices charged more than once."
             ),
-            Verdict::Inconclusive => write!(out, "No verdict."),
-            Verdict::ChargedOnce => {
+            TrialVerdict::Inconclusive => write!(out, "No verdict."),
+            TrialVerdict::ChargedOnce => {
                 if !self.expire_keys {
                     writeln!(
                         out,

@@ -24,9 +24,9 @@ use super::Args;
 use super::billingd::Billingd;
 use super::evidence::{Payment, refusal};
 use super::job::Job;
-use super::proxy::{self, Answer, Call};
+use super::proxy::{self, JsonResponse, PendingRequest};
 use super::report::{
-    Caller, Fault, History, InjectedFault, Report, RequestRecord, Verdict, printable,
+    Caller, Fault, History, InjectedFault, Report, RequestRecord, TrialVerdict, printable,
 };
 
 /// The n-th fault hits the first charge of the n-th invoice. The kill is first, so that it does not
@@ -48,7 +48,7 @@ const KILL_WAIT_MAX: Duration = Duration::from_secs(5);
 const REFUSALS_MAX: usize = 5;
 
 /// A response that its caller has not received yet.
-struct Reply {
+struct PendingResponse {
     to: oneshot::Sender<Response>,
     response: Response,
     /// The invoices that it shows as charged.
@@ -60,15 +60,15 @@ struct SlowCharge {
     /// The payment's `metadata[invoice_id]`.
     invoice_id: String,
     is_requested_again: bool,
-    reply: Reply,
+    reply: PendingResponse,
 }
 
 /// The test of one job. The provider serves one request at a time.
 pub struct Trial<'a> {
     args: &'a Args,
     provider: Witness,
-    requests: mpsc::Receiver<Call>,
-    request_sender: mpsc::Sender<Call>,
+    requests: mpsc::Receiver<PendingRequest>,
+    request_sender: mpsc::Sender<PendingRequest>,
     proxies: JoinSet<io::Result<()>>,
     billingd: Option<Billingd>,
     /// The address of the worker's HTTP API, once billingd is ready.
@@ -76,7 +76,7 @@ pub struct Trial<'a> {
     /// Unlike `proxies`, it lasts for all runs.
     worker_proxy: JoinSet<io::Result<()>>,
     /// The job's requests that wait for the worker, at most one for each connection.
-    forwarded: JoinSet<Option<(Call, Answer)>>,
+    forwarded: JoinSet<Option<(PendingRequest, JsonResponse)>>,
     child_ended: Signal,
     /// The current run and the overlapping run, by their numbers from 1.
     jobs: BTreeMap<usize, Job>,
@@ -90,7 +90,7 @@ pub struct Trial<'a> {
     slow_charge: Option<SlowCharge>,
     /// The run whose replies wait in `held`, at most one for each connection.
     slow_run: Option<usize>,
-    held: Vec<Reply>,
+    held: Vec<PendingResponse>,
     charges: HashSet<String>,
     invoices: BTreeMap<String, History>,
     /// The invoices that were charged, while no reply has told the job so.
@@ -367,7 +367,7 @@ impl<'a> Trial<'a> {
     }
 
     /// Passes a request to the server that its caller uses.
-    async fn serve(&mut self, mut call: Call) -> Result<()> {
+    async fn serve(&mut self, mut call: PendingRequest) -> Result<()> {
         // Otherwise the queued requests of a killed caller would use up the other faults.
         if self.is_gone(&call) {
             return Ok(());
@@ -396,13 +396,13 @@ impl<'a> Trial<'a> {
         Ok(())
     }
 
-    fn is_gone(&self, call: &Call) -> bool {
+    fn is_gone(&self, call: &PendingRequest) -> bool {
         call.run
             .map_or(call.reply_to.is_closed(), |run| self.has_ended(run))
     }
 
     /// Records the payments in an answer. Then delivers it, or injects a fault.
-    async fn reply(&mut self, call: Call, (response, body): Answer) -> Result<()> {
+    async fn reply(&mut self, call: PendingRequest, (response, body): JsonResponse) -> Result<()> {
         let (caller, run) = match call.run {
             Some(run) => (Caller::Job, run),
             None => (Caller::Worker, self.runs),
@@ -411,7 +411,8 @@ impl<'a> Trial<'a> {
         if from_billingd && self.is_gone(&call) {
             return Ok(());
         }
-        let (method, path) = (call.request.method(), call.request.uri().path());
+        let method = call.request.method();
+        let path = call.request.uri().path();
         ensure!(
             response.status() != StatusCode::UNAUTHORIZED,
             "the job sent a live key, or no test key: let it read STRIPE_API_KEY"
@@ -439,7 +440,7 @@ impl<'a> Trial<'a> {
             charge: None,
             fault: None,
         };
-        let mut reply = Reply {
+        let mut reply = PendingResponse {
             to: call.reply_to,
             response,
             resolves: Vec::new(),
@@ -499,7 +500,8 @@ impl<'a> Trial<'a> {
         charge: Option<&str>,
         mut request: RequestRecord,
     ) -> Option<Fault> {
-        let (caller, run) = (request.caller, request.run);
+        let caller = request.caller;
+        let run = request.run;
         let history = self
             .invoices
             .entry(invoice.to_owned())
@@ -556,7 +558,7 @@ impl<'a> Trial<'a> {
         fault
     }
 
-    fn deliver(&mut self, reply: Reply) {
+    fn deliver(&mut self, reply: PendingResponse) {
         if reply.to.send(reply.response).is_ok() {
             for invoice in reply.resolves {
                 self.unresolved.remove(&invoice);
@@ -564,7 +566,7 @@ impl<'a> Trial<'a> {
         }
     }
 
-    async fn kill(&mut self, caller: Caller, run: usize, mut reply: Reply) -> Result<()> {
+    async fn kill(&mut self, caller: Caller, run: usize, mut reply: PendingResponse) -> Result<()> {
         match (caller, self.jobs.get_mut(&run), &self.billingd) {
             (Caller::Job, Some(job), _) => job.kill().context("cannot kill the job")?,
             (Caller::Worker, _, Some(billingd)) => {
@@ -598,9 +600,9 @@ impl<'a> Trial<'a> {
         let problems: Vec<String> = self.refusals.into_iter().chain(problem).collect();
         Report {
             verdict: match (invoices.is_empty(), problems.is_empty()) {
-                (false, _) => Verdict::ChargedTwice,
-                (true, false) => Verdict::Inconclusive,
-                (true, true) => Verdict::ChargedOnce,
+                (false, _) => TrialVerdict::ChargedTwice,
+                (true, false) => TrialVerdict::Inconclusive,
+                (true, true) => TrialVerdict::ChargedOnce,
             },
             runs: self.runs,
             invoices_charged,
@@ -615,9 +617,13 @@ impl<'a> Trial<'a> {
 
 /// The ids of all failed charges in the books. A bank debit can fail after its response.
 fn failed_charges(books: &Value) -> HashSet<&str> {
-    let invoices = books["invoices"].as_object().into_iter().flatten();
-    let rows = invoices.filter_map(|(_, rows)| rows.as_array()).flatten();
-    rows.filter(|row| row[3] == "failed")
+    books["invoices"]
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter_map(|(_, rows)| rows.as_array())
+        .flatten()
+        .filter(|row| row[3] == "failed")
         .filter_map(|row| row[0].as_str())
         .collect()
 }

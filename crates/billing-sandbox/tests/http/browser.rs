@@ -81,7 +81,8 @@ async fn a_cancellation_ends_the_challenge_and_the_client_secret() {
 #[tokio::test]
 async fn a_publishable_key_needs_the_client_secret_and_sees_no_merchant_fields() {
     let page = Page::open().await;
-    let (browser, intent) = (&page.browser, &page.intent);
+    let browser = &page.browser;
+    let intent = &page.intent;
     let without = browser.confirm(intent, VISA).await;
     assert_eq!(without.refusal(), (400, "parameter_missing"));
     let wrong = format!("{VISA}&client_secret={intent}_secret_other");

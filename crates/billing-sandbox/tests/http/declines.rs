@@ -20,7 +20,10 @@ fn reasons(error: &Value) -> [&str; 4] {
 /// Each line has a name and the fields of its decline. `-` stands for an empty one.
 fn table(lines: &str) -> impl Iterator<Item = (&str, [&str; 4])> {
     lines.trim().lines().map(|line| {
-        let cells = Vec::from_iter(line.split_whitespace().map(|cell| cell.trim_matches('-')));
+        let cells: Vec<_> = line
+            .split_whitespace()
+            .map(|cell| cell.trim_matches('-'))
+            .collect();
         (cells[0], [cells[1], cells[2], cells[3], cells[4]])
     })
 }

@@ -131,9 +131,14 @@ async fn no_more_is_refunded_than_was_paid() {
 /// The amounts and statuses in a list of refunds or disputes.
 async fn returns(client: &TestClient, path: &str) -> String {
     let list = client.get(path).await;
-    let objects = list.body["data"].as_array().expect("a list").iter();
-    let lines = objects.map(|object| format!("{} {}", object["amount"], object["status"]));
-    Vec::from_iter(lines).join(", ").replace('"', "")
+    list.body["data"]
+        .as_array()
+        .expect("a list")
+        .iter()
+        .map(|object| format!("{} {}", object["amount"], object["status"]))
+        .collect::<Vec<_>>()
+        .join(", ")
+        .replace('"', "")
 }
 
 #[tokio::test]
@@ -141,7 +146,8 @@ async fn parts_of_a_payment_go_back_with_their_dates_and_events() {
     let client = TestClient::new().await;
     let form = charge_form("inv-1") + "&at=100";
     let paid = client.post("/_config/v1/payment_intents", &form).await;
-    let (intent, charge) = (paid.text("/id"), paid.text("/latest_charge"));
+    let intent = paid.text("/id");
+    let charge = paid.text("/latest_charge");
     client.post("/_config/events", "").await;
     let refund = async |form: &str| {
         let form = format!("payment_intent={intent}&{form}");
@@ -184,8 +190,12 @@ async fn parts_of_a_payment_go_back_with_their_dates_and_events() {
     assert_eq!(client.charge_statuses("inv-1").await, ["succeeded"]);
     let events = client.post("/_config/events", "").await.body;
     let count = |kind: &str| {
-        let events = events.as_array().expect("a list").iter();
-        events.filter(|event| event["type"] == kind).count()
+        events
+            .as_array()
+            .expect("a list")
+            .iter()
+            .filter(|event| event["type"] == kind)
+            .count()
     };
     let kinds = ["charge.refunded", "refund.updated", "charge.dispute.closed"];
     assert_eq!(kinds.map(count), [3, 1, 2]);

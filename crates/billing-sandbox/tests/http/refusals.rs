@@ -89,8 +89,8 @@ async fn an_error_shows_only_the_end_of_the_api_key() {
         "Expired API Key provided: sk_test_********Ghij"
     );
     client.set_faults("refuse_all=403");
-    let message = client.get(PAYMENT_INTENTS).await;
-    let message = message.text("/error/message");
+    let refused = client.get(PAYMENT_INTENTS).await;
+    let message = refused.text("/error/message");
     assert!(message.contains("'sk_test_********Ghij' does not have the required permissions"));
 }
 

@@ -21,7 +21,8 @@ fn settings(file: &Path) -> Settings {
 #[tokio::test]
 async fn payments_declines_and_ended_debits_outlast_a_kill() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
-    let (file, copy) = (folder.path().join("state"), folder.path().join("copy"));
+    let file = folder.path().join("state");
+    let copy = folder.path().join("copy");
     let client = TestClient::with_settings(settings(&file)).await;
     let form = charge_form("inv-1") + "&customer=cus_1";
     client.post(PAYMENT_INTENTS, &form).await;

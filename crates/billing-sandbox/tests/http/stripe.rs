@@ -14,7 +14,8 @@ async fn a_customers_card_is_charged_once_and_the_charge_carries_the_metadata() 
     let card = client
         .post("/v1/payment_methods", "type=card&card[number]=4242424242424242&card[exp_month]=4&card[exp_year]=2040&card[cvc]=314")
         .await;
-    let (customer, card) = (customer.text("/id").to_owned(), card.text("/id").to_owned());
+    let customer = customer.text("/id").to_owned();
+    let card = card.text("/id").to_owned();
     let attached = client
         .post(
             &format!("/v1/payment_methods/{card}/attach"),
@@ -172,7 +173,8 @@ async fn lists_have_pages_and_filters_and_begin_with_the_newest() {
         charges.push(paid.text("/latest_charge").to_owned());
     }
     charges.reverse();
-    let (mut seen, mut after) = (Vec::new(), String::new());
+    let mut seen = Vec::new();
+    let mut after = String::new();
     loop {
         let page = client.get(&format!("/v1/charges?limit=10{after}")).await;
         assert_eq!(page.body["total_count"], 25);
@@ -229,7 +231,8 @@ async fn a_search_joins_up_to_ten_clauses_by_or_and_never_mixes_it_with_and() {
         client.intent(&invoice.replace(' ', "+")).await;
     }
     let of = |invoice: &str| format!("metadata['invoice_id']:'{invoice}'");
-    let (a, b) = (of("a"), of("b"));
+    let a = of("a");
+    let b = of("b");
     for (query, expected) in [
         (format!("{a} OR {b}"), Some(2)),
         (format!("{a} or {}", of("a OR b")), Some(2)),

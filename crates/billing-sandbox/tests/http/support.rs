@@ -48,9 +48,13 @@ impl HttpResponse {
 
     /// The text at `path` of each object in a list.
     pub fn listed(&self, path: &str) -> Vec<&str> {
-        let objects = self.body["data"].as_array().expect("a list").iter();
-        let texts = objects.map(|object| object.pointer(path).and_then(Value::as_str));
-        texts.map(Option::unwrap_or_default).collect()
+        self.body["data"]
+            .as_array()
+            .expect("a list")
+            .iter()
+            .map(|object| object.pointer(path).and_then(Value::as_str))
+            .map(Option::unwrap_or_default)
+            .collect()
     }
 
     pub fn header(&self, name: &str) -> Option<&str> {
@@ -148,7 +152,7 @@ impl TestClient {
     /// and optionally its code.
     pub async fn check_invalid(&self, path: &str, key: Option<&str>, lines: &str) {
         for line in lines.lines() {
-            let cells = Vec::from_iter(line.split_whitespace());
+            let cells: Vec<_> = line.split_whitespace().collect();
             let refused = self.post_keyed(path, key, cells[0]).await;
             let error = [refused.text("/error/param"), refused.text("/error/code")];
             let is_right = refused.status == 400 && error.starts_with(&cells[1..]);

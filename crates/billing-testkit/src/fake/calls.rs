@@ -55,10 +55,10 @@ pub(super) fn is_broken_connection(status: &Status) -> bool {
 /// The calls at all nodes of a fake server. A request in a Pipeline or a batch counts as a call of
 /// its own method.
 #[derive(Default)]
-pub struct Calls(Mutex<State>);
+pub struct Calls(Mutex<CallsState>);
 
 #[derive(Default)]
-struct State {
+struct CallsState {
     /// By method: the node of each call.
     log: BTreeMap<String, Vec<usize>>,
     next_faults: BTreeMap<&'static str, VecDeque<Fault>>,
@@ -146,10 +146,11 @@ impl Calls {
                 sleep(pause).await;
                 answer.await
             }
-            Fault::FailAfter(count, status) => {
-                let first = answer.await?.take(count);
-                Ok(first.chain(stream::iter([Err(status)])).boxed())
-            }
+            Fault::FailAfter(count, status) => Ok(answer
+                .await?
+                .take(count)
+                .chain(stream::iter([Err(status)]))
+                .boxed()),
         }
     }
 
@@ -157,8 +158,10 @@ impl Calls {
     fn arrive(&self, node: usize, method: &str) -> Option<Fault> {
         let mut state = self.0.lock();
         state.log.entry(method.to_owned()).or_default().push(node);
-        let next = state.next_faults.get_mut(method);
-        let next = next.and_then(VecDeque::pop_front);
+        let next = state
+            .next_faults
+            .get_mut(method)
+            .and_then(VecDeque::pop_front);
         next.or_else(|| state.lasting_faults.get(method)?.clone())
     }
 }

@@ -20,18 +20,18 @@ use tonic::Status;
 
 use super::answers::{Answers, Responses};
 
-/// How often the ledger looks at its deadlines, and a watch for new events.
+/// How often the ledger checks its deadlines, and a watch polls for new events.
 const TICK: Duration = Duration::from_millis(50);
 
 /// A ledger in memory. Clones share it.
 #[derive(Clone)]
 pub struct FakeLedger {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<FakeLedgerState>>,
     clock: Arc<dyn Clock>,
     begun_at: MonoTime,
 }
 
-struct State {
+struct FakeLedgerState {
     ledger: Ledger,
     /// Where the result of each queued acquire goes.
     waiters: BTreeMap<(SessionId, Seq), oneshot::Sender<Result<Reply, Rejection>>>,
@@ -40,7 +40,7 @@ struct State {
 impl FakeLedger {
     /// A bootstrapped ledger. It ticks until the current runtime ends.
     pub fn start(clock: Arc<dyn Clock>) -> Result<FakeLedger, Rejection> {
-        let state = State {
+        let state = FakeLedgerState {
             ledger: Ledger::new(Config::default()),
             waiters: BTreeMap::new(),
         };
@@ -67,9 +67,9 @@ impl FakeLedger {
         self.apply_to(&mut self.state.lock(), command)
     }
 
-    /// Looks at the ledger without a call.
-    pub fn read<T>(&self, look: impl FnOnce(&Ledger) -> T) -> T {
-        look(&self.state.lock().ledger)
+    /// Reads the ledger directly, which does not count as a call.
+    pub fn read<T>(&self, inspect: impl FnOnce(&Ledger) -> T) -> T {
+        inspect(&self.state.lock().ledger)
     }
 
     /// The methods of one node. A test may add others.
@@ -82,7 +82,7 @@ impl FakeLedger {
         answers
     }
 
-    fn apply_to(&self, state: &mut State, command: Command) -> Result<Reply, Rejection> {
+    fn apply_to(&self, state: &mut FakeLedgerState, command: Command) -> Result<Reply, Rejection> {
         let stamp = Stamp {
             elapsed_ms: self.clock.monotonic().since(self.begun_at).as_millis() as u64,
             wall: WallTime(self.clock.wall_ms()),
@@ -140,8 +140,9 @@ impl FakeLedger {
         };
         let pages = stream::try_unfold((self.clone(), next_index), |(ledger, from)| async move {
             ledger.clock.sleep(TICK).await;
-            let page = ledger.read(|ledger| ledger.lease_events(from, 256));
-            let page = page.map_err(|rejection| refused(&rejection))?;
+            let page = ledger
+                .read(|ledger| ledger.lease_events(from, 256))
+                .map_err(|rejection| refused(&rejection))?;
             let events = stream::iter(page.events).map(Ok::<_, Status>);
             Ok::<_, Status>(Some((events, (ledger, page.next_index))))
         });
@@ -159,8 +160,9 @@ impl FakeLedger {
                 })
             });
         let begin = Part::Progress(v1::WatchProgress { next_index });
-        let parts = stream::iter([Ok(begin)]).chain(events);
-        let responses = parts.map_ok(|part| v1::WatchLeasesResponse { part: Some(part) });
+        let responses = stream::iter([Ok(begin)])
+            .chain(events)
+            .map_ok(|part| v1::WatchLeasesResponse { part: Some(part) });
         Ok(responses.boxed())
     }
 }
@@ -279,8 +281,9 @@ fn answer_invoices(answers: &mut Answers<FakeLedger>) {
     });
     answers.unary(|ledger, request: v1::GetInvoiceRequest| {
         let invoice = InvoiceId::new(&request.invoice_id).map_err(invalid)?;
-        let view = ledger.read(|ledger| ledger.invoice_view(&invoice));
-        let view = view.ok_or_else(|| refused(&Rejection::NotFound { invoice }))?;
+        let view = ledger
+            .read(|ledger| ledger.invoice_view(&invoice))
+            .ok_or_else(|| refused(&Rejection::NotFound { invoice }))?;
         Ok(convert::invoice_to_wire(view, 1))
     });
 }

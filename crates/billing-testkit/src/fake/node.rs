@@ -64,13 +64,14 @@ impl Node {
                 use v1::$module::{Item, item::Result as Outcome};
                 let batch: v1::$request = decode(single(requests)?)?;
                 let calls = batch.items.into_iter().map(|item| self.call_unary(item));
-                let items = join_all(calls).await.into_iter().map(|result| Item {
+                let results = join_all(calls).await;
+                let answers = results.into_iter().map(|result| Item {
                     result: Some(match result {
                         Ok(response) => Outcome::$done(response),
                         Err(status) => Outcome::Error(item_error(&Failure::from(status))),
                     }),
                 });
-                let items = items.collect();
+                let items = answers.collect();
                 stream::iter([Ok(encode(v1::$response { items }))]).boxed()
             }};
         }

@@ -33,7 +33,8 @@ pub(super) fn open(node: Arc<Node>, requests: Streaming<Bytes>) -> Responses<Byt
                 }
                 continue;
             }
-            let (node, sender) = (node.clone(), sender.clone());
+            let node = node.clone();
+            let sender = sender.clone();
             let call = async move { sender.unbounded_send(respond(&node, tag, request).await) };
             by_tag.insert(tag, calls.spawn(call));
         }
@@ -51,7 +52,7 @@ async fn respond(
     macro_rules! call {
         ($($method:ident),*) => {
             match request {
-                $(Some(Request::$method(it)) => node.call_unary(it).await.map(Response::$method),)*
+                $(Some(Request::$method(call)) => node.call_unary(call).await.map(Response::$method),)*
                 Some(Request::Cancel(_)) | None => return Err(Status::internal("not a call")),
             }
         };

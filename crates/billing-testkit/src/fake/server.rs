@@ -87,7 +87,8 @@ async fn respond(
     let uri = request.uri().clone();
     let method = uri.path().rsplit('/').next().unwrap_or_default();
     let call = tower::service_fn(|request: Request<Streaming<Bytes>>| {
-        let (node, requests) = (node.clone(), request.into_inner());
+        let node = node.clone();
+        let requests = request.into_inner();
         async move {
             let responses = match method {
                 "Pipeline" => {

@@ -111,24 +111,27 @@ fn past_failures(name: &str) -> Vec<Vec<u8>> {
     let Ok(text) = fs::read_to_string(&path) else {
         return Vec::new();
     };
-    let lines = text.lines().filter_map(|line| {
-        let digits = line.split('#').next().unwrap_or_default().trim();
-        (!digits.is_empty()).then(|| {
-            unhex(digits).unwrap_or_else(|| panic!("{}: {line:?} is no hex", path.display()))
+    text.lines()
+        .filter_map(|line| {
+            let digits = line.split('#').next().unwrap_or_default().trim();
+            (!digits.is_empty()).then(|| {
+                unhex(digits).unwrap_or_else(|| panic!("{}: {line:?} is no hex", path.display()))
+            })
         })
-    });
-    lines.collect()
+        .collect()
 }
 
 fn unhex(digits: &str) -> Option<Vec<u8>> {
-    let pairs = digits.as_bytes().chunks(2);
-    let bytes = pairs.map(|pair| {
-        let text = std::str::from_utf8(pair)
-            .ok()
-            .filter(|pair| pair.len() == 2)?;
-        u8::from_str_radix(text, 16).ok()
-    });
-    bytes.collect()
+    digits
+        .as_bytes()
+        .chunks(2)
+        .map(|pair| {
+            let text = std::str::from_utf8(pair)
+                .ok()
+                .filter(|pair| pair.len() == 2)?;
+            u8::from_str_radix(text, 16).ok()
+        })
+        .collect()
 }
 
 fn write_seeds(decoder: &Decoder<'_>, folder: &Path) {
@@ -150,7 +153,7 @@ impl Decoder<'_> {
         }
         let trace = std::env::var_os("FUZZ_TRACE").is_some();
         let largest = Cell::new((0, 0));
-        let look = |bytes: &[u8]| {
+        let check_input = |bytes: &[u8]| {
             if trace {
                 eprintln!("{}: {}", self.name, hex(bytes));
             }
@@ -166,10 +169,10 @@ impl Decoder<'_> {
                 largest.set((peak, bytes.len()));
             }
         };
-        self.seeds.iter().for_each(|seed| look(seed));
+        self.seeds.iter().for_each(|seed| check_input(seed));
         for bytes in past_failures(self.name) {
-            let looked = panic::catch_unwind(panic::AssertUnwindSafe(|| look(&bytes)));
-            looked.unwrap_or_else(|said| {
+            let checked = panic::catch_unwind(panic::AssertUnwindSafe(|| check_input(&bytes)));
+            checked.unwrap_or_else(|said| {
                 eprintln!(
                     "{} fails again with an input from corpus/: {}",
                     self.name,
@@ -182,7 +185,7 @@ impl Decoder<'_> {
         let cases = runner.config().cases;
         let outcome = quietly(|| {
             runner.run(&inputs(self.seeds, self.words), |input| {
-                look(&input.bytes);
+                check_input(&input.bytes);
                 Ok(())
             })
         });
@@ -323,12 +326,14 @@ mod tests {
             let inputs = inputs(&seeds, &[b"word"]);
             let one = |_| inputs.new_tree(&mut runner).expect("an input");
             let trees: Vec<_> = (0..64).map(one).collect();
-            let bytes = trees.iter().map(|tree| {
-                let input = tree.current();
-                assert_eq!(unhex(&hex(&input.bytes)), Some(input.bytes.clone()));
-                input
-            });
-            bytes.collect::<Vec<Input>>()
+            trees
+                .iter()
+                .map(|tree| {
+                    let input = tree.current();
+                    assert_eq!(unhex(&hex(&input.bytes)), Some(input.bytes.clone()));
+                    input
+                })
+                .collect::<Vec<Input>>()
         };
         assert_eq!(draw(), draw());
         assert_eq!(unhex("0"), None);

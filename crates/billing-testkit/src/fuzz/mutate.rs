@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 
 /// Changes that are made to one real encoding.
-const STEPS_MAX: usize = 6;
+const MUTATIONS_MAX: usize = 6;
 const NOISE_BYTES_MAX: usize = 512;
 const WORDS_MAX: usize = 24;
 /// An input has at most four times the bytes of the longest seed plus this many: repeats would
@@ -62,7 +62,7 @@ pub fn hex(bytes: &[u8]) -> String {
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum Mutation {
     Flip(Index, u8),
     Set(Index, u8),
     Cut(Index),
@@ -101,7 +101,8 @@ impl Number {
             Number::Little(value, width) => value.to_le_bytes()[..*width].to_vec(),
             Number::Big(value, width) => value.to_be_bytes()[8 - *width..].to_vec(),
             Number::Varint(value) => {
-                let (mut left, mut bytes) = (*value, Vec::new());
+                let mut left = *value;
+                let mut bytes = Vec::new();
                 loop {
                     let byte = (left & 0x7f) as u8;
                     left >>= 7;
@@ -127,26 +128,27 @@ fn number() -> impl Strategy<Value = Number> {
     })
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn mutation() -> impl Strategy<Value = Mutation> {
     let at = any::<Index>;
     prop_oneof![
-        3 => (at(), 0..8_u8).prop_map(|(at, bit)| Step::Flip(at, bit)),
-        2 => (at(), any::<u8>()).prop_map(|(at, byte)| Step::Set(at, byte)),
-        2 => at().prop_map(Step::Cut),
-        1 => (at(), at()).prop_map(|(from, to)| Step::Remove(from, to)),
-        1 => (at(), at()).prop_map(|(from, to)| Step::Repeat(from, to)),
-        1 => (at(), at()).prop_map(|(one, other)| Step::Exchange(one, other)),
-        1 => (at(), vec(any::<u8>(), 1..16)).prop_map(|(at, bytes)| Step::Insert(at, bytes)),
+        3 => (at(), 0..8_u8).prop_map(|(at, bit)| Mutation::Flip(at, bit)),
+        2 => (at(), any::<u8>()).prop_map(|(at, byte)| Mutation::Set(at, byte)),
+        2 => at().prop_map(Mutation::Cut),
+        1 => (at(), at()).prop_map(|(from, to)| Mutation::Remove(from, to)),
+        1 => (at(), at()).prop_map(|(from, to)| Mutation::Repeat(from, to)),
+        1 => (at(), at()).prop_map(|(one, other)| Mutation::Exchange(one, other)),
+        1 => (at(), vec(any::<u8>(), 1..16)).prop_map(|(at, bytes)| Mutation::Insert(at, bytes)),
         2 => (at(), (at(), at()), at(), any::<bool>())
-            .prop_map(|(from, piece, at, over)| Step::Splice { from, piece, at, over }),
-        2 => (at(), at(), any::<bool>()).prop_map(|(word, at, over)| Step::Word { word, at, over }),
-        3 => (at(), number()).prop_map(|(at, value)| Step::Number { at, value }),
+            .prop_map(|(from, piece, at, over)| Mutation::Splice { from, piece, at, over }),
+        2 => (at(), at(), any::<bool>()).prop_map(|(word, at, over)| Mutation::Word { word, at, over }),
+        3 => (at(), number()).prop_map(|(at, value)| Mutation::Number { at, value }),
     ]
 }
 
 /// Orders two positions, both in `0..=length`.
 fn range(length: usize, one: &Index, other: &Index) -> std::ops::Range<usize> {
-    let (one, other) = (one.index(length + 1), other.index(length + 1));
+    let one = one.index(length + 1);
+    let other = other.index(length + 1);
     one.min(other)..one.max(other)
 }
 
@@ -160,25 +162,25 @@ fn put(bytes: &mut Vec<u8>, at: &Index, piece: &[u8], over: bool) {
     bytes.splice(at..end, piece.iter().copied());
 }
 
-impl Step {
+impl Mutation {
     fn apply(&self, bytes: &mut Vec<u8>, seeds: &[Vec<u8>], words: &[&[u8]]) {
         let length = bytes.len();
         match self {
-            Step::Flip(..) | Step::Set(..) | Step::Exchange(..) if length == 0 => {}
-            Step::Flip(at, bit) => bytes[at.index(length)] ^= 1 << bit,
-            Step::Set(at, byte) => bytes[at.index(length)] = *byte,
-            Step::Exchange(one, other) => bytes.swap(one.index(length), other.index(length)),
-            Step::Cut(at) => bytes.truncate(at.index(length + 1)),
-            Step::Remove(from, to) => {
+            Mutation::Flip(..) | Mutation::Set(..) | Mutation::Exchange(..) if length == 0 => {}
+            Mutation::Flip(at, bit) => bytes[at.index(length)] ^= 1 << bit,
+            Mutation::Set(at, byte) => bytes[at.index(length)] = *byte,
+            Mutation::Exchange(one, other) => bytes.swap(one.index(length), other.index(length)),
+            Mutation::Cut(at) => bytes.truncate(at.index(length + 1)),
+            Mutation::Remove(from, to) => {
                 bytes.drain(range(length, from, to));
             }
-            Step::Repeat(from, to) => {
+            Mutation::Repeat(from, to) => {
                 let range = range(length, from, to);
                 let piece = bytes[range.clone()].to_vec();
                 bytes.splice(range.end..range.end, piece);
             }
-            Step::Insert(at, piece) => put(bytes, at, piece, false),
-            Step::Splice {
+            Mutation::Insert(at, piece) => put(bytes, at, piece, false),
+            Mutation::Splice {
                 from,
                 piece: (start, end),
                 at,
@@ -188,9 +190,11 @@ impl Step {
                 let piece = &other[range(other.len(), start, end)];
                 put(bytes, at, piece, *over);
             }
-            Step::Word { .. } if words.is_empty() => {}
-            Step::Word { word, at, over } => put(bytes, at, words[word.index(words.len())], *over),
-            Step::Number { at, value } => put(bytes, at, &value.bytes(), true),
+            Mutation::Word { .. } if words.is_empty() => {}
+            Mutation::Word { word, at, over } => {
+                put(bytes, at, words[word.index(words.len())], *over)
+            }
+            Mutation::Number { at, value } => put(bytes, at, &value.bytes(), true),
         }
     }
 }
@@ -201,22 +205,24 @@ pub fn inputs(seeds: &[Vec<u8>], words: &'static [&'static [u8]]) -> BoxedStrate
     assert!(!seeds.is_empty(), "a decoder is tried with real encodings");
     let bytes_max = 4 * seeds.iter().map(Vec::len).max().unwrap_or(0) + SLACK_BYTES;
     let seeds: Arc<[Vec<u8>]> = seeds.into();
-    let changed = (any::<Index>(), vec(step(), 1..=STEPS_MAX)).prop_map(move |(of, steps)| {
-        let mut bytes = of.get(&seeds).clone();
-        for step in &steps {
-            step.apply(&mut bytes, &seeds, words);
-            bytes.truncate(bytes_max);
-        }
-        Input { bytes }
-    });
+    let changed =
+        (any::<Index>(), vec(mutation(), 1..=MUTATIONS_MAX)).prop_map(move |(of, mutations)| {
+            let mut bytes = of.get(&seeds).clone();
+            for mutation in &mutations {
+                mutation.apply(&mut bytes, &seeds, words);
+                bytes.truncate(bytes_max);
+            }
+            Input { bytes }
+        });
     let noise = vec(any::<u8>(), 0..NOISE_BYTES_MAX).prop_map(|bytes| Input { bytes });
     let prose = vec(any::<Index>(), 0..WORDS_MAX).prop_map(move |places| Input {
         bytes: match words {
             [] => Vec::new(),
-            words => {
-                let chosen = places.iter().map(|at| words[at.index(words.len())]);
-                chosen.collect::<Vec<_>>().concat()
-            }
+            words => places
+                .iter()
+                .map(|at| words[at.index(words.len())])
+                .collect::<Vec<_>>()
+                .concat(),
         },
     });
     prop_oneof![12 => changed, 2 => noise, 1 => prose].boxed()

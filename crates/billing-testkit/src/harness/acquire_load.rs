@@ -23,12 +23,12 @@ const LEASES_MAX: usize = 20_000;
 const PAUSE: Duration = Duration::from_millis(5);
 
 #[derive(Default)]
-struct Granted {
+struct GrantedLeases {
     leases: Mutex<Vec<LeaseGuard>>,
     failed: AtomicUsize,
 }
 
-impl Granted {
+impl GrantedLeases {
     fn leases(&self) -> MutexGuard<'_, Vec<LeaseGuard>> {
         self.leases.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -37,7 +37,7 @@ impl Granted {
 /// Clients that acquire one invoice after the other and keep every lease. Each client checks that
 /// its tokens grow.
 pub struct AcquireLoad {
-    granted: Arc<Granted>,
+    granted: Arc<GrantedLeases>,
     stop: watch::Sender<bool>,
     clients: Vec<JoinHandle<Result<()>>>,
     session: Session,
@@ -48,7 +48,7 @@ impl AcquireLoad {
         let session = client
             .open_session(SessionOptions::new("witness", LONG_TTL))
             .await?;
-        let granted = Arc::new(Granted::default());
+        let granted = Arc::new(GrantedLeases::default());
         let (stop, _) = watch::channel(false);
         let start_client = |number| {
             tokio::spawn(acquire_leases(
@@ -124,7 +124,7 @@ pub async fn check_leases(client: &Client, leases: Vec<LeaseGuard>) -> Result<()
 async fn acquire_leases(
     number: usize,
     session: Session,
-    granted: Arc<Granted>,
+    granted: Arc<GrantedLeases>,
     stop: watch::Receiver<bool>,
 ) -> Result<()> {
     let mut last = None;

@@ -16,7 +16,7 @@ use super::{
     ports::HTTP_PORT_OFFSET, run, wait_for, wait_until,
 };
 
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Longer than a node waits for calls in flight when it ends.
 const STOP_PATIENCE: Duration = Duration::from_secs(15);
 
@@ -33,7 +33,7 @@ pub struct ClusterOptions {
     /// Additional flags of every node.
     pub flags: Vec<String>,
     /// Additional flags for the first start of a new cluster.
-    pub founding_flags: Vec<String>,
+    pub bootstrap_flags: Vec<String>,
     /// Machine and disk of each node. Empty: all run on 127.0.0.1.
     pub hosts: Vec<NodeHost>,
     /// The address (`host:port`) of a proxy in front of each node's client port. Empty: there are
@@ -91,7 +91,7 @@ impl ClusterOptions {
             ports: Vec::new(),
             log: "info".to_owned(),
             flags: Vec::new(),
-            founding_flags: Vec::new(),
+            bootstrap_flags: Vec::new(),
             hosts: Vec::new(),
             fronts: Vec::new(),
             billingd: None,
@@ -130,7 +130,7 @@ pub type NodeView = v1::GetStatusResponse;
 
 /// The processes of a cluster. All are killed when it is dropped.
 pub struct Cluster {
-    /// A client of the nodes that founded the cluster.
+    /// A client of the nodes that bootstrapped the cluster.
     pub client: Client,
     options: ClusterOptions,
     client_ports: Vec<u16>,
@@ -139,8 +139,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts every node, and waits until one leads. When the folders are new, the nodes found the
-    /// cluster (`--bootstrap`).
+    /// Starts every node, and waits until one leads. When the folders are new, the nodes
+    /// bootstrap the cluster.
     pub async fn start(options: ClusterOptions) -> Result<Cluster> {
         let mut cluster = Cluster::spawn(options)?;
         cluster.wait_for_leader().await?;
@@ -161,8 +161,9 @@ impl Cluster {
             given => bail!("{given} ports given, {} needed", options.nodes * 2),
         };
         let (client_ports, raft_ports) = ports.split_at(options.nodes);
-        let endpoints = (1..).zip(client_ports);
-        let endpoints = endpoints.map(|(id, port)| format!("{}:{port}", options.host(id)));
+        let endpoints = (1..)
+            .zip(client_ports)
+            .map(|(id, port)| format!("{}:{port}", options.host(id)));
         let client = Client::builder().endpoints(endpoints).deadline(TIMEOUT);
         let mut cluster = Cluster {
             client: client.credentials(options.credentials.clone()).build()?,
@@ -203,7 +204,7 @@ impl Cluster {
         if bootstrap {
             command
                 .args(["--bootstrap", "--no-prior-charges", "--ledger-id", "local"])
-                .args(&self.options.founding_flags);
+                .args(&self.options.bootstrap_flags);
         }
         self.start_process(id, command)
     }
@@ -269,8 +270,9 @@ impl Cluster {
 
     pub fn data(&self, id: usize) -> PathBuf {
         let host = self.options.node_host(id);
-        let disk = host.and_then(|host| host.disk.as_deref());
-        let disk = disk.unwrap_or(&self.options.folder);
+        let disk = host
+            .and_then(|host| host.disk.as_deref())
+            .unwrap_or(&self.options.folder);
         disk.join(format!("node-{id}"))
     }
 
@@ -299,9 +301,10 @@ impl Cluster {
             Some(front) => front.clone(),
             None => self.endpoint(peer),
         };
-        let peers = (1..=self.options.nodes)
-            .map(|peer| format!("{peer}={}/{}", told(peer), self.raft_address(peer)));
-        peers.collect::<Vec<_>>().join(",")
+        (1..=self.options.nodes)
+            .map(|peer| format!("{peer}={}/{}", told(peer), self.raft_address(peer)))
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     /// The ports of all nodes, as [`ClusterOptions::ports`] takes them: another cluster can start
@@ -362,11 +365,11 @@ impl Cluster {
     /// The node that reports itself as leader in the highest term.
     pub async fn leader(&self) -> Option<NodeView> {
         let views = self.views().await;
-        let leading = views
+        views
             .into_iter()
             .flatten()
-            .filter(|view| view.role() == v1::NodeRole::Leader);
-        leading.max_by_key(|view| view.term)
+            .filter(|view| view.role() == v1::NodeRole::Leader)
+            .max_by_key(|view| view.term)
     }
 
     /// Waits until a node leads, and returns its id.
@@ -456,7 +459,7 @@ impl Cluster {
                     restarts += 1;
                 }
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(restarts)
     }

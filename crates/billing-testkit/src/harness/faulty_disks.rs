@@ -19,7 +19,8 @@ impl FaultyDisks {
         fs::create_dir_all(&options.folder)?;
         // The library compares this path with the kernel's name for each file.
         let folder = options.folder.canonicalize()?;
-        let (source, library) = (folder.join("disk_faults.c"), folder.join("disk_faults.so"));
+        let source = folder.join("disk_faults.c");
+        let library = folder.join("disk_faults.so");
         fs::write(&source, include_str!("disk_faults.c"))?;
         if !compile_library(&source, &library)? {
             return Ok(None);

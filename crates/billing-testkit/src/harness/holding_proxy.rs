@@ -50,7 +50,8 @@ struct Hold {
 impl HoldingProxy {
     pub async fn in_front_of(targets: &[String]) -> Result<HoldingProxy> {
         let hold = Arc::new(Hold::default());
-        let (mut addresses, mut listeners) = (Vec::new(), Vec::new());
+        let mut addresses = Vec::new();
+        let mut listeners = Vec::new();
         for target in targets {
             let (_, port) = target.rsplit_once(':').context("no host:port")?;
             let address = format!("{HOST}:{port}");
@@ -129,7 +130,8 @@ impl Hold {
 
 async fn accept(listener: TcpListener, target: String, hold: Arc<Hold>) {
     while let Ok((client, _)) = listener.accept().await {
-        let (target, hold) = (target.clone(), hold.clone());
+        let target = target.clone();
+        let hold = hold.clone();
         tokio::spawn(async move {
             // When the target refuses, `client` is dropped: the client sees its connection closed.
             let Ok(server) = TcpStream::connect(&target).await else {

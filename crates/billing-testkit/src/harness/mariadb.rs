@@ -139,8 +139,8 @@ fn oracle_program(name: &str) -> Option<PathBuf> {
 /// Debian keeps the server in /usr/sbin, which only root has in the PATH.
 fn find_server() -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
-    let folders = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
-    folders
+    std::env::split_paths(&path)
+        .chain([PathBuf::from("/usr/sbin")])
         .map(|folder| folder.join("mariadbd"))
         .find(|program| program.is_file())
 }

@@ -34,7 +34,7 @@ struct Ports {
 impl Ports {
     fn new() -> Ports {
         let usable = |port: &u16| (port / HTTP_PORT_OFFSET).is_multiple_of(2);
-        let mut blocks = Vec::from_iter(RANGE.step_by(BLOCK_PORTS.into()).filter(usable));
+        let mut blocks: Vec<_> = RANGE.step_by(BLOCK_PORTS.into()).filter(usable).collect();
         blocks.shuffle(&mut rand::rng());
         let ports = blocks.iter().flat_map(|&first| first..first + BLOCK_PORTS);
         Ports {

@@ -62,7 +62,8 @@ impl Postgres {
         let folder = tempfile::tempdir()?;
         chown(folder.path(), owner(), owner())?;
         let mut initdb = command(&programs.join("initdb"), folder.path());
-        let (program, data) = (programs.join("postgres"), folder.path().join("data"));
+        let program = programs.join("postgres");
+        let data = folder.path().join("data");
         let options = [&INITDB_OPTIONS, initdb_options].concat();
         create_data_folder(&program, &mut initdb, &options, &data)?;
         for (name, pem) in ["server.crt", "server.key"]
@@ -121,7 +122,8 @@ async fn start_pooler(folder: &Path, server_port: u16) -> Result<Option<(Process
     let Some(program) = std::env::var_os("TEST_PGBOUNCER") else {
         return Ok(None);
     };
-    let (sockets, port) = (folder.display(), free_ports(1)?[0]);
+    let sockets = folder.display();
+    let port = free_ports(1)?[0];
     let settings = format!(
         "[databases]
         * = host={sockets} port={server_port}
@@ -169,8 +171,10 @@ fn command(program: &Path, folder: &Path) -> Command {
 /// Debian keeps the server's programs outside the PATH, where `pg_config` finds them.
 fn find_programs() -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
-    let configured = run(Command::new("pg_config").arg("--bindir")).ok();
-    let configured = configured.map(|answer| PathBuf::from(answer.stdout.trim()));
-    let mut folders = configured.into_iter().chain(std::env::split_paths(&path));
-    folders.find(|folder| folder.join("initdb").is_file())
+    run(Command::new("pg_config").arg("--bindir"))
+        .ok()
+        .map(|answer| PathBuf::from(answer.stdout.trim()))
+        .into_iter()
+        .chain(std::env::split_paths(&path))
+        .find(|folder| folder.join("initdb").is_file())
 }

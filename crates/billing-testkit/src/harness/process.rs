@@ -16,7 +16,7 @@ use super::{TIMEOUT, wait_until};
 pub use rustix::process::Signal;
 
 /// Polling interval for the exit of a child: `std::process::Child` has no way to await it.
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Lines of its output in an error message.
 const LINES_SHOWN: usize = 40;
 /// The variable for `--http-listen`. It is `off` unless a command sets or removes it.
@@ -78,7 +78,8 @@ impl Process {
         if cfg!(debug_assertions) && !command.get_envs().any(|(name, _)| name == LEADER_TIMEOUT) {
             command.env(LEADER_TIMEOUT, "10m");
         }
-        let (mut log, mut log_before) = (None, 0);
+        let mut log = None;
+        let mut log_before = 0;
         match output {
             Output::File(path) => {
                 let file = File::options()
@@ -182,7 +183,7 @@ impl Process {
             if tokio::time::Instant::now() >= deadline {
                 return Ok(None);
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 

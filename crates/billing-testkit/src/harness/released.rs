@@ -28,8 +28,8 @@ impl ReleasedPrograms {
     /// find them there.
     pub fn build(commits: &[&str]) -> Result<Vec<ReleasedPrograms>> {
         // Above `target/debug`, which contains the programs of this version.
-        let target = binary("billingd")?;
-        let target = target.ancestors().nth(2).context("a folder for builds")?;
+        let billingd = binary("billingd")?;
+        let target = billingd.ancestors().nth(2).context("a folder for builds")?;
         let work = target.join("released/build");
         let mut built = Vec::new();
         for commit in commits {

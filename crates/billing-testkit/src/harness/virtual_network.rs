@@ -21,7 +21,7 @@ const BRIDGE: &str = "br0";
 const NETWORK: &str = "198.18.0.";
 const OURS: &str = "198.18.0.254";
 const MADE_WITHIN: Duration = Duration::from_secs(5);
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const NEEDED: &str = "cutting a link needs network namespaces: root (CAP_SYS_ADMIN and CAP_NET_ADMIN) and the \
      tools ip, unshare and nsenter. Run as root, or leave it out: --kind kill,stop";
 
@@ -60,7 +60,7 @@ impl VirtualNetwork {
         let since = Instant::now();
         while fs::read_link(network_of(pid)).context(NEEDED)? == ours {
             ensure!(since.elapsed() < MADE_WITHIN, NEEDED);
-            std::thread::sleep(LOOK_AGAIN);
+            std::thread::sleep(POLL_INTERVAL);
         }
         let port = port(number);
         ip(&format!(

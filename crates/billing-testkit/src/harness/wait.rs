@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 
 /// Time-out of a wait in tests, demo and benchmarks. An idle machine needs a tenth of it.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Polls `find` until it returns a value. Fails with the first error of `find`, or after `within`
 /// with an error that names `what`.
@@ -23,7 +23,7 @@ pub async fn wait_for<T>(
         if tokio::time::Instant::now() >= deadline {
             bail!("time-out after {within:?} while waiting until {what}");
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
