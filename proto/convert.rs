@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use billing_core::{
-    AccountId, AmountMinor, AttemptState, Bill, Bound, ChargeAttempt, Charged, Claimed,
-    ClaimedInvoice, Currency, CustomerId, DeclineCode, Detail, Finality, Fingerprint, InFlightMs,
-    InvoiceId, InvoiceStatus, InvoiceView, LeaseView, Leased, MembershipReason, NextStepKind,
-    NotCharged, ObjectId, OutOfBounds, Outcome, Owner, Priority, ProviderId, Reference, Retry,
+    AccountId, AmountMinor, AttemptOutcome, AttemptState, Bill, Bound, ChargeAttempt, Charged,
+    Claimed, ClaimedInvoice, Currency, CustomerId, DeclineCode, Detail, Finality, Fingerprint,
+    InFlightMs, InvoiceId, InvoiceStatus, InvoiceView, LeaseView, Leased, MembershipReason,
+    NextStepKind, NotCharged, ObjectId, OutOfBounds, Owner, Priority, ProviderId, Reference, Retry,
     RetryInMs, RetryWaits, SessionView, StopReason, SubmitInvoice, Terms, ValidForMs, WallTime,
 };
 use prost_types::Timestamp;
@@ -338,10 +338,10 @@ fn sum_to_wire(charged: &Charged) -> (i64, String) {
     )
 }
 
-impl From<&Outcome> for wire::Outcome {
-    fn from(outcome: &Outcome) -> wire::Outcome {
+impl From<&AttemptOutcome> for wire::Outcome {
+    fn from(outcome: &AttemptOutcome) -> wire::Outcome {
         match outcome {
-            Outcome::Charged(charged) => {
+            AttemptOutcome::Charged(charged) => {
                 let (amount_minor, currency) = sum_to_wire(charged);
                 wire::Outcome::Charged(wire::Charged {
                     reference: charged.reference.to_string(),
@@ -349,7 +349,7 @@ impl From<&Outcome> for wire::Outcome {
                     currency,
                 })
             }
-            Outcome::Declined {
+            AttemptOutcome::Declined {
                 code,
                 retryable,
                 finality,
@@ -358,8 +358,8 @@ impl From<&Outcome> for wire::Outcome {
                 retryable: *retryable,
                 finality: v1::Finality::from(*finality).into(),
             }),
-            Outcome::LookedUp(None) => wire::Outcome::LookedUp(wire::LookedUp::default()),
-            Outcome::LookedUp(Some(charged)) => {
+            AttemptOutcome::LookedUp(None) => wire::Outcome::LookedUp(wire::LookedUp::default()),
+            AttemptOutcome::LookedUp(Some(charged)) => {
                 let (amount_minor, currency) = sum_to_wire(charged);
                 let reference = Some(charged.reference.to_string());
                 wire::Outcome::LookedUp(wire::LookedUp {
@@ -368,73 +368,75 @@ impl From<&Outcome> for wire::Outcome {
                     currency,
                 })
             }
-            Outcome::Cancelled { object } => wire::Outcome::Cancelled(wire::Cancelled {
+            AttemptOutcome::Cancelled { object } => wire::Outcome::Cancelled(wire::Cancelled {
                 object: object.to_string(),
             }),
-            Outcome::Pending { expected_by } => wire::Outcome::Pending(wire::Pending {
+            AttemptOutcome::Pending { expected_by } => wire::Outcome::Pending(wire::Pending {
                 expected_by: Some(timestamp(*expected_by)),
             }),
-            Outcome::Unknown { detail } => wire::Outcome::Unknown(wire::Unknown {
+            AttemptOutcome::Unknown { detail } => wire::Outcome::Unknown(wire::Unknown {
                 detail: text_or_empty(detail.as_ref()),
             }),
-            Outcome::NotCharged(ended) => wire::Outcome::NotCharged(not_charged_to_wire(ended)),
-            Outcome::Undecided { detail } => wire::Outcome::Undecided(wire::Undecided {
+            AttemptOutcome::NotCharged(ended) => {
+                wire::Outcome::NotCharged(not_charged_to_wire(ended))
+            }
+            AttemptOutcome::Undecided { detail } => wire::Outcome::Undecided(wire::Undecided {
                 detail: text_or_empty(detail.as_ref()),
             }),
         }
     }
 }
 
-impl TryFrom<wire::Outcome> for Outcome {
+impl TryFrom<wire::Outcome> for AttemptOutcome {
     type Error = OutOfBounds;
-    fn try_from(outcome: wire::Outcome) -> Result<Outcome, OutOfBounds> {
+    fn try_from(outcome: wire::Outcome) -> Result<AttemptOutcome, OutOfBounds> {
         Ok(match outcome {
             wire::Outcome::Charged(wire::Charged {
                 reference,
                 amount_minor,
                 currency,
-            }) => Outcome::Charged(charged_from_wire(&reference, amount_minor, &currency)?),
+            }) => AttemptOutcome::Charged(charged_from_wire(&reference, amount_minor, &currency)?),
             wire::Outcome::Declined(wire::Declined {
                 code,
                 retryable,
                 finality,
-            }) => Outcome::Declined {
+            }) => AttemptOutcome::Declined {
                 code: DeclineCode::new(&code)?,
                 retryable,
                 finality: finality_from_wire(finality)?,
             },
             wire::Outcome::LookedUp(wire::LookedUp {
                 reference: None, ..
-            }) => Outcome::LookedUp(None),
+            }) => AttemptOutcome::LookedUp(None),
             wire::Outcome::LookedUp(wire::LookedUp {
                 reference: Some(reference),
                 amount_minor,
                 currency,
             }) => {
                 // An empty reference is refused. It must never mean that no payment was found.
-                Outcome::LookedUp(Some(charged_from_wire(
+                AttemptOutcome::LookedUp(Some(charged_from_wire(
                     &reference,
                     amount_minor,
                     &currency,
                 )?))
             }
-            wire::Outcome::Cancelled(wire::Cancelled { object }) => Outcome::Cancelled {
+            wire::Outcome::Cancelled(wire::Cancelled { object }) => AttemptOutcome::Cancelled {
                 object: ObjectId::new(&object)?,
             },
-            wire::Outcome::Pending(wire::Pending { expected_by }) => Outcome::Pending {
+            wire::Outcome::Pending(wire::Pending { expected_by }) => AttemptOutcome::Pending {
                 expected_by: wall_time(
                     &expected_by.ok_or(OutOfBounds::new("pending.expected_by", "set"))?,
                     "pending.expected_by",
                 )?,
             },
-            wire::Outcome::Unknown(wire::Unknown { detail }) => Outcome::Unknown {
+            wire::Outcome::Unknown(wire::Unknown { detail }) => AttemptOutcome::Unknown {
                 detail: value_or_none(&detail, Detail::new)?,
             },
-            wire::Outcome::Undecided(wire::Undecided { detail }) => Outcome::Undecided {
+            wire::Outcome::Undecided(wire::Undecided { detail }) => AttemptOutcome::Undecided {
                 detail: value_or_none(&detail, Detail::new)?,
             },
             wire::Outcome::NotCharged(ended) => {
-                Outcome::NotCharged(Box::new(not_charged_from_wire(&ended)?))
+                AttemptOutcome::NotCharged(Box::new(not_charged_from_wire(&ended)?))
             }
         })
     }

@@ -4,7 +4,7 @@
 use billing_core::limits::LISTED_INVOICES_MAX;
 use billing_core::{
     Awaited, CancelDebt, CancelInvoice, Command, CustomerId, Evidence, FormerPayer, HoldInvoice,
-    InvoiceId, NextStep, OutOfBounds, Owner, RecordMoney, Reference, RegisterSource,
+    InvoiceId, InvoiceNextStep, OutOfBounds, Owner, RecordMoney, Reference, RegisterSource,
     RegisteredSource, RetryInvoice, SourceId, SplitPayment, StateDebt, StopReason,
 };
 
@@ -230,8 +230,8 @@ impl From<&FormerPayer> for v1::FormerPayer {
     }
 }
 
-impl From<&NextStep> for v1::NextStep {
-    fn from(step: &NextStep) -> Self {
+impl From<&InvoiceNextStep> for v1::NextStep {
+    fn from(step: &InvoiceNextStep) -> Self {
         Self {
             kind: step.kind.number(),
             entry_id: text_or_empty(step.entry.as_ref()),

@@ -3,9 +3,9 @@
 //! fuzzers call them.
 
 use billing_core::{
-    AllowCharges, AttachProviderObject, BeginCharge, BeginPayment, CancelDebt, CancelInvoice,
-    ClaimInvoices, ClaimWork, CloseSession, ForceRelease, ForgetObject, HoldInvoice, KeepAlive,
-    MarkInvoicePaid, OutOfBounds, Outcome, PauseProvider, PostponeInvoice, RecordEntry,
+    AllowCharges, AttachProviderObject, AttemptOutcome, BeginCharge, BeginPayment, CancelDebt,
+    CancelInvoice, ClaimInvoices, ClaimWork, CloseSession, ForceRelease, ForgetObject, HoldInvoice,
+    KeepAlive, MarkInvoicePaid, OutOfBounds, PauseProvider, PostponeInvoice, RecordEntry,
     RegisterSource, Rejection, ReleaseLease, RenewLease, RequeueInvoice, ResolveCharge,
     RetryInvoice, SettleCharge, SplitPayment, StrikePayment, SubmitInvoice, Terms,
 };
@@ -161,8 +161,8 @@ pub fn nouns(bytes: &[u8]) {
         assert_eq!(Terms::try_from(v1::ChargeTerms::from(&terms)), Ok(terms));
     }
     let settled = message::<v1::SettleChargeRequest>(bytes).and_then(|asked| asked.outcome);
-    if let Some(Ok(outcome)) = settled.map(Outcome::try_from) {
-        let back = Outcome::try_from(settle::Outcome::from(&outcome));
+    if let Some(Ok(outcome)) = settled.map(AttemptOutcome::try_from) {
+        let back = AttemptOutcome::try_from(settle::Outcome::from(&outcome));
         assert_eq!(back, Ok(outcome));
     }
     if let Some(time) = message::<prost_types::Timestamp>(bytes)

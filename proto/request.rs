@@ -2,12 +2,13 @@
 //! bound in the error.
 
 use billing_core::{
-    AcquireLease, AllowCharges, AttachProviderObject, BeginCharge, CancelInvoice, ClaimInvoices,
-    ClaimMax, CloseSession, Detail, Evidence, FencingToken, ForceRelease, ForgetObject, HolderId,
-    IdempotencyKey, InvoiceId, KeepAlive, MarkInvoicePaid, ObjectId, OpenSession, OutOfBounds,
-    Outcome, PauseProvider, PostponeInvoice, ProviderId, Reference, ReleaseLease, RenewLease,
-    RequestId, Requester, RequeueInvoice, ResolveCharge, RetryInMs, RetryInvoice, Seq, SessionId,
-    SettleCharge, StrikePayment, SubmitInvoice, TtlMs, Verdict, WaitMs, limits,
+    AcquireLease, AllowCharges, AttachProviderObject, AttemptOutcome, BeginCharge, CancelInvoice,
+    ClaimInvoices, ClaimMax, CloseSession, Detail, Evidence, FencingToken, ForceRelease,
+    ForgetObject, HolderId, IdempotencyKey, InvoiceId, KeepAlive, MarkInvoicePaid, ObjectId,
+    OpenSession, OutOfBounds, PauseProvider, PostponeInvoice, ProviderId, Reference, ReleaseLease,
+    RenewLease, RequestId, Requester, RequeueInvoice, Resolution, ResolveCharge, RetryInMs,
+    RetryInvoice, Seq, SessionId, SettleCharge, StrikePayment, SubmitInvoice, TtlMs, WaitMs,
+    limits,
 };
 
 use crate::{
@@ -181,8 +182,8 @@ commands! {
                 reference,
                 amount_minor,
                 currency,
-            }) => Verdict::Charged(charged_from_wire(&reference, amount_minor, &currency)?),
-            resolve::Word::NotCharged(resolve::NotCharged {}) => Verdict::NotCharged,
+            }) => Resolution::Charged(charged_from_wire(&reference, amount_minor, &currency)?),
+            resolve::Word::NotCharged(resolve::NotCharged {}) => Resolution::NotCharged,
         },
         evidence: Evidence::new(&request.evidence)?,
     }
@@ -262,7 +263,7 @@ impl TryFrom<v1::SettleChargeRequest> for SettleCharge {
             // cancellation of the recorded object.
             token: FencingToken(request.token),
             key: IdempotencyKey::parse(&request.idempotency_key)?,
-            outcome: Outcome::try_from(outcome)?,
+            outcome: AttemptOutcome::try_from(outcome)?,
         })
     }
 }

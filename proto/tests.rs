@@ -3,9 +3,9 @@
 use std::{collections::BTreeSet, fmt::Debug};
 
 use billing_core::{
-    AcquireLease, AmountMinor, Charged, Currency, DeclineCode, Detail, FencingToken, Finality,
-    InvoiceStatus, ObjectId, OutOfBounds, Outcome, Reference, Rejection, ReleaseLease, Requester,
-    Seq, SessionId, SettleCharge, SubmitInvoice, Terms, TtlMs, WallTime,
+    AcquireLease, AmountMinor, AttemptOutcome, Charged, Currency, DeclineCode, Detail,
+    FencingToken, Finality, InvoiceStatus, ObjectId, OutOfBounds, Reference, Rejection,
+    ReleaseLease, Requester, Seq, SessionId, SettleCharge, SubmitInvoice, Terms, TtlMs, WallTime,
 };
 use prost::Message;
 use prost_types::{Any, FileDescriptorSet, Timestamp};
@@ -281,19 +281,19 @@ fn statuses_terms_and_outcomes_come_back_as_they_went() -> Result<(), OutOfBound
         ..charged.clone()
     };
     let mut outcomes = vec![
-        Outcome::Charged(charged.clone()),
-        Outcome::Charged(summed.clone()),
-        Outcome::LookedUp(None),
-        Outcome::LookedUp(Some(charged)),
-        Outcome::LookedUp(Some(summed)),
-        Outcome::Cancelled {
+        AttemptOutcome::Charged(charged.clone()),
+        AttemptOutcome::Charged(summed.clone()),
+        AttemptOutcome::LookedUp(None),
+        AttemptOutcome::LookedUp(Some(charged)),
+        AttemptOutcome::LookedUp(Some(summed)),
+        AttemptOutcome::Cancelled {
             object: ObjectId::new("pi_1")?,
         },
-        Outcome::Pending {
+        AttemptOutcome::Pending {
             expected_by: WallTime(1_790_000_000_123),
         },
-        Outcome::Unknown { detail: None },
-        Outcome::Unknown {
+        AttemptOutcome::Unknown { detail: None },
+        AttemptOutcome::Unknown {
             detail: Some(Detail::new("timeout after 10 s")?),
         },
     ];
@@ -303,7 +303,7 @@ fn statuses_terms_and_outcomes_come_back_as_they_went() -> Result<(), OutOfBound
         Finality::SoleSend,
         Finality::Object,
     ] {
-        outcomes.push(Outcome::Declined {
+        outcomes.push(AttemptOutcome::Declined {
             code: DeclineCode::new("card_declined")?,
             retryable: true,
             finality,
@@ -311,7 +311,7 @@ fn statuses_terms_and_outcomes_come_back_as_they_went() -> Result<(), OutOfBound
     }
     for outcome in outcomes {
         let wire = v1::settle_charge_request::Outcome::from(&outcome);
-        assert_eq!(Outcome::try_from(wire)?, outcome);
+        assert_eq!(AttemptOutcome::try_from(wire)?, outcome);
     }
     Ok(())
 }
@@ -322,7 +322,7 @@ fn a_look_up_that_found_something_unreadable_is_never_taken_for_none() {
         reference: Some(String::new()),
         ..Default::default()
     };
-    let read = Outcome::try_from(v1::settle_charge_request::Outcome::LookedUp(found));
+    let read = AttemptOutcome::try_from(v1::settle_charge_request::Outcome::LookedUp(found));
     assert_eq!(read.map_err(|out| out.field), Err("reference".into()));
 }
 

@@ -2,7 +2,7 @@
 //! as the worker. Build the binaries first (`make test`).
 
 use anyhow::{Result, ensure};
-use billing_client::Outcome;
+use billing_client::AttemptOutcome;
 use billing_core::FencingToken;
 use billing_testkit::harness::{Cluster, invoice};
 
@@ -21,7 +21,7 @@ impl Worker {
     async fn charge(&self, id: &str) -> Result<(FencingToken, String)> {
         let (lease, key) = self.begin(id, None).await?;
         let token = lease.token();
-        let paid = Outcome::charged(&format!("pi_{id}"))?;
+        let paid = AttemptOutcome::charged(&format!("pi_{id}"))?;
         self.client.settle_charge(id, token, &key, &paid).await?;
         lease.settled();
         Ok((token, key))
@@ -67,7 +67,7 @@ async fn correct_an_amount(cluster: &Cluster, worker: &Worker) -> Result<()> {
 async fn strike_a_second_payment(cluster: &Cluster, worker: &Worker) -> Result<()> {
     cluster.submit([invoice("twice-1", "cus-1", 500)]).await?;
     let (token, key) = worker.charge("twice-1").await?;
-    let second = Outcome::charged("pi-by-hand")?;
+    let second = AttemptOutcome::charged("pi-by-hand")?;
     worker
         .client
         .settle_charge("twice-1", token, &key, &second)

@@ -1,7 +1,7 @@
 //! An operator records part payments, credit notes and refunds with `billingctl`, on a real node.
 
 use anyhow::Result;
-use billing_client::{Outcome, Terms, v1};
+use billing_client::{AttemptOutcome, Terms, v1};
 use billing_core::FencingToken;
 use billing_testkit::harness::{Cluster, invoice};
 
@@ -132,7 +132,7 @@ async fn doctor_names_the_test_payments_of_a_live_ledger() -> Result<()> {
         "WARN mode 1 invoice paid in test mode in a live ledger, so no money moved: a (pi_a)";
     for (id, live, said) in [("a", false, "ok mode"), ("b", true, named)] {
         let (token, key) = begin(cluster, id, live).await?;
-        let paid = Outcome::charged(&format!("pi_{id}"))?;
+        let paid = AttemptOutcome::charged(&format!("pi_{id}"))?;
         cluster.client.settle_charge(id, token, &key, &paid).await?;
         check_doctor(cluster, said).await?;
     }

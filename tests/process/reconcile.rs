@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use billing_client::{Outcome, Terms, v1};
+use billing_client::{AttemptOutcome, Terms, v1};
 use billing_testkit::harness::{
     Finished, Output, Process, Signal, TIMEOUT, invoice, invoices, run, wait_until,
 };
@@ -170,7 +170,9 @@ async fn every_kind_of_difference_is_reported_and_only_proved_ones_are_fixed() -
     let session = client.session("script").await?;
     let lease = session.acquire("other").await?;
     let attempt = lease.begin_charge(Terms::default()).await?;
-    attempt.settle(Outcome::charged("ch_elsewhere")?).await?;
+    attempt
+        .settle(AttemptOutcome::charged("ch_elsewhere")?)
+        .await?;
     let lease = session.acquire("doubt").await?;
     let test_mode = Terms {
         live: false,
@@ -181,7 +183,9 @@ async fn every_kind_of_difference_is_reported_and_only_proved_ones_are_fixed() -
     client
         .attach_provider_object("doubt", lease.token(), &object)
         .await?;
-    attempt.settle(Outcome::Unknown { detail: None }).await?;
+    attempt
+        .settle(AttemptOutcome::Unknown { detail: None })
+        .await?;
 
     let mut findings = vec![
         "null unknown",

@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, ensure};
 use billing_client::AcquireOptions;
 use billing_client::v1::{GetInvoiceResponse, InvoiceStatus as Status};
-use billing_core::{Outcome, WallTime};
+use billing_core::{AttemptOutcome, WallTime};
 use billing_testkit::harness::{
     Cluster, Process, Provider, Signal, TIMEOUT, free_ports, invoice, run, wait_for, wait_until,
 };
@@ -312,7 +312,7 @@ async fn a_failure_completes_an_operators_cancellation() -> Result<()> {
     client.withdraw_invoice(INVOICE, "").await?;
     let key = &lease.open_attempt().context("no attempt")?.idempotency_key;
     let expected_by = WallTime(client.env().clock.wall_ms() + 3_600_000);
-    let pending = Outcome::Pending { expected_by };
+    let pending = AttemptOutcome::Pending { expected_by };
     client
         .settle_charge(INVOICE, lease.token(), key, &pending)
         .await?;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use billing_client::{ClaimedInvoice, Client, Outcome, SessionOptions, v1};
+use billing_client::{AttemptOutcome, ClaimedInvoice, Client, SessionOptions, v1};
 use futures::future::try_join_all;
 
 const TTL: Duration = Duration::from_secs(30);
@@ -42,7 +42,7 @@ async fn charge(client: &Client, claimed: ClaimedInvoice) -> Result<()> {
     let begun = client
         .begin_charge(&invoice.invoice_id, guard.token(), None)
         .await?;
-    let outcome = Outcome::try_from(v1::settle_charge_request::Outcome::Charged(
+    let outcome = AttemptOutcome::try_from(v1::settle_charge_request::Outcome::Charged(
         v1::settle_charge_request::Charged {
             reference: reference(&invoice.invoice_id),
             ..Default::default()

@@ -5,7 +5,7 @@
 
 use std::env;
 
-use billing_client::{Client, Outcome, Terms, types::Finality, v1::Invoice};
+use billing_client::{AttemptOutcome, Client, Terms, types::Finality, v1::Invoice};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
@@ -26,8 +26,8 @@ async fn main() -> anyhow::Result<()> {
     let attempt = lease.begin_charge(Terms::default()).await?;
     anyhow::ensure!(attempt.may_send(), "too late to send a request");
     let outcome = match post_payment(attempt.idempotency_key()).await {
-        Some(Ok(payment_id)) => Outcome::charged(&payment_id)?,
-        Some(Err(decline_code)) => Outcome::Declined {
+        Some(Ok(payment_id)) => AttemptOutcome::charged(&payment_id)?,
+        Some(Err(decline_code)) => AttemptOutcome::Declined {
             code: decline_code.parse()?,
             retryable: true,
             // This program sends one request with the key. The ledger knows whether another worker
@@ -35,7 +35,7 @@ async fn main() -> anyhow::Result<()> {
             finality: Finality::SoleSend,
         },
         // The customer may have been charged. The next holder of the lease continues the attempt.
-        None => Outcome::Unknown { detail: None },
+        None => AttemptOutcome::Unknown { detail: None },
     };
     let status = attempt.settle(outcome).await?;
     println!("{}: {}", attempt.idempotency_key(), status.as_str_name());

@@ -8,7 +8,7 @@
 
 use std::{env, time::Duration};
 
-use billing_client::{Client, LeaseGuard, Outcome, Terms, v1::Invoice};
+use billing_client::{AttemptOutcome, Client, LeaseGuard, Terms, v1::Invoice};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
@@ -51,7 +51,9 @@ async fn charge(lease: &LeaseGuard, invoice: &Invoice) -> anyhow::Result<()> {
     let attempt = lease.begin_charge(Terms::default()).await?;
     anyhow::ensure!(attempt.may_send(), "too late to send a request");
     let payment_id = pay(invoice, attempt.idempotency_key());
-    attempt.settle(Outcome::charged(&payment_id)?).await?;
+    attempt
+        .settle(AttemptOutcome::charged(&payment_id)?)
+        .await?;
     Ok(())
 }
 

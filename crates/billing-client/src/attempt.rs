@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use billing_core::{Outcome, Terms};
+use billing_core::{AttemptOutcome, Terms};
 use billing_env::BootTime;
 use billing_proto::{Failure, v1};
 
@@ -122,7 +122,7 @@ impl ChargeAttempt<'_> {
     /// payment is also accepted after the lease is lost.
     ///
     /// After `NotApplied` or `Unknown` call this again with the same outcome: it is recorded once.
-    pub async fn settle(&self, outcome: Outcome) -> Result<v1::InvoiceStatus, Failure> {
+    pub async fn settle(&self, outcome: AttemptOutcome) -> Result<v1::InvoiceStatus, Failure> {
         let invoice_id = self.lease.invoice_id();
         let token = self.lease.token();
         let status = self

@@ -1,7 +1,7 @@
 //! Charge attempts as single calls, and what an operator records about charges. Applications use
 //! [`crate::LeaseGuard::begin_charge`], which builds on them.
 
-use billing_core::{FencingToken, Outcome};
+use billing_core::{AttemptOutcome, FencingToken};
 use billing_env::BootTime;
 use billing_proto::{
     Failure,
@@ -86,7 +86,7 @@ impl Client {
         invoice_id: &str,
         token: FencingToken,
         idempotency_key: &str,
-        outcome: &Outcome,
+        outcome: &AttemptOutcome,
     ) -> Result<v1::InvoiceStatus, Failure> {
         let request = v1::SettleChargeRequest {
             invoice_id: invoice_id.to_owned(),

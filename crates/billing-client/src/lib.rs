@@ -1,14 +1,14 @@
 //! The Rust client of billingd, a cluster that makes sure an invoice is charged once.
 //!
 //! ```no_run
-//! use billing_client::{Client, Outcome, Terms};
+//! use billing_client::{Client, AttemptOutcome, Terms};
 //!
 //! # async fn charge() -> Result<(), Box<dyn std::error::Error>> {
 //! let client = Client::connect(["127.0.0.1:7101"]).await?;
 //! let lease = client.session("worker-1").await?.acquire("inv-7").await?;
 //! let attempt = lease.begin_charge(Terms::default()).await?;
 //! // Charge the customer here, with attempt.idempotency_key(), before attempt.send_until().
-//! attempt.settle(Outcome::charged("ch_1")?).await?;
+//! attempt.settle(AttemptOutcome::charged("ch_1")?).await?;
 //! # Ok(())
 //! # }
 //! ```
@@ -90,7 +90,9 @@ mod watch;
 pub use access::is_denied;
 pub use attempt::ChargeAttempt;
 pub use backup::Backup;
-pub use billing_core::{FencingToken, Outcome, Rejection, SessionId, Terms};
+/// The name of [`AttemptOutcome`] before version 0.5.
+pub use billing_core::AttemptOutcome as Outcome;
+pub use billing_core::{AttemptOutcome, FencingToken, Rejection, SessionId, Terms};
 pub use billing_proto::{Failure, v1};
 pub use billing_tls::{Credentials, CredentialsError, Tls, Token};
 pub use charges::Begun;
@@ -101,7 +103,7 @@ pub use invoices::Submitted;
 pub use session::{Claimed, ClaimedInvoice, Session, SessionOptions, WorkerSession};
 pub use watch::{WatchOptions, Watched};
 
-/// The types inside [`Terms`], [`Outcome`], [`Rejection`], [`Failure`] and the messages of [`v1`],
+/// The types inside [`Terms`], [`AttemptOutcome`], [`Rejection`], [`Failure`] and the messages of [`v1`],
 /// and those that a few functions return.
 ///
 /// A text or a number with bounds is made with `new` or `parse`, which fail with

@@ -131,7 +131,7 @@ fn pay(world: &mut World, numbers: std::ops::Range<u64>, terms: &Arc<Terms>) {
                 invoice: invoice(number),
                 token,
                 key: attempt.idempotency_key,
-                outcome: Outcome::charged(&format!("pi_{number:024x}")).expect("short"),
+                outcome: AttemptOutcome::charged(&format!("pi_{number:024x}")).expect("short"),
             }))
         });
     world.apply(settles.collect());

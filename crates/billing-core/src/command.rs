@@ -501,29 +501,29 @@ pub struct SettleCharge {
     /// NONE for a webhook, which may report only charges and cancelled objects.
     pub token: FencingToken,
     pub key: IdempotencyKey,
-    pub outcome: Outcome,
+    pub outcome: AttemptOutcome,
 }
 
 impl SettleCharge {
     fn token_needed(&self) -> FencingToken {
         match self.outcome {
-            Outcome::Declined { .. }
-            | Outcome::NotCharged(_)
-            | Outcome::LookedUp(None)
-            | Outcome::Undecided { .. }
-            | Outcome::Pending { .. }
-            | Outcome::Unknown { .. } => self.token,
+            AttemptOutcome::Declined { .. }
+            | AttemptOutcome::NotCharged(_)
+            | AttemptOutcome::LookedUp(None)
+            | AttemptOutcome::Undecided { .. }
+            | AttemptOutcome::Pending { .. }
+            | AttemptOutcome::Unknown { .. } => self.token,
             // The ledger records a payment from every client, also with a wrong token.
-            Outcome::Charged(_) | Outcome::LookedUp(Some(_)) | Outcome::Cancelled { .. } => {
-                FencingToken::NONE
-            }
+            AttemptOutcome::Charged(_)
+            | AttemptOutcome::LookedUp(Some(_))
+            | AttemptOutcome::Cancelled { .. } => FencingToken::NONE,
         }
     }
 }
 
 /// The outcome of a charge attempt. docs/internals/ledger.md says what each one proves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Outcome {
+pub enum AttemptOutcome {
     /// The customer was charged.
     Charged(Charged),
     /// The provider declined.
@@ -550,7 +550,7 @@ pub enum Outcome {
     Undecided { detail: Option<Detail> },
 }
 
-impl Outcome {
+impl AttemptOutcome {
     /// Returns the first release that can read this outcome.
     #[must_use]
     pub fn min_release(&self) -> u32 {
@@ -670,13 +670,13 @@ pub enum Finality {
 pub struct ResolveCharge {
     pub invoice: InvoiceId,
     pub key: IdempotencyKey,
-    pub verdict: Verdict,
+    pub verdict: Resolution,
     pub evidence: Evidence,
 }
 
 /// What an operator has found at the provider about an attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Verdict {
+pub enum Resolution {
     Charged(Charged),
     NotCharged,
 }

@@ -91,7 +91,7 @@ pub(crate) struct SharedPayment {
 
 /// What a person must do about an invoice. Every sentence of advice is made from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NextStep {
+pub struct InvoiceNextStep {
     pub kind: NextStepKind,
     pub entry: Option<Reference>,
     /// In minor units. 0: the step has no amount.
@@ -99,7 +99,7 @@ pub struct NextStep {
     pub other_invoice: Option<InvoiceId>,
 }
 
-/// The kinds of [`NextStep`].
+/// The kinds of [`InvoiceNextStep`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NextStepKind {
     /// Look the attempt up at the provider, and record the result.

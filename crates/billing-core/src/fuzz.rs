@@ -29,7 +29,7 @@ pub fn packed(bytes: &[u8]) {
     packed_as::<Rejection>(bytes);
     packed_as::<Stamp>(bytes);
     packed_as::<Vec<(Actor, Command)>>(bytes);
-    packed_as::<What>(bytes);
+    packed_as::<AuditEvent>(bytes);
 }
 
 fn packed_as<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes: &[u8]) {
@@ -52,7 +52,7 @@ pub fn audit(bytes: &[u8]) {
         let (at, rest) = postcard::take_from_bytes::<ClusterTime>(rest).expect("a time");
         let (wall, rest) = postcard::take_from_bytes::<WallTime>(rest).expect("a time");
         let (actor, rest) = postcard::take_from_bytes::<Actor>(rest).expect("a name");
-        let (what, rest) = postcard::take_from_bytes::<What>(rest).expect("what happened");
+        let (what, rest) = postcard::take_from_bytes::<AuditEvent>(rest).expect("what happened");
         assert_eq!(
             (index, at, wall, actor, what),
             (

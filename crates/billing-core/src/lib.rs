@@ -27,15 +27,19 @@ pub mod reply;
 pub mod rules;
 mod status;
 
+/// The name of [`AttemptOutcome`] before version 0.5, which implementations of the gate's
+/// `LedgerPort` use.
+pub use command::AttemptOutcome as Outcome;
 pub use command::*;
 pub use currency::Currency;
 pub use debt::{
-    Awaited, FormerPayer, NextStep, NextStepKind, Owner, RegisteredSource, Stated, StopReason,
+    Awaited, FormerPayer, InvoiceNextStep, NextStepKind, Owner, RegisteredSource, Stated,
+    StopReason,
 };
 pub use entry::{Balance, EntryKind, EntryView};
 pub use ids::*;
 pub use ledger::audit::{
-    AuditRecord, BrokenChain, CHAIN_START, ChainHash, What, chain_hash, verify_chain,
+    AuditEvent, AuditRecord, BrokenChain, CHAIN_START, ChainHash, chain_hash, verify_chain,
 };
 pub use ledger::{
     Archived, BadSnapshot, Broken, Config, Group, InvoiceFilter, Ledger, Listing, SearchKey, Sums,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::command::{ProviderAccount, Terms};
 use crate::currency::Currency;
-use crate::debt::{NextStep, Stated, StopReason};
+use crate::debt::{InvoiceNextStep, Stated, StopReason};
 use crate::entry::{Balance, EntryView};
 use crate::extension::{AttemptExtension, InvoiceExtension};
 use crate::ids::*;
@@ -214,7 +214,7 @@ pub enum LeaseEventKind {
 /// One page of a search through the records. Each search reads a limited number of records, so a
 /// page may be empty although later ones are not.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Looked<T> {
+pub struct ScanPage<T> {
     pub rows: Vec<T>,
     /// The next page begins after this id. None: the search is complete.
     pub more_after: Option<InvoiceId>,
@@ -336,7 +336,7 @@ pub struct InvoiceView {
     pub stop_reason: Option<StopReason>,
     /// The last open amount of its row.
     pub row_open: Option<AmountMinor>,
-    pub next_step: Option<NextStep>,
+    pub next_step: Option<InvoiceNextStep>,
 }
 
 /// A provider object that a worker must cancel.

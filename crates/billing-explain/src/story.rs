@@ -1,7 +1,7 @@
 //! The state and the audit records of an invoice as sentences for a support person. Leaves out
 //! leases, tokens and keys.
 
-use billing_core::{AuditRecord, CHAIN_START, EntryKind, FencingToken, Verdict, What};
+use billing_core::{AuditEvent, AuditRecord, CHAIN_START, EntryKind, FencingToken, Resolution};
 use billing_proto::note::review_reason;
 use billing_proto::v1::{self, InvoiceStatus, NextStepKind};
 use jiff::tz::TimeZone;
@@ -77,7 +77,7 @@ fn citing(sentence: &str, words: Option<impl ToString>) -> String {
 fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<String> {
     const UNPROVEN: &str = " An earlier request could still succeed, so the attempt stayed open.";
     Some(match record.what {
-        What::Submitted {
+        AuditEvent::Submitted {
             customer,
             amount,
             currency,
@@ -86,24 +86,24 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
             let customer = customer_name(customer.as_str());
             format!("The invoice was submitted: {sum} for customer {customer}.")
         }
-        What::Corrected {
+        AuditEvent::Corrected {
             amount, currency, ..
         } => {
             let sum = money(amount.get().into(), currency.as_str());
             format!("The invoice was corrected. Its amount was then {sum}.")
         }
-        What::Begun => "A worker began a charge.".into(),
-        What::TakenOver => "A worker continued the same charge.".into(),
+        AuditEvent::Begun => "A worker began a charge.".into(),
+        AuditEvent::TakenOver => "A worker continued the same charge.".into(),
         // Without a lease, the report may be an operator's. Then `Resolved` follows and says so.
-        What::Charged { reference } if record.token == FencingToken::NONE => {
+        AuditEvent::Charged { reference } if record.token == FencingToken::NONE => {
             format!("Payment {reference} was recorded.")
         }
-        What::Charged { reference } => format!("The provider confirmed payment {reference}."),
-        What::Declined { code, proven, .. } => {
+        AuditEvent::Charged { reference } => format!("The provider confirmed payment {reference}."),
+        AuditEvent::Declined { code, proven, .. } => {
             let open = if proven { "" } else { UNPROVEN };
             format!("The provider declined the charge ({code}).{open}")
         }
-        What::NotCharged {
+        AuditEvent::NotCharged {
             code,
             reason,
             proven,
@@ -126,63 +126,63 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
             };
             what + &next
         }
-        What::LookedUpNone { counts: true } => {
+        AuditEvent::LookedUpNone { counts: true } => {
             "A worker asked the provider, which had no payment.".into()
         }
-        What::LookedUpNone { counts: false } => {
+        AuditEvent::LookedUpNone { counts: false } => {
             "A worker asked the provider, which had no payment yet.".into()
         }
-        What::ObjectCancelled { object } => {
+        AuditEvent::ObjectCancelled { object } => {
             format!("Payment {object} was cancelled at the provider.")
         }
-        What::Pending { expected_by } => format!(
+        AuditEvent::Pending { expected_by } => format!(
             "The provider was still processing the payment. The next check was set for {}.",
             local(expected_by.0, zone)
         ),
-        What::Unknown { detail } => citing("The provider gave no clear answer", detail),
-        What::Postponed { reason } => citing("A worker put the charge off", Some(reason)),
-        What::LeaseExpired { holder } | What::SessionLost { holder, .. } => {
+        AuditEvent::Unknown { detail } => citing("The provider gave no clear answer", detail),
+        AuditEvent::Postponed { reason } => citing("A worker put the charge off", Some(reason)),
+        AuditEvent::LeaseExpired { holder } | AuditEvent::SessionLost { holder, .. } => {
             format!("Worker {holder} stopped before it had finished.")
         }
-        What::ForceReleased { reason, holder } => citing(
+        AuditEvent::ForceReleased { reason, holder } => citing(
             &format!("An operator took the invoice from worker {holder}"),
             Some(reason),
         ),
-        What::Resolved { verdict, evidence } => {
+        AuditEvent::Resolved { verdict, evidence } => {
             let decision = match verdict {
-                Verdict::Charged(charged) => {
+                Resolution::Charged(charged) => {
                     format!("An operator confirmed payment {}", charged.reference)
                 }
-                Verdict::NotCharged => "An operator confirmed that no money moved".into(),
+                Resolution::NotCharged => "An operator confirmed that no money moved".into(),
             };
             citing(&decision, Some(evidence))
         }
-        What::MarkedPaid { reference } => citing(
+        AuditEvent::MarkedPaid { reference } => citing(
             "An operator recorded a payment made another way",
             Some(reference),
         ),
-        What::PaymentStruck {
+        AuditEvent::PaymentStruck {
             reference,
             evidence,
         } => citing(
             &format!("Entry {reference} was struck, so it no longer counts"),
             Some(evidence),
         ),
-        What::ObjectForgotten { object, evidence } => citing(
+        AuditEvent::ObjectForgotten { object, evidence } => citing(
             &format!("An operator recorded that the provider no longer knows {object}"),
             Some(evidence),
         ),
-        What::WithdrawalAsked { reason } => {
+        AuditEvent::WithdrawalAsked { reason } => {
             citing("An operator asked to cancel the open payment", reason)
         }
-        What::InvoiceCancelled { reason } => citing("The invoice was cancelled", reason),
-        What::Requeued { reason } => citing("The invoice was reopened for charging", reason),
-        What::RetriedNow { reason } => citing("The next attempt was brought forward", reason),
-        What::PutInReview { reason } => {
+        AuditEvent::InvoiceCancelled { reason } => citing("The invoice was cancelled", reason),
+        AuditEvent::Requeued { reason } => citing("The invoice was reopened for charging", reason),
+        AuditEvent::RetriedNow { reason } => citing("The next attempt was brought forward", reason),
+        AuditEvent::PutInReview { reason } => {
             let reason = review_reason(reason);
             format!("The invoice was set aside for an operator: {reason}.")
         }
-        What::EntryRecorded {
+        AuditEvent::EntryRecorded {
             id,
             kind,
             amount,
@@ -204,14 +204,16 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
                 }
             }
         }
-        What::RowChanged { open: 0 } => "The table showed that nothing was open any more.".into(),
-        What::RowChanged { open } => {
+        AuditEvent::RowChanged { open: 0 } => {
+            "The table showed that nothing was open any more.".into()
+        }
+        AuditEvent::RowChanged { open } => {
             format!("The table showed {} as open.", money(open.into(), currency))
         }
-        What::AttemptOutdated => {
+        AuditEvent::AttemptOutdated => {
             "The open amount changed during a charge, so that charge had to be cancelled.".into()
         }
-        What::PaymentSplit {
+        AuditEvent::PaymentSplit {
             payment,
             to,
             amount,
@@ -222,27 +224,31 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
             };
             format!("An operator gave {share} of payment {payment} to invoice {to}.")
         }
-        What::DefaultMethodChosen => "An operator chose the default payment method.".into(),
-        What::DebtTakenBack => "The provider knew no such customer, so the id was freed.".into(),
-        What::ChargeRequested => "An application asked for the charge.".into(),
-        What::CustomerAttemptOpened => "The customer was offered to pay, so retries waited.".into(),
-        What::Paid => "The invoice was closed as paid.".into(),
-        What::Failed => "Automatic attempts ended.".into(),
-        What::Acquired { .. }
-        | What::Released { .. }
-        | What::LeaseEnded { .. }
-        | What::ObjectAttached { .. }
-        | What::WaitingEnded
-        | What::Bootstrapped { .. }
-        | What::Restored { .. }
-        | What::ChargesAllowed { .. }
-        | What::ProviderPaused { .. }
-        | What::ProviderResumed { .. }
-        | What::SessionOpened { .. }
-        | What::SessionClosed { .. }
-        | What::SessionExpired { .. }
-        | What::SourceRegistered { .. }
-        | What::UpgradeFinished { .. } => return None,
+        AuditEvent::DefaultMethodChosen => "An operator chose the default payment method.".into(),
+        AuditEvent::DebtTakenBack => {
+            "The provider knew no such customer, so the id was freed.".into()
+        }
+        AuditEvent::ChargeRequested => "An application asked for the charge.".into(),
+        AuditEvent::CustomerAttemptOpened => {
+            "The customer was offered to pay, so retries waited.".into()
+        }
+        AuditEvent::Paid => "The invoice was closed as paid.".into(),
+        AuditEvent::Failed => "Automatic attempts ended.".into(),
+        AuditEvent::Acquired { .. }
+        | AuditEvent::Released { .. }
+        | AuditEvent::LeaseEnded { .. }
+        | AuditEvent::ObjectAttached { .. }
+        | AuditEvent::WaitingEnded
+        | AuditEvent::Bootstrapped { .. }
+        | AuditEvent::Restored { .. }
+        | AuditEvent::ChargesAllowed { .. }
+        | AuditEvent::ProviderPaused { .. }
+        | AuditEvent::ProviderResumed { .. }
+        | AuditEvent::SessionOpened { .. }
+        | AuditEvent::SessionClosed { .. }
+        | AuditEvent::SessionExpired { .. }
+        | AuditEvent::SourceRegistered { .. }
+        | AuditEvent::UpgradeFinished { .. } => return None,
     })
 }
 

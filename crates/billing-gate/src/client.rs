@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use billing_client::{Begun, Client, LeaseGuard};
 use billing_core::{
-    AccountId, AmountMinor, AuditRecord, Bill, CHAIN_START, Detail, EntryKind, Evidence,
-    FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId, OutOfBounds,
-    Outcome, ProviderId, RecordEntry, RecordMoney, Reference, Rejection, SubmitInvoice, Terms,
+    AccountId, AmountMinor, AttemptOutcome, AuditRecord, Bill, CHAIN_START, Detail, EntryKind,
+    Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId,
+    OutOfBounds, ProviderId, RecordEntry, RecordMoney, Reference, Rejection, SubmitInvoice, Terms,
     WallTime,
 };
 use billing_proto::{Failure, convert, v1};
@@ -108,7 +108,7 @@ impl LedgerPort for Client {
         invoice: &InvoiceId,
         token: FencingToken,
         key: &IdempotencyKey,
-        outcome: Outcome,
+        outcome: AttemptOutcome,
     ) -> Result<InvoiceStatus, Failure> {
         let key = key.to_string();
         let id = invoice.as_str();

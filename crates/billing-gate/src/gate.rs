@@ -61,7 +61,7 @@ use crate::http::Connections;
 use crate::https_proxy::HttpsProxy;
 use crate::metrics::GateMetrics;
 use crate::obstacle::{Obstacle, ObstacleKind};
-use crate::outcome::Outcome;
+use crate::outcome::ChargeOutcome;
 use crate::pace::{RequestPace, Slowed};
 use crate::payers::{Payer, PayerChoice, Payers};
 use crate::port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort};
@@ -356,7 +356,7 @@ impl Gate {
     /// Charges the bill, or continues `open_attempt`, the attempt that came with the lease. Reports
     /// the outcome to the ledger, and returns it.
     ///
-    /// The bill's amount must be what is due. If [`Outcome::ended_the_lease`] is false, the caller
+    /// The bill's amount must be what is due. If [`ChargeOutcome::ended_the_lease`] is false, the caller
     /// has to release the lease.
     pub async fn charge<L: LedgerPort, H: HeldLease>(
         &self,
@@ -364,7 +364,7 @@ impl Gate {
         lease: &H,
         bill: &Bill,
         open_attempt: Option<&Attempt>,
-    ) -> Outcome {
+    ) -> ChargeOutcome {
         self.charge_payer(ledger, lease, bill, open_attempt, PayerChoice::Configured)
             .await
     }
@@ -377,7 +377,7 @@ impl Gate {
         bill: &Bill,
         open_attempt: Option<&Attempt>,
         payer: PayerChoice,
-    ) -> Outcome {
+    ) -> ChargeOutcome {
         self.charge_as(ledger, lease, bill, open_attempt, payer, None)
             .await
     }
@@ -392,7 +392,7 @@ impl Gate {
         open_attempt: Option<&Attempt>,
         payer: PayerChoice,
         order: Option<&ChargeDetails>,
-    ) -> Outcome {
+    ) -> ChargeOutcome {
         let terms_with = |fingerprint| Terms {
             fingerprint: match order {
                 Some(_) => orders::order_fingerprint(&fingerprint),
@@ -402,7 +402,7 @@ impl Gate {
         };
         self.env.pauses.reach("before_begin").await;
         if !lease.is_valid() {
-            return Outcome::LeaseLost;
+            return ChargeOutcome::LeaseLost;
         }
         let look_up =
             |attempt, why| self.look_up_only(ledger, lease, bill, attempt, NoSend::Because(why));
@@ -443,7 +443,9 @@ impl Gate {
                     .postpone(ledger, lease, bill, obstacle.why, WAIT_MIN)
                     .await
                 {
-                    Outcome::Postponed { why } => Outcome::NotHandled { why, key_refused },
+                    ChargeOutcome::Postponed { why } => {
+                        ChargeOutcome::NotHandled { why, key_refused }
+                    }
                     outcome => outcome,
                 };
             }
@@ -506,7 +508,7 @@ impl Gate {
         lease: &H,
         bill: &Bill,
         attempt: &Attempt,
-    ) -> Option<Outcome> {
+    ) -> Option<ChargeOutcome> {
         if attempt.account != Some(self.account()) {
             return None;
         }
@@ -585,20 +587,20 @@ impl Gate {
         bill: &Bill,
         why: String,
         wait: Duration,
-    ) -> Outcome {
+    ) -> ChargeOutcome {
         let Some(reason) = bounded_detail(&why) else {
-            return Outcome::LeaseLost;
+            return ChargeOutcome::LeaseLost;
         };
         match ledger
             .postpone(&bill.invoice, lease.token(), &reason, wait)
             .await
         {
-            Ok(_) => Outcome::Postponed { why },
+            Ok(_) => ChargeOutcome::Postponed { why },
             Err(Failure::Rejected(rejection)) => {
                 tracing::debug!(invoice = %bill.invoice, %rejection, "not postponed");
-                Outcome::LeaseLost
+                ChargeOutcome::LeaseLost
             }
-            Err(failure) => Outcome::NotBegun(failure),
+            Err(failure) => ChargeOutcome::NotBegun(failure),
         }
     }
 
@@ -610,7 +612,7 @@ impl Gate {
         lease: &H,
         bill: &Bill,
         terms: &Terms,
-    ) -> Result<BegunAttempt, Outcome> {
+    ) -> Result<BegunAttempt, ChargeOutcome> {
         let mut tries = 0;
         loop {
             let begun = ledger.begin_payment(&bill.invoice, lease.token(), terms, bill.amount);
@@ -622,17 +624,17 @@ impl Gate {
                     Rejection::StaleToken { .. }
                     | Rejection::LeaseExpired { .. }
                     | Rejection::AlreadyPaid { .. },
-                )) => return Err(Outcome::LeaseLost),
-                Err(Failure::Rejected(rejection)) => return Err(Outcome::Refused(rejection)),
+                )) => return Err(ChargeOutcome::LeaseLost),
+                Err(Failure::Rejected(rejection)) => return Err(ChargeOutcome::Refused(rejection)),
                 Err(failure @ (Failure::NotApplied(_) | Failure::Unknown(_))) => failure,
             };
             tries += 1;
             if tries >= LEDGER_TRIES_MAX {
-                return Err(Outcome::NotBegun(failure));
+                return Err(ChargeOutcome::NotBegun(failure));
             }
             self.env.clock.sleep(ledger_back_off(tries)).await;
             if !lease.is_valid() {
-                return Err(Outcome::LeaseLost);
+                return Err(ChargeOutcome::LeaseLost);
             }
         }
     }
@@ -684,7 +686,7 @@ impl Gate {
         bill: &Bill,
         attempt: &Attempt,
         no_send: NoSend<'_>,
-    ) -> Outcome {
+    ) -> ChargeOutcome {
         let (why, decline_counts) = match no_send {
             // The decline says nothing about the new payment method.
             NoSend::PayerChanged => ("it was begun with another payment method", false),
@@ -694,7 +696,7 @@ impl Gate {
         };
         if attempt.account.as_ref() != Some(&Account::from(&self.terms)) {
             // Our credential shows no payments of another account, so finding none proves nothing.
-            return Outcome::InDoubt {
+            return ChargeOutcome::InDoubt {
                 why: format!("the attempt belongs to another provider account ({why})"),
                 settled: false,
             };
@@ -705,7 +707,7 @@ impl Gate {
             Ok(params) => params,
             Err(refusal) => {
                 let why = refusal.code.to_string();
-                return Outcome::InDoubt {
+                return ChargeOutcome::InDoubt {
                     why,
                     settled: false,
                 };
@@ -732,7 +734,7 @@ impl Gate {
         bill: &Bill,
         terms: &Terms,
         refusal: Refusal,
-    ) -> Outcome {
+    ) -> ChargeOutcome {
         let begun = match self.begin(ledger, lease, bill, terms).await {
             Ok(begun) => begun,
             Err(outcome) => return outcome,

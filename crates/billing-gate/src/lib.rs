@@ -46,8 +46,10 @@ mod transactions;
 mod urgent;
 mod webhooks;
 
+/// The name of [`AssumptionVerdict`] before version 0.5.
+pub use assumptions::AssumptionVerdict as Verdict;
 pub use assumptions::{
-    CheckError, CheckOptions, CheckReport, CheckRow, Verdict, check_assumptions,
+    AssumptionVerdict, CheckError, CheckOptions, CheckReport, CheckRow, check_assumptions,
 };
 pub use billing_core::{RefusalKind, UNKNOWN_CUSTOMER, refusal_kind};
 pub use client::bill_of;
@@ -63,7 +65,9 @@ pub use id_list::listed_ids;
 pub use local_ledger::LocalLedger;
 pub use metrics::{GateMetrics, KindCounts};
 pub use obstacle::is_obstacle;
-pub use outcome::Outcome;
+pub use outcome::ChargeOutcome;
+/// The name of [`ChargeOutcome`] before version 0.5.
+pub use outcome::ChargeOutcome as Outcome;
 pub use pace::Slowed;
 pub use payers::{Payer, PayerChoice, Payers};
 pub use port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort, ModeConflict};

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use billing_core::{
-    AmountMinor, AttachProviderObject, AuditRecord, BeginCharge, BeginPayment, Command, Detail,
-    Evidence, FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView, ObjectId,
-    Outcome, PostponeInvoice, RecordEntry, RecordMoney, Reference, Rejection, Reply, RetryInMs,
+    AmountMinor, AttachProviderObject, AttemptOutcome, AuditRecord, BeginCharge, BeginPayment,
+    Command, Detail, Evidence, FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView,
+    ObjectId, PostponeInvoice, RecordEntry, RecordMoney, Reference, Rejection, Reply, RetryInMs,
     SettleCharge, StrikePayment, Terms,
 };
 use billing_env::BootTime;
@@ -113,7 +113,7 @@ impl<L: LocalLedger> LedgerPort for L {
         invoice: &InvoiceId,
         token: FencingToken,
         key: &IdempotencyKey,
-        outcome: Outcome,
+        outcome: AttemptOutcome,
     ) -> Result<InvoiceStatus, Failure> {
         let settle = SettleCharge {
             invoice: invoice.clone(),

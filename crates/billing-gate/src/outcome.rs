@@ -5,7 +5,7 @@ use billing_proto::Failure;
 
 /// How one charge has ended, and whether the ledger has recorded that.
 #[derive(Debug)]
-pub enum Outcome {
+pub enum ChargeOutcome {
     /// Money moved, and the ledger has recorded it. `earlier`: the gate found a payment that was
     /// made outside this ledger.
     Charged {
@@ -46,22 +46,22 @@ pub enum Outcome {
     ChargedUnsettled { charged: Charged, failure: Failure },
 }
 
-impl Outcome {
+impl ChargeOutcome {
     /// Returns the outcome's name in traces.
     pub fn name(&self) -> &'static str {
         match self {
-            Outcome::Charged { .. } => "charged",
-            Outcome::Declined { .. } => "declined",
-            Outcome::Postponed { .. } => "postponed",
-            Outcome::NotHandled { .. } => "not_handled",
-            Outcome::Pending { .. } => "pending",
-            Outcome::NothingFound { .. } => "nothing_found",
-            Outcome::ObjectCancelled { .. } => "object_cancelled",
-            Outcome::InDoubt { .. } => "in_doubt",
-            Outcome::LeaseLost => "lease_lost",
-            Outcome::Refused(_) => "refused",
-            Outcome::NotBegun(_) => "not_begun",
-            Outcome::ChargedUnsettled { .. } => "charged_unsettled",
+            ChargeOutcome::Charged { .. } => "charged",
+            ChargeOutcome::Declined { .. } => "declined",
+            ChargeOutcome::Postponed { .. } => "postponed",
+            ChargeOutcome::NotHandled { .. } => "not_handled",
+            ChargeOutcome::Pending { .. } => "pending",
+            ChargeOutcome::NothingFound { .. } => "nothing_found",
+            ChargeOutcome::ObjectCancelled { .. } => "object_cancelled",
+            ChargeOutcome::InDoubt { .. } => "in_doubt",
+            ChargeOutcome::LeaseLost => "lease_lost",
+            ChargeOutcome::Refused(_) => "refused",
+            ChargeOutcome::NotBegun(_) => "not_begun",
+            ChargeOutcome::ChargedUnsettled { .. } => "charged_unsettled",
         }
     }
 
@@ -78,29 +78,29 @@ impl Outcome {
     /// Whether the ledger has refused the attempt because the term `name` differs. `Rejection`
     /// names a term only by its field in the gRPC API.
     fn has_wrong_term(&self, name: &str) -> bool {
-        matches!(self, Outcome::Refused(Rejection::WrongTerms { field, .. }) if field == name)
+        matches!(self, ChargeOutcome::Refused(Rejection::WrongTerms { field, .. }) if field == name)
     }
 
     /// Whether the ledger has ended the lease when it recorded this outcome. If not, the caller has
     /// to release the lease.
     pub fn ended_the_lease(&self) -> bool {
         match self {
-            Outcome::Declined { .. }
-            | Outcome::Postponed { .. }
-            | Outcome::NotHandled { .. }
-            | Outcome::Pending { .. }
-            | Outcome::NothingFound { .. }
-            | Outcome::InDoubt { settled: true, .. } => true,
+            ChargeOutcome::Declined { .. }
+            | ChargeOutcome::Postponed { .. }
+            | ChargeOutcome::NotHandled { .. }
+            | ChargeOutcome::Pending { .. }
+            | ChargeOutcome::NothingFound { .. }
+            | ChargeOutcome::InDoubt { settled: true, .. } => true,
             // The lease may still be held if a webhook has reported the outcome first, or if a part
             // of the invoice is still due.
-            Outcome::Charged { status, .. } | Outcome::ObjectCancelled { status } => {
+            ChargeOutcome::Charged { status, .. } | ChargeOutcome::ObjectCancelled { status } => {
                 *status != InvoiceStatus::Processing
             }
-            Outcome::InDoubt { settled: false, .. }
-            | Outcome::LeaseLost
-            | Outcome::Refused(_)
-            | Outcome::NotBegun(_)
-            | Outcome::ChargedUnsettled { .. } => false,
+            ChargeOutcome::InDoubt { settled: false, .. }
+            | ChargeOutcome::LeaseLost
+            | ChargeOutcome::Refused(_)
+            | ChargeOutcome::NotBegun(_)
+            | ChargeOutcome::ChargedUnsettled { .. } => false,
         }
     }
 }

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use billing_core::{
-    AccountId, AmountMinor, AttemptState, AuditRecord, ChargeAttempt, Charged, Detail, EntryKind,
-    Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId,
-    Outcome, ProviderId, RecordEntry, RecordMoney, Reference, Rejection, Terms,
+    AccountId, AmountMinor, AttemptOutcome, AttemptState, AuditRecord, ChargeAttempt, Charged,
+    Detail, EntryKind, Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId,
+    InvoiceStatus, ObjectId, ProviderId, RecordEntry, RecordMoney, Reference, Rejection, Terms,
 };
 use billing_env::BootTime;
 use billing_proto::{Failure, v1};
@@ -176,7 +176,7 @@ pub trait LedgerPort: Send + Sync {
             let (EntryKind::Payment, Some(key)) = (&entry.kind, &entry.key) else {
                 return Err(no_balances());
             };
-            let charged = Outcome::Charged(Charged {
+            let charged = AttemptOutcome::Charged(Charged {
                 reference: entry.id.clone(),
                 amount: entry.amount,
                 currency: entry.currency,
@@ -219,7 +219,7 @@ pub trait LedgerPort: Send + Sync {
         invoice: &InvoiceId,
         token: FencingToken,
         key: &IdempotencyKey,
-        outcome: Outcome,
+        outcome: AttemptOutcome,
     ) -> impl Future<Output = Result<InvoiceStatus, Failure>> + Send;
 
     /// Whether the payment was struck (voided) from the invoice. False is the safe answer: the gate

@@ -3,7 +3,7 @@
 use billing_core::{
     ArchivedAudit, ArchivedInvoice, CustomerId, InvoiceId, Ledger, SearchKey, Sums, Total,
 };
-use billing_store::{Archive, ArchiveTable, Derived, StoreError};
+use billing_store::{Archive, ArchiveTable, IndexFields, StoreError};
 
 /// The index of this node's archive lacks records that an answer needs.
 #[derive(Debug, thiserror::Error)]
@@ -35,7 +35,7 @@ pub fn audit_key(invoice: &InvoiceId) -> Vec<u8> {
 
 /// Computes the keys and sums under which the archive indexes a row. `None`: the row cannot be
 /// decoded.
-pub fn derive(table: ArchiveTable, value: &[u8]) -> Option<Derived> {
+pub fn derive(table: ArchiveTable, value: &[u8]) -> Option<IndexFields> {
     match table {
         ArchiveTable::Invoices => {
             let (id, status, listing) = ArchivedInvoice::listing(value)?;
@@ -43,7 +43,7 @@ pub fn derive(table: ArchiveTable, value: &[u8]) -> Option<Derived> {
                 let name = postcard::to_allocvec(&group).ok()?;
                 Some((name, total.amount.try_into().ok()?))
             });
-            Some(Derived {
+            Some(IndexFields {
                 name: id.as_str().into(),
                 tag: status as u8,
                 keys: listing.keys().map(|key| invoice_key(&key)).collect(),
@@ -52,14 +52,14 @@ pub fn derive(table: ArchiveTable, value: &[u8]) -> Option<Derived> {
                     .collect::<Option<_>>()?,
             })
         }
-        ArchiveTable::Audit => Some(Derived {
+        ArchiveTable::Audit => Some(IndexFields {
             keys: ArchivedAudit::invoices(value)?
                 .iter()
                 .map(audit_key)
                 .collect(),
-            ..Derived::default()
+            ..IndexFields::default()
         }),
-        ArchiveTable::AuditFilters => Some(Derived::default()),
+        ArchiveTable::AuditFilters => Some(IndexFields::default()),
     }
 }
 

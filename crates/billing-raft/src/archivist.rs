@@ -635,7 +635,7 @@ pub fn store(
 #[cfg(test)]
 mod tests {
     use billing_core::InvoiceStatus;
-    use billing_store::{Derive, Derived, Disk, Identity};
+    use billing_store::{DeriveIndexFields, Disk, Identity, IndexFields};
 
     use super::*;
 
@@ -664,14 +664,14 @@ mod tests {
         });
         let nowhere = ArchivePosition::default();
         archive.append(&chunks.collect::<Vec<_>>(), nowhere)?;
-        let derive: Derive = |_, key| {
+        let derive: DeriveIndexFields = |_, key| {
             let keys: Vec<_> = (!key.is_empty())
                 .then(|| key.to_vec())
                 .into_iter()
                 .collect();
-            Some(Derived {
+            Some(IndexFields {
                 keys,
-                ..Derived::default()
+                ..IndexFields::default()
             })
         };
         while archive.indexed()?.audit < 150 {

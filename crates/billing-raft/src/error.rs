@@ -85,7 +85,7 @@ impl SnapshotError {
         match self {
             // `build_snapshot` postpones a snapshot that does not fit. Only a node that needs one
             // at once reports this error.
-            SnapshotError::Store(StoreError::NoRoomForSnapshot { .. }) => true,
+            SnapshotError::Store(StoreError::NoSpaceForSnapshot { .. }) => true,
             SnapshotError::Store(error) => error.is_fatal(),
             SnapshotError::Codec(_)
             | SnapshotError::Ledger(_)

@@ -34,7 +34,7 @@ impl FreeSpace {
         };
         if space.for_log < space.log_reserve() {
             FreeSpace::None
-        } else if space.for_log < space.new_work_needs() {
+        } else if space.for_log < space.new_work_reserve() {
             FreeSpace::Low
         } else {
             FreeSpace::Enough

@@ -65,7 +65,7 @@ impl SnapshotSchedule {
     /// Fails if a snapshot of `ledger` does not fit. The writer measures the free space again while
     /// it writes.
     pub fn check(&self, ledger: &Ledger) -> Result<(), StoreError> {
-        self.snapshots.check_room(self.expected_bytes(ledger))
+        self.snapshots.check_free_space(self.expected_bytes(ledger))
     }
 
     /// Makes [`Self::should_write`] true until the next snapshot is written. Call this before
@@ -111,7 +111,7 @@ impl SnapshotSchedule {
 
     /// Records that a snapshot did not fit on the disk. Warns once until the next one is written.
     pub fn postpone(&self, error: &StoreError) {
-        if let StoreError::NoRoomForSnapshot { bytes, .. } = error {
+        if let StoreError::NoSpaceForSnapshot { bytes, .. } = error {
             self.shared.needed_min.fetch_max(*bytes, Ordering::Relaxed);
         }
         if !self.shared.is_postponed.swap(true, Ordering::Relaxed) {

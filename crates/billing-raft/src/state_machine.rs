@@ -361,7 +361,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let built = self.build().await;
-        if let Err(SnapshotError::Store(error @ StoreError::NoRoomForSnapshot { .. })) = &built {
+        if let Err(SnapshotError::Store(error @ StoreError::NoSpaceForSnapshot { .. })) = &built {
             self.machine.schedule.postpone(error);
             return Ok(nothing_written());
         }

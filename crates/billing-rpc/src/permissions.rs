@@ -3,7 +3,7 @@
 
 use billing_access::Principal;
 use billing_access::Role::{self, Backup, Gate, Node, Operator, Reader, Worker};
-use billing_core::{Command, EntryKind, Sender, Verdict};
+use billing_core::{Command, EntryKind, Resolution, Sender};
 use tonic::Status;
 
 /// The roles that may call a method: any one of them is enough. Empty: every caller may. Method
@@ -47,7 +47,7 @@ fn roles_for(method: &str) -> Option<&'static [Role]> {
 pub fn stricter_name(command: &Command) -> Option<&'static str> {
     match command {
         // This verdict allows a new charge without proof.
-        Command::ResolveCharge(resolve) if resolve.verdict == Verdict::NotCharged => {
+        Command::ResolveCharge(resolve) if resolve.verdict == Resolution::NotCharged => {
             Some("ResolveCharge with not_charged")
         }
         // This request requeues a FAILED invoice, as `RequeueInvoice` does.

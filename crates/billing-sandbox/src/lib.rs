@@ -41,7 +41,7 @@ pub use faults::{Faults, RefuseAll};
 pub use limits::{
     AMOUNT_MAX, BODY_BYTES_MAX, CONNECTIONS_MAX, IN_FLIGHT_MAX, KEY_LENGTH_MAX, METADATA_PAIRS_MAX,
 };
-pub use server::{Sandbox, StartError, Witness, serve_connection};
+pub use server::{Sandbox, SandboxHandle, StartError, serve_connection};
 pub use settings::Settings;
 pub use tls::{Tls, TlsError};
 pub use unknown_payers::CreatePayers;

@@ -224,7 +224,7 @@ async fn run(args: Args) -> anyhow::Result<()> {
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
     }
-    let totals = sandbox.witness().books()["totals"].to_string();
+    let totals = sandbox.sandbox_handle().books()["totals"].to_string();
     sandbox.stop().await;
     tracing::info!(%totals, "ended");
     Ok(())

@@ -125,7 +125,7 @@ const OPERATIONS: &[(MethodFilter, &str, Operation)] = &[
 type SharedService = State<Arc<Service>>;
 
 /// All routes. The handlers under `/_config/` await nothing but the body, because
-/// `Witness::configure` polls them only once.
+/// `SandboxHandle::configure` polls them only once.
 pub fn router(service: Arc<Service>) -> Router {
     let summary = || async { plain_response(&Ok(json!({ "speaks": API_SUMMARY }))) };
     operation_routes(execute)

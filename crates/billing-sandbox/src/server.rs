@@ -1,4 +1,4 @@
-//! Starts a sandbox and serves its connections. `Witness` reaches the same service without HTTP.
+//! Starts a sandbox and serves its connections. `SandboxHandle` reaches the same service without HTTP.
 
 use std::fs::File;
 use std::io;
@@ -44,7 +44,7 @@ pub enum StartError {
 /// A running sandbox. Dropping it stops it.
 pub struct Sandbox {
     address: std::net::SocketAddr,
-    witness: Witness,
+    sandbox_handle: SandboxHandle,
     stop: oneshot::Sender<()>,
     accepting: JoinHandle<()>,
 }
@@ -56,7 +56,7 @@ impl Sandbox {
         if settings.live && settings.tls.is_none() {
             return Err(StartError::LiveWithoutTls);
         }
-        let witness = Witness::new(env.clone(), settings)?;
+        let sandbox_handle = SandboxHandle::new(env.clone(), settings)?;
         let listen_error = |source| StartError::Listen {
             address: address.to_owned(),
             source,
@@ -64,10 +64,10 @@ impl Sandbox {
         let listener = env.net.listen(address).await.map_err(listen_error)?;
         let local = listener.local_addr().map_err(listen_error)?;
         let (stop, stopped) = oneshot::channel();
-        let accepting = tokio::spawn(accept(listener, witness.clone(), stopped));
+        let accepting = tokio::spawn(accept(listener, sandbox_handle.clone(), stopped));
         Ok(Sandbox {
             address: local,
-            witness,
+            sandbox_handle,
             stop,
             accepting,
         })
@@ -78,8 +78,8 @@ impl Sandbox {
         self.address
     }
 
-    pub fn witness(&self) -> Witness {
-        self.witness.clone()
+    pub fn sandbox_handle(&self) -> SandboxHandle {
+        self.sandbox_handle.clone()
     }
 
     /// Stops accepting connections and closes the open ones. Requests that have begun still
@@ -95,13 +95,13 @@ impl Sandbox {
 
 /// Direct access to the provider, without HTTP: its books and its faults. Cheap to clone.
 #[derive(Clone)]
-pub struct Witness {
+pub struct SandboxHandle {
     service: Arc<Service>,
     router: Router,
 }
 
-impl Witness {
-    pub fn new(env: Env, settings: Settings) -> Result<Witness, StartError> {
+impl SandboxHandle {
+    pub fn new(env: Env, settings: Settings) -> Result<SandboxHandle, StartError> {
         let journal = settings
             .journal
             .as_ref()
@@ -120,7 +120,7 @@ impl Witness {
             })?;
         }
         let router = routes::router(service.clone());
-        Ok(Witness { service, router })
+        Ok(SandboxHandle { service, router })
     }
 
     /// The books, as `GET /_config/books` returns them.
@@ -190,7 +190,7 @@ impl Witness {
 
 async fn accept(
     mut listener: Box<dyn Listener>,
-    witness: Witness,
+    sandbox_handle: SandboxHandle,
     mut stopped: oneshot::Receiver<()>,
 ) {
     let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
@@ -209,16 +209,16 @@ async fn accept(
         };
         match accepted {
             Ok((io, slot)) => {
-                let witness = witness.clone();
+                let sandbox_handle = sandbox_handle.clone();
                 connections.spawn(async move {
-                    serve_connection(io, witness).await;
+                    serve_connection(io, sandbox_handle).await;
                     drop(slot);
                 });
             }
             Err(error) => {
                 // Usually the process has no file descriptors left, until a connection ends.
                 tracing::warn!(%error, "accept failed");
-                witness
+                sandbox_handle
                     .service
                     .env
                     .clock
@@ -230,8 +230,8 @@ async fn accept(
 }
 
 /// Serves HTTP/1.1 on one connection until it ends, over TLS if the settings have a certificate.
-pub async fn serve_connection(io: BoxIo, witness: Witness) {
-    let io = match &witness.service.settings.tls {
+pub async fn serve_connection(io: BoxIo, sandbox_handle: SandboxHandle) {
+    let io = match &sandbox_handle.service.settings.tls {
         None => io,
         Some(tls) => match tls.accept(io).await {
             Ok(encrypted) => encrypted,
@@ -239,9 +239,9 @@ pub async fn serve_connection(io: BoxIo, witness: Witness) {
         },
     };
     let service = service_fn(move |request: Request<Incoming>| {
-        let witness = witness.clone();
+        let sandbox_handle = sandbox_handle.clone();
         async move {
-            witness
+            sandbox_handle
                 .answer(request.map(Body::new))
                 .await
                 .ok_or(ResponseLost)

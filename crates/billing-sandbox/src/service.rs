@@ -164,7 +164,7 @@ impl Service {
             drop(permit);
             response
         });
-        // An axum handler cannot fail, so the response carries the loss to `Witness::answer`.
+        // An axum handler cannot fail, so the response carries the loss to `SandboxHandle::answer`.
         let response = task.await.unwrap_or(Err(ResponseLost));
         response.unwrap_or_else(|lost| Extension(lost).into_response())
     }

@@ -144,7 +144,7 @@ fn store_code(error: &StoreError) -> u8 {
         | StoreError::SnapshotDamaged { .. }
         | StoreError::ArchiveDamaged { .. } => DAMAGED,
         StoreError::DiskFull { .. }
-        | StoreError::NoRoomForSnapshot { .. }
+        | StoreError::NoSpaceForSnapshot { .. }
         | StoreError::Io { .. } => DISK,
         StoreError::Failed { first } => store_code(first),
         StoreError::Closed

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use billing_core::{
-    AuditRecord, ClusterTime, IdempotencyKey, InvoiceId, ObjectId, SessionId, What,
+    AuditEvent, AuditRecord, ClusterTime, IdempotencyKey, InvoiceId, ObjectId, SessionId,
 };
 
 use crate::clock::true_wall_ms;
@@ -133,18 +133,18 @@ impl Replay {
 
     fn apply(&mut self, record: &AuditRecord, seen: Duration) {
         match &record.what {
-            What::Bootstrapped {
+            AuditEvent::Bootstrapped {
                 no_prior_charges, ..
             } => {
                 self.charges_allowed = *no_prior_charges;
                 self.restored = !no_prior_charges;
             }
-            What::Restored { .. } => {
+            AuditEvent::Restored { .. } => {
                 self.restored = true;
                 self.charges_allowed = false;
                 self.token_last = self.token_last.max(record.token.0);
             }
-            What::ChargesAllowed { .. } => self.charges_allowed = true,
+            AuditEvent::ChargesAllowed { .. } => self.charges_allowed = true,
             _ => {}
         }
         let Some(id) = &record.invoice else { return };
@@ -164,7 +164,7 @@ impl Replay {
         let own = record.key.is_some()
             && record.key.as_ref() == invoice.attempt.as_ref().map(|attempt| &attempt.key);
         match &record.what {
-            What::Acquired { session, .. } => {
+            AuditEvent::Acquired { session, .. } => {
                 self.token_last = self.token_last.max(record.token.0);
                 invoice.lease = Some(Lease {
                     token: record.token.0,
@@ -173,39 +173,41 @@ impl Replay {
                     granted_wall_ms: record.wall.0,
                 });
             }
-            What::Released { .. }
-            | What::LeaseExpired { .. }
-            | What::SessionLost { .. }
-            | What::ForceReleased { .. }
-            | What::LeaseEnded { .. } => invoice.lease = None,
-            What::Begun => invoice.attempt = begun,
-            What::TakenOver => {
+            AuditEvent::Released { .. }
+            | AuditEvent::LeaseExpired { .. }
+            | AuditEvent::SessionLost { .. }
+            | AuditEvent::ForceReleased { .. }
+            | AuditEvent::LeaseEnded { .. } => invoice.lease = None,
+            AuditEvent::Begun => invoice.attempt = begun,
+            AuditEvent::TakenOver => {
                 if let Some(attempt) = &mut invoice.attempt {
                     attempt.taken_over = true;
                     attempt.token = record.token.0;
                 }
             }
-            What::ObjectAttached { object } => invoice.object = Some(object.clone()),
-            What::ObjectCancelled { object } => {
+            AuditEvent::ObjectAttached { object } => invoice.object = Some(object.clone()),
+            AuditEvent::ObjectCancelled { object } => {
                 if invoice.object.as_ref() == Some(object) {
                     invoice.object = None;
                 }
                 invoice.attempt = None;
             }
-            What::Charged { reference } => {
+            AuditEvent::Charged { reference } => {
                 invoice.charges.push(reference.as_str().to_owned());
                 if own {
                     invoice.attempt = None;
                 }
             }
-            What::ObjectForgotten { object, .. } => {
+            AuditEvent::ObjectForgotten { object, .. } => {
                 if invoice.object.as_ref() == Some(object) {
                     invoice.object = None;
                 }
                 invoice.attempt = None;
             }
-            What::MarkedPaid { reference } => invoice.charges.push(reference.as_str().to_owned()),
-            What::PaymentStruck { reference, .. } => {
+            AuditEvent::MarkedPaid { reference } => {
+                invoice.charges.push(reference.as_str().to_owned())
+            }
+            AuditEvent::PaymentStruck { reference, .. } => {
                 invoice
                     .charges
                     .retain(|charge| charge != reference.as_str());
@@ -213,11 +215,11 @@ impl Replay {
                     .object
                     .take_if(|object| object.as_str() == reference.as_str());
             }
-            What::Declined { proven: true, .. }
-            | What::NotCharged { proven: true, .. }
-            | What::LookedUpNone { counts: true }
-            | What::Resolved { .. } => invoice.attempt = None,
-            What::WithdrawalAsked { .. } => {
+            AuditEvent::Declined { proven: true, .. }
+            | AuditEvent::NotCharged { proven: true, .. }
+            | AuditEvent::LookedUpNone { counts: true }
+            | AuditEvent::Resolved { .. } => invoice.attempt = None,
+            AuditEvent::WithdrawalAsked { .. } => {
                 // A withdrawal opens an attempt of its own when none is open.
                 let attempt = invoice.attempt.take().or(begun);
                 invoice.attempt = attempt.map(|attempt| Attempt {
@@ -226,52 +228,54 @@ impl Replay {
                 });
                 invoice.closed = false;
             }
-            What::Paid
-            | What::Failed
-            | What::PutInReview { .. }
-            | What::InvoiceCancelled { .. } => {
+            AuditEvent::Paid
+            | AuditEvent::Failed
+            | AuditEvent::PutInReview { .. }
+            | AuditEvent::InvoiceCancelled { .. } => {
                 invoice.closed = true;
             }
-            What::Pending { .. } => {
+            AuditEvent::Pending { .. } => {
                 if let Some(attempt) = &mut invoice.attempt {
                     attempt.was_pending = true;
                 }
             }
-            What::AttemptOutdated => {
+            AuditEvent::AttemptOutdated => {
                 if let Some(attempt) = &mut invoice.attempt {
                     attempt.withdrawn = true;
                 }
             }
-            What::Requeued { .. } | What::ChargeRequested | What::DebtTakenBack => {
+            AuditEvent::Requeued { .. }
+            | AuditEvent::ChargeRequested
+            | AuditEvent::DebtTakenBack => {
                 invoice.closed = false;
             }
-            What::CustomerAttemptOpened => {
+            AuditEvent::CustomerAttemptOpened => {
                 invoice.attempt = begun;
                 invoice.closed = false;
             }
-            What::Declined { proven: false, .. }
-            | What::NotCharged { proven: false, .. }
-            | What::LookedUpNone { counts: false }
-            | What::Unknown { .. }
-            | What::WaitingEnded
-            | What::Postponed { .. }
-            | What::RetriedNow { .. }
-            | What::Corrected { .. }
-            | What::Submitted { .. }
-            | What::Bootstrapped { .. }
-            | What::Restored { .. }
-            | What::ChargesAllowed { .. }
-            | What::ProviderPaused { .. }
-            | What::ProviderResumed { .. }
-            | What::SessionOpened { .. }
-            | What::SessionClosed { .. }
-            | What::SessionExpired { .. }
-            | What::UpgradeFinished { .. }
-            | What::EntryRecorded { .. }
-            | What::PaymentSplit { .. }
-            | What::SourceRegistered { .. }
-            | What::DefaultMethodChosen
-            | What::RowChanged { .. } => {}
+            AuditEvent::Declined { proven: false, .. }
+            | AuditEvent::NotCharged { proven: false, .. }
+            | AuditEvent::LookedUpNone { counts: false }
+            | AuditEvent::Unknown { .. }
+            | AuditEvent::WaitingEnded
+            | AuditEvent::Postponed { .. }
+            | AuditEvent::RetriedNow { .. }
+            | AuditEvent::Corrected { .. }
+            | AuditEvent::Submitted { .. }
+            | AuditEvent::Bootstrapped { .. }
+            | AuditEvent::Restored { .. }
+            | AuditEvent::ChargesAllowed { .. }
+            | AuditEvent::ProviderPaused { .. }
+            | AuditEvent::ProviderResumed { .. }
+            | AuditEvent::SessionOpened { .. }
+            | AuditEvent::SessionClosed { .. }
+            | AuditEvent::SessionExpired { .. }
+            | AuditEvent::UpgradeFinished { .. }
+            | AuditEvent::EntryRecorded { .. }
+            | AuditEvent::PaymentSplit { .. }
+            | AuditEvent::SourceRegistered { .. }
+            | AuditEvent::DefaultMethodChosen
+            | AuditEvent::RowChanged { .. } => {}
         }
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow, bail};
 use billing_client::Client;
-use billing_core::{AuditRecord, What};
+use billing_core::{AuditEvent, AuditRecord};
 use billing_gate::GateConfig;
 use billing_server::node::{Consistency, Node, NodeStatus, Role};
 use billing_server::raft::seed_this_thread;
@@ -820,7 +820,7 @@ impl World {
             .first()
             .map_or(self.sim.elapsed(), |seen| seen.not_before);
         let granted = |seen: &SeenRecord| {
-            let acquired = matches!(seen.record.what, What::Acquired { .. });
+            let acquired = matches!(seen.record.what, AuditEvent::Acquired { .. });
             acquired.then_some(seen.record.token.0)
         };
         self.record.forget(since, lost.iter().filter_map(granted));

@@ -19,9 +19,9 @@ const ROUNDS: usize = 7;
 /// Appends in flight for the second figure.
 const IN_FLIGHT: usize = 64;
 
-type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
+type Fallible<T> = Result<T, Box<dyn std::error::Error>>;
 
-fn rate(mut one: impl FnMut() -> Outcome<u64>) -> Outcome<f64> {
+fn rate(mut one: impl FnMut() -> Fallible<u64>) -> Fallible<f64> {
     let begun = Instant::now();
     let mut done = 0;
     while begun.elapsed() < ROUND_LASTS {
@@ -56,7 +56,7 @@ async fn append(log: &dyn LogDisk, next: &mut u64, count: usize) -> Result<u64, 
     Ok(count as u64)
 }
 
-fn main() -> Outcome<()> {
+fn main() -> Fallible<()> {
     let mut arguments = std::env::args().skip(1);
     let usage = "usage: append_rate FOLDER [ROUNDS]";
     let folder = arguments.next().ok_or(usage)?;
@@ -66,7 +66,7 @@ fn main() -> Outcome<()> {
     measure(work.path(), rounds.max(1))
 }
 
-fn measure(work: &Path, rounds: usize) -> Outcome<()> {
+fn measure(work: &Path, rounds: usize) -> Fallible<()> {
     let identity = Identity {
         cluster: Bytes::from_static(b"rate"),
         node: 1,

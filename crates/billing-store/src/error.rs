@@ -104,7 +104,7 @@ pub enum StoreError {
         "no space left on the disk for a snapshot: it needs at least {}, {} are free, and {} of them are kept for the log: free {} or more, or enlarge the disk",
         Mebibytes(*.bytes), Mebibytes(*.free), Mebibytes(*.reserve), Mebibytes((.bytes + .reserve).saturating_sub(*.free))
     )]
-    NoRoomForSnapshot { bytes: u64, free: u64, reserve: u64 },
+    NoSpaceForSnapshot { bytes: u64, free: u64, reserve: u64 },
 
     #[error(
         "{doing} {path} failed: {source}; acknowledged data is not lost: check the disk, then start the node again"
@@ -184,7 +184,7 @@ impl StoreError {
             | Self::Failed { .. } => true,
             Self::SnapshotDamaged { .. }
             | Self::ArchiveDamaged { .. }
-            | Self::NoRoomForSnapshot { .. }
+            | Self::NoSpaceForSnapshot { .. }
             | Self::NewerFormat { .. }
             | Self::OtherCluster { .. }
             | Self::OtherNode { .. }
@@ -237,7 +237,7 @@ impl From<io::Error> for StoreError {
 impl From<StoreError> for io::Error {
     fn from(error: StoreError) -> Self {
         let kind = match &error {
-            StoreError::DiskFull { .. } | StoreError::NoRoomForSnapshot { .. } => {
+            StoreError::DiskFull { .. } | StoreError::NoSpaceForSnapshot { .. } => {
                 io::ErrorKind::StorageFull
             }
             StoreError::Damaged { .. }

@@ -34,8 +34,8 @@ mod snapshot;
 
 pub use archive::health::{ArchiveHealth, ArchiveStage, RepairObstacle};
 pub use archive::{
-    AUDIT_KEPT_MAX, Archive, ArchivePosition, ArchiveRow, ArchiveSum, ArchiveSums, ArchiveTable,
-    ArchivedNames, CheckCursor, Derive, Derived,
+    AUDIT_KEPT_MAX, Archive, ArchiveCheckCursor, ArchivePosition, ArchiveRow, ArchiveSum,
+    ArchiveSums, ArchiveTable, ArchivedNames, DeriveIndexFields, IndexFields,
 };
 pub use codec::{ENTRY_BYTES_MAX, MARKER_BYTES_MAX, VOTE_BYTES_MAX};
 pub use error::{FETCH_AGAIN, REJOIN, StoreError};
@@ -45,7 +45,7 @@ pub use file_system::space::DiskSpace;
 pub use folder::create_with_journal;
 pub use folder::identity::{CLUSTER_BYTES_MAX, Identity};
 pub use folder::{Disk, check_vacant, create, inspect, move_up, open};
-pub use log::check::{LogCheck, LogCursor, LogHealth};
+pub use log::check::{LogCheck, LogCheckCursor, LogHealth};
 pub use log::{DurableCallback, Entry, LogDisk, LogState, Purged, StoreFuture};
 pub use snapshot::{
     SNAPSHOT_CHUNK_BYTES, SNAPSHOT_META_BYTES_MAX, SNAPSHOTS_KEPT, SnapshotId, SnapshotInfo,

@@ -7,8 +7,8 @@ use std::time::Duration;
 use billing_client::{Client, LeaseGuard, v1};
 use billing_core::{Bill, InvoiceId};
 use billing_gate::{
-    Attempt, Gate, Outcome, PayerChoice, RefusalKind, bill_of, is_customer_attempt, refusal_kind,
-    urgently,
+    Attempt, ChargeOutcome, Gate, PayerChoice, RefusalKind, bill_of, is_customer_attempt,
+    refusal_kind, urgently,
 };
 
 use crate::check::ChargeCheck;
@@ -31,7 +31,7 @@ pub struct Charger {
 /// What became of a leased invoice.
 pub enum Handled {
     /// The gate has had the invoice, with this outcome.
-    ByGate(Outcome),
+    ByGate(ChargeOutcome),
     /// Nothing was sent, for this reason. The next holder of the lease tries again.
     Left(&'static str),
     /// This version cannot read the invoice.
@@ -110,10 +110,10 @@ impl Charger {
 
     /// Adds the invoice to those that wait for a payment method, or removes it, as the outcome
     /// says.
-    fn note_payer(&self, bill: Bill, outcome: &Outcome) {
+    fn note_payer(&self, bill: Bill, outcome: &ChargeOutcome) {
         match outcome {
-            Outcome::Postponed { .. } => self.without_payer.add(bill.invoice, bill.customer),
-            Outcome::Declined { code, .. } if WRONG_PAYER_CODES.contains(&code.as_str()) => {
+            ChargeOutcome::Postponed { .. } => self.without_payer.add(bill.invoice, bill.customer),
+            ChargeOutcome::Declined { code, .. } if WRONG_PAYER_CODES.contains(&code.as_str()) => {
                 self.without_payer.add(bill.invoice, bill.customer);
             }
             _ => self.without_payer.remove(&bill.invoice),
@@ -122,7 +122,7 @@ impl Charger {
 }
 
 /// Releases the lease, unless the outcome has ended it.
-pub async fn end_lease(guard: LeaseGuard, outcome: &Outcome) {
+pub async fn end_lease(guard: LeaseGuard, outcome: &ChargeOutcome) {
     let invoice = guard.invoice_id().to_owned();
     if outcome.ended_the_lease() || !guard.is_valid() {
         guard.settled();
@@ -133,16 +133,16 @@ pub async fn end_lease(guard: LeaseGuard, outcome: &Outcome) {
 
 /// Logs one line about the outcome. `took`: the time from the start of the charge until its outcome
 /// was recorded.
-fn log_outcome(invoice: &InvoiceId, outcome: &Outcome, took: Duration) {
+fn log_outcome(invoice: &InvoiceId, outcome: &ChargeOutcome, took: Duration) {
     match outcome {
-        Outcome::Charged {
+        ChargeOutcome::Charged {
             charged, status, ..
         } => {
             // billing-bench reads this line.
             let took_us = took.as_micros();
             tracing::debug!(%invoice, reference = %charged.reference, %status, took_us, "charged");
         }
-        Outcome::Declined {
+        ChargeOutcome::Declined {
             code,
             reason,
             status,
@@ -153,24 +153,26 @@ fn log_outcome(invoice: &InvoiceId, outcome: &Outcome, took: Duration) {
                 _ => tracing::info!(%invoice, %code, reason, %status, "rejected by the provider"),
             }
         }
-        Outcome::Postponed { why } => tracing::warn!(%invoice, %why, "cannot be charged yet"),
-        Outcome::NotHandled { why, .. } => {
+        ChargeOutcome::Postponed { why } => tracing::warn!(%invoice, %why, "cannot be charged yet"),
+        ChargeOutcome::NotHandled { why, .. } => {
             tracing::info!(%invoice, %why, "not charged; a worker tries again later");
         }
-        Outcome::Pending { status } => {
+        ChargeOutcome::Pending { status } => {
             tracing::info!(%invoice, %status, "the provider is processing the payment");
         }
-        Outcome::NothingFound { status } => {
+        ChargeOutcome::NothingFound { status } => {
             tracing::info!(%invoice, %status, "the provider has no charge for this attempt");
         }
-        Outcome::ObjectCancelled { status } => {
+        ChargeOutcome::ObjectCancelled { status } => {
             tracing::info!(%invoice, %status, "the payment was cancelled at the provider");
         }
-        Outcome::InDoubt { why, .. } => tracing::warn!(%invoice, %why, "in doubt"),
-        Outcome::LeaseLost => tracing::warn!(%invoice, "lease lost; nothing more is sent"),
-        Outcome::Refused(rejection) => tracing::warn!(%invoice, %rejection, "charge refused"),
-        Outcome::NotBegun(failure) => tracing::warn!(%invoice, %failure, "cannot begin the charge"),
-        Outcome::ChargedUnsettled { charged, failure } => {
+        ChargeOutcome::InDoubt { why, .. } => tracing::warn!(%invoice, %why, "in doubt"),
+        ChargeOutcome::LeaseLost => tracing::warn!(%invoice, "lease lost; nothing more is sent"),
+        ChargeOutcome::Refused(rejection) => tracing::warn!(%invoice, %rejection, "charge refused"),
+        ChargeOutcome::NotBegun(failure) => {
+            tracing::warn!(%invoice, %failure, "cannot begin the charge")
+        }
+        ChargeOutcome::ChargedUnsettled { charged, failure } => {
             tracing::error!(%invoice, reference = %charged.reference, %failure, "charged, but not recorded in the ledger");
         }
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use billing_client::{ClaimedInvoice, Failure, LeaseGuard, Session, SessionOptions, is_denied, v1};
 use billing_core::{LedgerId, Rejection};
 use billing_env::{Clock, MonoTime, SPANS};
-use billing_gate::{Outcome, ProviderProblem};
+use billing_gate::{ChargeOutcome, ProviderProblem};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use tokio::task::{JoinError, JoinSet};
@@ -118,7 +118,7 @@ struct ClaimedBatch {
 
 struct FinishedCharge {
     /// `None`: this version cannot read the invoice.
-    outcome: Option<Outcome>,
+    outcome: Option<ChargeOutcome>,
     /// The lease on an invoice that this worker may not charge.
     set_aside: Option<LeaseGuard>,
 }
@@ -584,18 +584,18 @@ impl Run {
         };
         self.tally.count(&outcome);
         let attempted = match &outcome {
-            Outcome::Postponed { .. }
-            | Outcome::NotHandled { .. }
-            | Outcome::LeaseLost
-            | Outcome::Refused(_)
-            | Outcome::NotBegun(_) => false,
-            Outcome::Charged { .. }
-            | Outcome::Declined { .. }
-            | Outcome::Pending { .. }
-            | Outcome::NothingFound { .. }
-            | Outcome::ObjectCancelled { .. }
-            | Outcome::InDoubt { .. }
-            | Outcome::ChargedUnsettled { .. } => true,
+            ChargeOutcome::Postponed { .. }
+            | ChargeOutcome::NotHandled { .. }
+            | ChargeOutcome::LeaseLost
+            | ChargeOutcome::Refused(_)
+            | ChargeOutcome::NotBegun(_) => false,
+            ChargeOutcome::Charged { .. }
+            | ChargeOutcome::Declined { .. }
+            | ChargeOutcome::Pending { .. }
+            | ChargeOutcome::NothingFound { .. }
+            | ChargeOutcome::ObjectCancelled { .. }
+            | ChargeOutcome::InDoubt { .. }
+            | ChargeOutcome::ChargedUnsettled { .. } => true,
         };
         if attempted {
             work.attempted += 1;
@@ -604,22 +604,22 @@ impl Run {
         }
         match outcome {
             // The provider would refuse every other charge, too.
-            Outcome::NotHandled {
+            ChargeOutcome::NotHandled {
                 why,
                 key_refused: true,
             } => self.after_refusal(&why),
-            Outcome::Refused(
+            ChargeOutcome::Refused(
                 rejection @ (Rejection::ChargesNotAllowed | Rejection::ProviderPaused { .. }),
             ) => self.after_refusal(&rejection),
             // This refusal ends without an operator, when the nodes compare their clocks again.
-            Outcome::Refused(rejection @ Rejection::ClocksDisagree { .. }) => {
+            ChargeOutcome::Refused(rejection @ Rejection::ClocksDisagree { .. }) => {
                 tracing::warn!(%rejection, "the cluster refuses all charges");
                 RunAction::Pause(REFUSED_PAUSE)
             }
-            Outcome::NotBegun(failure) if is_denied(&failure) => {
+            ChargeOutcome::NotBegun(failure) if is_denied(&failure) => {
                 RunAction::End(Ending::denied(&failure))
             }
-            Outcome::NotBegun(_) => RunAction::Pause(FAILED_PAUSE),
+            ChargeOutcome::NotBegun(_) => RunAction::Pause(FAILED_PAUSE),
             _ => RunAction::Continue,
         }
     }
@@ -729,13 +729,13 @@ async fn charge(
         Handled::Unreadable => (None, Some(guard)),
         // Dropping the guard releases the lease.
         Handled::Left(why) => (
-            Some(Outcome::Postponed {
+            Some(ChargeOutcome::Postponed {
                 why: why.to_owned(),
             }),
             None,
         ),
         Handled::ByGate(
-            outcome @ Outcome::Refused(
+            outcome @ ChargeOutcome::Refused(
                 Rejection::WrongTerms { .. } | Rejection::AttemptsUsedUp { .. },
             ),
         ) => (Some(outcome), Some(guard)),

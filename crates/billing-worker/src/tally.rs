@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use billing_gate::{Outcome, RefusalKind, refusal_kind};
+use billing_gate::{ChargeOutcome, RefusalKind, refusal_kind};
 use parking_lot::Mutex;
 
 use crate::account::AccountHealth;
@@ -56,35 +56,37 @@ pub struct Totals {
 
 impl Tally {
     /// Counts the outcome of a charge, and notes what it shows about the provider account.
-    pub fn count(&self, outcome: &Outcome) {
+    pub fn count(&self, outcome: &ChargeOutcome) {
         match outcome {
-            Outcome::NotHandled { why, key_refused } if *key_refused => {
+            ChargeOutcome::NotHandled { why, key_refused } if *key_refused => {
                 self.account.note_error(why)
             }
-            Outcome::Charged { earlier: false, .. } => self.account.clear(),
+            ChargeOutcome::Charged { earlier: false, .. } => self.account.clear(),
             _ => {}
         }
         let mut totals = self.totals.lock();
         let counter = match outcome {
-            Outcome::Charged { earlier, .. } => {
+            ChargeOutcome::Charged { earlier, .. } => {
                 if *earlier {
                     totals.earlier += 1;
                 }
                 &mut totals.charged
             }
-            Outcome::Declined { code, .. } => match refusal_kind(code.as_str(), true) {
+            ChargeOutcome::Declined { code, .. } => match refusal_kind(code.as_str(), true) {
                 RefusalKind::Bank => &mut totals.declined,
                 _ => &mut totals.rejected,
             },
-            Outcome::Postponed { .. } | Outcome::NotHandled { .. } => &mut totals.postponed,
-            Outcome::Pending { .. } => &mut totals.pending,
-            Outcome::NothingFound { .. }
-            | Outcome::ObjectCancelled { .. }
-            | Outcome::InDoubt { .. } => &mut totals.in_doubt,
-            Outcome::ChargedUnsettled { .. } => &mut totals.unsettled,
-            Outcome::Refused(_) => &mut totals.refused,
-            Outcome::LeaseLost => &mut totals.lease_lost,
-            Outcome::NotBegun(_) => &mut totals.not_begun,
+            ChargeOutcome::Postponed { .. } | ChargeOutcome::NotHandled { .. } => {
+                &mut totals.postponed
+            }
+            ChargeOutcome::Pending { .. } => &mut totals.pending,
+            ChargeOutcome::NothingFound { .. }
+            | ChargeOutcome::ObjectCancelled { .. }
+            | ChargeOutcome::InDoubt { .. } => &mut totals.in_doubt,
+            ChargeOutcome::ChargedUnsettled { .. } => &mut totals.unsettled,
+            ChargeOutcome::Refused(_) => &mut totals.refused,
+            ChargeOutcome::LeaseLost => &mut totals.lease_lost,
+            ChargeOutcome::NotBegun(_) => &mut totals.not_begun,
         };
         *counter += 1;
     }
@@ -142,7 +144,7 @@ mod tests {
     fn only_a_bank_declines() -> Result<(), OutOfBounds> {
         let tally = Tally::default();
         for code in ["stolen_card", "amount_too_small", "payment_method_detached"] {
-            tally.count(&Outcome::Declined {
+            tally.count(&ChargeOutcome::Declined {
                 code: DeclineCode::new(code)?,
                 reason: None,
                 status: InvoiceStatus::Failed,

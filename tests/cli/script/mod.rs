@@ -18,8 +18,8 @@ use std::{
 };
 
 use billing_core::{
-    AmountMinor, AttemptNumber, AuditRecord, CHAIN_START, ClusterTime, FencingToken, HolderId,
-    IdempotencyKey, InvoiceId, Reference, Rejection, SessionId, WallTime, What, chain_hash,
+    AmountMinor, AttemptNumber, AuditEvent, AuditRecord, CHAIN_START, ClusterTime, FencingToken,
+    HolderId, IdempotencyKey, InvoiceId, Reference, Rejection, SessionId, WallTime, chain_hash,
 };
 use billing_proto::{
     convert::timestamp,
@@ -277,7 +277,7 @@ fn records(count: u64, forged: Option<u64>) -> Vec<v1::AuditRecord> {
     for index in 1..=count {
         let (what, key) = match index % 3 {
             1 => (
-                What::Submitted {
+                AuditEvent::Submitted {
                     customer: "cus-0042".parse().expect("an id"),
                     amount: AmountMinor::new(1_250).expect("a sum"),
                     currency: "EUR".to_owned().try_into().expect("a currency"),
@@ -285,14 +285,14 @@ fn records(count: u64, forged: Option<u64>) -> Vec<v1::AuditRecord> {
                 None,
             ),
             2 => (
-                What::Acquired {
+                AuditEvent::Acquired {
                     session: SessionId::from_slice(&SESSION).expect("16 bytes"),
                     holder: HolderId::new("ana@desk").expect("a name"),
                 },
                 None,
             ),
             _ => (
-                What::Begun,
+                AuditEvent::Begun,
                 Some(IdempotencyKey::parse("demo.1.inv-7").expect("a key")),
             ),
         };

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use billing_client::{Outcome, Terms};
+use billing_client::{AttemptOutcome, Terms};
 use billing_testkit::harness::{
     Output, Process, TIMEOUT, free_ports, invoice, invoices, run, wait_until,
 };
@@ -243,7 +243,7 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
     let session = cluster.client.session("careless").await?;
     let lease = session.acquire("twice").await?;
     let attempt = lease.begin_charge(Terms::default()).await?;
-    attempt.settle(Outcome::charged("first")?).await?;
+    attempt.settle(AttemptOutcome::charged("first")?).await?;
 
     let declined = "ben,,pm_card_chargeDeclinedExpiredCard";
     let payers = test.write_payers(&["cus-1,,pm_card_visa", declined])?;
@@ -308,7 +308,7 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
         check_names(folder.path(), address).await?;
     }
 
-    attempt.settle(Outcome::charged("second")?).await?;
+    attempt.settle(AttemptOutcome::charged("second")?).await?;
     for query in [
         "ALERTS{alertname='BillingdUnexpectedPayment', alertstate='firing', ledger='local'}",
         "absent(ALERTS{alertstate='firing', ledger='secure'})",

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, ensure};
-use billing_client::{AcquireOptions, Outcome, SessionOptions, Terms};
+use billing_client::{AcquireOptions, AttemptOutcome, SessionOptions, Terms};
 use billing_testkit::harness::{TIMEOUT, free_ports, invoice, invoices};
 
 use super::http::{get, value, wait_for_answer, wait_for_value};
@@ -73,11 +73,13 @@ async fn ages_count_from_the_due_date_the_lease_and_the_attempt() -> Result<()> 
     let (attempt, begun) = timed(lease.begin_charge(Terms::default())).await;
     let attempt = attempt?;
     check_age(node, "CHARGING", &begun).await?;
-    attempt.settle(Outcome::Unknown { detail: None }).await?;
+    attempt
+        .settle(AttemptOutcome::Unknown { detail: None })
+        .await?;
     check_age(node, "IN_DOUBT", &begun).await?;
-    attempt.settle(Outcome::charged("first")?).await?;
+    attempt.settle(AttemptOutcome::charged("first")?).await?;
     assert_eq!(value(node, &age("IN_DOUBT")).await?, 0.0);
-    attempt.settle(Outcome::charged("second")?).await?;
+    attempt.settle(AttemptOutcome::charged("second")?).await?;
     check_age(node, "REVIEW", &begun).await
 }
 

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::Result;
 use billing_client::v1::{self, EntryKind};
-use billing_client::{Outcome, Terms};
+use billing_client::{AttemptOutcome, Terms};
 use billing_core::{AmountMinor, Charged, DeclineCode, Finality, Reference};
 use billing_testkit::harness::{Cluster, ClusterOptions, binary, invoice, invoices, run};
 
@@ -35,7 +35,12 @@ fn browse(cluster: &Cluster, id: usize, script: &str, arguments: &[String]) -> R
 }
 
 /// Makes one attempt through the object `pi_ID`, and reports these outcomes for it.
-async fn attempt(worker: &Worker, id: &str, valid_for_ms: u64, outcomes: &[Outcome]) -> Result<()> {
+async fn attempt(
+    worker: &Worker,
+    id: &str,
+    valid_for_ms: u64,
+    outcomes: &[AttemptOutcome],
+) -> Result<()> {
     let terms = v1::ChargeTerms {
         valid_for_ms,
         in_flight_max_ms: 0,
@@ -60,13 +65,16 @@ async fn a_team_watches_a_run_and_corrects_invoices() -> Result<()> {
     let cluster = &mut test.cluster;
     cluster.submit(invoices(60)).await?;
     let worker = Worker::start(cluster).await?;
-    let unknown = || vec![Outcome::Unknown { detail: None }];
-    let declined = Outcome::Declined {
+    let unknown = || vec![AttemptOutcome::Unknown { detail: None }];
+    let declined = AttemptOutcome::Declined {
         code: DeclineCode::new("expired_card")?,
         retryable: false,
         finality: Finality::SoleSend,
     };
-    let twice = vec![Outcome::charged("pi_twice")?, Outcome::charged("pi_again")?];
+    let twice = vec![
+        AttemptOutcome::charged("pi_twice")?,
+        AttemptOutcome::charged("pi_again")?,
+    ];
     for (id, valid_for_ms, outcomes) in [
         ("unanswered", 2_000, unknown()),
         ("doubt", 3_600_000, unknown()),
@@ -210,7 +218,7 @@ async fn put_into_review(cluster: &Cluster) -> Result<()> {
             .unwrap_or_default();
         client.record_entry(entry).await?;
     }
-    let less = Outcome::Charged(Charged {
+    let less = AttemptOutcome::Charged(Charged {
         reference: Reference::new("pi_other-sum")?,
         amount: Some(AmountMinor::new(7_000)?),
         currency: None,

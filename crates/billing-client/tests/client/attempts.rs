@@ -1,6 +1,6 @@
 //! How an application charges an invoice under a lease, also after lost responses and a suspend.
 
-use billing_client::{Client, Failure, Loss, Outcome, Terms, v1};
+use billing_client::{AttemptOutcome, Client, Failure, Loss, Terms, v1};
 
 use crate::fake::{Fake, Fault, SECOND, assert_matches, both_ways, invoice};
 
@@ -16,7 +16,7 @@ async fn four_calls_charge_an_invoice() -> anyhow::Result<()> {
     let attempt = lease.begin_charge(Terms::default()).await?;
     assert!(attempt.may_send());
     assert!(attempt.send_until() > client.env().clock.boottime());
-    let status = attempt.settle(Outcome::charged("ch_1")?).await?;
+    let status = attempt.settle(AttemptOutcome::charged("ch_1")?).await?;
 
     assert_eq!(status, v1::InvoiceStatus::Paid);
     assert!(!attempt.may_send(), "the lease has ended");
@@ -44,7 +44,7 @@ fn after_a_lost_response_the_same_attempt_goes_on() -> anyhow::Result<()> {
         assert_eq!(attempt.attach_object("pi_2").await?, "pi_1");
 
         fake.fail_next("SettleCharge", [Fault::LoseReply, Fault::NotApplied]);
-        let status = attempt.settle(Outcome::charged("pi_1")?).await?;
+        let status = attempt.settle(AttemptOutcome::charged("pi_1")?).await?;
         assert_eq!(status, v1::InvoiceStatus::Paid);
         assert_eq!(fake.count("SettleCharge"), 3);
         let read = client.get_invoice("inv-7", false).await?;
@@ -66,7 +66,7 @@ fn after_a_suspend_no_request_may_be_sent_but_a_payment_is_recorded() -> anyhow:
         let refused = lease.begin_charge(Terms::default()).await;
         assert_matches!(refused, Err(Failure::NotApplied(_)));
         assert_eq!(fake.count("BeginCharge"), 1, "it was not sent");
-        let status = attempt.settle(Outcome::charged("ch_1")?).await?;
+        let status = attempt.settle(AttemptOutcome::charged("ch_1")?).await?;
         assert_eq!(status, v1::InvoiceStatus::Paid);
         Ok(())
     })

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use billing_client::{
-    Client, Failure, FencingToken, LeaseGuard, Outcome, Rejection, WatchOptions, v1,
+    AttemptOutcome, Client, Failure, FencingToken, LeaseGuard, Rejection, WatchOptions, v1,
 };
 use billing_core::{Command, DeclineCode, Finality, InvoiceId, RequeueInvoice};
 use billing_testkit::clock::IdleClock;
@@ -226,7 +226,7 @@ fn a_refusal_after_a_lost_response_is_unknown() -> anyhow::Result<()> {
         let (client, guard) = leased(&fake).await?;
         let begun = client.begin_charge("inv-7", guard.token(), None).await?;
         let key = begun.attempt.idempotency_key;
-        let declined = Outcome::Declined {
+        let declined = AttemptOutcome::Declined {
             code: DeclineCode::new("card_declined")?,
             retryable: false,
             finality: Finality::SoleSend,
@@ -256,7 +256,7 @@ fn a_refusal_after_a_lost_response_is_unknown() -> anyhow::Result<()> {
         let begun = client.begin_charge("inv-7", other.token(), None).await?;
         assert_eq!(begun.attempt.number, 2);
         let key = &begun.attempt.idempotency_key;
-        let unknown = Outcome::Unknown { detail: None };
+        let unknown = AttemptOutcome::Unknown { detail: None };
         client
             .settle_charge("inv-7", other.token(), key, &unknown)
             .await?;

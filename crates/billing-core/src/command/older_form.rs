@@ -2,7 +2,7 @@
 //! translated outcome never proves more than the original one.
 
 use super::{
-    Charged, Command, Finality, MarkInvoicePaid, NotCharged, Outcome, RecordEntry, Retry,
+    AttemptOutcome, Charged, Command, Finality, MarkInvoicePaid, NotCharged, RecordEntry, Retry,
     SettleCharge,
 };
 use crate::entry::EntryKind;
@@ -57,7 +57,7 @@ impl RecordEntry {
                     invoice,
                     token: self.token,
                     key,
-                    outcome: Outcome::Charged(Charged {
+                    outcome: AttemptOutcome::Charged(Charged {
                         reference,
                         amount: self.amount,
                         currency: self.currency,
@@ -75,10 +75,10 @@ impl RecordEntry {
     }
 }
 
-impl Outcome {
+impl AttemptOutcome {
     /// Returns the nearest outcome that the first release understands.
     #[must_use]
-    pub fn in_first_release(self) -> Outcome {
+    pub fn in_first_release(self) -> AttemptOutcome {
         match self {
             Self::NotCharged(ended) => ended.in_first_release(),
             // The attempt stays open, so the next holder asks the provider again.
@@ -102,7 +102,7 @@ impl Outcome {
 }
 
 impl NotCharged {
-    fn in_first_release(self) -> Outcome {
+    fn in_first_release(self) -> AttemptOutcome {
         let retryable = match &self.retry {
             Retry::Never => false,
             Retry::After(waits) => waits.after(0).is_some(),
@@ -110,10 +110,10 @@ impl NotCharged {
             // with the same key instead.
             Retry::Uncounted(_) => {
                 let detail = self.reason.or_else(|| Detail::new(self.code.as_str()).ok());
-                return Outcome::Unknown { detail };
+                return AttemptOutcome::Unknown { detail };
             }
         };
-        Outcome::Declined {
+        AttemptOutcome::Declined {
             code: self.code,
             retryable,
             finality: self.finality.in_first_release(),
@@ -176,7 +176,7 @@ mod tests {
     }
 
     /// A ledger with an open attempt, and the command that settles it with `outcome`.
-    fn charging(situation: Situation, outcome: Outcome) -> (Ledger, Command) {
+    fn charging(situation: Situation, outcome: AttemptOutcome) -> (Ledger, Command) {
         let mut ledger = bootstrapped(Config::default());
         let invoice: InvoiceId = text("inv-7");
         let submit = SubmitInvoice {
@@ -235,22 +235,22 @@ mod tests {
         invoice.open_attempt.is_none()
     }
 
-    fn outcomes() -> Vec<Outcome> {
+    fn outcomes() -> Vec<AttemptOutcome> {
         let wait = RetryInMs::MINUTE;
         let retries = [
             Retry::Never,
             Retry::After(RetryWaits::new(vec![wait]).expect("one wait")),
             Retry::Uncounted(wait),
         ];
-        let mut outcomes = vec![Outcome::Undecided { detail: None }];
+        let mut outcomes = vec![AttemptOutcome::Undecided { detail: None }];
         for finality in FINALITIES {
-            outcomes.push(Outcome::Declined {
+            outcomes.push(AttemptOutcome::Declined {
                 code: text("stolen"),
                 retryable: true,
                 finality,
             });
             outcomes.extend(retries.iter().map(|retry| {
-                Outcome::NotCharged(Box::new(NotCharged {
+                AttemptOutcome::NotCharged(Box::new(NotCharged {
                     code: text("stolen"),
                     reason: None,
                     finality,
@@ -283,13 +283,13 @@ mod tests {
 
     #[test]
     fn an_uncounted_refusal_leaves_the_attempt_open_and_keeps_its_reason() {
-        let outcome = Outcome::NotCharged(Box::new(NotCharged {
+        let outcome = AttemptOutcome::NotCharged(Box::new(NotCharged {
             code: text("rate_limit"),
             reason: None,
             finality: Finality::SoleSend,
             retry: Retry::Uncounted(RetryInMs::MINUTE),
         }));
-        let unknown = Outcome::Unknown {
+        let unknown = AttemptOutcome::Unknown {
             detail: Some(text("rate_limit")),
         };
         assert_eq!(outcome.in_first_release(), unknown);

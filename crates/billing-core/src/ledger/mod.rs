@@ -44,7 +44,7 @@ use crate::rule;
 use crate::table::Table;
 use legacy::Addition;
 use record::archive::Archive;
-use record::audit::{RecordFields, What};
+use record::audit::{AuditEvent, RecordFields};
 use record::audit_log::AuditLog;
 use record::hashes::StaleDigests;
 use record::index::Index;
@@ -443,19 +443,19 @@ impl Ledger {
     }
 
     /// Appends an audit record that is not about an invoice.
-    fn append_ledger_audit(&mut self, what: What) {
+    fn append_ledger_audit(&mut self, what: AuditEvent) {
         self.append_audit(what, None, FencingToken::NONE, None);
     }
 
     /// Appends one audit record. Its actor is the sender of the current command.
     fn append_audit(
         &mut self,
-        what: What,
+        what: AuditEvent,
         invoice: Option<&InvoiceId>,
         token: FencingToken,
         number: Option<AttemptNumber>,
     ) {
-        if !rule!(EveryGrantAudited) && matches!(what, What::Acquired { .. }) {
+        if !rule!(EveryGrantAudited) && matches!(what, AuditEvent::Acquired { .. }) {
             return;
         }
         let key = match (&self.scalars.ledger_id, number, invoice) {

@@ -3,7 +3,7 @@
 
 use super::Ledger;
 use super::lease::leases::LeaseEnd;
-use super::record::audit::What;
+use super::record::audit::AuditEvent;
 use super::record::invoice_handle::InvoiceHandle;
 use crate::command::{
     AllowCharges, Bootstrap, BootstrapWithin, Command, FinishUpgrade, ForceRelease, PauseProvider,
@@ -102,7 +102,7 @@ impl Ledger {
             self.scalars.grants_from = now.plus(self.config.ttl_max.get());
             self.scalars.old_keys_until = FOREVER;
         }
-        self.append_ledger_audit(What::Bootstrapped {
+        self.append_ledger_audit(AuditEvent::Bootstrapped {
             ledger_id: bootstrap.ledger_id.clone(),
             no_prior_charges: bootstrap.no_prior_charges,
         });
@@ -123,7 +123,7 @@ impl Ledger {
             .ledger_id
             .clone()
             .ok_or(Rejection::NotBootstrapped)?;
-        self.append_ledger_audit(What::Restored {
+        self.append_ledger_audit(AuditEvent::Restored {
             reason: restore.reason.clone(),
         });
         if rule!(RestoreSkipsTokens) {
@@ -159,7 +159,7 @@ impl Ledger {
             // The old workers have stopped, so after this time the provider has forgotten the keys
             // of the lost log.
             self.scalars.old_keys_until = self.scalars.now.plus(OLD_KEYS_MS);
-            self.append_ledger_audit(What::ChargesAllowed {
+            self.append_ledger_audit(AuditEvent::ChargesAllowed {
                 evidence: allow.evidence.clone(),
             });
         }
@@ -172,7 +172,7 @@ impl Ledger {
         let reason = pause.reason.clone();
         if !pause.paused {
             if self.paused.remove(&provider).is_some() {
-                self.append_ledger_audit(What::ProviderResumed { provider, reason });
+                self.append_ledger_audit(AuditEvent::ProviderResumed { provider, reason });
             }
             return Ok(Reply::Done);
         }
@@ -181,7 +181,7 @@ impl Ledger {
         }
         let before = self.paused.insert(provider.clone(), reason.clone());
         if before.as_ref() != Some(&reason) {
-            self.append_ledger_audit(What::ProviderPaused { provider, reason });
+            self.append_ledger_audit(AuditEvent::ProviderPaused { provider, reason });
         }
         Ok(Reply::Done)
     }
@@ -194,9 +194,9 @@ impl Ledger {
         if self.charges_paused != wanted {
             self.charges_paused = wanted;
             let what = if pause.paused {
-                What::ProviderPaused { provider, reason }
+                AuditEvent::ProviderPaused { provider, reason }
             } else {
-                What::ProviderResumed { provider, reason }
+                AuditEvent::ProviderResumed { provider, reason }
             };
             self.append_ledger_audit(what);
         }
@@ -212,7 +212,7 @@ impl Ledger {
             let audit_kept = finish.audit_kept as usize;
             self.config.audit_records_max = self.config.audit_records_max.min(audit_kept);
             if self.scalars.ledger_id.is_some() {
-                self.append_ledger_audit(What::UpgradeFinished {
+                self.append_ledger_audit(AuditEvent::UpgradeFinished {
                     release: finish.release,
                 });
             }

@@ -151,9 +151,9 @@ pub(crate) fn busy_commands() -> Vec<Command> {
             object: text("pi_1"),
         }));
         let outcome = match *invoice {
-            "doubtful" => Outcome::Unknown { detail: None },
-            "paid" => Outcome::charged("ch-1").unwrap(),
-            "failed" => Outcome::NotCharged(Box::new(NotCharged {
+            "doubtful" => AttemptOutcome::Unknown { detail: None },
+            "paid" => AttemptOutcome::charged("ch-1").unwrap(),
+            "failed" => AttemptOutcome::NotCharged(Box::new(NotCharged {
                 code: text("stolen"),
                 reason: Some(text("the card was stolen")),
                 finality: Finality::Sticky,

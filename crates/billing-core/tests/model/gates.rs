@@ -122,7 +122,7 @@ impl Gates {
             if let Some(movement) = &reply.moved {
                 let times = *dice.pick(&[0, 0, 1, 1, 2]);
                 for _ in 0..times {
-                    let outcome = Outcome::Charged(charged(movement.reference.clone()));
+                    let outcome = AttemptOutcome::Charged(charged(movement.reference.clone()));
                     let late = dice.between(0, 60_000);
                     let command = self.report(dice, FencingToken::NONE, &movement.key, outcome);
                     self.post(now + late, None, command);
@@ -155,10 +155,10 @@ impl Gates {
         dice: &mut Dice,
         token: FencingToken,
         key: &IdempotencyKey,
-        outcome: Outcome,
+        outcome: AttemptOutcome,
     ) -> Command {
         match &outcome {
-            Outcome::Charged(charged) | Outcome::LookedUp(Some(charged))
+            AttemptOutcome::Charged(charged) | AttemptOutcome::LookedUp(Some(charged))
                 if self.release >= 3 && dice.percent(80) =>
             {
                 Command::RecordEntry(Box::new(payment_entry(key, token, charged)))
@@ -178,9 +178,9 @@ impl Gates {
         };
         let key = key_of(id, u64::from(view.attempts));
         let outcome = if self.provider.cancel(&object) {
-            Outcome::Cancelled { object }
+            AttemptOutcome::Cancelled { object }
         } else {
-            Outcome::Charged(charged(Reference::new(object.as_str()).expect("short")))
+            AttemptOutcome::Charged(charged(Reference::new(object.as_str()).expect("short")))
         };
         let command = self.report(dice, FencingToken::NONE, &key, outcome);
         self.post(now, None, command);
@@ -276,13 +276,13 @@ impl Gates {
             GatePhase::Begun(charge) => self.charge(dice, now, at, charge),
             GatePhase::Heard { charge, paid } => {
                 let outcome = match paid {
-                    Some(reference) => Outcome::Charged(charged(reference)),
+                    Some(reference) => AttemptOutcome::Charged(charged(reference)),
                     None => {
                         let finality = self.finality(dice, &charge);
                         let code = "insufficient_funds";
                         match dice.below(2) {
                             0 => not_charged(dice, code, finality),
-                            _ => Outcome::Declined {
+                            _ => AttemptOutcome::Declined {
                                 code: DeclineCode::new(code).expect("short"),
                                 retryable: dice.percent(90),
                                 finality,
@@ -299,8 +299,8 @@ impl Gates {
             } => {
                 let outcome = match found {
                     // The provider had an internal error, and may still carry out the charge.
-                    None if dice.percent(5) => Outcome::Undecided { detail: None },
-                    found => Outcome::LookedUp(found.map(charged)),
+                    None if dice.percent(5) => AttemptOutcome::Undecided { detail: None },
+                    found => AttemptOutcome::LookedUp(found.map(charged)),
                 };
                 let command = self.report(dice, token, &key, outcome);
                 self.ask(dice, now, at, command);
@@ -414,7 +414,7 @@ impl Gates {
                 && self.provider.cancel(object)
             {
                 let object = object.clone();
-                let command = settle(token, key, Outcome::Cancelled { object });
+                let command = settle(token, key, AttemptOutcome::Cancelled { object });
                 self.ask(dice, now, at, command);
                 return;
             }
@@ -482,7 +482,7 @@ impl Gates {
             && dice.percent(6)
         {
             if self.provider.cancel(object) {
-                let outcome = Outcome::Cancelled {
+                let outcome = AttemptOutcome::Cancelled {
                     object: object.clone(),
                 };
                 let token = if dice.percent(50) {
@@ -508,7 +508,7 @@ impl Gates {
             charge.waits = true;
             self.gates[at].phase = GatePhase::Begun(charge);
         } else {
-            let command = settle(token, &key, Outcome::Unknown { detail: None });
+            let command = settle(token, &key, AttemptOutcome::Unknown { detail: None });
             self.ask(dice, now, at, command);
         }
     }
@@ -664,8 +664,8 @@ impl Gates {
         let key = attempt.idempotency_key.clone();
         let object = attempt.provider_object.as_ref();
         let verdict = match self.provider.look_up(&key, object, now) {
-            Some(reference) => Verdict::Charged(charged(reference)),
-            None => Verdict::NotCharged,
+            Some(reference) => Resolution::Charged(charged(reference)),
+            None => Resolution::NotCharged,
         };
         let resolve = ResolveCharge {
             invoice: id.clone(),
@@ -693,7 +693,7 @@ fn charged(reference: Reference) -> Charged {
     }
 }
 
-fn settle(token: FencingToken, key: &IdempotencyKey, outcome: Outcome) -> Command {
+fn settle(token: FencingToken, key: &IdempotencyKey, outcome: AttemptOutcome) -> Command {
     Command::SettleCharge(Box::new(SettleCharge {
         invoice: key.invoice.clone(),
         token,

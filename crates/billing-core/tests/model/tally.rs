@@ -185,15 +185,15 @@ fn asked(command: &Command) -> &'static str {
         Command::BeginCharge(_) => "begin",
         Command::AttachProviderObject(_) => "attach",
         Command::SettleCharge(settle) => match &settle.outcome {
-            Outcome::Charged(_) => "settle charged",
-            Outcome::Declined { finality, .. } => match finality {
+            AttemptOutcome::Charged(_) => "settle charged",
+            AttemptOutcome::Declined { finality, .. } => match finality {
                 Finality::None => "settle declined",
                 Finality::Sticky => "settle declined, sticky",
                 Finality::SoleSend => "settle declined, sole send",
                 Finality::Object => "settle declined, object",
                 Finality::NoObject => "settle declined, no object",
             },
-            Outcome::NotCharged(ended) => match (&ended.retry, ended.finality) {
+            AttemptOutcome::NotCharged(ended) => match (&ended.retry, ended.finality) {
                 (Retry::Uncounted(_), _) => "settle not charged, uncounted",
                 (_, Finality::None) => "settle not charged",
                 (_, Finality::Sticky) => "settle not charged, sticky",
@@ -201,16 +201,16 @@ fn asked(command: &Command) -> &'static str {
                 (_, Finality::Object) => "settle not charged, object",
                 (_, Finality::NoObject) => "settle not charged, no object",
             },
-            Outcome::LookedUp(Some(_)) => "settle looked up, found",
-            Outcome::LookedUp(None) => "settle looked up, none",
-            Outcome::Cancelled { .. } => "settle cancelled",
-            Outcome::Pending { .. } => "settle pending",
-            Outcome::Unknown { .. } => "settle unknown",
-            Outcome::Undecided { .. } => "settle undecided",
+            AttemptOutcome::LookedUp(Some(_)) => "settle looked up, found",
+            AttemptOutcome::LookedUp(None) => "settle looked up, none",
+            AttemptOutcome::Cancelled { .. } => "settle cancelled",
+            AttemptOutcome::Pending { .. } => "settle pending",
+            AttemptOutcome::Unknown { .. } => "settle unknown",
+            AttemptOutcome::Undecided { .. } => "settle undecided",
         },
         Command::ResolveCharge(resolve) => match resolve.verdict {
-            Verdict::Charged(_) => "resolve charged",
-            Verdict::NotCharged => "resolve not charged",
+            Resolution::Charged(_) => "resolve charged",
+            Resolution::NotCharged => "resolve not charged",
         },
         Command::ForceRelease(_) => "force release",
         Command::PauseProvider(_) => "pause",

@@ -16,7 +16,7 @@ use futures::future::BoxFuture;
 
 pub use self::probe::{CheckError, CheckOptions};
 use self::probe::{ExperimentResult, NotConfirmed, Probe};
-pub use self::report::{CheckReport, CheckRow, Verdict};
+pub use self::report::{AssumptionVerdict, CheckReport, CheckRow};
 use crate::config::GateConfig;
 
 type Experiment = for<'a> fn(&'a Probe) -> BoxFuture<'a, ExperimentResult>;
@@ -83,10 +83,10 @@ pub async fn check_assumptions(
             experiment(&probe).await
         };
         let (verdict, detail) = match tested {
-            Ok(()) => (Verdict::Ok, None),
-            Err(NotConfirmed::Broken(why)) => (Verdict::Fail, Some(why)),
-            Err(NotConfirmed::Unknown(why)) => (Verdict::Unknown, Some(why)),
-            Err(NotConfirmed::Skipped(why)) => (Verdict::Skipped, Some(why.to_owned())),
+            Ok(()) => (AssumptionVerdict::Ok, None),
+            Err(NotConfirmed::Broken(why)) => (AssumptionVerdict::Fail, Some(why)),
+            Err(NotConfirmed::Unknown(why)) => (AssumptionVerdict::Unknown, Some(why)),
+            Err(NotConfirmed::Skipped(why)) => (AssumptionVerdict::Skipped, Some(why.to_owned())),
         };
 
         assumptions.push(CheckRow {

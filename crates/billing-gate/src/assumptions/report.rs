@@ -25,8 +25,8 @@ pub struct CheckReport {
 pub struct CheckRow {
     pub name: &'static str,
     pub statement: &'static str,
-    pub verdict: Verdict,
-    /// Why the verdict is not [`Verdict::Ok`].
+    pub verdict: AssumptionVerdict,
+    /// Why the verdict is not [`AssumptionVerdict::Ok`].
     pub detail: Option<String>,
 }
 
@@ -34,7 +34,7 @@ pub struct CheckRow {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
-pub enum Verdict {
+pub enum AssumptionVerdict {
     Ok,
     /// The provider did the opposite.
     Fail,
@@ -44,22 +44,22 @@ pub enum Verdict {
     Skipped,
 }
 
-impl Verdict {
-    const ALL: [Verdict; 4] = [Self::Ok, Self::Fail, Self::Unknown, Self::Skipped];
+impl AssumptionVerdict {
+    const ALL: [AssumptionVerdict; 4] = [Self::Ok, Self::Fail, Self::Unknown, Self::Skipped];
 
     fn as_str(self) -> &'static str {
         match self {
-            Verdict::Ok => "ok",
-            Verdict::Fail => "FAIL",
-            Verdict::Unknown => "UNKNOWN",
-            Verdict::Skipped => "skipped",
+            AssumptionVerdict::Ok => "ok",
+            AssumptionVerdict::Fail => "FAIL",
+            AssumptionVerdict::Unknown => "UNKNOWN",
+            AssumptionVerdict::Skipped => "skipped",
         }
     }
 }
 
 impl CheckReport {
     /// Returns how many assumptions have this verdict.
-    pub fn count(&self, verdict: Verdict) -> usize {
+    pub fn count(&self, verdict: AssumptionVerdict) -> usize {
         self.assumptions
             .iter()
             .filter(|row| row.verdict == verdict)
@@ -83,7 +83,7 @@ impl fmt::Display for CheckReport {
                 writeln!(f, "{:7}  {:width$}  -> {detail}", "", "")?;
             }
         }
-        let counts = Verdict::ALL
+        let counts = AssumptionVerdict::ALL
             .map(|verdict| format!("{} {}", self.count(verdict), verdict.as_str()))
             .join(", ")
             .to_lowercase();

@@ -5,7 +5,7 @@
 //! The gate never edits an object's amount, because a late confirmation could then take either sum.
 
 use billing_core::{
-    Charged, FencingToken, Finality, IdempotencyKey, InvoiceId, ObjectId, Outcome as Settlement,
+    AttemptOutcome, Charged, FencingToken, Finality, IdempotencyKey, InvoiceId, ObjectId,
     Rejection, rule,
 };
 use billing_proto::v1::{self, InvoiceStatus};
@@ -62,7 +62,7 @@ impl Gate {
                 if let Err(why) = completed.and(kept) {
                     return not_yet(&why);
                 }
-                let cancelled = Settlement::Cancelled { object };
+                let cancelled = AttemptOutcome::Cancelled { object };
                 match ledger.settle(&key.invoice, token, &key, cancelled).await {
                     // `OtherObject`: another worker has reported the cancellation first, and the
                     // invoice has its next object already.

@@ -10,7 +10,7 @@ use billing_proto::v1;
 
 use super::{ChargeJob, Finding, Gate};
 use crate::obstacle::{Obstacle, ObstacleKind};
-use crate::outcome::Outcome;
+use crate::outcome::ChargeOutcome;
 use crate::payers::{Payer, PayerChoice};
 use crate::port::{Account, Attempt, HeldLease, LedgerPort};
 use crate::provider::{ChargeDetails, ChargeParams, ReadQuery};
@@ -74,7 +74,7 @@ impl Gate {
         bill: &Bill,
         customer: Option<&str>,
         details: &str,
-    ) -> Result<PaymentForm, Outcome> {
+    ) -> Result<PaymentForm, ChargeOutcome> {
         let begun = self
             .begin(ledger, lease, bill, &self.customer_terms())
             .await?;
@@ -154,7 +154,7 @@ impl Gate {
         lease: &H,
         bill: &Bill,
         attempt: &Attempt,
-    ) -> Outcome {
+    ) -> ChargeOutcome {
         if attempt.withdrawn || attempt.account != Some(Account::from(&self.terms)) {
             let why = super::NoSend::Because("only the customer confirms this payment");
             return self.look_up_only(ledger, lease, bill, attempt, why).await;

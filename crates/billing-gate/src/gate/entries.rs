@@ -5,8 +5,8 @@
 
 use billing_core::limits::LISTED_INVOICES_MAX;
 use billing_core::{
-    AmountMinor, Awaited, Charged, EntryKind, Evidence, FencingToken, IdempotencyKey, InvoiceId,
-    InvoiceStatus, LostDispute, ObjectId, Outcome as Settlement, RecordEntry, RecordMoney,
+    AmountMinor, AttemptOutcome, Awaited, Charged, EntryKind, Evidence, FencingToken,
+    IdempotencyKey, InvoiceId, InvoiceStatus, LostDispute, ObjectId, RecordEntry, RecordMoney,
     Reference, Rejection, WallTime,
 };
 use billing_proto::{Failure, v1};
@@ -282,7 +282,7 @@ impl Gate {
             // An operator has recorded this payment under the id of its charge. It must not count
             // twice, so the ledger only learns that the object cannot be paid any more.
             Some(object) => {
-                let ended = Settlement::Cancelled { object };
+                let ended = AttemptOutcome::Cancelled { object };
                 ledger.settle(invoice, token, key, ended).await?
             }
             None => ledger.record(entry).await?,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use billing_client::{AcquireOptions, Client};
-use billing_core::{FencingToken, Outcome as Settlement, Rejection, rule};
+use billing_core::{AttemptOutcome, FencingToken, Rejection, rule};
 use billing_proto::Failure;
 use billing_proto::v1::{GetInvoiceResponse, InvoiceStatus};
 
@@ -228,7 +228,7 @@ impl EventRecorder {
         invoice: &GetInvoiceResponse,
     ) -> Result<Receipt, EventError> {
         let object = payment.id.clone();
-        let settlement = Settlement::Cancelled { object };
+        let settlement = AttemptOutcome::Cancelled { object };
         let key = match (&invoice.open_attempt, &payment.key) {
             (Some(open), _) if open.provider_object == payment.id.as_str() => {
                 let kept = self

@@ -7,7 +7,7 @@ use billing_proto::v1;
 use serde_json::Value;
 
 use super::Gate;
-use crate::outcome::Outcome;
+use crate::outcome::ChargeOutcome;
 use crate::payers::{Payer, PayerChoice};
 use crate::port::{Attempt, HeldLease, LedgerPort};
 use crate::profile::Api;
@@ -49,7 +49,7 @@ impl Gate {
         bill: &Bill,
         open_attempt: Option<&Attempt>,
         order: &v1::Order,
-    ) -> Outcome {
+    ) -> ChargeOutcome {
         let details = ChargeDetails::decode(&order.details);
         let payer = match &details {
             _ if !self.takes_orders() => {

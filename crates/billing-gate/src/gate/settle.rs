@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use billing_core::limits::DEBIT_REPEATS_MAX;
 use billing_core::{
-    AttemptNumber, Charged, Finality, IdempotencyKey, InvoiceStatus, NotCharged, ObjectId,
-    Outcome as Settlement, Rejection, Retry, RetryWaits, UNKNOWN_CUSTOMER, WallTime, rule,
+    AttemptNumber, AttemptOutcome, Charged, Finality, IdempotencyKey, InvoiceStatus, NotCharged,
+    ObjectId, Rejection, Retry, RetryWaits, UNKNOWN_CUSTOMER, WallTime, rule,
 };
 use billing_proto::{Failure, convert};
 
@@ -14,7 +14,7 @@ use super::entries::{FoundPayment, OwnPayment};
 use super::waits::{self, CUSTOMER_PRESENT_S};
 use super::{ChargeJob, Finding, Gate, LEDGER_TRIES_MAX, ledger_back_off};
 use crate::obstacle::{Obstacle, ObstacleKind};
-use crate::outcome::Outcome;
+use crate::outcome::ChargeOutcome;
 use crate::port::{Attempt, LedgerPort};
 use crate::provider::{Refusal, RetryAdvice, bounded_detail, decline_code};
 use crate::transactions::BooksError;
@@ -25,7 +25,7 @@ const CHARGED_TRIES_MAX: u32 = 12;
 
 /// What the gate tells the ledger about an attempt.
 enum LedgerReport<'a> {
-    Outcome(Settlement),
+    Outcome(AttemptOutcome),
     /// The attempt's payment, with the provider's record of it if the gate has read that.
     Payment(&'a Charged, Option<&'a FoundPayment>),
 }
@@ -37,7 +37,7 @@ impl Gate {
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
         finding: Finding,
-    ) -> Outcome {
+    ) -> ChargeOutcome {
         self.env.pauses.reach("before_settle").await;
         let (other, finding) = match finding {
             Finding::AfterOtherPayment(other, finding) => (Some(other), *finding),
@@ -108,16 +108,18 @@ impl Gate {
         job: &ChargeJob<'_, impl LedgerPort>,
         finding: Finding,
         other: Option<Charged>,
-    ) -> Outcome {
+    ) -> ChargeOutcome {
         let key = &job.attempt.key;
         let invoice = &job.bill.invoice;
         let paid_by_other = |status| {
             let closed = matches!(status, InvoiceStatus::Paid | InvoiceStatus::Review);
-            other.filter(|_| closed).map(|charged| Outcome::Charged {
-                charged,
-                status,
-                earlier: true,
-            })
+            other
+                .filter(|_| closed)
+                .map(|charged| ChargeOutcome::Charged {
+                    charged,
+                    status,
+                    earlier: true,
+                })
         };
         match finding {
             Finding::JustCharged(charged) => {
@@ -126,11 +128,11 @@ impl Gate {
             }
             Finding::Charged(charged) => self.settle_found(job, &charged).await,
             Finding::ChargedEarlier(charged) => {
-                let report = LedgerReport::Outcome(Settlement::Charged(charged.clone()));
+                let report = LedgerReport::Outcome(AttemptOutcome::Charged(charged.clone()));
                 self.settle_charged(job, &charged, report).await
             }
 
-            Finding::Adopted(charged, status) => Outcome::Charged {
+            Finding::Adopted(charged, status) => ChargeOutcome::Charged {
                 charged,
                 status,
                 earlier: true,
@@ -148,7 +150,7 @@ impl Gate {
                 for other in others {
                     // The ledger did not record the last payment. The next lease holder finds all
                     // of them again.
-                    if !matches!(outcome, Outcome::Charged { .. }) {
+                    if !matches!(outcome, ChargeOutcome::Charged { .. }) {
                         break;
                     }
                     outcome = self.settle_found(job, &other).await;
@@ -167,7 +169,7 @@ impl Gate {
             }
             Finding::NotHandled(obstacle, finality) => {
                 let key_refused = obstacle.key_refused();
-                let settlement = Settlement::NotCharged(Box::new(NotCharged {
+                let settlement = AttemptOutcome::NotCharged(Box::new(NotCharged {
                     code: decline_code(obstacle.kind.code()),
                     reason: bounded_detail(&obstacle.why),
                     finality,
@@ -175,7 +177,7 @@ impl Gate {
                 }));
                 let why = obstacle.why;
                 self.report(job, settlement, |status| {
-                    paid_by_other(status).unwrap_or(Outcome::NotHandled { why, key_refused })
+                    paid_by_other(status).unwrap_or(ChargeOutcome::NotHandled { why, key_refused })
                 })
                 .await
             }
@@ -184,8 +186,8 @@ impl Gate {
                 let wait_ms =
                     u64::try_from(self.pending_wait(job.bill).as_millis()).unwrap_or(u64::MAX);
                 let expected_by = WallTime(self.env.clock.wall_ms()).plus(wait_ms);
-                self.report(job, Settlement::Pending { expected_by }, |status| {
-                    Outcome::Pending { status }
+                self.report(job, AttemptOutcome::Pending { expected_by }, |status| {
+                    ChargeOutcome::Pending { status }
                 })
                 .await
             }
@@ -195,8 +197,8 @@ impl Gate {
             {
                 let why = "no charge was found, and the provider may still complete one";
                 let detail = bounded_detail(why);
-                self.report(job, Settlement::Undecided { detail }, |_| {
-                    Outcome::InDoubt {
+                self.report(job, AttemptOutcome::Undecided { detail }, |_| {
+                    ChargeOutcome::InDoubt {
                         why: why.to_owned(),
                         settled: true,
                     }
@@ -204,8 +206,8 @@ impl Gate {
                 .await
             }
             Finding::NothingFound | Finding::Confirmable(None) => {
-                self.report(job, Settlement::LookedUp(None), |status| {
-                    Outcome::NothingFound { status }
+                self.report(job, AttemptOutcome::LookedUp(None), |status| {
+                    ChargeOutcome::NothingFound { status }
                 })
                 .await
             }
@@ -213,14 +215,14 @@ impl Gate {
                 if let Err(why) = self.keep_decline(job.ledger, invoice, &object).await {
                     return self.settle_unclear(job, why).await;
                 }
-                self.report(job, Settlement::Cancelled { object }, |status| {
-                    paid_by_other(status).unwrap_or(Outcome::ObjectCancelled { status })
+                self.report(job, AttemptOutcome::Cancelled { object }, |status| {
+                    paid_by_other(status).unwrap_or(ChargeOutcome::ObjectCancelled { status })
                 })
                 .await
             }
             Finding::Unclear(why) => self.settle_unclear(job, why).await,
             // The ledger ends an expired lease itself and gives the invoice to the next holder.
-            Finding::LeaseLost => Outcome::LeaseLost,
+            Finding::LeaseLost => ChargeOutcome::LeaseLost,
         }
     }
 
@@ -231,7 +233,7 @@ impl Gate {
         job: &ChargeJob<'_, impl LedgerPort>,
         mut refusal: Refusal,
         finality: Finality,
-    ) -> Outcome {
+    ) -> ChargeOutcome {
         if job.params.by_application && refusal.is_of_unknown_customer() {
             refusal.code = decline_code(UNKNOWN_CUSTOMER);
         }
@@ -249,7 +251,7 @@ impl Gate {
         let code = refusal.code;
         self.report(job, settlement, |status| {
             if account_refused {
-                Outcome::NotHandled {
+                ChargeOutcome::NotHandled {
                     why: format!(
                         "the provider refuses charges on this account ({code}): {}",
                         message.as_ref().map_or("", |message| message.as_str())
@@ -257,7 +259,7 @@ impl Gate {
                     key_refused: true,
                 }
             } else {
-                Outcome::Declined {
+                ChargeOutcome::Declined {
                     code,
                     reason: message,
                     status,
@@ -273,7 +275,7 @@ impl Gate {
         attempt: &Attempt,
         refusal: &Refusal,
         finality: Finality,
-    ) -> Settlement {
+    ) -> AttemptOutcome {
         let schedule = self.config.profile.retries.after(refusal.code.as_str());
         let waits = Vec::from(schedule)
             .into_iter()
@@ -291,7 +293,7 @@ impl Gate {
                 Retry::Uncounted(waits::bounded(waits::after_uncounted(attempt)))
             }
         };
-        Settlement::NotCharged(Box::new(NotCharged {
+        AttemptOutcome::NotCharged(Box::new(NotCharged {
             code: refusal.code.clone(),
             reason: refusal.reason(),
             finality,
@@ -300,11 +302,14 @@ impl Gate {
     }
 
     /// Reports that the outcome is unknown, so that the attempt stays in doubt.
-    async fn settle_unclear(&self, job: &ChargeJob<'_, impl LedgerPort>, why: String) -> Outcome {
+    async fn settle_unclear(
+        &self,
+        job: &ChargeJob<'_, impl LedgerPort>,
+        why: String,
+    ) -> ChargeOutcome {
         let detail = bounded_detail(&why);
-        self.report(job, Settlement::Unknown { detail }, |_| Outcome::InDoubt {
-            why,
-            settled: true,
+        self.report(job, AttemptOutcome::Unknown { detail }, |_| {
+            ChargeOutcome::InDoubt { why, settled: true }
         })
         .await
     }
@@ -314,7 +319,7 @@ impl Gate {
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
         charged: &Charged,
-    ) -> Outcome {
+    ) -> ChargeOutcome {
         let found = match self.look_up_own(charged).await {
             Ok(found) => found,
             Err(why) => return self.settle_unclear(job, why).await,
@@ -350,7 +355,7 @@ impl Gate {
         job: &ChargeJob<'_, impl LedgerPort>,
         charged: &Charged,
         report: LedgerReport<'_>,
-    ) -> Outcome {
+    ) -> ChargeOutcome {
         let key = &job.attempt.key;
         let invoice = &job.bill.invoice;
         self.refusals.reset_streak();
@@ -359,7 +364,7 @@ impl Gate {
         match self.repeat_settle(job, report, CHARGED_TRIES_MAX).await {
             Ok(status) => {
                 tracing::debug!(%invoice, %key, reference = %charged.reference, %status, "settled");
-                Outcome::Charged {
+                ChargeOutcome::Charged {
                     charged,
                     status,
                     earlier,
@@ -367,7 +372,7 @@ impl Gate {
             }
             Err(failure) => {
                 tracing::error!(%invoice, %key, reference = %charged.reference, %failure, "charged, but not recorded in the ledger");
-                Outcome::ChargedUnsettled { charged, failure }
+                ChargeOutcome::ChargedUnsettled { charged, failure }
             }
         }
     }
@@ -377,9 +382,9 @@ impl Gate {
     async fn report(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
-        settlement: Settlement,
-        outcome: impl FnOnce(InvoiceStatus) -> Outcome,
-    ) -> Outcome {
+        settlement: AttemptOutcome,
+        outcome: impl FnOnce(InvoiceStatus) -> ChargeOutcome,
+    ) -> ChargeOutcome {
         match self
             .repeat_settle(job, LedgerReport::Outcome(settlement), LEDGER_TRIES_MAX)
             .await
@@ -387,8 +392,8 @@ impl Gate {
             Ok(status) => outcome(status),
             Err(Failure::Rejected(
                 Rejection::StaleToken { .. } | Rejection::LeaseExpired { .. },
-            )) => Outcome::LeaseLost,
-            Err(failure) => Outcome::InDoubt {
+            )) => ChargeOutcome::LeaseLost,
+            Err(failure) => ChargeOutcome::InDoubt {
                 why: format!("the ledger did not record the outcome: {failure}"),
                 settled: false,
             },

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use billing_core::{
-    AuditRecord, Bill, DeclineCode, ObjectId, RefusalKind, RetryInMs, What, refusal_kind,
+    AuditEvent, AuditRecord, Bill, DeclineCode, ObjectId, RefusalKind, RetryInMs, refusal_kind,
 };
 use billing_env::doubled;
 
@@ -50,23 +50,24 @@ pub(super) fn bounded(wait: Duration) -> RetryInMs {
 /// A rate limit is none. For example, a card lacks 80 for twelve days and is then removed. The
 /// refusals of the removed card count from the twelfth day.
 fn refused_for(history: &[AuditRecord], refused: &DeclineCode) -> Duration {
-    let interrupts = |what: &What| match what {
-        What::NotCharged { code, counted, .. } => {
+    let interrupts = |what: &AuditEvent| match what {
+        AuditEvent::NotCharged { code, counted, .. } => {
             code != refused && refusal_kind(code.as_str(), *counted) != RefusalKind::Obstacle
         }
         _ => matches!(
             what,
-            What::Declined { .. }
-                | What::Pending { .. }
-                | What::Requeued { .. }
-                | What::Corrected { .. }
-                | What::ChargeRequested
-                | What::DefaultMethodChosen
+            AuditEvent::Declined { .. }
+                | AuditEvent::Pending { .. }
+                | AuditEvent::Requeued { .. }
+                | AuditEvent::Corrected { .. }
+                | AuditEvent::ChargeRequested
+                | AuditEvent::DefaultMethodChosen
         ),
     };
     let since = history.rsplit(|record| interrupts(&record.what)).next();
-    let first = (since.into_iter().flatten())
-        .find(|record| matches!(&record.what, What::NotCharged { code, .. } if code == refused));
+    let first = (since.into_iter().flatten()).find(
+        |record| matches!(&record.what, AuditEvent::NotCharged { code, .. } if code == refused),
+    );
     let ends = first.zip(history.last());
     Duration::from_millis(ends.map_or(0, |(first, last)| first.at.ms_until(last.at)))
 }

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use billing_core::{
-    Command, Detail, Evidence, FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus as Status,
-    ObjectId, Outcome as Settlement, Reference, RetryInvoice, StrikePayment, Terms, WallTime,
+    AttemptOutcome, Command, Detail, Evidence, FencingToken, IdempotencyKey, InvoiceId,
+    InvoiceStatus as Status, ObjectId, Reference, RetryInvoice, StrikePayment, Terms, WallTime,
 };
 use billing_gate::{BegunAttempt, Endpoint, Gate, LedgerPort, LocalLedger, Receipt};
 use billing_proto::Failure;
@@ -219,7 +219,7 @@ async fn a_refund_that_fails_while_it_is_being_recorded_does_not_count() {
     let (world, customer, _) = invoiced(false).await;
     let paid = pay(&world, &customer, 2000, "").await;
     let path = format!("/_config/fail_refund/{}", refund(&world, &paid, 500).await);
-    let provider = world.sandbox.witness();
+    let provider = world.sandbox.sandbox_handle();
     let fail = async move { drop(provider.configure(&path, "").expect("failed")) };
     world.places.once("before_return", fail);
     record(&world, &paid).await;
@@ -277,7 +277,7 @@ async fn a_restored_ledger_adopts_its_own_refunded_payment() {
             let form = format!("charge={}", charge.expect("read").expect("found").id);
             lost.create("/v1/refunds", &form).await;
             if keys_forgotten {
-                lost.sandbox.witness().forget_keys();
+                lost.sandbox.sandbox_handle().forget_keys();
             }
             let world = lost.restored();
             let gate = proxy.gate(&world, profile, &customer, VISA);
@@ -371,7 +371,7 @@ impl LedgerPort for Released<'_> {
         invoice: &InvoiceId,
         token: FencingToken,
         key: &IdempotencyKey,
-        outcome: Settlement,
+        outcome: AttemptOutcome,
     ) -> Result<Status, Failure> {
         self.0.settle(invoice, token, key, outcome).await
     }

@@ -152,7 +152,7 @@ async fn charge_all(
             world.clock.advance(QUIET);
         }
         if forget_keys && random.random_bool(0.2) {
-            world.sandbox.witness().forget_keys();
+            world.sandbox.sandbox_handle().forget_keys();
         }
     }
     assert_eq!(world.alarms(), 0);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use billing_core::InvoiceStatus;
 use billing_env::Env;
-use billing_gate::{Endpoint, Gate, GateConfig, Outcome, Payers, Profile};
+use billing_gate::{ChargeOutcome, Endpoint, Gate, GateConfig, Payers, Profile};
 use billing_gate::{SHIPPED, SecretKey};
 
 use crate::world::{VISA, World, everyone};
@@ -82,7 +82,7 @@ async fn a_customer_without_a_payment_method_is_waited_for() {
     });
     let waits = world.run(&gate, "inv-1").await;
     assert!(
-        matches!(&waits, Outcome::Postponed { why } if why.contains("ana has no payment method")),
+        matches!(&waits, ChargeOutcome::Postponed { why } if why.contains("ana has no payment method")),
         "{waits:?}"
     );
     let seen = (world.status("inv-1"), world.attempts("inv-1"));
@@ -134,7 +134,7 @@ async fn a_provider_that_is_not_there_leaves_no_doubt_and_uses_up_no_attempt() {
     });
     let unreached = world.run(&nowhere, "inv-1").await;
     assert!(
-        matches!(&unreached, Outcome::NotHandled { why, key_refused: false } if why.contains(&address)),
+        matches!(&unreached, ChargeOutcome::NotHandled { why, key_refused: false } if why.contains(&address)),
         "{unreached:?}"
     );
     assert_eq!(world.status("inv-1"), InvoiceStatus::Pending);

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use billing_core::InvoiceStatus as Status;
-use billing_gate::{Closed, Gate, Outcome};
+use billing_gate::{ChargeOutcome, Closed, Gate};
 use billing_proto::v1;
 
 use crate::balances::{collect, lose_dispute, retry};
@@ -183,7 +183,10 @@ async fn a_challenge_is_awaited_with_its_own_sentence_and_cancelled_after_an_hou
     world.open_challenge().await;
     retry(&world);
     let waits = world.run(&gate, "inv-1").await;
-    assert!(matches!(waits, Outcome::NotHandled { .. }), "{waits:?}");
+    assert!(
+        matches!(waits, ChargeOutcome::NotHandled { .. }),
+        "{waits:?}"
+    );
     world.assert_reason("inv-1", "has not completed 3-D Secure");
     let reason = world.view("inv-1").reason.expect("a reason");
     assert!(

@@ -139,7 +139,7 @@ async fn the_attempt_of_a_dead_holder_is_continued_on_its_object_or_looked_up() 
         world.dies_at(place, &world.gate(VISA), "inv-1").await;
         assert_eq!(world.charged("inv-1"), usize::from(sent), "{place}");
         if sent {
-            world.sandbox.witness().forget_keys();
+            world.sandbox.sandbox_handle().forget_keys();
         }
         world.check_paid_once(&world.gate(VISA), "inv-1").await;
         let counts = (world.attempts("inv-1"), world.total("payment_intents"));
@@ -205,7 +205,7 @@ async fn keys_forgotten_between_two_creations_leave_one_confirmed_object() {
     let world = World::faulty("lose_reply_every=1").await;
     world.submit("inv-1");
     world.check(&world.gate(VISA), "inv-1", "in doubt").await;
-    world.sandbox.witness().forget_keys();
+    world.sandbox.sandbox_handle().forget_keys();
     world.faults("");
     world.check_paid_once(&world.gate(VISA), "inv-1").await;
     assert_eq!(world.total("payment_intents"), 2);

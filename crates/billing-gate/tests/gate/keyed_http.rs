@@ -2,7 +2,7 @@
 
 use billing_core::InvoiceStatus;
 use billing_env::Env;
-use billing_gate::{Endpoint, Gate, GateConfig, Outcome, Profile, SecretKey};
+use billing_gate::{ChargeOutcome, Endpoint, Gate, GateConfig, Profile, SecretKey};
 use billing_testkit::http::Request;
 use serde_json::json;
 
@@ -62,7 +62,7 @@ async fn rupiah_wait_for_the_providers_decimals_and_are_sent_in_its_unit() {
     world.submit_amount("inv-1", 15_000_000, "IDR");
     let waits = world.run(&gate(&world, &proxy, ""), "inv-1").await;
     assert!(
-        matches!(&waits, Outcome::Postponed { why } if why.contains("http.decimals")),
+        matches!(&waits, ChargeOutcome::Postponed { why } if why.contains("http.decimals")),
         "{waits:?}"
     );
     assert_eq!((proxy.requests().len(), world.attempts("inv-1")), (0, 0));

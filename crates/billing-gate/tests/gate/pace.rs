@@ -9,7 +9,7 @@ use std::time::Duration;
 use billing_core::InvoiceStatus;
 use billing_env::{BootTime, BoxFuture, BoxIo, Clock, Env, Listener, MonoTime, Net, RandomSource};
 use billing_gate::{CONNECTIONS_MAX, Gate, Payer, Payers, urgently};
-use billing_sandbox::{CreatePayers, Settings, Witness};
+use billing_sandbox::{CreatePayers, SandboxHandle, Settings};
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
 use http::{HeaderValue, Request};
@@ -58,7 +58,7 @@ impl RandomSource for Seeded {
 
 /// Delays each request unevenly, and gives it a live key, which a gate would send only over TLS.
 #[derive(Clone)]
-struct MemoryNet(Witness, Arc<Mutex<StdRng>>);
+struct MemoryNet(SandboxHandle, Arc<Mutex<StdRng>>);
 
 impl Net for MemoryNet {
     fn connect(&self, _: &str) -> BoxFuture<'static, io::Result<BoxIo>> {
@@ -102,7 +102,7 @@ async fn charge_all(gates: usize, method: &str) -> (f64, f64) {
         create_payers: CreatePayers::All,
         ..Settings::default()
     };
-    let sandbox = Witness::new(env.clone(), settings).expect("a sandbox");
+    let sandbox = SandboxHandle::new(env.clone(), settings).expect("a sandbox");
     sandbox.configure("/_config/faults", FAULTS).expect("valid");
     let random = Arc::new(Mutex::new(StdRng::seed_from_u64(0)));
     env.net = Arc::new(MemoryNet(sandbox.clone(), random));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use billing_gate::{Endpoint, Gate, GateConfig, Profile, SHIPPED};
-use billing_sandbox::Witness;
+use billing_sandbox::SandboxHandle;
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
@@ -38,7 +38,7 @@ pub struct Proxy {
     pub address: String,
     /// Reports that `Script::StallSharedSearch` has stalled its request.
     pub stalled: Notify,
-    sandbox: Witness,
+    sandbox: SandboxHandle,
     script: Script,
     requests: Mutex<Vec<Value>>,
 }
@@ -48,7 +48,7 @@ impl Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let proxy = Arc::new(Proxy {
             address: listener.local_addr().expect("an address").to_string(),
-            sandbox: world.sandbox.witness(),
+            sandbox: world.sandbox.sandbox_handle(),
             script,
             stalled: Notify::new(),
             requests: Mutex::default(),

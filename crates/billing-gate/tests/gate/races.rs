@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use billing_core::Currency;
 use billing_env::{BootTime, BoxFuture, Clock, Env, MonoTime};
-use billing_gate::{CheckOptions, Endpoint, Verdict, check_assumptions};
+use billing_gate::{AssumptionVerdict, CheckOptions, Endpoint, check_assumptions};
 use billing_testkit::clock::IdleClock;
 
 use crate::proxy::{Proxy, Script};
@@ -19,7 +19,7 @@ async fn check<const N: usize>(
     env: Env,
     script: Script,
     names: [&str; N],
-) -> [(Verdict, String); N] {
+) -> [(AssumptionVerdict, String); N] {
     let world = World::new().await;
     let proxy = Proxy::start(&world, script).await;
     let mut config = world.config("");
@@ -39,9 +39,9 @@ async fn check<const N: usize>(
     })
 }
 
-fn unknown(why: &str) -> (Verdict, String) {
+fn unknown(why: &str) -> (AssumptionVerdict, String) {
     let detail = format!("the requests did not overlap: {why}");
-    (Verdict::Unknown, detail)
+    (AssumptionVerdict::Unknown, detail)
 }
 
 /// Each pause of no length takes longer than the one before, as in a process that stalls.
@@ -100,5 +100,5 @@ async fn a_request_that_finds_the_object_locked_did_race() {
         ["cancel-race"],
     )
     .await;
-    assert_eq!(rows, [(Verdict::Ok, String::new())]);
+    assert_eq!(rows, [(AssumptionVerdict::Ok, String::new())]);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use billing_core::{CancelInvoice, Command, InvoiceStatus, RequeueInvoice};
 use billing_env::Clock;
-use billing_gate::{Outcome, ProviderProblem, Slowed};
+use billing_gate::{ChargeOutcome, ProviderProblem, Slowed};
 use billing_sandbox::Limits;
 use serde_json::json;
 
@@ -19,7 +19,7 @@ async fn a_rate_limit_slows_the_whole_gate_and_leaves_no_doubt() {
     let gate = world.gate(VISA);
     let limited = world.run(&gate, "inv-1").await;
     assert!(
-        matches!(&limited, Outcome::NotHandled { why, key_refused: false } if why.contains("limits the rate")),
+        matches!(&limited, ChargeOutcome::NotHandled { why, key_refused: false } if why.contains("limits the rate")),
         "{limited:?}"
     );
     assert_eq!(world.status("inv-1"), InvoiceStatus::Pending);
@@ -55,7 +55,7 @@ async fn an_amount_below_the_minimum_fails_at_once_and_only_the_caller_gets_the_
     world.submit("inv-1");
     let no = world.run(&world.gate(VISA), "inv-1").await;
     assert!(
-        matches!(&no, Outcome::Declined { code, status: InvoiceStatus::Failed, .. } if code.as_str() == "amount_too_small"),
+        matches!(&no, ChargeOutcome::Declined { code, status: InvoiceStatus::Failed, .. } if code.as_str() == "amount_too_small"),
         "{no:?}"
     );
     assert!(format!("{no:?}").contains("Amount must be at least"));
@@ -170,13 +170,13 @@ async fn a_withdrawn_invoice_is_cancelled_at_the_provider_first() {
 async fn a_missing_object_names_the_command_that_frees_the_invoice() {
     let world = World::with_invoice().await;
     let gate = world.gate(VISA);
-    let witness = world.sandbox.witness();
+    let sandbox_handle = world.sandbox.sandbox_handle();
     world.places.once("before_send", async move {
-        witness.forget_objects();
+        sandbox_handle.forget_objects();
     });
     let doubt = world.run(&gate, "inv-1").await;
     assert!(
-        matches!(&doubt, Outcome::InDoubt { why, .. } if why.contains("forget-object")),
+        matches!(&doubt, ChargeOutcome::InDoubt { why, .. } if why.contains("forget-object")),
         "{doubt:?}"
     );
 }

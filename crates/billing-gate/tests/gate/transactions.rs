@@ -7,7 +7,7 @@ use crate::world::World;
 #[tokio::test]
 async fn concurrent_listings_find_each_charge_of_the_range_once() {
     let world = World::new().await;
-    let provider = world.sandbox.witness();
+    let provider = world.sandbox.sandbox_handle();
     let mut made = Vec::new();
     // Every second has charges, so each division of the range falls between two of them.
     for number in 0..600 {

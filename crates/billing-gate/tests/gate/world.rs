@@ -15,11 +15,11 @@ use billing_core::{
 };
 use billing_env::{BootTime, BoxFuture, Clock, Env, MonoTime, PausePoints, RealClock};
 use billing_gate::{
-    Attempt, Endpoint, Gate, GateConfig, HeldLease, LocalLedger, Outcome, Payer, Payers, Profile,
-    SHIPPED, SecretKey,
+    Attempt, ChargeOutcome, Endpoint, Gate, GateConfig, HeldLease, LocalLedger, Payer, Payers,
+    Profile, SHIPPED, SecretKey,
 };
 use billing_proto::Failure;
-use billing_sandbox::{Faults, Sandbox, Settings, Witness};
+use billing_sandbox::{Faults, Sandbox, SandboxHandle, Settings};
 use billing_testkit::http::Request;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -388,14 +388,14 @@ impl World {
     /// The provider has these faults from now on, and no others. The text is the form of the
     /// sandbox's `POST /_config/faults`, such as `lose_reply_every=2&ignore_keys=true`.
     pub fn faults(&self, faults: &str) {
-        set_faults(&self.sandbox.witness(), faults);
+        set_faults(&self.sandbox.sandbox_handle(), faults);
     }
 
     /// The same from when a gate next reaches `place`.
     pub fn faults_at(&self, place: &'static str, faults: &'static str) {
-        let witness = self.sandbox.witness();
+        let sandbox_handle = self.sandbox.sandbox_handle();
         self.places
-            .once(place, async move { set_faults(&witness, faults) });
+            .once(place, async move { set_faults(&sandbox_handle, faults) });
     }
 
     /// Advances the clock when a gate next reaches `place`.
@@ -522,13 +522,13 @@ impl World {
         self.desk.accept(Command::ReleaseLease(release));
     }
 
-    pub async fn charge(&self, gate: &Gate, held: &Held) -> Outcome {
+    pub async fn charge(&self, gate: &Gate, held: &Held) -> ChargeOutcome {
         gate.charge(&self.desk, held, &held.bill, held.known.as_ref())
             .await
     }
 
     /// Leases and charges the invoice. Releases the lease if the outcome has not ended it.
-    pub async fn run(&self, gate: &Gate, invoice: &str) -> Outcome {
+    pub async fn run(&self, gate: &Gate, invoice: &str) -> ChargeOutcome {
         let held = self.lease(invoice);
         let outcome = self.charge(gate, &held).await;
         if !outcome.ended_the_lease() {
@@ -543,7 +543,7 @@ impl World {
         place: &'static str,
         gate: &Gate,
         meanwhile: impl Future<Output = ()>,
-    ) -> Outcome {
+    ) -> ChargeOutcome {
         let (stalled, wake) = self.places.stall(place);
         let meanwhile = async {
             stalled.await.expect("it stalls");
@@ -617,12 +617,12 @@ impl World {
             self.release(&first);
             self.check_paid_once(fast, invoice).await;
             if forget {
-                assert!(self.sandbox.witness().forget_keys() > 0);
+                assert!(self.sandbox.sandbox_handle().forget_keys() > 0);
             }
             wake.send(()).expect("it still sleeps");
         };
         let (late, ()) = tokio::join!(self.charge(slow, &first), meanwhile);
-        assert!(matches!(late, Outcome::Charged { .. }), "{late:?}");
+        assert!(matches!(late, ChargeOutcome::Charged { .. }), "{late:?}");
     }
 
     pub fn status(&self, invoice: &str) -> InvoiceStatus {
@@ -651,7 +651,7 @@ impl World {
 
     /// How often the provider has charged the invoice.
     pub fn charged(&self, invoice: &str) -> usize {
-        let books = self.sandbox.witness().books();
+        let books = self.sandbox.sandbox_handle().books();
         books["invoices"][invoice]
             .as_array()
             .into_iter()
@@ -663,7 +663,7 @@ impl World {
     /// The amounts that the provider has charged for `inv-1`, and that no bank has taken back
     /// whole.
     pub fn amounts(&self) -> Vec<u64> {
-        let books = self.sandbox.witness().books();
+        let books = self.sandbox.sandbox_handle().books();
         books["invoices"]["inv-1"]
             .as_array()
             .into_iter()
@@ -676,35 +676,35 @@ impl World {
     /// A total in the provider's books, such as `payment_intents` or `charges`. Declined charges
     /// count, too.
     pub fn total(&self, what: &str) -> u64 {
-        let books = self.sandbox.witness().books();
+        let books = self.sandbox.sandbox_handle().books();
         books["totals"][what].as_u64().expect("a number")
     }
 }
 
 /// The outcome of a charge in a few words, with the invoice's new status.
-pub fn summary(outcome: &Outcome) -> String {
+pub fn summary(outcome: &ChargeOutcome) -> String {
     match outcome {
-        Outcome::Charged {
+        ChargeOutcome::Charged {
             earlier: true,
             status,
             ..
         } => format!("charged earlier: {status}"),
-        Outcome::Charged { status, .. } => format!("charged: {status}"),
-        Outcome::Declined { status, .. } => format!("declined: {status}"),
-        Outcome::Pending { status } => format!("pending: {status}"),
-        Outcome::NothingFound { status } => format!("nothing found: {status}"),
-        Outcome::ObjectCancelled { status } => format!("cancelled: {status}"),
-        Outcome::Postponed { .. } => "postponed".to_owned(),
-        Outcome::NotHandled {
+        ChargeOutcome::Charged { status, .. } => format!("charged: {status}"),
+        ChargeOutcome::Declined { status, .. } => format!("declined: {status}"),
+        ChargeOutcome::Pending { status } => format!("pending: {status}"),
+        ChargeOutcome::NothingFound { status } => format!("nothing found: {status}"),
+        ChargeOutcome::ObjectCancelled { status } => format!("cancelled: {status}"),
+        ChargeOutcome::Postponed { .. } => "postponed".to_owned(),
+        ChargeOutcome::NotHandled {
             key_refused: true, ..
         } => "key refused".to_owned(),
-        Outcome::NotHandled { .. } => "not handled".to_owned(),
-        Outcome::InDoubt { settled: true, .. } => "in doubt".to_owned(),
-        Outcome::InDoubt { settled: false, .. } => "in doubt, not recorded".to_owned(),
-        Outcome::LeaseLost => "lease lost".to_owned(),
-        Outcome::Refused(_) => "refused".to_owned(),
-        Outcome::NotBegun(_) => "not begun".to_owned(),
-        Outcome::ChargedUnsettled { .. } => "charged, not recorded".to_owned(),
+        ChargeOutcome::NotHandled { .. } => "not handled".to_owned(),
+        ChargeOutcome::InDoubt { settled: true, .. } => "in doubt".to_owned(),
+        ChargeOutcome::InDoubt { settled: false, .. } => "in doubt, not recorded".to_owned(),
+        ChargeOutcome::LeaseLost => "lease lost".to_owned(),
+        ChargeOutcome::Refused(_) => "refused".to_owned(),
+        ChargeOutcome::NotBegun(_) => "not begun".to_owned(),
+        ChargeOutcome::ChargedUnsettled { .. } => "charged, not recorded".to_owned(),
     }
 }
 
@@ -716,7 +716,7 @@ pub fn everyone(customer: Option<&str>, method: &str) -> Payers {
     })
 }
 
-fn set_faults(provider: &Witness, faults: &str) {
+fn set_faults(provider: &SandboxHandle, faults: &str) {
     provider.set_faults(Faults::default());
     provider
         .configure("/_config/faults", faults)

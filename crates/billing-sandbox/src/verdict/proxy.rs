@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Context;
 use axum::body::{Body, to_bytes};
 use axum::response::Response;
-use billing_sandbox::{BODY_BYTES_MAX, CONNECTIONS_MAX, Witness};
+use billing_sandbox::{BODY_BYTES_MAX, CONNECTIONS_MAX, SandboxHandle};
 use bytes::Bytes;
 use http::Request;
 use hyper::body::Incoming;
@@ -73,7 +73,7 @@ async fn serve(stream: TcpStream, run: Option<usize>, requests: mpsc::Sender<Pen
 
 /// Lets the provider execute a request.
 pub async fn ask_provider(
-    provider: &Witness,
+    provider: &SandboxHandle,
     request: &Request<Bytes>,
 ) -> anyhow::Result<JsonResponse> {
     let response = provider.answer(request.clone().map(Body::from)).await;

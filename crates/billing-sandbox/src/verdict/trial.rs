@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use axum::response::Response;
 use billing_env::Env;
-use billing_sandbox::{CreatePayers, Settings, Witness};
+use billing_sandbox::{CreatePayers, SandboxHandle, Settings};
 use http::StatusCode;
 use humantime::format_duration;
 use serde_json::Value;
@@ -66,7 +66,7 @@ struct SlowCharge {
 /// The test of one job. The provider serves one request at a time.
 pub struct Trial<'a> {
     args: &'a Args,
-    provider: Witness,
+    provider: SandboxHandle,
     requests: mpsc::Receiver<PendingRequest>,
     request_sender: mpsc::Sender<PendingRequest>,
     proxies: JoinSet<io::Result<()>>,
@@ -122,7 +122,7 @@ impl<'a> Trial<'a> {
         let (request_sender, requests) = mpsc::channel(1);
         let mut trial = Trial {
             args,
-            provider: Witness::new(env, settings)?,
+            provider: SandboxHandle::new(env, settings)?,
             requests,
             request_sender,
             proxies: JoinSet::new(),

@@ -31,8 +31,8 @@ impl Page {
 
     fn challenge(&self, outcome: &str) -> Result<Value, Value> {
         let path = format!("/_config/authenticate/{}", self.intent);
-        let witness = self.browser.sandbox.witness();
-        witness.configure(&path, &format!("outcome={outcome}"))
+        let sandbox_handle = self.browser.sandbox.sandbox_handle();
+        sandbox_handle.configure(&path, &format!("outcome={outcome}"))
     }
 
     async fn status(&self) -> String {
@@ -71,8 +71,10 @@ async fn a_cancellation_ends_the_challenge_and_the_client_secret() {
     let page = Page::open().await;
     page.pay(CHALLENGED).await;
     let cancel = format!("{PAYMENT_INTENTS}/{}/cancel", page.intent);
-    let witness = page.browser.sandbox.witness();
-    witness.execute("POST", &cancel, "").expect("cancelled");
+    let sandbox_handle = page.browser.sandbox.sandbox_handle();
+    sandbox_handle
+        .execute("POST", &cancel, "")
+        .expect("cancelled");
     page.challenge("success").expect_err("no challenge is open");
     assert_eq!(page.pay("pm_card_visa").await.refusal(), UNEXPECTED_STATE);
     assert!(page.browser.charge_statuses("inv-1").await.is_empty());

@@ -100,13 +100,17 @@ async fn a_test_can_choose_a_customers_id() {
     assert_eq!(client.post(config, broke).await.status, 402);
     assert_eq!(client.get("/v1/customers/cus-8").await.status, 404);
 
-    // The same through `Witness::configure`, without a connection.
-    let witness = client.sandbox.witness();
-    let made = witness.configure(config, "id=cus-9").expect("a new id");
+    // The same through `SandboxHandle::configure`, without a connection.
+    let sandbox_handle = client.sandbox.sandbox_handle();
+    let made = sandbox_handle
+        .configure(config, "id=cus-9")
+        .expect("a new id");
     assert_eq!(made["object"], "customer");
-    let refused = witness.configure(config, "id=cus-9").expect_err("taken");
+    let refused = sandbox_handle
+        .configure(config, "id=cus-9")
+        .expect_err("taken");
     assert_eq!(refused["error"]["code"], "resource_already_exists");
-    assert!(witness.configure(CUSTOMERS, "name=Ana").is_err());
+    assert!(sandbox_handle.configure(CUSTOMERS, "name=Ana").is_err());
 }
 
 #[tokio::test]

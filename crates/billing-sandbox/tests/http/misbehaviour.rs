@@ -149,7 +149,7 @@ async fn forgotten_objects_are_hidden_from_the_api_and_stay_in_the_books() {
     let list = client.get(PAYMENT_INTENTS).await;
     assert_eq!(list.body["total_count"], 1);
     assert_eq!(list.text("/data/0/id"), new.text("/id"));
-    assert_eq!(client.sandbox.witness().forget_objects(), 1);
+    assert_eq!(client.sandbox.sandbox_handle().forget_objects(), 1);
 }
 
 #[tokio::test]

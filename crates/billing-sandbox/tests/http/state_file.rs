@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use billing_env::Env;
-use billing_sandbox::{CreatePayers, Settings, Witness};
+use billing_sandbox::{CreatePayers, SandboxHandle, Settings};
 
 use crate::support::{PAYMENT_INTENTS, TestClient, charge_form};
 
@@ -41,9 +41,9 @@ async fn payments_declines_and_ended_debits_outlast_a_kill() -> anyhow::Result<(
     std::fs::copy(&file, &copy)?;
     let mut killed = std::fs::File::options().append(true).open(&copy)?;
     killed.write_all(br#"{"request":"POST /v1/pay"#)?;
-    let restarted = Witness::new(Env::real(), settings(&copy))?;
+    let restarted = SandboxHandle::new(Env::real(), settings(&copy))?;
     for path in ["/_config/objects", "/v1/customers/cus_1"] {
-        let before = client.sandbox.witness().execute("GET", path, "");
+        let before = client.sandbox.sandbox_handle().execute("GET", path, "");
         assert!(before.is_ok(), "{before:?}");
         assert_eq!(restarted.execute("GET", path, ""), before);
     }
@@ -54,14 +54,14 @@ async fn payments_declines_and_ended_debits_outlast_a_kill() -> anyhow::Result<(
 #[test]
 fn a_file_of_other_content_is_refused_and_kept() -> anyhow::Result<()> {
     let file = tempfile::NamedTempFile::new()?;
-    let witness = Witness::new(Env::real(), settings(file.path()))?;
-    assert!(witness.execute("POST", "/v1/customers", "").is_ok());
-    assert!(Witness::new(Env::real(), settings(file.path())).is_err());
-    drop(witness);
+    let sandbox_handle = SandboxHandle::new(Env::real(), settings(file.path()))?;
+    assert!(sandbox_handle.execute("POST", "/v1/customers", "").is_ok());
+    assert!(SandboxHandle::new(Env::real(), settings(file.path())).is_err());
+    drop(sandbox_handle);
     let other_id = std::fs::read_to_string(&file)?.replace("cus_", "cus_x");
     for text in [&other_id, "notes"] {
         std::fs::write(&file, text)?;
-        let refused = Witness::new(Env::real(), settings(file.path())).err();
+        let refused = SandboxHandle::new(Env::real(), settings(file.path())).err();
         assert!(format!("{refused:?}").contains("line 1 is damaged"));
         assert_eq!(std::fs::read_to_string(&file)?, text);
     }

@@ -95,9 +95,9 @@ impl TestClient {
     /// The sandbox has these faults from now on, and no others. The text is the form of `POST
     /// /_config/faults`.
     pub fn set_faults(&self, faults: &str) {
-        let witness = self.sandbox.witness();
-        witness.set_faults(Faults::default());
-        let changed = witness.configure("/_config/faults", faults);
+        let sandbox_handle = self.sandbox.sandbox_handle();
+        sandbox_handle.set_faults(Faults::default());
+        let changed = sandbox_handle.configure("/_config/faults", faults);
         changed.expect("the sandbox has these faults");
     }
 

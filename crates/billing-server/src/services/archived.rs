@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use billing_core::{InvoiceFilter, InvoiceId, InvoiceView, Ledger, Looked, SearchKey};
+use billing_core::{InvoiceFilter, InvoiceId, InvoiceView, Ledger, ScanPage, SearchKey};
 use billing_store::StoreError;
 use tonic::Status;
 
@@ -79,7 +79,7 @@ pub async fn list(
     searches: &Searches,
     wanted: PageRequest,
     filter: InvoiceFilter,
-) -> Result<Read<Looked<InvoiceView>>, Status> {
+) -> Result<Read<ScanPage<InvoiceView>>, Status> {
     let mut found = Vec::new();
     let mut after = wanted.after;
     let mut stale_ok = wanted.stale_ok;
@@ -119,7 +119,7 @@ pub async fn list(
             let rows = found;
             let more_after = after;
             return Ok(Read {
-                value: Looked { rows, more_after },
+                value: ScanPage { rows, more_after },
                 applied_index: read.applied_index,
             });
         }
@@ -137,7 +137,7 @@ async fn archived_ids(
     key: Option<&SearchKey>,
     after: Option<&InvoiceId>,
     max: usize,
-) -> Result<Looked<InvoiceId>, Status> {
+) -> Result<ScanPage<InvoiceId>, Status> {
     let after = after.map_or_else(String::new, ToString::to_string);
     let tag = filter.status.map(|status| status as u8);
     let names = backend
@@ -153,7 +153,7 @@ async fn archived_ids(
         .filter_map(|(name, _)| id(name))
         .collect();
     rows.dedup();
-    Ok(Looked {
+    Ok(ScanPage {
         rows,
         more_after: names.read_to.and_then(|name| id(&name)),
     })
@@ -164,8 +164,8 @@ async fn archived_ids(
 async fn add_archived(
     backend: &Backend,
     filter: &InvoiceFilter,
-    ids: Looked<InvoiceId>,
-    page: &mut Looked<InvoiceView>,
+    ids: ScanPage<InvoiceId>,
+    page: &mut ScanPage<InvoiceView>,
 ) -> Result<(), Status> {
     let ends = [page.more_after.take(), ids.more_after];
     let end = ends.into_iter().flatten().min();

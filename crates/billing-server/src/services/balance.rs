@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use billing_core::release::BALANCES;
 use billing_core::{
-    BeginPayment, Command, CustomerId, InvoiceFilter, InvoiceView, Ledger, Looked, ProviderAccount,
-    Reference,
+    BeginPayment, Command, CustomerId, InvoiceFilter, InvoiceView, Ledger, ProviderAccount,
+    Reference, ScanPage,
 };
 use billing_proto::convert::{status_filter, value_or_none};
 use billing_proto::v1::balance_service_server::BalanceService;
@@ -143,8 +143,8 @@ impl Balances {
 }
 
 /// A list as a response, which may end early because of its size.
-pub fn page_of_balances(read: Read<Looked<InvoiceView>>) -> v1::ListBalancesResponse {
-    let Looked {
+pub fn page_of_balances(read: Read<ScanPage<InvoiceView>>) -> v1::ListBalancesResponse {
+    let ScanPage {
         rows,
         mut more_after,
     } = read.value;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use billing_core::{
-    Command, CustomerId, InvoiceFilter, Looked, OutOfBounds, ProviderId, Reference, SubmitInvoice,
+    Command, CustomerId, InvoiceFilter, OutOfBounds, ProviderId, Reference, ScanPage, SubmitInvoice,
 };
 use billing_proto::convert::value_or_none;
 use billing_proto::v1::invoice_service_server::InvoiceService;
@@ -119,7 +119,7 @@ impl Invoices {
     ) -> Result<Response<v1::ListInvoicesResponse>, Status> {
         let read = archived::list(&self.0, &self.1, wanted, filter).await?;
         let applied_index = read.applied_index;
-        let Looked { rows, more_after } = read.value;
+        let ScanPage { rows, more_after } = read.value;
         Ok(Response::new(v1::ListInvoicesResponse {
             next_page_token: more_after
                 .as_ref()

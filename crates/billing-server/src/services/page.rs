@@ -1,7 +1,7 @@
 //! Pages of a list. The page token, which is opaque to clients, is a version and the last id of the
 //! page before.
 
-use billing_core::{InvoiceId, Ledger, Looked, OutOfBounds};
+use billing_core::{InvoiceId, Ledger, OutOfBounds, ScanPage};
 use billing_proto::request;
 use tonic::Status;
 
@@ -34,7 +34,7 @@ impl PageRequest {
 pub async fn walk<T: Send>(
     backend: &Backend,
     wanted: PageRequest,
-    look: impl Fn(&Ledger, Option<&InvoiceId>, usize) -> Looked<T> + Send + Sync,
+    look: impl Fn(&Ledger, Option<&InvoiceId>, usize) -> ScanPage<T> + Send + Sync,
 ) -> Result<Read<Vec<T>>, Status> {
     let PageRequest {
         rows,

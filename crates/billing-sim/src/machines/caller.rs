@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use billing_client::{
-    AcquireOptions, Client, Failure, LeaseGuard, Outcome, Rejection, Session, SessionOptions, v1,
+    AcquireOptions, AttemptOutcome, Client, Failure, LeaseGuard, Rejection, Session,
+    SessionOptions, v1,
 };
 use billing_core::{Charged, DeclineCode, Finality, IdempotencyKey, Reference};
 use billing_env::Clock;
@@ -290,14 +291,14 @@ impl CallerProcess<'_> {
         // One charge for each attempt, as from a provider that honours the key.
         let reference = format!("hand-{}", attempt.idempotency_key);
         let (outcome, acknowledgement) = if charged {
-            let charged = Outcome::Charged(Charged {
+            let charged = AttemptOutcome::Charged(Charged {
                 reference: Reference::new(&reference)?,
                 amount: None,
                 currency: None,
             });
             (charged, Acknowledgement::Charged { reference })
         } else {
-            let declined = Outcome::Declined {
+            let declined = AttemptOutcome::Declined {
                 code: DeclineCode::new("card_declined")?,
                 retryable: false,
                 finality: Finality::SoleSend,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::Result;
 use billing_core::LedgerId;
 use billing_env::{Clock, Net};
-use billing_server::node::{FailStop, Founding, Node, NodeConfig};
+use billing_server::node::{BootstrapConfig, FailStop, Node, NodeConfig};
 use billing_server::raft::{Offload, Peer};
 use billing_server::server::{ClientLimits, Serving};
 use billing_store::sim::SimDisk;
@@ -174,8 +174,8 @@ impl NodeMachine {
         }?;
         // The log is also empty when a crash interrupted the bootstrap.
         let empty = disk.log.state()?.last.is_none();
-        let founding = if self.bootstraps && empty {
-            Some(Founding {
+        let bootstrap = if self.bootstraps && empty {
+            Some(BootstrapConfig {
                 ledger_id: LedgerId::new(LEDGER)?,
                 no_prior_charges: true,
                 ttl_max: billing_core::TtlMs::MAX,
@@ -184,7 +184,7 @@ impl NodeMachine {
             None
         };
         let config = NodeConfig {
-            founding,
+            bootstrap,
             offload: Offload::Inline,
             leader_timeout: Some(billing_server::settings::LEADER_TIMEOUT),
             // Another node's snapshot would hide that a crash has damaged this one's.

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 
 use anyhow::anyhow;
 use billing_env::{BoxIo, Net};
-use billing_sandbox::{Faults, Settings, Tls, Witness, serve_connection};
+use billing_sandbox::{Faults, SandboxHandle, Settings, Tls, serve_connection};
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -22,7 +22,7 @@ use crate::record::RunRecord;
 pub struct ProviderMachine {
     pub machine: Machine,
     usual: Faults,
-    witness: Witness,
+    sandbox_handle: SandboxHandle,
     live: Option<LiveMode>,
 }
 
@@ -32,7 +32,7 @@ struct LiveMode {
     tls: Tls,
     certificate: String,
     /// The objects that test keys see.
-    test_mode: Witness,
+    test_mode: SandboxHandle,
 }
 
 impl LiveMode {
@@ -48,7 +48,7 @@ impl LiveMode {
         Ok(LiveMode {
             tls: Tls::from_pem(certificate.as_bytes(), key.serialize_pem().as_bytes())?,
             certificate,
-            test_mode: Witness::new(machine.env(), test_mode)?,
+            test_mode: SandboxHandle::new(machine.env(), test_mode)?,
         })
     }
 }
@@ -57,11 +57,11 @@ impl ProviderMachine {
     pub fn new(machine: Machine, settings: Settings) -> anyhow::Result<ProviderMachine> {
         let usual = settings.faults.clone();
         let live = settings.live.then(|| LiveMode::new(&machine, &settings));
-        let witness = Witness::new(machine.env(), settings)?;
+        let sandbox_handle = SandboxHandle::new(machine.env(), settings)?;
         let provider = ProviderMachine {
             machine,
             usual,
-            witness,
+            sandbox_handle,
             live: live.transpose()?,
         };
         for (customer, _) in CUSTOMERS {
@@ -72,8 +72,8 @@ impl ProviderMachine {
 
     pub fn add_customer(&self, id: &str) -> anyhow::Result<()> {
         let test_mode = self.live.iter().map(|live| &live.test_mode);
-        for witness in test_mode.chain([&self.witness]) {
-            let made = witness.configure("/_config/customers", &format!("id={id}"));
+        for sandbox_handle in test_mode.chain([&self.sandbox_handle]) {
+            let made = sandbox_handle.configure("/_config/customers", &format!("id={id}"));
             made.map_err(|refusal| anyhow!("customer {id} was not made: {refusal}"))?;
         }
         Ok(())
@@ -86,29 +86,29 @@ impl ProviderMachine {
 
     /// Executes a request at once and without faults, as for a customer, a bank or the dashboard.
     pub fn execute(&self, method: &str, path: &str, form: &str) -> anyhow::Result<Value> {
-        let answer = self.witness.execute(method, path, form);
+        let answer = self.sandbox_handle.execute(method, path, form);
         answer.map_err(|refusal| anyhow!("the provider refuses {method} {path} {form}: {refusal}"))
     }
 
     /// The provider's record of all charges.
     pub fn books(&self) -> Books {
-        Books(self.witness.books())
+        Books(self.sandbox_handle.books())
     }
 
     /// The webhook events since the last call.
     pub fn take_events(&self) -> Vec<Value> {
-        let events = self.witness.configure("/_config/events", "");
+        let events = self.sandbox_handle.configure("/_config/events", "");
         serde_json::from_value(events.expect("the sandbox has this route")).expect("a list")
     }
 
     /// The customer passes 3-D Secure, unless the payment has changed meanwhile.
     pub fn authenticate(&self, intent: &str) {
         let path = format!("/_config/authenticate/{intent}");
-        drop(self.witness.configure(&path, "outcome=success"));
+        drop(self.sandbox_handle.configure(&path, "outcome=success"));
     }
 
     pub fn set_faults(&self, faults: Faults) {
-        self.witness.set_faults(faults);
+        self.sandbox_handle.set_faults(faults);
     }
 
     /// The delays and gaps of this kind of provider, without any other fault.
@@ -126,10 +126,10 @@ impl ProviderMachine {
         let mut listener = net.listen(&format!("0.0.0.0:{PROVIDER_PORT}")).await?;
         if let Some(live) = &self.live {
             let mut listener = net.listen(&format!("0.0.0.0:{TEST_MODE_PORT}")).await?;
-            let witness = live.test_mode.clone();
+            let sandbox_handle = live.test_mode.clone();
             tokio::spawn(async move {
                 while let Ok((io, _)) = listener.accept().await {
-                    tokio::spawn(serve_connection(io, witness.clone()));
+                    tokio::spawn(serve_connection(io, sandbox_handle.clone()));
                 }
             });
         }
@@ -146,7 +146,7 @@ impl ProviderMachine {
         }
         let record = self.machine.record.clone();
         let observed = ObservedConnection { io, from, record };
-        serve_connection(Box::new(observed), self.witness.clone()).await;
+        serve_connection(Box::new(observed), self.sandbox_handle.clone()).await;
         Ok(())
     }
 }

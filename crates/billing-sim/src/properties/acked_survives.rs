@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::{AuditRecord, LeaseEventKind, What};
+use billing_core::{AuditEvent, AuditRecord, LeaseEventKind};
 
 use super::{FinalState, Property, PropertyResult};
 use crate::record::Acknowledgement;
@@ -46,25 +46,25 @@ impl Property for AckedSurvives {
 
 pub(super) fn is_evidence_of(record: &AuditRecord, acknowledgement: &Acknowledgement) -> bool {
     match acknowledgement {
-        Acknowledgement::Submitted => matches!(record.what, What::Submitted { .. }),
+        Acknowledgement::Submitted => matches!(record.what, AuditEvent::Submitted { .. }),
         Acknowledgement::Granted { token } => {
-            matches!(record.what, What::Acquired { .. }) && record.token.0 == *token
+            matches!(record.what, AuditEvent::Acquired { .. }) && record.token.0 == *token
         }
         Acknowledgement::Begun { token, key } => {
-            matches!(record.what, What::Begun | What::TakenOver)
+            matches!(record.what, AuditEvent::Begun | AuditEvent::TakenOver)
                 && record.token.0 == *token
                 && record.key.as_ref() == Some(key)
         }
         Acknowledgement::Charged { reference } => {
-            matches!(&record.what, What::Charged { reference: kept } if kept.as_str() == reference)
+            matches!(&record.what, AuditEvent::Charged { reference: kept } if kept.as_str() == reference)
         }
         Acknowledgement::Declined { token } => {
-            matches!(record.what, What::Declined { .. }) && record.token.0 == *token
+            matches!(record.what, AuditEvent::Declined { .. }) && record.token.0 == *token
         }
         // Releasing a lease that has ended is answered with OK.
         Acknowledgement::Released { token, was_current } => {
             let ended = if *was_current {
-                matches!(record.what, What::Released { .. })
+                matches!(record.what, AuditEvent::Released { .. })
             } else {
                 matches!(record.what.lease(), Some((LeaseEventKind::Ended, _)))
             };

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use billing_core::{ClusterTime, Finality, IdempotencyKey, What};
+use billing_core::{AuditEvent, ClusterTime, Finality, IdempotencyKey};
 
 use super::{Observation, Property, PropertyResult, on};
 use crate::profile::Guarantees;
@@ -42,19 +42,19 @@ impl Property for DoubtNeedsEvidence {
         let before = step.before;
         let Some(attempt) = &before.attempt else {
             return match &record.what {
-                What::Declined { .. } | What::NotCharged { .. } | What::LookedUpNone { .. } => {
-                    on(record, "nothing is open".to_owned())
-                }
+                AuditEvent::Declined { .. }
+                | AuditEvent::NotCharged { .. }
+                | AuditEvent::LookedUpNone { .. } => on(record, "nothing is open".to_owned()),
                 _ => Ok(()),
             };
         };
         match &record.what {
-            What::Declined {
+            AuditEvent::Declined {
                 finality,
                 proven: true,
                 ..
             }
-            | What::NotCharged {
+            | AuditEvent::NotCharged {
                 finality,
                 proven: true,
                 ..
@@ -78,11 +78,11 @@ impl Property for DoubtNeedsEvidence {
                     self.sole.insert(key);
                 }
             }
-            What::LookedUpNone { counts: true } if !guarantees.nothing_found_proves => {
+            AuditEvent::LookedUpNone { counts: true } if !guarantees.nothing_found_proves => {
                 let what = "nothing was found, and the provider may still complete the charge";
                 return on(record, what.to_owned());
             }
-            What::LookedUpNone { counts: true } => {
+            AuditEvent::LookedUpNone { counts: true } => {
                 let quiet = guarantees.quiet_after_ms();
                 let late = before.lease.as_ref().is_some_and(|lease| {
                     let by_wall = |begun: u64| lease.granted_wall_ms > begun + quiet;
@@ -104,14 +104,14 @@ impl Property for DoubtNeedsEvidence {
                     );
                 }
             }
-            What::Resolved { verdict, .. } => {
-                let charged = matches!(verdict, billing_core::Verdict::Charged(_));
+            AuditEvent::Resolved { verdict, .. } => {
+                let charged = matches!(verdict, billing_core::Resolution::Charged(_));
                 let quiet = guarantees.quiet_after_ms();
                 if !charged && record.at.0 < attempt.begun_at.0 + quiet {
                     return on(record, "not charged, said too early".to_owned());
                 }
             }
-            What::Failed => {
+            AuditEvent::Failed => {
                 return on(record, format!("failed while {} is open", attempt.key));
             }
             _ => {}

@@ -2,7 +2,7 @@
 //! An invoice may also wait for its next attempt after a retryable decline, because that can take
 //! hours.
 
-use billing_core::What;
+use billing_core::AuditEvent;
 
 use super::{FinalState, Property, PropertyResult};
 use crate::replay::{Replay, SeenRecord};
@@ -36,28 +36,28 @@ fn waits_for_its_next_try(replay: &Replay, records: &[SeenRecord], invoice: &str
         let own = seen.is_of(invoice);
         let about_money = matches!(
             seen.record.what,
-            What::Begun
-                | What::Declined { .. }
-                | What::NotCharged { .. }
-                | What::Postponed { .. }
-                | What::LookedUpNone { .. }
-                | What::Charged { .. }
+            AuditEvent::Begun
+                | AuditEvent::Declined { .. }
+                | AuditEvent::NotCharged { .. }
+                | AuditEvent::Postponed { .. }
+                | AuditEvent::LookedUpNone { .. }
+                | AuditEvent::Charged { .. }
         );
         (own && about_money).then_some(&seen.record.what)
     });
     let retryable = matches!(
         last,
         Some(
-            What::Declined {
+            AuditEvent::Declined {
                 retryable: true,
                 proven: true,
                 ..
-            } | What::NotCharged {
+            } | AuditEvent::NotCharged {
                 retry_in: Some(_),
                 proven: true,
                 ..
-            } | What::Postponed { .. }
-                | What::LookedUpNone { counts: true }
+            } | AuditEvent::Postponed { .. }
+                | AuditEvent::LookedUpNone { counts: true }
         )
     );
     idle && retryable

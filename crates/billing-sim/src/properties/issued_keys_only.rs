@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use billing_core::{AuditRecord, FencingToken, IdempotencyKey, What};
+use billing_core::{AuditEvent, AuditRecord, FencingToken, IdempotencyKey};
 
 use super::{Property, PropertyResult, on};
 use crate::profile::Guarantees;
@@ -24,7 +24,7 @@ impl Property for IssuedKeysOnly {
     fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> PropertyResult {
         let record = step.record;
         if let Some(payment) = self.outside.take()
-            && !matches!(record.what, What::EntryRecorded { .. })
+            && !matches!(record.what, AuditEvent::EntryRecorded { .. })
         {
             return on(&payment, "its key was never issued".to_owned());
         }
@@ -32,25 +32,27 @@ impl Property for IssuedKeysOnly {
             return Ok(());
         };
         match &record.what {
-            What::Begun | What::CustomerAttemptOpened | What::WithdrawalAsked { .. } => {
+            AuditEvent::Begun
+            | AuditEvent::CustomerAttemptOpened
+            | AuditEvent::WithdrawalAsked { .. } => {
                 self.issued.insert(key.clone());
             }
-            What::Charged { .. }
+            AuditEvent::Charged { .. }
                 if record.token == FencingToken::NONE && !self.issued.contains(key) =>
             {
                 self.outside = Some(record.clone());
                 self.numbered.insert(key.clone());
             }
-            What::MarkedPaid { .. } => drop(self.numbered.insert(key.clone())),
-            What::Resolved { .. } if self.numbered.contains(key) => {}
-            What::TakenOver
-            | What::Charged { .. }
-            | What::Declined { .. }
-            | What::NotCharged { .. }
-            | What::LookedUpNone { .. }
-            | What::Pending { .. }
-            | What::Unknown { .. }
-            | What::Resolved { .. }
+            AuditEvent::MarkedPaid { .. } => drop(self.numbered.insert(key.clone())),
+            AuditEvent::Resolved { .. } if self.numbered.contains(key) => {}
+            AuditEvent::TakenOver
+            | AuditEvent::Charged { .. }
+            | AuditEvent::Declined { .. }
+            | AuditEvent::NotCharged { .. }
+            | AuditEvent::LookedUpNone { .. }
+            | AuditEvent::Pending { .. }
+            | AuditEvent::Unknown { .. }
+            | AuditEvent::Resolved { .. }
                 if !self.issued.contains(key) =>
             {
                 return on(record, format!("{key} was never issued"));

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use billing_core::{LeaseEventKind, What};
+use billing_core::{AuditEvent, LeaseEventKind};
 
 use super::order_search::{Operation, OrderSearchResult, find_order};
 use super::{FinalState, Property, PropertyResult};
@@ -165,10 +165,12 @@ pub(super) fn history(
         let token = record.token.0;
         let number = record.key.as_ref().map_or(0, |key| key.number.get());
         let event = match &record.what {
-            What::Acquired { .. } if !granted.contains(&token) => Event::Granted { token },
-            What::Begun if !begun.contains(&(token, number)) => Event::Begun { number },
-            What::Paid | What::Failed | What::PutInReview { .. } => Event::Closed,
-            What::Released { .. } | What::LeaseEnded { .. } if ended.contains(&token) => {
+            AuditEvent::Acquired { .. } if !granted.contains(&token) => Event::Granted { token },
+            AuditEvent::Begun if !begun.contains(&(token, number)) => Event::Begun { number },
+            AuditEvent::Paid | AuditEvent::Failed | AuditEvent::PutInReview { .. } => Event::Closed,
+            AuditEvent::Released { .. } | AuditEvent::LeaseEnded { .. }
+                if ended.contains(&token) =>
+            {
                 Event::EndedPerhapsByCall { token }
             }
             what => match what.lease() {

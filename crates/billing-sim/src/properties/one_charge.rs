@@ -1,7 +1,7 @@
 //! The most important property, checked with the provider's own books: an invoice has at most one
 //! successful charge. A PAID invoice has exactly one, and a FAILED one none.
 
-use billing_core::What;
+use billing_core::AuditEvent;
 
 use super::{FinalState, Observation, Property, PropertyResult};
 
@@ -35,7 +35,7 @@ impl Property for OneCharge {
             });
             let wrong = |what: String| Err((Some(invoice.clone()), what));
             match last {
-                Some(What::Paid) => {
+                Some(AuditEvent::Paid) => {
                     let [charge] = charged[..] else {
                         return wrong(format!("PAID, and charged {} times", charged.len()));
                     };
@@ -43,12 +43,14 @@ impl Property for OneCharge {
                         return wrong(format!("{} charged, {owed} owed", charge.amount));
                     }
                 }
-                Some(What::Failed | What::InvoiceCancelled { .. }) if !charged.is_empty() => {
+                Some(AuditEvent::Failed | AuditEvent::InvoiceCancelled { .. })
+                    if !charged.is_empty() =>
+                {
                     return wrong(format!("closed without money, and charged: {rows:?}"));
                 }
                 // An operator decides about an invoice in REVIEW. It must not be charged twice
                 // either.
-                Some(What::PutInReview { .. }) | None if charged.len() > 1 => {
+                Some(AuditEvent::PutInReview { .. }) | None if charged.len() > 1 => {
                     return wrong(format!("charged {} times", charged.len()));
                 }
                 _ => {}
@@ -58,13 +60,13 @@ impl Property for OneCharge {
     }
 }
 
-fn closes(what: &What) -> bool {
+fn closes(what: &AuditEvent) -> bool {
     matches!(
         what,
-        What::Paid
-            | What::Failed
-            | What::PutInReview { .. }
-            | What::InvoiceCancelled { .. }
-            | What::Requeued { .. }
+        AuditEvent::Paid
+            | AuditEvent::Failed
+            | AuditEvent::PutInReview { .. }
+            | AuditEvent::InvoiceCancelled { .. }
+            | AuditEvent::Requeued { .. }
     )
 }

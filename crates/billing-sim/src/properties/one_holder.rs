@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::What;
+use billing_core::AuditEvent;
 
 use super::{Observation, Property, PropertyResult, on};
 use crate::profile::Guarantees;
@@ -40,11 +40,11 @@ impl Property for OneHolder {
 
     fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> PropertyResult {
         match (&step.record.what, &step.before.lease) {
-            (What::Acquired { .. }, Some(lease)) => on(
+            (AuditEvent::Acquired { .. }, Some(lease)) => on(
                 step.record,
                 format!("granted while token {} holds it", lease.token),
             ),
-            (What::Acquired { .. }, None) if step.before.closed => on(
+            (AuditEvent::Acquired { .. }, None) if step.before.closed => on(
                 step.record,
                 "granted although nothing is left to do".to_owned(),
             ),

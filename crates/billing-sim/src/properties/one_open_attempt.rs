@@ -1,7 +1,7 @@
 //! Invariants I1 and I6: an attempt begins only when no other one is open or closing, charges are
 //! allowed and the invoice is leased. An attempt that an operator withdrew is not continued.
 
-use billing_core::What;
+use billing_core::AuditEvent;
 
 use super::{Property, PropertyResult, on};
 use crate::profile::Guarantees;
@@ -15,31 +15,33 @@ impl Property for OneOpenAttempt {
         let record = step.record;
         let before = step.before;
         match (&record.what, &before.attempt) {
-            (What::Begun | What::CustomerAttemptOpened, Some(open)) => {
+            (AuditEvent::Begun | AuditEvent::CustomerAttemptOpened, Some(open)) => {
                 on(record, format!("begun while {} is open", open.key))
             }
-            (What::Begun | What::CustomerAttemptOpened | What::TakenOver, _)
+            (AuditEvent::Begun | AuditEvent::CustomerAttemptOpened | AuditEvent::TakenOver, _)
                 if !step.charges_allowed =>
             {
                 on(record, "begun while charging is closed".to_owned())
             }
-            (What::Begun, None) if before.closed => {
+            (AuditEvent::Begun, None) if before.closed => {
                 on(record, "begun although nothing is left to do".to_owned())
             }
-            (What::TakenOver, Some(open)) if open.withdrawn => on(
+            (AuditEvent::TakenOver, Some(open)) if open.withdrawn => on(
                 record,
                 format!("{} was withdrawn, and is begun again", open.key),
             ),
-            (What::TakenOver, None) => on(record, "nothing is open to take over".to_owned()),
-            (What::TakenOver, Some(open)) if record.key.as_ref() != Some(&open.key) => on(
+            (AuditEvent::TakenOver, None) => on(record, "nothing is open to take over".to_owned()),
+            (AuditEvent::TakenOver, Some(open)) if record.key.as_ref() != Some(&open.key) => on(
                 record,
                 format!("taken over under another key than {}", open.key),
             ),
             (
-                What::Requeued { .. } | What::ChargeRequested | What::InvoiceCancelled { .. },
+                AuditEvent::Requeued { .. }
+                | AuditEvent::ChargeRequested
+                | AuditEvent::InvoiceCancelled { .. },
                 Some(open),
             ) => on(record, format!("while {} is open", open.key)),
-            (What::ObjectAttached { object }, _)
+            (AuditEvent::ObjectAttached { object }, _)
                 if before.unpaid_object().is_some_and(|first| first != object) =>
             {
                 on(record, "a second object was attached".to_owned())

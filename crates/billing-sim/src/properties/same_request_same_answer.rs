@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::{SessionId, What};
+use billing_core::{AuditEvent, SessionId};
 
 use super::{FinalState, Property, PropertyResult};
 use crate::record::RunRecord;
@@ -26,7 +26,7 @@ pub(super) fn granted_once(records: &[SeenRecord], requests: &RunRecord) -> Prop
     let mut grants: BTreeMap<SessionId, u64> = BTreeMap::new();
     for seen in records {
         let record = &seen.record;
-        if let What::Acquired { session, .. } = &record.what {
+        if let AuditEvent::Acquired { session, .. } = &record.what {
             let grants = grants.entry(*session).or_default();
             *grants += 1;
             if let Some(most) = requests.leases_of_one_request(session)

@@ -1,7 +1,7 @@
 //! No node's own check of a new attempt fails. A false alarm would keep an invoice from being
 //! charged.
 
-use super::{FinalState, Observation, Property, Verdict};
+use super::{FinalState, Observation, Property, PropertyResult};
 
 #[derive(Default)]
 pub struct SelfCheckPasses {
@@ -9,7 +9,7 @@ pub struct SelfCheckPasses {
 }
 
 impl Property for SelfCheckPasses {
-    fn observe(&mut self, observation: &Observation<'_>) -> Verdict {
+    fn observe(&mut self, observation: &Observation<'_>) -> PropertyResult {
         for (&id, node) in observation.nodes {
             if node.failed_self_checks > 0 {
                 self.failed_on.get_or_insert(id);
@@ -19,7 +19,7 @@ impl Property for SelfCheckPasses {
     }
 
     /// Reports only at the end, so that the other properties find a real fault by themselves.
-    fn end(&mut self, _end: &FinalState<'_>) -> Verdict {
+    fn end(&mut self, _end: &FinalState<'_>) -> PropertyResult {
         match self.failed_on {
             Some(node) => Err((None, format!("a self-check failed on node {node}"))),
             None => Ok(()),

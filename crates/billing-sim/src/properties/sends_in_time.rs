@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use billing_core::{ClusterTime, IdempotencyKey, InvoiceId, LeaseEventKind, What};
+use billing_core::{AuditEvent, ClusterTime, IdempotencyKey, InvoiceId, LeaseEventKind};
 
 use super::{Observation, Property, PropertyResult};
 use crate::profile::Guarantees;
@@ -27,7 +27,7 @@ pub struct SendsInTime {
 impl Property for SendsInTime {
     fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> PropertyResult {
         let record = step.record;
-        if let (What::Begun, Some(key)) = (&record.what, &record.key) {
+        if let (AuditEvent::Begun, Some(key)) = (&record.what, &record.key) {
             self.begun.insert(key.clone(), (record.index, step.seen));
         }
         if let (Some((kind, holder)), Some(invoice)) = (record.what.lease(), &record.invoice) {
@@ -37,7 +37,7 @@ impl Property for SendsInTime {
             // its next call, and may send until then.
             if matches!(
                 record.what,
-                What::ForceReleased { .. } | What::LeaseEnded { .. }
+                AuditEvent::ForceReleased { .. } | AuditEvent::LeaseEnded { .. }
             ) {
                 self.leases.remove(&lease);
             } else {

@@ -1,6 +1,6 @@
 //! Changes that only the lease holder may make were made with the token of the current lease.
 
-use billing_core::{FencingToken, What};
+use billing_core::{AuditEvent, FencingToken};
 
 use super::{Property, PropertyResult, on};
 use crate::profile::Guarantees;
@@ -18,60 +18,60 @@ impl Property for StaleTokenRefused {
             .any(|attempt| attempt.withdrawn || attempt.was_pending);
         let holders_only = match &step.record.what {
             // This decline ends no attempt, and can only delay the next one.
-            What::NotCharged { proven: false, .. }
+            AuditEvent::NotCharged { proven: false, .. }
                 if may_decline_late && step.record.token == FencingToken::NONE =>
             {
                 false
             }
-            What::Begun
-            | What::TakenOver
-            | What::ObjectAttached { .. }
-            | What::Declined { .. }
-            | What::NotCharged { .. }
-            | What::Postponed { .. }
-            | What::LookedUpNone { .. }
-            | What::Pending { .. }
-            | What::Unknown { .. }
-            | What::Released { .. } => true,
-            What::Bootstrapped { .. }
-            | What::Restored { .. }
-            | What::ChargesAllowed { .. }
-            | What::ProviderPaused { .. }
-            | What::ProviderResumed { .. }
-            | What::SessionOpened { .. }
-            | What::SessionClosed { .. }
-            | What::SessionExpired { .. }
-            | What::Acquired { .. }
-            | What::LeaseExpired { .. }
-            | What::SessionLost { .. }
-            | What::ForceReleased { .. }
-            | What::Submitted { .. }
-            | What::Corrected { .. }
-            | What::RetriedNow { .. }
-            | What::MarkedPaid { .. }
-            | What::WithdrawalAsked { .. }
-            | What::PaymentStruck { .. }
-            | What::ObjectForgotten { .. }
-            | What::UpgradeFinished { .. }
-            | What::EntryRecorded { .. }
-            | What::PaymentSplit { .. }
-            | What::SourceRegistered { .. }
-            | What::DefaultMethodChosen
-            | What::DebtTakenBack
-            | What::RowChanged { .. }
-            | What::AttemptOutdated
-            | What::ChargeRequested
-            | What::CustomerAttemptOpened
-            | What::InvoiceCancelled { .. }
-            | What::Requeued { .. }
-            | What::Charged { .. }
-            | What::ObjectCancelled { .. }
-            | What::Resolved { .. }
-            | What::WaitingEnded
-            | What::PutInReview { .. }
-            | What::Paid
-            | What::Failed
-            | What::LeaseEnded { .. } => false,
+            AuditEvent::Begun
+            | AuditEvent::TakenOver
+            | AuditEvent::ObjectAttached { .. }
+            | AuditEvent::Declined { .. }
+            | AuditEvent::NotCharged { .. }
+            | AuditEvent::Postponed { .. }
+            | AuditEvent::LookedUpNone { .. }
+            | AuditEvent::Pending { .. }
+            | AuditEvent::Unknown { .. }
+            | AuditEvent::Released { .. } => true,
+            AuditEvent::Bootstrapped { .. }
+            | AuditEvent::Restored { .. }
+            | AuditEvent::ChargesAllowed { .. }
+            | AuditEvent::ProviderPaused { .. }
+            | AuditEvent::ProviderResumed { .. }
+            | AuditEvent::SessionOpened { .. }
+            | AuditEvent::SessionClosed { .. }
+            | AuditEvent::SessionExpired { .. }
+            | AuditEvent::Acquired { .. }
+            | AuditEvent::LeaseExpired { .. }
+            | AuditEvent::SessionLost { .. }
+            | AuditEvent::ForceReleased { .. }
+            | AuditEvent::Submitted { .. }
+            | AuditEvent::Corrected { .. }
+            | AuditEvent::RetriedNow { .. }
+            | AuditEvent::MarkedPaid { .. }
+            | AuditEvent::WithdrawalAsked { .. }
+            | AuditEvent::PaymentStruck { .. }
+            | AuditEvent::ObjectForgotten { .. }
+            | AuditEvent::UpgradeFinished { .. }
+            | AuditEvent::EntryRecorded { .. }
+            | AuditEvent::PaymentSplit { .. }
+            | AuditEvent::SourceRegistered { .. }
+            | AuditEvent::DefaultMethodChosen
+            | AuditEvent::DebtTakenBack
+            | AuditEvent::RowChanged { .. }
+            | AuditEvent::AttemptOutdated
+            | AuditEvent::ChargeRequested
+            | AuditEvent::CustomerAttemptOpened
+            | AuditEvent::InvoiceCancelled { .. }
+            | AuditEvent::Requeued { .. }
+            | AuditEvent::Charged { .. }
+            | AuditEvent::ObjectCancelled { .. }
+            | AuditEvent::Resolved { .. }
+            | AuditEvent::WaitingEnded
+            | AuditEvent::PutInReview { .. }
+            | AuditEvent::Paid
+            | AuditEvent::Failed
+            | AuditEvent::LeaseEnded { .. } => false,
         };
         let holder = step.before.lease.map(|lease| lease.token);
         if holders_only && holder != Some(step.record.token.0) {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use billing_core::{
-    Actor, AuditRecord, CHAIN_START, ClusterTime, DeclineCode, FencingToken, Finality, HolderId,
-    IdempotencyKey, InvoiceId, ObjectId, Reference, SessionId, WallTime, What, chain_hash,
+    Actor, AuditEvent, AuditRecord, CHAIN_START, ClusterTime, DeclineCode, FencingToken, Finality,
+    HolderId, IdempotencyKey, InvoiceId, ObjectId, Reference, SessionId, WallTime, chain_hash,
 };
 use billing_server::raft::StateHash;
 
@@ -21,11 +21,11 @@ use crate::record::{Acknowledgement, Call, CallAnswer, CallRequest, Forgotten, S
 struct Log(Vec<AuditRecord>);
 
 impl Log {
-    fn then(self, at_ms: u64, token: u64, what: What) -> Log {
+    fn then(self, at_ms: u64, token: u64, what: AuditEvent) -> Log {
         self.then_under("simulated.1.inv-1", at_ms, token, what)
     }
 
-    fn then_under(mut self, key: &str, at_ms: u64, token: u64, what: What) -> Log {
+    fn then_under(mut self, key: &str, at_ms: u64, token: u64, what: AuditEvent) -> Log {
         let mut record = AuditRecord {
             index: self.0.len() as u64 + 1,
             at: ClusterTime(at_ms),
@@ -46,7 +46,7 @@ impl Log {
     /// Charges are allowed, and `token` holds the lease.
     fn held(token: u64) -> Log {
         let evidence = billing_core::Evidence::new("the books").expect("evidence");
-        let allowed = What::ChargesAllowed { evidence };
+        let allowed = AuditEvent::ChargesAllowed { evidence };
         Log::default()
             .then(0, 0, allowed)
             .then(0, token, acquired())
@@ -79,19 +79,19 @@ fn holder() -> HolderId {
     HolderId::new("worker-1").expect("a holder")
 }
 
-fn acquired() -> What {
-    What::Acquired {
+fn acquired() -> AuditEvent {
+    AuditEvent::Acquired {
         session: SessionId::new([1; 16]),
         holder: holder(),
     }
 }
 
-fn released() -> What {
-    What::Released { holder: holder() }
+fn released() -> AuditEvent {
+    AuditEvent::Released { holder: holder() }
 }
 
-fn declined(finality: Finality) -> What {
-    What::Declined {
+fn declined(finality: Finality) -> AuditEvent {
+    AuditEvent::Declined {
         code: DeclineCode::new("card_declined").expect("a code"),
         retryable: true,
         finality,
@@ -99,9 +99,9 @@ fn declined(finality: Finality) -> What {
     }
 }
 
-fn attached(object: &str) -> What {
+fn attached(object: &str) -> AuditEvent {
     let object = ObjectId::new(object).expect("an object");
-    What::ObjectAttached { object }
+    AuditEvent::ObjectAttached { object }
 }
 
 /// Checks that the property accepts `whole` and reports `broken`.
@@ -132,15 +132,15 @@ fn a_grant_beside_another_lease_is_reported() {
 #[test]
 fn a_second_attempt_and_a_second_object_are_reported() {
     let property = || one_open_attempt::OneOpenAttempt;
-    let begun = || Log::held(5).then(1, 5, What::Begun);
-    check_report(property, &begun(), &begun().then(2, 5, What::Begun));
+    let begun = || Log::held(5).then(1, 5, AuditEvent::Begun);
+    check_report(property, &begun(), &begun().then(2, 5, AuditEvent::Begun));
     let twice = |object| {
         begun()
             .then(2, 5, attached("pi_1"))
             .then(3, 5, attached(object))
     };
     check_report(property, &twice("pi_1"), &twice("pi_2"));
-    let requeued = What::Requeued { reason: None };
+    let requeued = AuditEvent::Requeued { reason: None };
     check_report(property, &begun(), &begun().then(2, 0, requeued));
 }
 
@@ -148,23 +148,23 @@ fn a_second_attempt_and_a_second_object_are_reported() {
 fn an_attempt_before_charges_are_allowed_is_reported() {
     let early = Log::default()
         .then(0, 5, acquired())
-        .then(1, 5, What::Begun);
-    let allowed = Log::held(5).then(1, 5, What::Begun);
+        .then(1, 5, AuditEvent::Begun);
+    let allowed = Log::held(5).then(1, 5, AuditEvent::Begun);
     check_report(|| one_open_attempt::OneOpenAttempt, &allowed, &early);
 }
 
 #[test]
 fn a_change_with_an_old_token_is_reported() {
-    let log = |token| Log::held(5).then(1, token, What::Begun);
+    let log = |token| Log::held(5).then(1, token, AuditEvent::Begun);
     check_report(|| stale_token_refused::StaleTokenRefused, &log(5), &log(4));
 }
 
 #[test]
 fn a_decline_without_evidence_is_reported() {
     let property = doubt_needs_evidence::DoubtNeedsEvidence::default;
-    let begun = || Log::held(5).then(1, 5, What::Begun);
+    let begun = || Log::held(5).then(1, 5, AuditEvent::Begun);
     let sole = || declined(Finality::SoleSend);
-    let taken_over = begun().then(2, 5, What::TakenOver).then(3, 5, sole());
+    let taken_over = begun().then(2, 5, AuditEvent::TakenOver).then(3, 5, sole());
     check_report(property, &begun().then(2, 5, sole()), &taken_over);
     let sticky = begun().then(2, 5, declined(Finality::Sticky));
     check_report(property, &begun(), &sticky);
@@ -179,10 +179,10 @@ fn a_look_up_under_an_early_lease_is_reported() {
     let quiet = guarantees(Provider::LooseKeys).quiet_after_ms();
     let log = |granted_at| {
         Log::held(5)
-            .then(1, 5, What::Begun)
+            .then(1, 5, AuditEvent::Begun)
             .then(2, 5, released())
             .then(granted_at, 6, acquired())
-            .then(quiet + 9, 6, What::LookedUpNone { counts: true })
+            .then(quiet + 9, 6, AuditEvent::LookedUpNone { counts: true })
     };
     check_report(property, &log(quiet + 2), &log(quiet + 1));
 }
@@ -192,9 +192,9 @@ fn a_charge_under_an_unknown_key_is_reported() {
     let property = issued_keys_only::IssuedKeysOnly::default;
     let log = |key| {
         let reference = Reference::new("ch_1").expect("a reference");
-        let charged = What::Charged { reference };
+        let charged = AuditEvent::Charged { reference };
         Log::held(5)
-            .then(1, 5, What::Begun)
+            .then(1, 5, AuditEvent::Begun)
             .then_under(key, 2, 5, charged)
     };
     check_report(
@@ -293,12 +293,12 @@ fn a_late_settlement_does_not_move_the_end_of_its_lease() {
         call(40, 45, charged, CallAnswer::Settled),
     ];
     let log = |expired_ms| {
-        let expired = What::LeaseExpired { holder: holder() };
+        let expired = AuditEvent::LeaseExpired { holder: holder() };
         Log::default()
             .then(1, 5, acquired())
             .then(expired_ms, 5, expired)
             .then(21, 6, acquired())
-            .then(41, 0, What::Paid)
+            .then(41, 0, AuditEvent::Paid)
     };
     assert!(in_some_order(&calls, log(10), &Forgotten::default()));
     // The first lease was still current when the second one was granted.
@@ -406,9 +406,9 @@ fn at_the_end(property: &mut dyn Property, log: Log, charged: &[u64]) -> Propert
 fn a_second_charge_and_a_wrong_status_are_reported() {
     let judged =
         |log: Log, charged: &[u64]| at_the_end(&mut one_charge::OneCharge, log, charged).is_ok();
-    let open = || Log::held(5).then(1, 5, What::Begun);
-    let paid = || open().then(2, 5, What::Paid);
-    let failed = || open().then(2, 5, What::Failed);
+    let open = || Log::held(5).then(1, 5, AuditEvent::Begun);
+    let paid = || open().then(2, 5, AuditEvent::Paid);
+    let failed = || open().then(2, 5, AuditEvent::Failed);
     assert!(judged(paid(), &[111]));
     assert!(!judged(paid(), &[111, 111]));
     assert!(!judged(paid(), &[]));
@@ -422,10 +422,10 @@ fn a_second_charge_and_a_wrong_status_are_reported() {
 #[test]
 fn an_invoice_that_stays_open_is_reported() {
     let judged = |log| at_the_end(&mut every_invoice_ends::EveryInvoiceEnds, log, &[]).is_ok();
-    let open = || Log::held(5).then(1, 5, What::Begun);
+    let open = || Log::held(5).then(1, 5, AuditEvent::Begun);
     assert!(!judged(open()));
-    assert!(judged(open().then(2, 5, What::Paid)));
-    assert!(judged(open().then(2, 5, What::Failed)));
+    assert!(judged(open().then(2, 5, AuditEvent::Paid)));
+    assert!(judged(open().then(2, 5, AuditEvent::Failed)));
 }
 
 #[test]
@@ -467,7 +467,11 @@ fn acknowledgements_count_except_in_the_lost_time() {
 
 #[test]
 fn a_log_whose_time_goes_back_is_reported() {
-    let log = |at| Log::held(5).then(7, 5, What::Begun).then(at, 5, released());
+    let log = |at| {
+        Log::held(5)
+            .then(7, 5, AuditEvent::Begun)
+            .then(at, 5, released())
+    };
     check_report(clock_never_back::ClockNeverBack::default, &log(7), &log(6));
 }
 
@@ -485,7 +489,7 @@ fn a_release_is_found_in_the_record_of_the_end() {
     let granted = Acknowledgement::Granted { token: 5 };
     assert!(is_evidence_of(&log.0[1], &granted) && !is_evidence_of(&log.0[2], &granted));
     // A client whose lease had expired is not told that its release ended it.
-    let expired = Log::held(5).then(1, 5, What::LeaseExpired { holder: holder() });
+    let expired = Log::held(5).then(1, 5, AuditEvent::LeaseExpired { holder: holder() });
     let told = |was_current| Acknowledgement::Released {
         token: 5,
         was_current,
@@ -512,7 +516,7 @@ fn request_arrives(property: &mut dyn Property) -> PropertyResult {
 fn a_second_request_after_a_sole_send_decline_is_reported() {
     let loose = guarantees(Provider::LooseKeys);
     let told = Log::held(5)
-        .then(1, 5, What::Begun)
+        .then(1, 5, AuditEvent::Begun)
         .then(2, 5, declined(Finality::SoleSend));
     // The second request arrives before the decline is recorded.
     let mut once = doubt_needs_evidence::DoubtNeedsEvidence::default();

@@ -1,6 +1,6 @@
 //! Invariant I3: every lease has a greater token than all leases before it, whichever node leads.
 
-use billing_core::What;
+use billing_core::AuditEvent;
 
 use super::{Property, PropertyResult, on};
 use crate::profile::Guarantees;
@@ -11,7 +11,7 @@ pub struct TokensGrow;
 
 impl Property for TokensGrow {
     fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> PropertyResult {
-        if let What::Acquired { .. } = &step.record.what
+        if let AuditEvent::Acquired { .. } = &step.record.what
             && step.record.token.0 <= step.token_last
         {
             return on(

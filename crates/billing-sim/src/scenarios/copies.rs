@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use billing_client::{AcquireOptions, v1};
-use billing_core::What;
+use billing_core::AuditEvent;
 use billing_proto::v1::{
     charge_service_client::ChargeServiceClient,
     lease_service_client::LeaseServiceClient,
@@ -69,7 +69,7 @@ fn one_invoice(world: &mut World, invoice: &str) -> Result<()> {
         twice(world, invoice, when, settle.clone(), send_settle)?;
     }
     world.check_properties()?;
-    let times = |is: fn(&What) -> bool| {
+    let times = |is: fn(&AuditEvent) -> bool| {
         world
             .records()
             .iter()
@@ -77,9 +77,9 @@ fn one_invoice(world: &mut World, invoice: &str) -> Result<()> {
             .filter(|seen| is(&seen.record.what))
             .count()
     };
-    let begun = times(|what| matches!(what, What::Begun));
-    let charged = times(|what| matches!(what, What::Charged { .. }));
-    let paid = times(|what| matches!(what, What::Paid));
+    let begun = times(|what| matches!(what, AuditEvent::Begun));
+    let charged = times(|what| matches!(what, AuditEvent::Charged { .. }));
+    let paid = times(|what| matches!(what, AuditEvent::Paid));
     if (begun, charged, paid) != (1, 1, 1) {
         let what = format!("after two copies: begun {begun}, charged {charged}, paid {paid} times");
         return Err(broken("same_request_same_answer", Some(invoice), what));

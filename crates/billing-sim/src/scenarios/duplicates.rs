@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use billing_client::Client;
-use billing_core::{RequestId, SessionId, What};
+use billing_core::{AuditEvent, RequestId, SessionId};
 use billing_env::RandomSource as _;
 use billing_proto::v1::{self, lease_service_client::LeaseServiceClient};
 
@@ -266,7 +266,8 @@ fn withdraw_then_copy(
     }
     world.check_properties()?;
     let granted_after = world.records().iter().any(|seen| {
-        let own = matches!(&seen.record.what, What::Acquired { session: of, .. } if *of == session);
+        let own =
+            matches!(&seen.record.what, AuditEvent::Acquired { session: of, .. } if *of == session);
         own && seen.not_before > withdrawn_at
     });
     let wrong = granted_after || holds(world, &invoice, &session)?;

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use billing_core::What;
+use billing_core::AuditEvent;
 use billing_sandbox::Faults;
 
 use super::steps::{finish_run, pick, submit};
@@ -47,7 +47,7 @@ pub fn run(world: &mut World) -> Result<()> {
     // All late charges have been executed by now.
     world.run_for(Duration::from_secs(60))?;
     world.check_final_state()?;
-    let reviewed = |seen: &SeenRecord| matches!(seen.record.what, What::PutInReview { .. });
+    let reviewed = |seen: &SeenRecord| matches!(seen.record.what, AuditEvent::PutInReview { .. });
     ensure!(
         world.records().iter().any(reviewed),
         "every charge was answered: this run proves nothing"

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use billing_core::What;
+use billing_core::AuditEvent;
 use billing_sandbox::Faults;
 
 use super::steps::{finish_run, leave_attempts_open, open_keys, pick, posts};
@@ -85,15 +85,15 @@ pub fn run(world: &mut World) -> Result<()> {
             seen.record.key.as_ref() == Some(key)
                 && matches!(
                     seen.record.what,
-                    What::Charged { .. }
-                        | What::LookedUpNone { counts: true }
-                        | What::Declined { .. }
-                        | What::NotCharged { .. }
-                        | What::ObjectCancelled { .. }
+                    AuditEvent::Charged { .. }
+                        | AuditEvent::LookedUpNone { counts: true }
+                        | AuditEvent::Declined { .. }
+                        | AuditEvent::NotCharged { .. }
+                        | AuditEvent::ObjectCancelled { .. }
                 )
         });
         let reviewed = world.records().iter().any(|seen| {
-            matches!(seen.record.what, What::PutInReview { .. })
+            matches!(seen.record.what, AuditEvent::PutInReview { .. })
                 && seen.record.invoice.as_ref() == Some(&key.invoice)
         });
         ensure!(
@@ -106,7 +106,7 @@ pub fn run(world: &mut World) -> Result<()> {
 
 /// Where only the key protects, no request was sent later than promised.
 fn nothing_late(world: &World) -> Result<()> {
-    let is_begin = |seen: &&SeenRecord| matches!(seen.record.what, What::Begun);
+    let is_begin = |seen: &&SeenRecord| matches!(seen.record.what, AuditEvent::Begun);
     let begun: Vec<&SeenRecord> = world.records().iter().filter(is_begin).collect();
     ensure!(!begun.is_empty(), "nothing was begun");
     if world.settings.provider == Provider::Objects {

@@ -33,8 +33,12 @@ pub fn run(world: &mut World) -> Result<()> {
     let all = world.node_ids();
     for _ in 0..ROUNDS {
         world.wait_for_leader(&all)?;
-        let witness = pick(world, &all)?;
-        let purged = |world: &World| world.status(witness).and_then(|status| status.purged);
+        let sandbox_handle = pick(world, &all)?;
+        let purged = |world: &World| {
+            world
+                .status(sandbox_handle)
+                .and_then(|status| status.purged)
+        };
         let before = purged(world);
         let leader = world.wait_for_leader(&all)?;
         let stop = start_ticking(world, leader, WRITERS)?;
@@ -42,7 +46,7 @@ pub fn run(world: &mut World) -> Result<()> {
         world.run_between_ms(0, 400)?;
         stop.store(true, Ordering::Relaxed);
         let victims = match world.random.below(3) {
-            0 => vec![witness],
+            0 => vec![sandbox_handle],
             _ => all.clone(),
         };
         for &id in &victims {

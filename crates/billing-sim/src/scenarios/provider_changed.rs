@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use billing_core::{IdempotencyKey, What};
+use billing_core::{AuditEvent, IdempotencyKey};
 use billing_proto::v1;
 use billing_sandbox::Faults;
 
@@ -88,9 +88,9 @@ fn unclaimed(world: &World, since: Duration, keys: &[IdempotencyKey]) -> Result<
     for key in open_keys(world).iter().filter(|key| keys.contains(key)) {
         let invoice = key.invoice.as_str();
         let mut later = world.records().iter().filter(|seen| seen.at >= since);
-        if later
-            .any(|seen| seen.is_of(invoice) && matches!(seen.record.what, What::Acquired { .. }))
-        {
+        if later.any(|seen| {
+            seen.is_of(invoice) && matches!(seen.record.what, AuditEvent::Acquired { .. })
+        }) {
             let what = format!("a worker of another provider has claimed {key}");
             return Err(broken("claims_follow_account", Some(invoice), what));
         }

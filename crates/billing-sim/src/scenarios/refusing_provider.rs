@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use billing_core::What;
+use billing_core::AuditEvent;
 use billing_sandbox::{Faults, RefuseAll};
 
 use super::steps::{finish_run, pick, submit};
@@ -53,7 +53,7 @@ pub fn run(world: &mut World) -> Result<()> {
     }
     finish_run(world)?;
     // A bank debit can only be looked up, and a refused look-up leaves it open.
-    let at_work = |seen: &&SeenRecord| matches!(seen.record.what, What::Pending { .. });
+    let at_work = |seen: &&SeenRecord| matches!(seen.record.what, AuditEvent::Pending { .. });
     let at_work: BTreeSet<_> = world
         .records()
         .iter()
@@ -77,16 +77,19 @@ pub fn run(world: &mut World) -> Result<()> {
 }
 
 fn is_refusal(seen: &SeenRecord) -> bool {
-    matches!(seen.record.what, What::NotCharged { counted: false, .. })
+    matches!(
+        seen.record.what,
+        AuditEvent::NotCharged { counted: false, .. }
+    )
 }
 
 /// Whether the record leaves open if the invoice was charged.
 fn is_doubt(seen: &SeenRecord) -> bool {
     matches!(
         seen.record.what,
-        What::Unknown { .. }
-            | What::LookedUpNone { .. }
-            | What::PutInReview { .. }
-            | What::NotCharged { proven: false, .. }
+        AuditEvent::Unknown { .. }
+            | AuditEvent::LookedUpNone { .. }
+            | AuditEvent::PutInReview { .. }
+            | AuditEvent::NotCharged { proven: false, .. }
     )
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result};
 use billing_client::{AcquireOptions, Client, Failure, Terms};
-use billing_core::{FencingToken, Outcome, What};
+use billing_core::{AttemptOutcome, AuditEvent, FencingToken};
 use billing_proto::backup;
 use billing_proto::restore::RestoreId;
 use billing_server::address::Peer;
@@ -216,7 +216,7 @@ fn restored(world: &World) -> Option<(u64, u64)> {
         .iter()
         .rev()
         .map(|seen| &seen.record)
-        .find(|record| matches!(record.what, What::Restored { .. }))?;
+        .find(|record| matches!(record.what, AuditEvent::Restored { .. }))?;
     Some((record.index, record.at.0))
 }
 
@@ -225,7 +225,7 @@ fn granted_after(world: &World, index: u64) -> Option<(u64, u64)> {
         .records()
         .iter()
         .map(|seen| &seen.record)
-        .find(|record| record.index > index && matches!(record.what, What::Acquired { .. }))
+        .find(|record| record.index > index && matches!(record.what, AuditEvent::Acquired { .. }))
         .map(|record| (record.index, record.at.0))
 }
 
@@ -235,7 +235,7 @@ fn nothing_begun(world: &World, index: u64) -> Result<()> {
         .iter()
         .map(|seen| &seen.record)
         .find(|record| {
-            record.index > index && matches!(record.what, What::Begun | What::TakenOver)
+            record.index > index && matches!(record.what, AuditEvent::Begun | AuditEvent::TakenOver)
         });
     match begun {
         Some(record) => Err(broken(
@@ -264,7 +264,7 @@ fn report_charge(world: &mut World, invoice: &str, row: &Row) -> Result<()> {
         .rev()
         .find(|(_, key)| key.invoice.as_str() == invoice);
     let (_, key) = last.with_context(|| format!("{invoice} was charged under no key"))?;
-    let charged = Outcome::charged(&row.id)?;
+    let charged = AttemptOutcome::charged(&row.id)?;
     insist(world, "tell the ledger of a charge", async move |client| {
         let id = key.invoice.as_str();
         let key = key.to_string();

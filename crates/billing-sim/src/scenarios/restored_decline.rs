@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use billing_core::What;
+use billing_core::AuditEvent;
 use billing_sandbox::Faults;
 
 use super::restore::{
@@ -52,7 +52,7 @@ pub fn run(world: &mut World) -> Result<()> {
             world
                 .records()
                 .iter()
-                .any(|seen| matches!(seen.record.what, What::LookedUpNone { counts: true }))
+                .any(|seen| matches!(seen.record.what, AuditEvent::LookedUpNone { counts: true }))
         })
         .map_err(|error| missed("attempt_ends", error))?;
     ensure!(

@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use billing_core::What;
+use billing_core::AuditEvent;
 use billing_sandbox::Faults;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use turmoil::net::TcpStream;
@@ -46,7 +46,7 @@ fn one_round(world: &mut World, invoice: &str) -> Result<()> {
     world.invoices.insert(invoice.to_owned(), AMOUNT);
     submit_bills(world, vec![bill(invoice, CUSTOMER, AMOUNT)])?;
     wait_for_record(world, invoice, "the card is declined", |what| {
-        matches!(what, What::NotCharged { counted: true, .. })
+        matches!(what, AuditEvent::NotCharged { counted: true, .. })
     })?;
 
     world.provider.behave();
@@ -76,7 +76,7 @@ fn one_round(world: &mut World, invoice: &str) -> Result<()> {
             .await
     })?;
     wait_for_record(world, invoice, "the invoice is paid", |what| {
-        matches!(what, What::Paid)
+        matches!(what, AuditEvent::Paid)
     })
 }
 
@@ -84,7 +84,7 @@ fn wait_for_record(
     world: &mut World,
     invoice: &str,
     event: &str,
-    wanted: fn(&What) -> bool,
+    wanted: fn(&AuditEvent) -> bool,
 ) -> Result<()> {
     world.wait_until_within(RECORDED_WITHIN, event, |world| {
         world

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use billing_core::{CustomerId, FencingToken, What};
+use billing_core::{AuditEvent, CustomerId, FencingToken};
 use billing_gate::{GateConfig, Payer, Payers};
 use billing_sandbox::Faults;
 use serde_json::json;
@@ -78,7 +78,8 @@ pub fn run(world: &mut World) -> Result<()> {
         return Err(broken("forgeries_refused", None, what));
     }
     let by_webhook = |seen: &SeenRecord| {
-        matches!(seen.record.what, What::Charged { .. }) && seen.record.token == FencingToken::NONE
+        matches!(seen.record.what, AuditEvent::Charged { .. })
+            && seen.record.token == FencingToken::NONE
     };
     ensure!(
         world.records().iter().any(by_webhook),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use billing_client::{AcquireOptions, Client};
-use billing_core::{IdempotencyKey, InvoiceId, What};
+use billing_core::{AuditEvent, IdempotencyKey, InvoiceId};
 use billing_gate::{Gate, bill_of};
 use billing_sandbox::Faults;
 use tokio::sync::Notify;
@@ -93,7 +93,7 @@ fn one_round(world: &mut World) -> Result<()> {
             seen.record.key.as_ref() == Some(&key)
                 && matches!(
                     seen.record.what,
-                    What::Declined { .. } | What::NotCharged { .. }
+                    AuditEvent::Declined { .. } | AuditEvent::NotCharged { .. }
                 )
         })
     };

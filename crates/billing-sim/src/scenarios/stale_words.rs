@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use billing_client::v1::{self, InvoiceStatus};
-use billing_client::{AcquireOptions, Client, Failure, Outcome, Rejection};
+use billing_client::{AcquireOptions, AttemptOutcome, Client, Failure, Rejection};
 use billing_core::{
-    DeclineCode, FencingToken, Finality, NotCharged, ObjectId, Retry, RetryInMs, WallTime, What,
+    AuditEvent, DeclineCode, FencingToken, Finality, NotCharged, ObjectId, Retry, RetryInMs,
+    WallTime,
 };
 
 use super::steps::{bill, finish_run, insist, submit_bills, transfer_leadership};
@@ -153,7 +154,7 @@ fn settle(
     invoice: &str,
     token: FencingToken,
     key: &str,
-    outcome: Outcome,
+    outcome: AttemptOutcome,
 ) -> Result<Answer<InvoiceStatus>> {
     let key = key.to_owned();
     ask(world, "settle", invoice, async move |client, id| {
@@ -167,7 +168,7 @@ fn settle_and_expect(
     invoice: &str,
     token: FencingToken,
     key: &str,
-    outcome: Outcome,
+    outcome: AttemptOutcome,
     expected: InvoiceStatus,
 ) -> Result<()> {
     let status = settle(world, invoice, token, key, outcome.clone())?;
@@ -186,15 +187,15 @@ fn settle_as_charged(
     key: &str,
     reference: String,
 ) -> Result<()> {
-    let charged = Outcome::charged(&reference)?;
+    let charged = AttemptOutcome::charged(&reference)?;
     settle_and_expect(world, invoice, token, key, charged, InvoiceStatus::Paid)?;
     let acknowledgement = Acknowledgement::Charged { reference };
     world.record.acknowledged(invoice, acknowledgement);
     Ok(())
 }
 
-fn declined(finality: Finality, retryable: bool) -> Result<Outcome> {
-    Ok(Outcome::Declined {
+fn declined(finality: Finality, retryable: bool) -> Result<AttemptOutcome> {
+    Ok(AttemptOutcome::Declined {
         code: DeclineCode::new("card_declined")?,
         retryable,
         finality,
@@ -315,7 +316,7 @@ fn send_stale_request(
     let called = world.elapsed();
     let token = old.0;
     world.note(format_args!("with the old token {old}: {stale:?}"));
-    let settled = |world: &mut World, outcome: Outcome| -> Result<_> {
+    let settled = |world: &mut World, outcome: AttemptOutcome| -> Result<_> {
         let answer = settle(world, invoice, old, key, outcome)?;
         let request = CallRequest::Settle {
             token,
@@ -335,13 +336,13 @@ fn send_stale_request(
             (None, attached.map(|_| CallAnswer::Settled))
         }
         StaleRequest::Decline(finality) => settled(world, declined(finality, false)?)?,
-        StaleRequest::LookUp => settled(world, Outcome::LookedUp(None))?,
+        StaleRequest::LookUp => settled(world, AttemptOutcome::LookedUp(None))?,
         StaleRequest::Pending => {
             let now = world.records().last().map_or(0, |seen| seen.record.wall.0);
             let expected_by = WallTime(now + 5_000);
-            settled(world, Outcome::Pending { expected_by })?
+            settled(world, AttemptOutcome::Pending { expected_by })?
         }
-        StaleRequest::Unknown => settled(world, Outcome::Unknown { detail: None })?,
+        StaleRequest::Unknown => settled(world, AttemptOutcome::Unknown { detail: None })?,
         StaleRequest::Renew => {
             let renewed = ask(world, "renew", invoice, async move |client, id| {
                 client.renew_lease(id, old, LONG).await
@@ -405,7 +406,7 @@ fn an_old_look_up(world: &mut World, invoice: &str) -> Result<()> {
     }
     let until = begun_at + quiet + STANDSTILL_MAX + world.random.between_ms(0, 20_000);
     world.run_for(until.saturating_sub(world.elapsed()))?;
-    let nothing = Outcome::LookedUp(None);
+    let nothing = AttemptOutcome::LookedUp(None);
     let status = settle(world, invoice, holder, &key, nothing.clone())?;
     if status != Ok(InvoiceStatus::InDoubt) {
         let what = format!("a look-up under an early lease counted: the invoice is {status:?}");
@@ -462,7 +463,7 @@ fn a_hasty_operator(world: &mut World, invoice: &str) -> Result<()> {
     if world.random.below(2) == 0 {
         force_release(world, invoice)?;
     } else {
-        let silence = Outcome::Unknown { detail: None };
+        let silence = AttemptOutcome::Unknown { detail: None };
         settle_and_expect(
             world,
             invoice,
@@ -478,7 +479,7 @@ fn a_hasty_operator(world: &mut World, invoice: &str) -> Result<()> {
             .records()
             .iter()
             .filter(|seen| seen.is_of(invoice))
-            .any(|seen| matches!(seen.record.what, What::PutInReview { .. }))
+            .any(|seen| matches!(seen.record.what, AuditEvent::PutInReview { .. }))
     })?;
     expect_both_refused(world, invoice)?;
     if world.random.below(2) == 0 {
@@ -511,7 +512,7 @@ fn a_withdrawn_invoice(world: &mut World, invoice: &str) -> Result<()> {
     let key = must_begin(world, invoice, first, true)?;
     let attached = attach(world, invoice, first, "pi_1")?;
     ensure!(attached.as_deref() == Ok("pi_1"), "attached: {attached:?}");
-    let unmade = Outcome::NotCharged(Box::new(NotCharged {
+    let unmade = AttemptOutcome::NotCharged(Box::new(NotCharged {
         code: DeclineCode::new("rate_limited")?,
         reason: None,
         finality: Finality::NoObject,
@@ -533,7 +534,7 @@ fn a_withdrawn_invoice(world: &mut World, invoice: &str) -> Result<()> {
         return Err(broken("one_open_attempt", Some(invoice), what));
     }
     let object = ObjectId::new("pi_1")?;
-    let cancelled = Outcome::Cancelled { object };
+    let cancelled = AttemptOutcome::Cancelled { object };
     settle_and_expect(
         world,
         invoice,

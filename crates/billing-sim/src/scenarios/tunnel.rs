@@ -10,7 +10,7 @@ use anyhow::{Result, ensure};
 use billing_client::{AcquireOptions, Client, Failure, Rejection};
 use billing_core::{Ledger, LedgerId, TtlMs};
 use billing_env::{BoxFuture, BoxIo, Env, Listener, Net};
-use billing_server::node::{Consistency, FailStop, Founding, Node, NodeConfig};
+use billing_server::node::{BootstrapConfig, Consistency, FailStop, Node, NodeConfig};
 use billing_server::raft::Offload;
 use billing_server::server::{ClientLimits, Serving};
 use billing_store::Identity;
@@ -110,7 +110,7 @@ async fn start_local_cluster(env: &Env, id: u64) -> Result<Serving> {
         created_unix_ms: env.clock.wall_ms(),
     })?;
     let config = NodeConfig {
-        founding: Some(Founding {
+        bootstrap: Some(BootstrapConfig {
             ledger_id: LedgerId::new(LEDGER)?,
             no_prior_charges: true,
             ttl_max: TtlMs::MAX,

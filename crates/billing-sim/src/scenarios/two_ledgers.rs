@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
-use billing_core::{InvoiceId, InvoiceStatus, What};
+use billing_core::{AuditEvent, InvoiceId, InvoiceStatus};
 use billing_sandbox::Faults;
 
 use super::proposals;
@@ -203,7 +203,7 @@ fn is_paid(world: &World, invoice: &str) -> bool {
     world
         .records()
         .iter()
-        .any(|seen| matches!(seen.record.what, What::Paid) && seen.is_of(invoice))
+        .any(|seen| matches!(seen.record.what, AuditEvent::Paid) && seen.is_of(invoice))
 }
 
 fn is_paid_in(other: &OtherLedger, invoice: &str) -> bool {

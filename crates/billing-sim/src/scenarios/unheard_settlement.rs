@@ -3,7 +3,7 @@
 //! answered. No such invoice ends in REVIEW.
 
 use anyhow::{Result, ensure};
-use billing_core::What;
+use billing_core::AuditEvent;
 
 use super::steps::{finish_run, submit};
 use crate::machines::worker_name;
@@ -45,11 +45,15 @@ pub fn run(world: &mut World) -> Result<()> {
         world.run_between_ms(0, 20_000)?;
     }
     finish_run(world)?;
-    let any =
-        |wanted: fn(&What) -> bool| world.records().iter().any(|seen| wanted(&seen.record.what));
-    ensure!(any(|what| matches!(what, What::Paid)), "nothing was paid");
+    let any = |wanted: fn(&AuditEvent) -> bool| {
+        world.records().iter().any(|seen| wanted(&seen.record.what))
+    };
     ensure!(
-        !any(|what| matches!(what, What::PutInReview { .. })),
+        any(|what| matches!(what, AuditEvent::Paid)),
+        "nothing was paid"
+    );
+    ensure!(
+        !any(|what| matches!(what, AuditEvent::PutInReview { .. })),
         "an invoice went to REVIEW because its charge was reported late"
     );
     Ok(())

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use billing_core::{
-    AccountId, Actor, BeginCharge, Command, Fingerprint, InFlightMs, ProviderId, Rejection, Terms,
-    ValidForMs, What,
+    AccountId, Actor, AuditEvent, BeginCharge, Command, Fingerprint, InFlightMs, ProviderId,
+    Rejection, Terms, ValidForMs,
 };
 
 use super::proposals;
@@ -76,7 +76,9 @@ pub fn run(world: &mut World) -> Result<()> {
     let submitted = world
         .records()
         .iter()
-        .find(|seen| seen.is_of(SUBMITTED) && matches!(seen.record.what, What::Submitted { .. }))
+        .find(|seen| {
+            seen.is_of(SUBMITTED) && matches!(seen.record.what, AuditEvent::Submitted { .. })
+        })
         .context("the invoice was not submitted")?;
     ensure!(
         runs_ahead(submitted.record.wall, submitted.at),

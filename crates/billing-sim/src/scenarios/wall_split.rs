@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use billing_core::What;
+use billing_core::AuditEvent;
 
 use super::steps::{all_but, bill, finish_run, pick, submit_bills, writes};
 use crate::clock::{EPOCH_S, YEAR_MS, runs_ahead};
@@ -45,7 +45,7 @@ pub fn run(world: &mut World) -> Result<()> {
             .records()
             .iter()
             .filter(|seen| seen.is_of(INVOICE))
-            .find(|seen| matches!(seen.record.what, What::Acquired { .. }))?;
+            .find(|seen| matches!(seen.record.what, AuditEvent::Acquired { .. }))?;
         Some(runs_ahead(claim.record.wall, claim.at))
     };
     world.wait_until("the worker claims the invoice", |world| {

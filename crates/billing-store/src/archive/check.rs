@@ -14,7 +14,7 @@ const ENTRY_COST_BYTES: usize = 32;
 
 /// Where a check continues. The default is its beginning.
 #[derive(Debug, Clone, Default)]
-pub struct CheckCursor {
+pub struct ArchiveCheckCursor {
     table: usize,
     /// The next key.
     from: Vec<u8>,
@@ -24,7 +24,7 @@ impl Archive {
     /// Empties the caches, so that the next check reads from the disk. Does nothing while the disk
     /// is nearly full. Call it before a check, unless the archive was just opened. The node must
     /// exit after an error.
-    pub fn forget_cached(&self) -> Result<(), StoreError> {
+    pub fn drop_caches(&self) -> Result<(), StoreError> {
         // Closing the file writes to it.
         if self.has_space_to_index() {
             self.database.reopen()
@@ -35,8 +35,11 @@ impl Archive {
 
     /// Reads the next entries, and begins a repair if any is damaged. Returns where to continue, or
     /// `None` when the check is complete.
-    pub fn check(&self, cursor: &CheckCursor) -> Result<Option<CheckCursor>, StoreError> {
-        let CheckCursor { table, from } = cursor;
+    pub fn check(
+        &self,
+        cursor: &ArchiveCheckCursor,
+    ) -> Result<Option<ArchiveCheckCursor>, StoreError> {
+        let ArchiveCheckCursor { table, from } = cursor;
         self.read(ArchiveStage::Salvaging, |transaction| {
             let next = match table {
                 0..3 => self.check_rows(transaction, ArchiveTable::ALL[*table], from)?,
@@ -49,7 +52,7 @@ impl Archive {
                     return Ok(None);
                 }
             };
-            Ok(Some(CheckCursor {
+            Ok(Some(ArchiveCheckCursor {
                 table: table + usize::from(next.is_none()),
                 from: next.unwrap_or_default(),
             }))

@@ -37,7 +37,7 @@ use crate::StoreError;
 use crate::codec::{self, FolderSeed, KIND_ARCHIVED};
 use crate::file_system::durable_files::FileLock;
 
-pub use check::CheckCursor;
+pub use check::ArchiveCheckCursor;
 
 /// Audit records that are kept, about 10 GB. Older ones are removed, 1,024 at a time.
 pub const AUDIT_KEPT_MAX: u64 = 100_000_000;
@@ -67,9 +67,9 @@ const AUDIT: RowTable = TableDefinition::new("audit");
 const AUDIT_FILTERS: RowTable = TableDefinition::new("audit filters");
 /// The tags of invoices. A key is the name, a zero byte and the number of the record.
 const NAMES: NameTable = TableDefinition::new("names");
-/// Like [`NAMES`], with one of [`Derived::keys`] and a zero byte before each name.
+/// Like [`NAMES`], with one of [`IndexFields::keys`] and a zero byte before each name.
 const NAMES_BY_KEY: NameTable = TableDefinition::new("names by key");
-/// The [`ArchiveSum`] of each name in [`Derived::amounts`].
+/// The [`ArchiveSum`] of each name in [`IndexFields::amounts`].
 const SUMS: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("sums");
 /// The number up to which each table is complete.
 const POSITION: PositionTable = TableDefinition::new("position");
@@ -147,7 +147,7 @@ impl ArchivePosition {
 
 /// The fields that the index takes from one row.
 #[derive(Debug, Default)]
-pub struct Derived {
+pub struct IndexFields {
     /// As in [`ArchiveRow`].
     pub name: Vec<u8>,
     pub tag: u8,
@@ -157,7 +157,7 @@ pub struct Derived {
     pub amounts: Vec<(Vec<u8>, u64)>,
 }
 
-impl Derived {
+impl IndexFields {
     /// The entries of the row with this number in [`NAMES_BY_KEY`].
     fn names(&self, number: u64) -> impl Iterator<Item = (Vec<u8>, u8)> {
         self.keys
@@ -168,7 +168,7 @@ impl Derived {
 
 /// Computes the index fields from the value of a row, or returns `None` if the value is unreadable.
 /// Must give the same result every time.
-pub type Derive = fn(ArchiveTable, &[u8]) -> Option<Derived>;
+pub type DeriveIndexFields = fn(ArchiveTable, &[u8]) -> Option<IndexFields>;
 
 /// The number and the total of the amounts with one name, over all indexed rows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -296,7 +296,7 @@ impl Archive {
         &self,
         rows: &[ArchiveRow],
         position: ArchivePosition,
-        derive: Derive,
+        derive: DeriveIndexFields,
     ) -> Result<bool, StoreError> {
         retry_after_damage(|| {
             let may_index = self.has_space_to_index();
@@ -385,7 +385,7 @@ impl Archive {
         &self,
         transaction: &WriteTransaction,
         newest: u64,
-        derive: Derive,
+        derive: DeriveIndexFields,
     ) -> Result<(), redb::Error> {
         let oldest = newest.saturating_sub(AUDIT_KEPT_MAX);
         let mut stored = transaction.open_table(AUDIT)?;
@@ -415,7 +415,7 @@ impl Archive {
         transaction: &WriteTransaction,
         table: ArchiveTable,
         max: usize,
-        derive: Derive,
+        derive: DeriveIndexFields,
     ) -> Result<usize, redb::Error> {
         let mut indexed = transaction.open_table(INDEXED)?;
         let mut last = indexed.get(table as u8)?.map_or(0, |last| last.value());

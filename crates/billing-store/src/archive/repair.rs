@@ -11,8 +11,8 @@ use super::files::{ARCHIVE_KEPT, ARCHIVES_DAMAGED};
 use super::health::{ArchiveHealth, ArchiveStage, RepairObstacle};
 use super::salvage;
 use super::{
-    AUDIT, Archive, ArchivePosition, ArchiveRow, ArchiveTable, Derive, Derived, FREE_BYTES_MIN,
-    INVOICES, POSITION, advance, commit, open, position_in, retry_after_damage,
+    AUDIT, Archive, ArchivePosition, ArchiveRow, ArchiveTable, DeriveIndexFields, FREE_BYTES_MIN,
+    INVOICES, IndexFields, POSITION, advance, commit, open, position_in, retry_after_damage,
 };
 use crate::{DiskSpace, StoreError};
 
@@ -101,14 +101,14 @@ impl Archive {
     }
 
     /// Whether the next step of a repair leaves enough free space for the log.
-    pub fn has_room_to_repair(&self) -> bool {
+    pub fn has_space_to_repair(&self) -> bool {
         let space = DiskSpace::of(Path::new(&*self.location));
         self.has_space_to_index()
-            && space.is_none_or(|space| space.free >= space.new_work_needs() + FREE_BYTES_MIN)
+            && space.is_none_or(|space| space.free >= space.new_work_reserve() + FREE_BYTES_MIN)
     }
 
     /// Copies the intact rows of the next part of the damaged files.
-    pub fn salvage(&self, derive: Derive) -> Result<(), StoreError> {
+    pub fn salvage(&self, derive: DeriveIndexFields) -> Result<(), StoreError> {
         let files = &self.database.files;
         self.database.shared("salvaging", |database| {
             let found = self.database.health.borrow().found;
@@ -192,7 +192,7 @@ impl Archive {
         &self,
         table: ArchiveTable,
         rows: Vec<(u64, Vec<u8>)>,
-        derive: Derive,
+        derive: DeriveIndexFields,
     ) -> Result<(), StoreError> {
         let rows = rows
             .into_iter()
@@ -270,10 +270,15 @@ impl Archive {
 }
 
 /// Builds the row for a stored value. Returns `None` if an invoice's value is unreadable.
-fn row_of(table: ArchiveTable, number: u64, value: Vec<u8>, derive: Derive) -> Option<ArchiveRow> {
-    let Derived { name, tag, .. } = match table {
+fn row_of(
+    table: ArchiveTable,
+    number: u64,
+    value: Vec<u8>,
+    derive: DeriveIndexFields,
+) -> Option<ArchiveRow> {
+    let IndexFields { name, tag, .. } = match table {
         ArchiveTable::Invoices => derive(table, &value)?,
-        ArchiveTable::Audit | ArchiveTable::AuditFilters => Derived::default(),
+        ArchiveTable::Audit | ArchiveTable::AuditFilters => IndexFields::default(),
     };
     Some(ArchiveRow {
         table,

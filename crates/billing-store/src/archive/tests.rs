@@ -78,12 +78,12 @@ fn a_record_of_another_folder_is_refused() -> Result<(), StoreError> {
 }
 
 /// A value is words. The first is the name, and each other one a key with the amount 10.
-fn derive(table: ArchiveTable, value: &[u8]) -> Option<Derived> {
+fn derive(table: ArchiveTable, value: &[u8]) -> Option<IndexFields> {
     let mut words = std::str::from_utf8(value).ok()?.split(' ').map(Vec::from);
     let name = words.next()?;
     let keys: Vec<Vec<u8>> = words.collect();
     let summed = keys.iter().filter(|_| table == ArchiveTable::Invoices);
-    Some(Derived {
+    Some(IndexFields {
         name,
         tag: 0,
         amounts: summed.map(|key| (key.clone(), 10)).collect(),
@@ -221,7 +221,7 @@ fn flip(folder: &Path, text: &[u8]) {
 }
 
 fn check_all(archive: &Archive) -> Result<(), StoreError> {
-    let mut next = Some(CheckCursor::default());
+    let mut next = Some(ArchiveCheckCursor::default());
     while let Some(cursor) = next {
         next = archive.check(&cursor)?;
     }
@@ -272,7 +272,7 @@ fn a_list_fails_at_a_damaged_index_which_needs_no_other_node() -> Result<(), Sto
 fn the_check_finds_a_damaged_record_and_its_neighbours_are_kept() -> Result<(), StoreError> {
     let folder = filled()?;
     let archive = open_in(folder.path(), 7)?;
-    archive.forget_cached()?;
+    archive.drop_caches()?;
     check_all(&archive)?;
     flip(folder.path(), b"inv-00200 ana");
     assert!(is_refused(check_all(&archive)));

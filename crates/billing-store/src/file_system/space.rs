@@ -34,7 +34,7 @@ impl DiskSpace {
     }
 
     /// Returns the space that the log needs before the cluster accepts new work: twice its reserve.
-    pub fn new_work_needs(&self) -> u64 {
+    pub fn new_work_reserve(&self) -> u64 {
         2 * self.log_reserve()
     }
 

@@ -25,7 +25,7 @@ pub struct LogHealth {
 
 /// Where a check continues. The default is its beginning.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct LogCursor {
+pub struct LogCheckCursor {
     /// The segment that was checked last. The older ones follow.
     checked: Option<u64>,
 }
@@ -69,7 +69,10 @@ impl LogCheck {
     /// Verifies the next segment of sled's file on the disk, newest first. The first step also
     /// verifies all small files. Returns where to continue, or `None` when the check is complete.
     /// Damage is no error: see [`Self::health`].
-    pub async fn step(self: Arc<Self>, cursor: LogCursor) -> Result<Option<LogCursor>, StoreError> {
+    pub async fn step(
+        self: Arc<Self>,
+        cursor: LogCheckCursor,
+    ) -> Result<Option<LogCheckCursor>, StoreError> {
         let running = Arc::clone(&self.running).lock_owned().await;
         let stepped = tokio::task::spawn_blocking(move || {
             let _running = running;
@@ -92,7 +95,7 @@ impl LogCheck {
         Ok(())
     }
 
-    fn check_segment_before(&self, before: u64) -> Result<Option<LogCursor>, StoreError> {
+    fn check_segment_before(&self, before: u64) -> Result<Option<LogCheckCursor>, StoreError> {
         let segments = (self.files.segments)()?;
         let Some((&lsn, segment)) = segments.range(..before).next_back() else {
             return Ok(None);
@@ -103,7 +106,7 @@ impl LogCheck {
         {
             self.note_unrepaired(error)?;
         }
-        Ok(Some(LogCursor { checked: Some(lsn) }))
+        Ok(Some(LogCheckCursor { checked: Some(lsn) }))
     }
 
     fn note_repaired(&self, file: &str) {

@@ -69,9 +69,9 @@ pub trait SnapshotStore: Send + Sync + 'static {
     /// One error for each damaged snapshot that was found. These files are renamed and not listed.
     fn damaged(&self) -> Vec<StoreError>;
 
-    /// Fails with [`StoreError::NoRoomForSnapshot`] if a snapshot of `bytes` does not fit on the
+    /// Fails with [`StoreError::NoSpaceForSnapshot`] if a snapshot of `bytes` does not fit on the
     /// disk beside the log's reserve.
-    fn check_room(&self, bytes: u64) -> Result<(), StoreError>;
+    fn check_free_space(&self, bytes: u64) -> Result<(), StoreError>;
 
     /// Begins a new snapshot. It exists only after [`SnapshotWriter::finish`].
     fn create(&self, index: u64, meta: Bytes) -> StoreFuture<'_, Box<dyn SnapshotWriter>>;
@@ -86,7 +86,7 @@ pub trait SnapshotStore: Send + Sync + 'static {
 
 /// Writes one new snapshot. If it is dropped before `finish`, it removes its file.
 pub trait SnapshotWriter: Send {
-    /// Appends a piece of any size. Fails with [`StoreError::NoRoomForSnapshot`] when the disk has
+    /// Appends a piece of any size. Fails with [`StoreError::NoSpaceForSnapshot`] when the disk has
     /// no space for it. The snapshot must be dropped then, and may be written again later.
     fn write(&mut self, piece: Bytes) -> StoreFuture<'_, ()>;
 

@@ -118,16 +118,16 @@ impl<F: SnapshotFiles> SharedSnapshots<F> {
 
     /// Fails if `bytes` more do not fit beside the log's reserve. The snapshot already has
     /// `written` bytes on the disk.
-    fn check_room(&self, written: u64, bytes: u64) -> Result<(), StoreError> {
+    fn check_free_space(&self, written: u64, bytes: u64) -> Result<(), StoreError> {
         let Some(space) = self.files.space() else {
             return Ok(());
         };
         // A snapshot never stops new work, not even while it is written.
-        let reserve = space.new_work_needs();
+        let reserve = space.new_work_reserve();
         if space.free >= bytes.saturating_add(reserve) {
             return Ok(());
         }
-        Err(StoreError::NoRoomForSnapshot {
+        Err(StoreError::NoSpaceForSnapshot {
             bytes: written.saturating_add(bytes),
             free: written.saturating_add(space.free),
             reserve,
@@ -143,7 +143,7 @@ impl<F: SnapshotFiles> SharedSnapshots<F> {
         record: &[u8],
     ) -> Result<(), StoreError> {
         let bytes = record.len() as u64;
-        self.check_room(written, bytes)?;
+        self.check_free_space(written, bytes)?;
         let appended = self.files.append(handle, record);
         appended.map_err(|error| postpone_if_disk_full(error, written, bytes))
     }
@@ -350,7 +350,7 @@ impl<F: SnapshotFiles> SharedSnapshots<F> {
 /// `written` bytes on the disk, and needs at least `bytes` more.
 fn postpone_if_disk_full(error: StoreError, written: u64, bytes: u64) -> StoreError {
     match error {
-        StoreError::DiskFull { .. } => StoreError::NoRoomForSnapshot {
+        StoreError::DiskFull { .. } => StoreError::NoSpaceForSnapshot {
             bytes: written.saturating_add(bytes),
             free: written,
             reserve: 0,
@@ -403,8 +403,8 @@ impl<F: SnapshotFiles> SnapshotStore for FileSnapshotStore<F> {
         self.shared.state.lock().damaged.clone()
     }
 
-    fn check_room(&self, bytes: u64) -> Result<(), StoreError> {
-        self.shared.check_room(0, bytes)
+    fn check_free_space(&self, bytes: u64) -> Result<(), StoreError> {
+        self.shared.check_free_space(0, bytes)
     }
 
     fn create(&self, index: u64, meta: Bytes) -> StoreFuture<'_, Box<dyn SnapshotWriter>> {
@@ -428,7 +428,7 @@ impl<F: SnapshotFiles> SnapshotStore for FileSnapshotStore<F> {
                 .files
                 .run(move |files| {
                     let head = head_frame(seed, id, &meta);
-                    shared.check_room(0, head.len() as u64)?;
+                    shared.check_free_space(0, head.len() as u64)?;
                     let name = temporary_name(id);
                     let created = files.create(&name);
                     let mut handle = created

@@ -11,7 +11,7 @@ use std::{fmt, fs};
 
 use billing_env::RealClock;
 use billing_store::sim::SimDisk;
-use billing_store::{Disk, Entry, Identity, LogCursor, LogHealth, SnapshotInfo, StoreError};
+use billing_store::{Disk, Entry, Identity, LogCheckCursor, LogHealth, SnapshotInfo, StoreError};
 use bytes::Bytes;
 use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
@@ -251,7 +251,7 @@ pub async fn read_all(disk: &Disk) -> Vec<Entry> {
 /// What a complete check of a real log's files has found.
 pub async fn checked(disk: &Disk) -> LogHealth {
     let check = disk.log_check.as_ref().expect("a real disk");
-    let mut next = Some(LogCursor::default());
+    let mut next = Some(LogCheckCursor::default());
     while let Some(cursor) = next {
         next = check.clone().step(cursor).await.expect("checks");
     }

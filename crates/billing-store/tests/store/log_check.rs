@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use billing_store::{Disk, LogCursor, StoreError};
+use billing_store::{Disk, LogCheckCursor, StoreError};
 
 use crate::common::*;
 
@@ -62,7 +62,7 @@ async fn each_small_file_is_repaired_by_the_first_step() {
             damage(&path);
             check
                 .clone()
-                .step(LogCursor::default())
+                .step(LogCheckCursor::default())
                 .await
                 .expect("checks");
             let health = check.health();

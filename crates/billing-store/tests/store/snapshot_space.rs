@@ -21,7 +21,7 @@ async fn a_full_disk_ends_only_the_snapshot() {
     let chunk = Bytes::from(vec![7; billing_store::SNAPSHOT_CHUNK_BYTES]);
     let full = writer.write(chunk).await.expect_err("the disk is full");
     assert!(
-        matches!(full, StoreError::NoRoomForSnapshot { .. }),
+        matches!(full, StoreError::NoSpaceForSnapshot { .. }),
         "{full}"
     );
     assert!(!full.is_fatal());
@@ -37,11 +37,11 @@ async fn a_full_disk_ends_only_the_snapshot() {
 async fn a_snapshot_larger_than_the_free_space_is_refused_before_it_begins() {
     let (_device, disk) = Device::sled().created();
     let free = || disk.log.space().expect("a real disk").free;
-    assert!(disk.snapshots.check_room(1).is_ok());
+    assert!(disk.snapshots.check_free_space(1).is_ok());
     // Other tests delete files, so the answer counts only if the free space has not changed.
     let answer = loop {
         let before = free();
-        let answer = disk.snapshots.check_room(before);
+        let answer = disk.snapshots.check_free_space(before);
         if free() == before {
             break answer;
         }

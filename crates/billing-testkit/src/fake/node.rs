@@ -61,14 +61,14 @@ impl Node {
     async fn answer(&self, method: &str, requests: Vec<Bytes>) -> Result<Responses<Bytes>, Status> {
         macro_rules! batch {
             ($request:ident, $response:ident, $module:ident, $done:ident) => {{
-                use v1::$module::{Item, item::Result as Outcome};
+                use v1::$module::{Item, item::Result as ItemResult};
                 let batch: v1::$request = decode(single(requests)?)?;
                 let calls = batch.items.into_iter().map(|item| self.call_unary(item));
                 let results = join_all(calls).await;
                 let answers = results.into_iter().map(|result| Item {
                     result: Some(match result {
-                        Ok(response) => Outcome::$done(response),
-                        Err(status) => Outcome::Error(item_error(&Failure::from(status))),
+                        Ok(response) => ItemResult::$done(response),
+                        Err(status) => ItemResult::Error(item_error(&Failure::from(status))),
                     }),
                 });
                 let items = answers.collect();

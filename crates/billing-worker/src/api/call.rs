@@ -9,7 +9,7 @@ use billing_client::{AcquireOptions, Client, Failure, LeaseGuard, Rejection, v1}
 use billing_core::{CustomerId, InvoiceId, InvoiceStatus, MethodId};
 use billing_env::{Clock, MonoTime, doubled, within};
 use billing_explain::facts::InvoiceFacts;
-use billing_gate::{Gate, NoDefaultMethod, Outcome, ProviderError};
+use billing_gate::{ChargeOutcome, Gate, NoDefaultMethod, ProviderError};
 use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
@@ -209,8 +209,8 @@ impl RunningCall {
 
     /// Adds the outcome to the worker's totals, unless the ledger has refused the charge. A counted
     /// refusal would make the worker exit with code 1, although it concerns only this caller.
-    pub fn count(&self, outcome: &Outcome) {
-        if !matches!(outcome, Outcome::Refused(_)) {
+    pub fn count(&self, outcome: &ChargeOutcome) {
+        if !matches!(outcome, ChargeOutcome::Refused(_)) {
             self.worker.tally.count(outcome);
         }
     }

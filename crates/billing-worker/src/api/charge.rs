@@ -3,10 +3,10 @@
 //! and this file performs it.
 
 use billing_client::{Failure, Rejection, v1};
-use billing_core::{InvoiceId, InvoiceStatus, MethodId, What};
+use billing_core::{AuditEvent, InvoiceId, InvoiceStatus, MethodId};
 use billing_env::within;
 use billing_explain::facts::{InvoiceFacts, OrderFacts};
-use billing_gate::{LedgerPort, Outcome};
+use billing_gate::{ChargeOutcome, LedgerPort};
 
 use super::call::{RunningCall, due_invoice};
 use super::charge_call::{ChargeCall, Charged, Debt};
@@ -171,8 +171,8 @@ impl RunningCall {
             .iter()
             .skip_while(|record| record.key.as_ref().map_or(0, |key| key.number.get()) < after)
             .fold(0, |requests, record| match record.what {
-                What::ChargeRequested => requests + 1,
-                What::DebtTakenBack => 0,
+                AuditEvent::ChargeRequested => requests + 1,
+                AuditEvent::DebtTakenBack => 0,
                 _ => requests,
             });
         requests == 1
@@ -246,7 +246,7 @@ impl RunningCall {
         self.count(&outcome);
         end_lease(lease, &outcome).await;
         match outcome {
-            Outcome::Refused(
+            ChargeOutcome::Refused(
                 refusal @ (Rejection::ProviderPaused { .. }
                 | Rejection::ChargesNotAllowed
                 | Rejection::ClocksDisagree { .. }),

@@ -5,7 +5,7 @@
 use std::pin::pin;
 
 use billing_client::{Failure, Rejection, v1};
-use billing_core::{AuditRecord, EntryKind, FencingToken, Finality, What};
+use billing_core::{AuditEvent, AuditRecord, EntryKind, FencingToken, Finality};
 use billing_gate::{RefusalKind, refusal_kind};
 use futures::TryStreamExt;
 use jiff::Timestamp;
@@ -124,19 +124,19 @@ fn event(sent: &v1::AuditRecord) -> Result<Option<Event>, ApiError> {
     })?;
     let is_by_bank = |code| refusal_kind(code, true) == RefusalKind::Bank;
     let (kind, reference) = match &record.what {
-        What::Submitted { .. } => (EventKind::Created, None),
+        AuditEvent::Submitted { .. } => (EventKind::Created, None),
         // A decline is an event only if it proves that the attempt can no longer charge.
-        What::Declined {
+        AuditEvent::Declined {
             code, proven: true, ..
         }
-        | What::NotCharged {
+        | AuditEvent::NotCharged {
             code,
             counted: true,
             proven: true,
             ..
         } if is_by_bank(code.as_str()) => (EventKind::Declined, Some(code.as_str())),
         // A withdrawn attempt is never sent again, but stays open until its object is cancelled.
-        What::NotCharged {
+        AuditEvent::NotCharged {
             code,
             counted: true,
             finality,
@@ -146,21 +146,23 @@ fn event(sent: &v1::AuditRecord) -> Result<Option<Event>, ApiError> {
         {
             (EventKind::Declined, Some(code.as_str()))
         }
-        What::Charged { reference } => (EventKind::Payment, Some(reference.as_str())),
-        What::MarkedPaid { reference } => (EventKind::Transfer, Some(reference.as_str())),
-        What::PaymentStruck { reference, .. } => (EventKind::Struck, Some(reference.as_str())),
-        What::EntryRecorded { id, kind, .. } => match kind {
+        AuditEvent::Charged { reference } => (EventKind::Payment, Some(reference.as_str())),
+        AuditEvent::MarkedPaid { reference } => (EventKind::Transfer, Some(reference.as_str())),
+        AuditEvent::PaymentStruck { reference, .. } => {
+            (EventKind::Struck, Some(reference.as_str()))
+        }
+        AuditEvent::EntryRecorded { id, kind, .. } => match kind {
             EntryKind::CreditNote => (EventKind::CreditNote, Some(id.as_str())),
             EntryKind::Refund { .. } => (EventKind::Refund, Some(id.as_str())),
             EntryKind::Dispute { .. } => (EventKind::Dispute, Some(id.as_str())),
             // The record before this one has given the event.
             EntryKind::Payment | EntryKind::Transfer => return Ok(None),
         },
-        What::Paid => (EventKind::Paid, None),
-        What::Failed => (EventKind::Failed, None),
-        What::PutInReview { .. } => (EventKind::Review, None),
-        What::InvoiceCancelled { .. } => (EventKind::Cancelled, None),
-        What::Requeued { .. } => (EventKind::Reopened, None),
+        AuditEvent::Paid => (EventKind::Paid, None),
+        AuditEvent::Failed => (EventKind::Failed, None),
+        AuditEvent::PutInReview { .. } => (EventKind::Review, None),
+        AuditEvent::InvoiceCancelled { .. } => (EventKind::Cancelled, None),
+        AuditEvent::Requeued { .. } => (EventKind::Reopened, None),
         _ => return Ok(None),
     };
     Ok(Some(Event {

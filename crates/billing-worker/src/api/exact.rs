@@ -4,7 +4,7 @@
 //! asked for as paid, so no other amount may succeed.
 
 use billing_client::v1::EntryKind;
-use billing_core::{AmountMinor, AuditRecord, InvoiceStatus, What};
+use billing_core::{AmountMinor, AuditEvent, AuditRecord, InvoiceStatus};
 use billing_explain::facts::{EntryFacts, InvoiceFacts};
 
 use super::charge_call::Debt;
@@ -76,16 +76,17 @@ pub fn debt_for(invoice: &InvoiceFacts, asked: Debt) -> Result<Debt, ApiError> {
 /// Without proof, a job's first call for 40 has stated a debt of 40, even if a deposit has paid
 /// another 40 of an invoice of 80.
 pub fn is_whole_debt(invoice: &InvoiceFacts, history: &[AuditRecord]) -> bool {
-    let is_statement = |record: &&AuditRecord| matches!(record.what, What::Submitted { .. });
+    let is_statement = |record: &&AuditRecord| matches!(record.what, AuditEvent::Submitted { .. });
     let is_stated_apart = history.iter().rfind(is_statement).is_some_and(|stated| {
-        let is_its_call =
-            |record: &AuditRecord| record.what == What::ChargeRequested && record.at == stated.at;
+        let is_its_call = |record: &AuditRecord| {
+            record.what == AuditEvent::ChargeRequested && record.at == stated.at
+        };
         !history.iter().any(is_its_call)
     });
     let is_proof = |record: &AuditRecord| {
         matches!(
             record.what,
-            What::Corrected { .. } | What::ObjectAttached { .. }
+            AuditEvent::Corrected { .. } | AuditEvent::ObjectAttached { .. }
         )
     };
     is_stated_apart || has_own_payment(invoice) || history.iter().any(is_proof)

@@ -20,8 +20,6 @@ mod pay_now;
 mod queue;
 
 pub use charge_call::{ChargeCall, Charged, Debt, Mandate};
-/// The name of [`CallerAdvice`] in the OpenAPI file.
-pub use error::CallerAdvice as NextStep;
 pub use error::{ApiError, CallerAdvice, Reason};
 pub use events::{Event, EventKind, Events, time};
 pub(crate) use queue::CallQueue;

@@ -6,7 +6,7 @@ use billing_core::{Bill, InvoiceId, InvoiceStatus, Owner};
 use billing_env::within;
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::{
-    Attempt, Closed, Outcome, PayerChoice, PaymentForm, bill_of, is_customer_attempt,
+    Attempt, ChargeOutcome, Closed, PayerChoice, PaymentForm, bill_of, is_customer_attempt,
 };
 
 use super::call::{RunningCall, due_invoice};
@@ -18,7 +18,7 @@ use crate::charger::end_lease;
 enum FormPreparation {
     Ready(PaymentForm),
     /// The gate has an outcome instead of a form, such as an earlier payment.
-    Ended(Outcome),
+    Ended(ChargeOutcome),
     /// The lease has no open customer attempt, or the invoice's row has changed.
     InvoiceChanged,
 }
@@ -149,8 +149,8 @@ impl RunningCall {
         self.count(&outcome);
         end_lease(lease, &outcome).await;
         match outcome {
-            Outcome::Pending { .. } => Err(processing()),
-            Outcome::Declined { code, reason, .. } => {
+            ChargeOutcome::Pending { .. } => Err(processing()),
+            ChargeOutcome::Declined { code, reason, .. } => {
                 let detail = reason.map_or(code.to_string(), |reason| reason.to_string());
                 Err(ApiError {
                     decline_code: Some(code.to_string()),
@@ -159,7 +159,7 @@ impl RunningCall {
                         .advise(CallerAdvice::AskOperator)
                 })
             }
-            Outcome::NotHandled { why, .. } | Outcome::InDoubt { why, .. } => {
+            ChargeOutcome::NotHandled { why, .. } | ChargeOutcome::InDoubt { why, .. } => {
                 Err(ApiError::new(Reason::Unavailable, why))
             }
             _ => Ok(None),

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use anyhow::{Result, bail};
 use billing_core::Currency;
 use billing_env::Env;
-use billing_gate::{CheckOptions, Verdict, check_assumptions};
+use billing_gate::{AssumptionVerdict, CheckOptions, check_assumptions};
 
 use super::args::Args;
 use super::output::OutputFormat;
@@ -68,9 +68,9 @@ impl CheckProviderArgs {
             }
         })?;
         self.output.write(&mut std::io::stdout(), &report)?;
-        Ok(if report.count(Verdict::Fail) > 0 {
+        Ok(if report.count(AssumptionVerdict::Fail) > 0 {
             REFUSED_OR_UNFINISHED
-        } else if report.count(Verdict::Unknown) > 0 {
+        } else if report.count(AssumptionVerdict::Unknown) > 0 {
             FAILED
         } else {
             DONE

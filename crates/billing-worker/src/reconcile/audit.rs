@@ -6,7 +6,7 @@ use std::pin::pin;
 
 use anyhow::{Context, ensure};
 use billing_client::{Client, v1};
-use billing_core::{Actor, AuditRecord, CHAIN_START, InvoiceId, Reference, What};
+use billing_core::{Actor, AuditEvent, AuditRecord, CHAIN_START, InvoiceId, Reference};
 use billing_gate::ProviderCharge;
 use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
@@ -171,10 +171,12 @@ impl RecordedPayments {
                 let record = AuditRecord::from_canonical(&record.canonical, CHAIN_START)?;
                 let invoice = record.invoice.context("a payment names no invoice")?;
                 let in_period = period.seconds().contains(&(record.wall.0 / 1_000));
-                let by_hand = matches!(record.what, What::MarkedPaid { .. });
-                if let What::Charged { reference } | What::MarkedPaid { reference } = record.what {
+                let by_hand = matches!(record.what, AuditEvent::MarkedPaid { .. });
+                if let AuditEvent::Charged { reference } | AuditEvent::MarkedPaid { reference } =
+                    record.what
+                {
                     payments.insert((reference, invoice), (by_hand, in_period));
-                } else if let What::PaymentStruck { reference, .. } = record.what {
+                } else if let AuditEvent::PaymentStruck { reference, .. } = record.what {
                     payments.remove(&(reference, invoice));
                 }
             }

@@ -28,7 +28,7 @@ use jiff::Timestamp;
 use self::audit::AuditAnchor;
 pub use self::compare::CompareOptions;
 use self::compare::compare;
-pub use self::next_step::{OperatorStep, OperatorStep as NextStep};
+pub use self::next_step::OperatorStep;
 pub use self::period::Period;
 use self::report::Compared;
 pub use self::report::{Finding, FindingKind, Report, Scope, Summary};

@@ -4,7 +4,7 @@
 //! long list reads the log once instead, into a temporary file.
 
 use billing_client::{Client, Failure, Rejection};
-use billing_core::What;
+use billing_core::AuditEvent;
 use billing_proto::v1::{AuditRecord, InvoiceStatus};
 use futures::{StreamExt, TryStreamExt, stream};
 use prost_types::Timestamp;
@@ -86,7 +86,7 @@ impl PaymentDates {
 fn paid_at(record: &AuditRecord) -> Option<Timestamp> {
     record
         .wall_time
-        .filter(|_| record.what == What::Paid.word())
+        .filter(|_| record.what == AuditEvent::Paid.word())
 }
 
 /// The time of the newest `paid` record of each invoice.

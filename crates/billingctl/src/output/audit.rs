@@ -1,7 +1,7 @@
 //! How audit records look. Their JSON is as the node sent it; people see times and spans instead of
 //! numbers of milliseconds.
 
-use billing_core::{AuditRecord, CHAIN_START, What};
+use billing_core::{AuditEvent, AuditRecord, CHAIN_START};
 use billing_proto::{convert::timestamp, note::review_reason, v1};
 
 use super::{
@@ -17,7 +17,9 @@ impl Row for v1::AuditRecord {
     fn cells(&self) -> Vec<String> {
         let mut cells = self.csv_cells();
         // The record's own words call a transfer a charge. Scripts and `audit verify` read those.
-        if let (Some(What::PutInReview { reason }), Some(detail)) = (what(self), cells.last_mut()) {
+        if let (Some(AuditEvent::PutInReview { reason }), Some(detail)) =
+            (what(self), cells.last_mut())
+        {
             *detail = review_reason(reason);
         }
         cells
@@ -53,7 +55,7 @@ impl Row for v1::AuditRecord {
 
 /// None: a newer server has written a kind of record that this billingctl cannot decode. The hash
 /// is not checked.
-fn what(record: &v1::AuditRecord) -> Option<What> {
+fn what(record: &v1::AuditRecord) -> Option<AuditEvent> {
     let decoded = AuditRecord::from_canonical(&record.canonical, CHAIN_START);
     decoded.ok().map(|record| record.what)
 }
@@ -62,10 +64,10 @@ fn what(record: &v1::AuditRecord) -> Option<What> {
 fn detail(record: &v1::AuditRecord) -> String {
     let detail = record.detail.clone();
     match what(record) {
-        Some(What::Pending { expected_by }) => {
+        Some(AuditEvent::Pending { expected_by }) => {
             format!("expected by {}", date(&time(&timestamp(expected_by))))
         }
-        Some(What::NotCharged {
+        Some(AuditEvent::NotCharged {
             retry_in: Some(wait),
             ..
         }) => {
@@ -87,7 +89,7 @@ mod tests {
 
     use super::*;
 
-    fn shown(what: What) -> String {
+    fn shown(what: AuditEvent) -> String {
         let record = AuditRecord {
             index: 1,
             at: ClusterTime(1),
@@ -110,10 +112,10 @@ mod tests {
     fn times_and_spans_are_readable() {
         let expected_by = WallTime(1_796_083_200_000);
         assert_eq!(
-            shown(What::Pending { expected_by }),
+            shown(AuditEvent::Pending { expected_by }),
             "expected by 2026-12-01"
         );
-        let declined = What::NotCharged {
+        let declined = AuditEvent::NotCharged {
             code: DeclineCode::new("no_funds").expect("a code"),
             reason: Detail::new("wait 9 s)").ok(),
             finality: Finality::SoleSend,
@@ -122,7 +124,7 @@ mod tests {
             counted: true,
         };
         assert_eq!(shown(declined), "no_funds: wait 9 s) (next try in 1d 1h)");
-        let paid = What::MarkedPaid {
+        let paid = AuditEvent::MarkedPaid {
             reference: "transfer 1".parse().expect("a reference"),
         };
         assert_eq!(shown(paid), "transfer 1");

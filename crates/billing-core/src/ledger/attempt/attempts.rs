@@ -8,7 +8,7 @@ use crate::extension::LedgerExtension;
 use crate::ids::{AmountMinor, AttemptNumber, FencingToken, IdempotencyKey, InvoiceId, ProviderId};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
-use crate::ledger::record::audit::What;
+use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase, ProviderObject};
 use crate::rejection::Rejection;
@@ -221,7 +221,12 @@ impl Ledger {
         attempt.taken_over |= rule!(RepeatedBeginIsTakeOver) || attempt.token != begin.token;
         attempt.token = begin.token;
         let number = Some(attempt.number);
-        self.append_audit(What::TakenOver, Some(&begin.invoice), begin.token, number);
+        self.append_audit(
+            AuditEvent::TakenOver,
+            Some(&begin.invoice),
+            begin.token,
+            number,
+        );
         self.begun_reply(invoice)
     }
 
@@ -242,7 +247,12 @@ impl Ledger {
         );
         let number = self.add_open_attempt(invoice, begin, amount)?;
         invoice.change().begin_order();
-        self.append_audit(What::Begun, Some(&begin.invoice), begin.token, Some(number));
+        self.append_audit(
+            AuditEvent::Begun,
+            Some(&begin.invoice),
+            begin.token,
+            Some(number),
+        );
         self.begun_reply(invoice)
     }
 
@@ -358,7 +368,7 @@ impl Ledger {
             live: terms.live,
             cancelled: false,
         }));
-        let what = What::ObjectAttached {
+        let what = AuditEvent::ObjectAttached {
             object: attach.object.clone(),
         };
         self.append_audit(what, Some(&attach.invoice), attach.token, Some(number));

@@ -10,7 +10,7 @@ use crate::entry::EntryKind;
 use crate::ids::{AttemptNumber, Evidence, FencingToken, Reference};
 use crate::ledger::Ledger;
 use crate::ledger::money::rebalance::MoneyChangeCause;
-use crate::ledger::record::audit::What;
+use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase, Proof};
 use crate::limits::STRUCK_KEPT_MAX;
@@ -34,7 +34,7 @@ impl Ledger {
         changed.next_try = now.plus(postpone.retry_in.get());
         changed.end_hold();
         changed.notes_mut().reason = Some(postpone.reason.clone());
-        let what = What::Postponed {
+        let what = AuditEvent::Postponed {
             reason: postpone.reason.clone(),
         };
         self.append_audit(what, Some(id), postpone.token, None);
@@ -89,7 +89,7 @@ impl Ledger {
             changed.next_try = now;
             changed.waiting_until = None;
             changed.end_hold();
-            let what = What::RetriedNow {
+            let what = AuditEvent::RetriedNow {
                 reason: retry.reason.clone(),
             };
             self.append_audit(what, Some(id), FencingToken::NONE, None);
@@ -214,7 +214,7 @@ impl Ledger {
         changed.cancel_rest(withdraw.stop_reason, self.wall_latest());
         changed.phase = Phase::Ready;
         changed.end_waits(now);
-        let what = What::WithdrawalAsked {
+        let what = AuditEvent::WithdrawalAsked {
             reason: withdraw.cancel.reason.clone(),
         };
         self.append_audit(what, Some(id), FencingToken::NONE, Some(number));
@@ -275,7 +275,7 @@ impl Ledger {
             });
             changed.end_waits(now);
         }
-        let what = What::ObjectForgotten {
+        let what = AuditEvent::ObjectForgotten {
             object: forget.object.clone(),
             evidence: forget.evidence.clone(),
         };
@@ -284,7 +284,7 @@ impl Ledger {
             self.decide_by_balance(invoice, MoneyChangeCause::Other);
         } else if withdrawn {
             // The payment that was to be cancelled does not exist any more.
-            let what = What::InvoiceCancelled { reason: None };
+            let what = AuditEvent::InvoiceCancelled { reason: None };
             self.close_invoice(invoice, Phase::Cancelled, what);
         }
         self.after_attempt(invoice);

@@ -5,7 +5,7 @@ use crate::debt::Owner;
 use crate::ids::{FencingToken, WallTime};
 use crate::ledger::Ledger;
 use crate::ledger::money::rebalance::MoneyChangeCause;
-use crate::ledger::record::audit::What;
+use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase, Submission};
 use crate::rejection::{Rejection, invalid};
@@ -74,12 +74,12 @@ impl Ledger {
             changed.phase = Phase::Ready;
         }
         let what = match known {
-            Some(_) => What::Corrected {
+            Some(_) => AuditEvent::Corrected {
                 customer,
                 amount,
                 currency,
             },
-            None => What::Submitted {
+            None => AuditEvent::Submitted {
                 customer,
                 amount,
                 currency,
@@ -107,7 +107,7 @@ impl Ledger {
         changed.cancel_rest(debt.stop_reason, self.wall_latest());
         changed.set_phase(Phase::Cancelled);
         self.close_object(invoice);
-        let what = What::InvoiceCancelled {
+        let what = AuditEvent::InvoiceCancelled {
             reason: cancel.reason.clone(),
         };
         self.append_audit(what, Some(&cancel.invoice), FencingToken::NONE, None);
@@ -159,7 +159,7 @@ impl Ledger {
             entry.loss_counted |= entry.question.take().is_some();
         }
         let is_settled = owed.has_entries() && owed.balance().due == 0;
-        let what = What::Requeued {
+        let what = AuditEvent::Requeued {
             reason: requeue.reason.clone(),
         };
         let is_answer = invoice.questions_only_disputes() && !invoice.is_of_release_3();
@@ -235,14 +235,19 @@ impl Ledger {
         if reason != ReviewReason::Unanswered {
             self.close_object(invoice);
         }
-        let what = What::PutInReview { reason };
+        let what = AuditEvent::PutInReview { reason };
         self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
         self.end_lease_by_command(invoice);
     }
 
     /// Sets the invoice's phase, writes `what` to the audit log, and ends the lease. For PAID and
     /// CANCELLED, also asks the workers to cancel a provider object that can still be paid.
-    pub(crate) fn close_invoice(&mut self, invoice: &mut InvoiceHandle, phase: Phase, what: What) {
+    pub(crate) fn close_invoice(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        phase: Phase,
+        what: AuditEvent,
+    ) {
         let changed = invoice.change();
         changed.set_phase(phase);
         changed.waiting_until = None;

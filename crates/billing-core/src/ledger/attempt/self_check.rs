@@ -134,7 +134,9 @@ mod tests {
         command: impl FnOnce(BeginCharge) -> Command,
     ) -> Option<AttemptViolation> {
         let (mut ledger, begin) = charging();
-        damage(Arc::make_mut(ledger.invoices.get_mut(&begin.invoice).unwrap()));
+        damage(Arc::make_mut(
+            ledger.invoices.get_mut(&begin.invoice).unwrap(),
+        ));
         let failed = ledger.self_check(0, &command(begin), &Reply::Done);
         failed.map(|failed| failed.violation)
     }

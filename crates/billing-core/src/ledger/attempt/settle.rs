@@ -3,7 +3,7 @@
 //! time-outs never prove that the customer was not charged.
 
 use crate::command::{
-    Charged, Finality, NotCharged, Outcome, ResolveCharge, Retry, SettleCharge, Verdict,
+    AttemptOutcome, Charged, Finality, NotCharged, Resolution, ResolveCharge, Retry, SettleCharge,
 };
 use crate::digest::{Tag, digest};
 use crate::entry::Question;
@@ -16,7 +16,7 @@ use crate::ledger::lease::leases::backoff_ms;
 use crate::ledger::legacy::Addition;
 use crate::ledger::money::entries::ReportedAttempt;
 use crate::ledger::money::rebalance::MoneyChangeCause;
-use crate::ledger::record::audit::What;
+use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Decline, Invoice, LastSettlement, Phase, Proof};
 use crate::limits::{ATTEMPTS_KEPT_MAX, PENDING_MS_MAX};
@@ -42,16 +42,16 @@ impl Ledger {
         let id = &settle.invoice;
         self.check_key(id, &settle.key)?;
         match &settle.outcome {
-            Outcome::Charged(charged) | Outcome::LookedUp(Some(charged)) => self
+            AttemptOutcome::Charged(charged) | AttemptOutcome::LookedUp(Some(charged)) => self
                 .with_invoice_or_new(id, |ledger, invoice| {
                     ledger.record_charge(invoice, settle.key.number, settle.token, charged)
                 }),
-            Outcome::Cancelled { object } => {
+            AttemptOutcome::Cancelled { object } => {
                 self.on_record(id, settle, |ledger, invoice, settle| {
                     ledger.object_cancelled(invoice, settle, object)
                 })
             }
-            Outcome::NotCharged(ended)
+            AttemptOutcome::NotCharged(ended)
                 if settle.token == FencingToken::NONE
                     && self
                         .invoice(id)
@@ -61,12 +61,12 @@ impl Ledger {
                     ledger.decline_withdrawn(invoice, settle, ended)
                 })
             }
-            Outcome::Declined { .. }
-            | Outcome::NotCharged(_)
-            | Outcome::LookedUp(None)
-            | Outcome::Undecided { .. }
-            | Outcome::Pending { .. }
-            | Outcome::Unknown { .. } => self.on_record(id, settle, Self::settle_as_holder),
+            AttemptOutcome::Declined { .. }
+            | AttemptOutcome::NotCharged(_)
+            | AttemptOutcome::LookedUp(None)
+            | AttemptOutcome::Undecided { .. }
+            | AttemptOutcome::Pending { .. }
+            | AttemptOutcome::Unknown { .. } => self.on_record(id, settle, Self::settle_as_holder),
         }
     }
 
@@ -122,7 +122,7 @@ impl Ledger {
         }
         let decline = matches!(
             settle.outcome,
-            Outcome::Declined { .. } | Outcome::NotCharged(_)
+            AttemptOutcome::Declined { .. } | AttemptOutcome::NotCharged(_)
         );
         match self.check_token(invoice, settle.token) {
             Err(_) if !rule!(TokenCheckedAtSettle) => {}
@@ -133,8 +133,8 @@ impl Ledger {
         let number = attempt.number;
         let is_refuted = invoice.is_for_unknown_customer(&settle.outcome);
         match &settle.outcome {
-            Outcome::NotCharged(ended) => self.not_charged(invoice, settle, ended),
-            Outcome::Declined {
+            AttemptOutcome::NotCharged(ended) => self.not_charged(invoice, settle, ended),
+            AttemptOutcome::Declined {
                 code,
                 retryable,
                 finality,
@@ -144,7 +144,7 @@ impl Ledger {
                     retryable: *retryable,
                 };
                 let proof = record_decline(invoice, settle.token, *finality, Some(decline));
-                let what = What::Declined {
+                let what = AuditEvent::Declined {
                     code: code.clone(),
                     retryable: *retryable,
                     finality: *finality,
@@ -155,7 +155,7 @@ impl Ledger {
                     self.end_without_charge(invoice, AttemptState::Declined, proof, None);
                 }
             }
-            Outcome::LookedUp(_) => {
+            AttemptOutcome::LookedUp(_) => {
                 let counts = invoice
                     .lease
                     .as_ref()
@@ -171,7 +171,7 @@ impl Ledger {
                         attempt.look_up_counts(*at, *granted_wall)
                             || !rule!(EarlyLookUpProvesNothing)
                     });
-                let what = What::LookedUpNone {
+                let what = AuditEvent::LookedUpNone {
                     counts: counts.is_some(),
                 };
                 self.append_audit(what, Some(id), settle.token, Some(number));
@@ -183,7 +183,7 @@ impl Ledger {
                     self.end_without_charge(invoice, AttemptState::Cancelled, proof, None);
                 }
             }
-            Outcome::Pending { expected_by } => {
+            AttemptOutcome::Pending { expected_by } => {
                 // If the wall clock is wrong, the next holder just asks the provider too early. So
                 // a late date is never refused.
                 let wait_ms = self.wall_latest().ms_until(*expected_by);
@@ -193,7 +193,7 @@ impl Ledger {
                         bound: "at most 30 days ahead".into(),
                     });
                 }
-                let what = What::Pending {
+                let what = AuditEvent::Pending {
                     expected_by: *expected_by,
                 };
                 self.append_audit(what, Some(id), settle.token, Some(number));
@@ -206,12 +206,12 @@ impl Ledger {
                 // A date in the past says nothing, so the attempt is in doubt.
                 invoice.change().waiting_until = (wait_ms > 0).then(|| now.plus(wait_ms));
             }
-            Outcome::Undecided { detail } => {
+            AttemptOutcome::Undecided { detail } => {
                 let lease = invoice.lease.as_ref();
                 let counts = lease.is_some_and(|lease| {
                     attempt.look_up_counts(lease.granted_at, lease.granted_wall)
                 });
-                let what = What::Unknown {
+                let what = AuditEvent::Unknown {
                     detail: detail.clone(),
                 };
                 self.append_audit(what, Some(id), settle.token, Some(number));
@@ -219,14 +219,14 @@ impl Ledger {
                     self.put_in_review(invoice, ReviewReason::Unanswered);
                 }
             }
-            Outcome::Unknown { detail } => {
-                let what = What::Unknown {
+            AttemptOutcome::Unknown { detail } => {
+                let what = AuditEvent::Unknown {
                     detail: detail.clone(),
                 };
                 self.append_audit(what, Some(id), settle.token, Some(number));
             }
             // `settle` has handled these.
-            Outcome::Charged(_) | Outcome::Cancelled { .. } => {}
+            AttemptOutcome::Charged(_) | AttemptOutcome::Cancelled { .. } => {}
         }
         invoice.change().last_settlement = Some(Box::new(this));
         self.end_lease_by_command(invoice);
@@ -298,7 +298,7 @@ impl Ledger {
             retryable: retry_in.is_some(),
         });
         let proof = record_decline(invoice, settle.token, ended.finality, decline);
-        let what = What::NotCharged {
+        let what = AuditEvent::NotCharged {
             code: ended.code.clone(),
             reason: ended.reason.clone(),
             finality: ended.finality,
@@ -384,10 +384,10 @@ impl Ledger {
         if is_outdated {
             // The attempt was for an outdated amount, so only the balance decides the status.
         } else if invoice.phase == Phase::Ready && is_cancelled {
-            let what = What::InvoiceCancelled { reason: None };
+            let what = AuditEvent::InvoiceCancelled { reason: None };
             self.close_invoice(invoice, Phase::Cancelled, what);
         } else if invoice.phase == Phase::Ready && give_up {
-            self.close_invoice(invoice, Phase::Failed, What::Failed);
+            self.close_invoice(invoice, Phase::Failed, AuditEvent::Failed);
         }
         self.after_attempt(invoice);
     }
@@ -424,7 +424,7 @@ impl Ledger {
         }
         let number = invoice.unresolved_attempt().map(|attempt| attempt.number);
         let by_holder = settle.token != FencingToken::NONE && invoice.lease_token() == settle.token;
-        let what = What::ObjectCancelled {
+        let what = AuditEvent::ObjectCancelled {
             object: object.clone(),
         };
         self.append_audit(what, Some(id), settle.token, number);
@@ -463,10 +463,10 @@ impl Ledger {
         let id = &resolve.invoice;
         self.check_key(id, &resolve.key)?;
         match &resolve.verdict {
-            Verdict::Charged(charged) => self.with_invoice_or_new(id, |ledger, invoice| {
+            Resolution::Charged(charged) => self.with_invoice_or_new(id, |ledger, invoice| {
                 ledger.resolve_charged(invoice, resolve, charged)
             }),
-            Verdict::NotCharged => self.on_record(id, resolve, Self::resolve_not_charged),
+            Resolution::NotCharged => self.on_record(id, resolve, Self::resolve_not_charged),
         }
     }
 
@@ -481,7 +481,7 @@ impl Ledger {
         let id = &resolve.invoice;
         invoice.change().unstrike(&charged.reference);
         let confirmed = invoice.has_charge(&charged.reference);
-        let what = What::Resolved {
+        let what = AuditEvent::Resolved {
             verdict: resolve.verdict.clone(),
             evidence: resolve.evidence.clone(),
         };
@@ -539,7 +539,7 @@ impl Ledger {
         let charged = !invoice.charges.is_empty();
         let withdrawn = attempt.state == AttemptState::Withdrawn;
         let number = attempt.number;
-        let what = What::Resolved {
+        let what = AuditEvent::Resolved {
             verdict: resolve.verdict.clone(),
             evidence: resolve.evidence.clone(),
         };
@@ -554,16 +554,16 @@ impl Ledger {
             invoice.change().waiting_until = None;
             self.decide_by_balance(invoice, MoneyChangeCause::Other);
             if invoice.phase == Phase::Ready {
-                self.close_invoice(invoice, Phase::Failed, What::Failed);
+                self.close_invoice(invoice, Phase::Failed, AuditEvent::Failed);
             }
         } else if charged {
             // Another attempt has a recorded charge. The invoice stays in REVIEW until an operator
             // decides about it.
         } else if withdrawn {
-            let what = What::InvoiceCancelled { reason: None };
+            let what = AuditEvent::InvoiceCancelled { reason: None };
             self.close_invoice(invoice, Phase::Cancelled, what);
         } else {
-            self.close_invoice(invoice, Phase::Failed, What::Failed);
+            self.close_invoice(invoice, Phase::Failed, AuditEvent::Failed);
         }
         self.after_attempt(invoice);
         invoice.status_reply()

@@ -7,7 +7,7 @@ use crate::command::{AcquireLease, ReleaseLease, RenewLease, Requester};
 use crate::ids::{Evidence, FencingToken, HolderId, InvoiceId, Seq, SessionId, TtlMs};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
-use crate::ledger::record::audit::What;
+use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Answer, EndedKind, Invoice, Lease, OwnTtl, Phase, RequestBody};
 use crate::rejection::{Bound, Rejection};
@@ -28,16 +28,18 @@ pub(crate) enum LeaseEnd {
 
 impl LeaseEnd {
     /// Returns the audit event for a lease that ends for this reason.
-    fn audit_event(&self, session: SessionId, holder: HolderId) -> What {
+    fn audit_event(&self, session: SessionId, holder: HolderId) -> AuditEvent {
         match self {
-            Self::SessionExpired | Self::SessionClosed => What::SessionLost { session, holder },
-            Self::OwnTtlExpired => What::LeaseExpired { holder },
-            Self::Released => What::Released { holder },
-            Self::Forced(reason) => What::ForceReleased {
+            Self::SessionExpired | Self::SessionClosed => {
+                AuditEvent::SessionLost { session, holder }
+            }
+            Self::OwnTtlExpired => AuditEvent::LeaseExpired { holder },
+            Self::Released => AuditEvent::Released { holder },
+            Self::Forced(reason) => AuditEvent::ForceReleased {
                 reason: reason.clone(),
                 holder,
             },
-            Self::ByCommand => What::LeaseEnded { holder },
+            Self::ByCommand => AuditEvent::LeaseEnded { holder },
         }
     }
 }
@@ -353,7 +355,7 @@ impl Ledger {
             changed.lease = Some(lease);
         });
         self.scalars.token_last = token;
-        let what = What::Acquired {
+        let what = AuditEvent::Acquired {
             session: session_id,
             holder,
         };

@@ -9,7 +9,7 @@ use crate::cow::CowMap;
 use crate::digest::{Tag, digest};
 use crate::ids::{ClusterTime, FencingToken, HolderId, Seq, SessionId, TtlMs};
 use crate::ledger::Ledger;
-use crate::ledger::record::audit::What;
+use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::state::{
     Answer, EndedKind, EndedSession, Request, RequestBody, Session,
 };
@@ -38,7 +38,7 @@ impl Ledger {
         self.check_ttl(Some(open.ttl))?;
         self.check_session_bound()?;
         self.insert_session(open.session, open.holder.clone(), open.ttl, false);
-        self.append_ledger_audit(What::SessionOpened {
+        self.append_ledger_audit(AuditEvent::SessionOpened {
             session: open.session,
             holder: open.holder.clone(),
         });
@@ -145,7 +145,7 @@ impl Ledger {
         let was_open = self.session(close.session).is_some();
         self.forget_absent(close.session);
         if was_open {
-            self.append_ledger_audit(What::SessionClosed {
+            self.append_ledger_audit(AuditEvent::SessionClosed {
                 session: close.session,
             });
             self.end_session(close.session, &LeaseEnd::SessionClosed);

@@ -5,7 +5,7 @@ use super::leases::LeaseEnd;
 use crate::digest::{Tag, digest};
 use crate::ids::{ClusterTime, FencingToken, Seq, SessionId};
 use crate::ledger::Ledger;
-use crate::ledger::record::audit::What;
+use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Lease, Session};
 use crate::limits::{IMPLICIT_REMEMBERED_MS, TICK_MS_IDLE, TICK_MS_MIN};
@@ -47,7 +47,7 @@ impl Ledger {
                 self.mark_absent(session, Seq::FIRST);
                 continue;
             }
-            self.append_ledger_audit(What::SessionExpired { session });
+            self.append_ledger_audit(AuditEvent::SessionExpired { session });
             self.end_session(session, &LeaseEnd::SessionExpired);
         }
         while let Some(((at, invoice), ())) = self.index.invoice_deadlines.first() {
@@ -76,7 +76,7 @@ impl Ledger {
                 // No back-off, because the provider has named this time.
                 changed.next_try = now;
                 self.append_audit(
-                    What::WaitingEnded,
+                    AuditEvent::WaitingEnded,
                     Some(&invoice.id),
                     FencingToken::NONE,
                     None,

@@ -1,11 +1,11 @@
 //! Payments in releases 1 and 2: an invoice has no balance, and exactly one whole payment pays it.
 
 use crate::command::{
-    Charged, Command, MarkInvoicePaid, Outcome, ResolveCharge, StrikePayment, Verdict,
+    AttemptOutcome, Charged, Command, MarkInvoicePaid, Resolution, ResolveCharge, StrikePayment,
 };
 use crate::ids::{AttemptNumber, FencingToken};
 use crate::ledger::Ledger;
-use crate::ledger::record::audit::What;
+use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Charge, Phase};
 use crate::limits::CHARGES_PER_INVOICE_MAX;
@@ -17,7 +17,8 @@ impl Ledger {
     /// payments are recorded and struck.
     pub(super) fn run_release_2(&mut self, command: &Command) -> Result<Reply, Rejection> {
         if let Command::SettleCharge(settle) = command
-            && let Outcome::Charged(charged) | Outcome::LookedUp(Some(charged)) = &settle.outcome
+            && let AttemptOutcome::Charged(charged) | AttemptOutcome::LookedUp(Some(charged)) =
+                &settle.outcome
         {
             self.check_key(&settle.invoice, &settle.key)?;
             return self.with_invoice_or_new(&settle.invoice, |ledger, invoice| {
@@ -25,7 +26,7 @@ impl Ledger {
             });
         }
         if let Command::ResolveCharge(resolve) = command
-            && let Verdict::Charged(charged) = &resolve.verdict
+            && let Resolution::Charged(charged) = &resolve.verdict
         {
             self.check_key(&resolve.invoice, &resolve.key)?;
             return self.with_invoice_or_new(&resolve.invoice, |ledger, invoice| {
@@ -87,13 +88,13 @@ impl Ledger {
         };
         changed.charges.push(charge);
         changed.settle_attempt(settled, &charged.reference);
-        let what = What::Charged {
+        let what = AuditEvent::Charged {
             reference: charged.reference.clone(),
         };
         self.append_audit(what, Some(&invoice.id), token, Some(settled));
         match verdict {
             Ok(()) => {
-                self.close_invoice(invoice, Phase::Paid, What::Paid);
+                self.close_invoice(invoice, Phase::Paid, AuditEvent::Paid);
             }
             Err(reason) => {
                 self.raise_alarm(&invoice.id, &charged.reference, reason);
@@ -115,7 +116,7 @@ impl Ledger {
         if !confirmed {
             self.record_whole(invoice, number, FencingToken::NONE, charged)?;
         }
-        let what = What::Resolved {
+        let what = AuditEvent::Resolved {
             verdict: resolve.verdict.clone(),
             evidence: resolve.evidence.clone(),
         };
@@ -126,7 +127,7 @@ impl Ledger {
             && invoice.submission.is_some()
             && invoice.charges.len() == 1
         {
-            self.close_invoice(invoice, Phase::Paid, What::Paid);
+            self.close_invoice(invoice, Phase::Paid, AuditEvent::Paid);
         }
         invoice.status_reply()
     }
@@ -153,11 +154,11 @@ impl Ledger {
         changed.charges.push(Charge::new(&charged, number));
         changed.settle_attempt(number, reference);
         changed.unstrike(reference);
-        let what = What::MarkedPaid {
+        let what = AuditEvent::MarkedPaid {
             reference: reference.clone(),
         };
         self.append_audit(what, Some(id), FencingToken::NONE, Some(number));
-        self.close_invoice(invoice, Phase::Paid, What::Paid);
+        self.close_invoice(invoice, Phase::Paid, AuditEvent::Paid);
         invoice.status_reply()
     }
 
@@ -179,7 +180,7 @@ impl Ledger {
             });
         }
         let number = invoice.change().strike(reference, &strike.evidence);
-        let what = What::PaymentStruck {
+        let what = AuditEvent::PaymentStruck {
             reference: reference.clone(),
             evidence: strike.evidence.clone(),
         };
@@ -194,12 +195,12 @@ impl Ledger {
         let payments = invoice.charges.as_slice();
         match (open, payments, &invoice.submission) {
             (false, [], _) if was_cancelled => {
-                let what = What::InvoiceCancelled { reason: None };
+                let what = AuditEvent::InvoiceCancelled { reason: None };
                 self.close_invoice(invoice, Phase::Cancelled, what);
             }
-            (false, [], _) => self.close_invoice(invoice, Phase::Failed, What::Failed),
+            (false, [], _) => self.close_invoice(invoice, Phase::Failed, AuditEvent::Failed),
             (false, [payment], Some(submission)) if payment.pays(submission) => {
-                self.close_invoice(invoice, Phase::Paid, What::Paid);
+                self.close_invoice(invoice, Phase::Paid, AuditEvent::Paid);
             }
             // An operator must still decide about the remaining payments.
             (true, _, _) | (false, [_], _) | (false, [_, _, ..], _) => {}

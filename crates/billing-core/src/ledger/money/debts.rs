@@ -8,7 +8,7 @@ use crate::debt::{FormerPayer, Owner, Stated};
 use crate::entry::Question;
 use crate::ids::{AmountMinor, CustomerId, DeclineCode};
 use crate::ledger::attempt::invoices::check_same_bill;
-use crate::ledger::record::audit::What;
+use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase, Submission};
 use crate::ledger::{Ledger, UNCHANGED};
@@ -238,7 +238,7 @@ impl Ledger {
             && changed.phase == Phase::Failed
             && changed.owner() == Some(Owner::Operator)
         {
-            self.close_invoice(invoice, Phase::Ready, What::Requeued { reason: None });
+            self.close_invoice(invoice, Phase::Ready, AuditEvent::Requeued { reason: None });
         }
     }
 }

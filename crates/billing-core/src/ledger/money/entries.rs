@@ -8,7 +8,7 @@ use crate::entry::{Decision, Entry, EntryKind, Question};
 use crate::ids::{AmountMinor, AttemptNumber, Detail, Evidence, FencingToken, Reference};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
-use crate::ledger::record::audit::What;
+use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Charge, Invoice, Phase};
 use crate::limits::ENTRIES_MAX;
@@ -315,8 +315,8 @@ impl Ledger {
                 }
             }
             let what = match entry.kind {
-                EntryKind::Transfer => What::MarkedPaid { reference },
-                _ => What::Charged { reference },
+                EntryKind::Transfer => AuditEvent::MarkedPaid { reference },
+                _ => AuditEvent::Charged { reference },
             };
             ledger.append_audit(what, Some(&invoice.id), token, Some(number));
             let invoiced = invoice
@@ -377,7 +377,7 @@ impl Ledger {
                         .take_if(|question| *question == Question::Uncounted);
                 }
                 let reference = id.clone();
-                let what = What::Charged { reference };
+                let what = AuditEvent::Charged { reference };
                 let none = FencingToken::NONE;
                 ledger.append_audit(what, Some(&invoice.id), none, Some(number));
             });
@@ -390,7 +390,7 @@ impl Ledger {
 
     fn audit_entry(&mut self, invoice: &Invoice, entry: &Entry) {
         let invoiced = invoice.submission.as_ref();
-        let what = What::EntryRecorded {
+        let what = AuditEvent::EntryRecorded {
             id: entry.id.clone(),
             kind: entry.kind.clone(),
             amount: invoice.amount_of(entry),
@@ -671,7 +671,7 @@ impl Ledger {
         {
             changed.extension.decision = None;
         }
-        let what = What::PaymentStruck {
+        let what = AuditEvent::PaymentStruck {
             reference: id.clone(),
             evidence: evidence.clone(),
         };

@@ -1,7 +1,7 @@
 //! Says what a person must do next about an invoice. A refund comes last, because each open
 //! question can change its sum. Changes nothing.
 
-use crate::debt::{NextStep, NextStepKind};
+use crate::debt::{InvoiceNextStep, NextStepKind};
 use crate::entry::Question;
 use crate::ids::{InvoiceId, Reference};
 use crate::ledger::Ledger;
@@ -9,11 +9,11 @@ use crate::ledger::record::state::{Invoice, Phase};
 
 impl Ledger {
     /// Returns what a person must do next about the invoice, or None if it needs no decision.
-    pub(crate) fn next_step(&self, invoice: &Invoice) -> Option<NextStep> {
+    pub(crate) fn next_step(&self, invoice: &Invoice) -> Option<InvoiceNextStep> {
         let step = |kind, entry: Option<&Reference>, amount, other: Option<&InvoiceId>| {
             let entry = entry.cloned();
             let other_invoice = other.cloned();
-            Some(NextStep {
+            Some(InvoiceNextStep {
                 kind,
                 entry,
                 amount,

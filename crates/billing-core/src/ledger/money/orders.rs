@@ -5,7 +5,7 @@
 //! payment method and its declines. It is not an order in a shop. See docs/internals/orders.md.
 
 use crate::command::{
-    BeginCharge, NotCharged, OpenCustomerAttempt, Outcome, ProviderAccount, RequestCharge,
+    AttemptOutcome, BeginCharge, NotCharged, OpenCustomerAttempt, ProviderAccount, RequestCharge,
     RetryInvoice, RetryWaits, StateDebt, SubmitInvoice, UNKNOWN_CUSTOMER,
 };
 use crate::debt::Owner;
@@ -13,7 +13,7 @@ use crate::extension::InvoiceExtension;
 use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, FencingToken, Priority, RetryInMs};
 use crate::ledger::attempt::attempts::CLOSING_OBJECT_MS;
 use crate::ledger::attempt::invoices::check_same_bill;
-use crate::ledger::record::audit::What;
+use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase, Proof};
 use crate::ledger::{Ledger, UNCHANGED};
@@ -176,7 +176,7 @@ impl Ledger {
         changed.phase = Phase::Ready;
         changed.next_try = self.scalars.now;
         let id = Some(&invoice.id);
-        self.append_audit(What::ChargeRequested, id, FencingToken::NONE, None);
+        self.append_audit(AuditEvent::ChargeRequested, id, FencingToken::NONE, None);
         Reply::Submitted { unchanged: false }
     }
 
@@ -184,7 +184,7 @@ impl Ledger {
     /// application retries.
     pub(crate) fn end_request(&mut self, invoice: &mut InvoiceHandle) {
         if invoice.is_requested() && invoice.change().answer_order() {
-            self.close_invoice(invoice, Phase::Failed, What::Failed);
+            self.close_invoice(invoice, Phase::Failed, AuditEvent::Failed);
         }
     }
 
@@ -202,7 +202,7 @@ impl Ledger {
         changed.phase = Phase::Ready;
         changed.restart_schedule(self.scalars.now);
         let id = Some(&invoice.id);
-        self.append_audit(What::DebtTakenBack, id, FencingToken::NONE, None);
+        self.append_audit(AuditEvent::DebtTakenBack, id, FencingToken::NONE, None);
     }
 
     /// Retries an invoice with the customer's default payment method, in place of the one that the
@@ -230,7 +230,12 @@ impl Ledger {
         {
             order.is_default = true;
             let id = Some(&invoice.id);
-            self.append_audit(What::DefaultMethodChosen, id, FencingToken::NONE, None);
+            self.append_audit(
+                AuditEvent::DefaultMethodChosen,
+                id,
+                FencingToken::NONE,
+                None,
+            );
         }
         Ok(reply)
     }
@@ -307,7 +312,7 @@ impl Ledger {
         changed.phase = Phase::Ready;
         changed.next_try = now;
         changed.waiting_until = Some(until);
-        let what = What::CustomerAttemptOpened;
+        let what = AuditEvent::CustomerAttemptOpened;
         self.append_audit(what, Some(id), FencingToken::NONE, Some(number));
         invoice.status_reply()
     }
@@ -334,7 +339,7 @@ impl Ledger {
             fails |= invoice.change().answer_order();
         }
         if fails && invoice.phase == Phase::Ready {
-            self.close_invoice(invoice, Phase::Failed, What::Failed);
+            self.close_invoice(invoice, Phase::Failed, AuditEvent::Failed);
         }
     }
 
@@ -454,11 +459,11 @@ impl Invoice {
 
     /// Whether the outcome says that the provider does not know the customer, and nothing but the
     /// charge request has created or touched this debt. `take_debt_back` then removes the debt.
-    pub(crate) fn is_for_unknown_customer(&self, outcome: &Outcome) -> bool {
+    pub(crate) fn is_for_unknown_customer(&self, outcome: &AttemptOutcome) -> bool {
         let Self {
             extension, object, ..
         } = self;
-        matches!(outcome, Outcome::NotCharged(not_charged) if not_charged.code.as_str() == UNKNOWN_CUSTOMER)
+        matches!(outcome, AttemptOutcome::NotCharged(not_charged) if not_charged.code.as_str() == UNKNOWN_CUSTOMER)
             && extension.stated_by_request.is_some()
             && extension
                 .order

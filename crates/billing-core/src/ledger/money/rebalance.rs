@@ -6,7 +6,7 @@ use crate::entry::{Closing, Decision, Entry, EntryKind, Question};
 use crate::ids::{AmountMinor, Evidence, FencingToken, InvoiceId, Reference, WallTime};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
-use crate::ledger::record::audit::What;
+use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::reply::{Alarm, AttemptState, ReviewReason};
@@ -273,7 +273,7 @@ impl Ledger {
         self.decide_by_balance(invoice, cause);
         // The bank took our 80 back before the debt was stated again. Only an operator charges anew.
         if is_first_statement && invoice.phase == Phase::Ready && balance.disputed > 0 {
-            self.close_invoice(invoice, Phase::Failed, What::Failed);
+            self.close_invoice(invoice, Phase::Failed, AuditEvent::Failed);
         }
         self.after_attempt(invoice);
         // A job has asked for 50, and a deposit of 30 comes first. No worker may charge it 20.
@@ -297,7 +297,7 @@ impl Ledger {
         invoice.change_attempt().state = AttemptState::Withdrawn;
         invoice.change().end_waits(self.scalars.now);
         let id = Some(&invoice.id);
-        self.append_audit(What::AttemptOutdated, id, FencingToken::NONE, number);
+        self.append_audit(AuditEvent::AttemptOutdated, id, FencingToken::NONE, number);
     }
 
     /// Sets the status of an invoice with entries. An unresolved attempt may still charge, so the
@@ -320,7 +320,11 @@ impl Ledger {
             {
                 // A worker can end the attempt only outside of a review.
                 if phase != Phase::Ready {
-                    self.close_invoice(invoice, Phase::Ready, What::Requeued { reason: None });
+                    self.close_invoice(
+                        invoice,
+                        Phase::Ready,
+                        AuditEvent::Requeued { reason: None },
+                    );
                 }
                 return self.review_if_unanswered(invoice);
             }
@@ -336,13 +340,14 @@ impl Ledger {
         };
         let is_closed = balance.due == 0 && invoice.submission.is_some();
         let (next, what) = match phase {
-            _ if invoice.awaits_debt() && invoice.is_given_up() => {
-                (Phase::Cancelled, What::InvoiceCancelled { reason: None })
-            }
-            _ if invoice.awaits_debt() => (Phase::Ready, What::Requeued { reason: None }),
+            _ if invoice.awaits_debt() && invoice.is_given_up() => (
+                Phase::Cancelled,
+                AuditEvent::InvoiceCancelled { reason: None },
+            ),
+            _ if invoice.awaits_debt() => (Phase::Ready, AuditEvent::Requeued { reason: None }),
             _ if is_closed && is_covered && !invoice.charges.is_empty() => {
                 invoice.change().if_it_stays_settled(Invoice::owe_again);
-                (Phase::Paid, What::Paid)
+                (Phase::Paid, AuditEvent::Paid)
             }
             _ if is_closed => {
                 let by_row = match invoice.decision() {
@@ -353,18 +358,20 @@ impl Ledger {
                 invoice
                     .change()
                     .if_it_stays_settled(|invoice| invoice.give_up_rest(by_row));
-                (Phase::Cancelled, What::InvoiceCancelled { reason })
+                (Phase::Cancelled, AuditEvent::InvoiceCancelled { reason })
             }
             // No worker charges a row that says it is paid, or an invoice that had failed.
             Phase::Ready if invoice.has_closed_row() || invoice.had_failed() => {
-                (Phase::Failed, What::Failed)
+                (Phase::Failed, AuditEvent::Failed)
             }
             Phase::Ready | Phase::Failed => return,
             Phase::Review(_) if cause == MoneyChangeCause::Answer && !invoice.needs_operator() => {
-                (Phase::Ready, What::Requeued { reason: None })
+                (Phase::Ready, AuditEvent::Requeued { reason: None })
             }
             // Money that was there is gone. Only an operator starts another charge.
-            Phase::Review(_) | Phase::Paid | Phase::Cancelled => (Phase::Failed, What::Failed),
+            Phase::Review(_) | Phase::Paid | Phase::Cancelled => {
+                (Phase::Failed, AuditEvent::Failed)
+            }
         };
         if next != phase {
             self.close_invoice(invoice, next, what);

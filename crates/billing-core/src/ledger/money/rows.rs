@@ -9,7 +9,7 @@ use crate::debt::{Owner, RegisteredSource};
 use crate::entry::{Closing, Decision, Entry, EntryKind, Question, Row};
 use crate::ids::{AmountMinor, FencingToken, Reference, SourceId, WallTime};
 use crate::ledger::attempt::invoices::check_same_bill;
-use crate::ledger::record::audit::What;
+use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::ledger::{Ledger, UNCHANGED};
@@ -59,7 +59,7 @@ impl Ledger {
         sources.push(new.clone());
         let source = new.name.clone();
         let identity = new.identity.clone();
-        self.append_ledger_audit(What::SourceRegistered { source, identity });
+        self.append_ledger_audit(AuditEvent::SourceRegistered { source, identity });
         Ok(Reply::Done)
     }
 
@@ -156,7 +156,7 @@ impl Ledger {
             } else {
                 submit.amount.get()
             };
-            let what = What::RowChanged { open };
+            let what = AuditEvent::RowChanged { open };
             ledger.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
         });
         match reply {

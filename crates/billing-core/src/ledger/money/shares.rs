@@ -12,7 +12,7 @@ use crate::entry::{Entry, EntryKind};
 use crate::ids::{AmountMinor, Evidence, FencingToken, InvoiceId, Reference};
 use crate::ledger::Ledger;
 use crate::ledger::query::listing::SearchKey;
-use crate::ledger::record::audit::What;
+use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::limits::{ENTRIES_MAX, LISTED_ASKED_MAX, LISTED_INVOICES_MAX};
@@ -320,7 +320,7 @@ impl Ledger {
         {
             let payment = split.payment.clone();
             let to = split.to.clone();
-            let what = What::PaymentSplit {
+            let what = AuditEvent::PaymentSplit {
                 payment,
                 to,
                 amount,

@@ -4,7 +4,7 @@ use crate::ids::{FencingToken, InvoiceId, WallTime};
 use crate::ledger::Ledger;
 use crate::ledger::record::state::Invoice;
 use crate::limits::PAGE_MAX;
-use crate::reply::{InvoiceStatus, Looked};
+use crate::reply::{InvoiceStatus, ScanPage};
 
 impl Ledger {
     /// Returns a page of the times since which the invoices with this status have waited. The
@@ -19,8 +19,8 @@ impl Ledger {
         &self,
         status: InvoiceStatus,
         after: Option<&InvoiceId>,
-    ) -> Looked<WallTime> {
-        let only = |time: Option<WallTime>| Looked {
+    ) -> ScanPage<WallTime> {
+        let only = |time: Option<WallTime>| ScanPage {
             rows: time.into_iter().collect(),
             more_after: None,
         };

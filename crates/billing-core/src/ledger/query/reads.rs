@@ -15,7 +15,7 @@ use crate::limits::{ALL_PROVIDERS, PAGE_MAX};
 use crate::recent::merge_sorted;
 use crate::rejection::Rejection;
 use crate::reply::{
-    Bill, InvoiceStatus, InvoiceView, LeaseEvent, LeaseEvents, LeaseView, Looked, ObjectToClose,
+    Bill, InvoiceStatus, InvoiceView, LeaseEvent, LeaseEvents, LeaseView, ObjectToClose, ScanPage,
 };
 use crate::rule;
 
@@ -151,7 +151,7 @@ impl Ledger {
         account: Option<&ProviderAccount>,
         after: Option<&InvoiceId>,
         limit: usize,
-    ) -> Looked<ObjectToClose> {
+    ) -> ScanPage<ObjectToClose> {
         let ids = self.index.closing.iter_after(after).map(|(id, ())| id);
         self.scan(ids, limit, |invoice| {
             let object = invoice.object_to_close()?;
@@ -229,7 +229,7 @@ impl Ledger {
         holder: Option<&HolderId>,
         after: Option<&InvoiceId>,
         limit: usize,
-    ) -> Looked<LeaseView> {
+    ) -> ScanPage<LeaseView> {
         let listed = |status| self.index.listed(status).iter_after(after);
         let leased = merge_sorted(
             listed(InvoiceStatus::Processing),
@@ -269,7 +269,7 @@ impl Ledger {
         filter: &InvoiceFilter,
         after: Option<&InvoiceId>,
         limit: usize,
-    ) -> Looked<InvoiceView> {
+    ) -> ScanPage<InvoiceView> {
         let show = |invoice: &Invoice| filter.matches(invoice).then(|| self.view(invoice));
         if let Some(key) = filter.key() {
             let ids = self
@@ -296,18 +296,18 @@ impl Ledger {
         ids: impl Iterator<Item = &'a InvoiceId>,
         limit: usize,
         show: impl Fn(&Invoice) -> Option<T>,
-    ) -> Looked<T> {
+    ) -> ScanPage<T> {
         let mut rows = Vec::new();
         let mut last: Option<&InvoiceId> = None;
         for (nth, id) in ids.enumerate() {
             if rows.len() >= limit || nth == PAGE_MAX {
                 let more_after = last.cloned();
-                return Looked { rows, more_after };
+                return ScanPage { rows, more_after };
             }
             last = Some(id);
             rows.extend(self.invoice(id).and_then(&show));
         }
-        Looked {
+        ScanPage {
             rows,
             more_after: None,
         }

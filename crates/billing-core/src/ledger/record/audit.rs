@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::{Finality, Verdict};
+use crate::command::{Finality, Resolution};
 use crate::entry::EntryKind;
 use crate::ids::{
     Actor, AmountMinor, ClusterTime, CustomerId, DeclineCode, Detail, Evidence, FencingToken,
@@ -30,7 +30,7 @@ pub struct AuditRecord {
     pub at: ClusterTime,
     pub wall: WallTime,
     pub actor: Actor,
-    pub what: What,
+    pub what: AuditEvent,
     pub invoice: Option<InvoiceId>,
     /// NONE: not about a lease.
     pub token: FencingToken,
@@ -46,7 +46,7 @@ pub(crate) struct RecordFields<'a> {
     pub at: ClusterTime,
     pub wall: WallTime,
     pub actor: &'a Actor,
-    pub what: &'a What,
+    pub what: &'a AuditEvent,
     pub invoice: Option<&'a InvoiceId>,
     pub token: FencingToken,
     pub key: Option<&'a IdempotencyKey>,
@@ -145,7 +145,7 @@ pub fn verify_chain(records: &[AuditRecord], anchor: ChainHash) -> Result<ChainH
 
 /// The event of an audit record, with the details that no other field of the record has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum What {
+pub enum AuditEvent {
     Bootstrapped {
         ledger_id: LedgerId,
         no_prior_charges: bool,
@@ -234,7 +234,7 @@ pub enum What {
         detail: Option<Detail>,
     },
     Resolved {
-        verdict: Verdict,
+        verdict: Resolution,
         evidence: Evidence,
     },
     /// The time that the provider or the customer had for the payment is over.
@@ -277,7 +277,7 @@ pub enum What {
         object: ObjectId,
         evidence: Evidence,
     },
-    /// Like [`What::Declined`], with the gate's reason. `retry_in`: None if there is no
+    /// Like [`AuditEvent::Declined`], with the gate's reason. `retry_in`: None if there is no
     /// further attempt or `proven` is false.
     NotCharged {
         code: DeclineCode,
@@ -327,7 +327,7 @@ pub enum What {
     DebtTakenBack,
 }
 
-impl What {
+impl AuditEvent {
     /// Returns whether the event grants or ends a lease, and the holder. Returns None for other
     /// events. Every grant and every end has a record of its own.
     #[must_use]
@@ -542,13 +542,13 @@ impl What {
                 detail.as_ref().map(ToString::to_string).unwrap_or_default()
             }
             Self::Resolved {
-                verdict: Verdict::Charged(charged),
+                verdict: Resolution::Charged(charged),
                 evidence,
             } => {
                 format!("charged {}: {evidence}", charged.reference)
             }
             Self::Resolved {
-                verdict: Verdict::NotCharged,
+                verdict: Resolution::NotCharged,
                 evidence,
             } => format!("not charged: {evidence}"),
             Self::PutInReview { reason } => reason.to_string(),
@@ -581,7 +581,7 @@ impl What {
     }
 }
 
-impl fmt::Display for What {
+impl fmt::Display for AuditEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let detail = self.detail();
         if detail.is_empty() {
@@ -598,7 +598,7 @@ pub(crate) mod tests {
     use crate::command::Charged;
     use crate::ledger::tests::text;
 
-    fn record_of(what: What, invoice: Option<&str>) -> AuditRecord {
+    fn record_of(what: AuditEvent, invoice: Option<&str>) -> AuditRecord {
         AuditRecord {
             index: 7,
             at: ClusterTime(1_000),
@@ -621,54 +621,54 @@ pub(crate) mod tests {
     }
 
     /// Records without details and with texts, numbers, flags, ids, options and enums.
-    fn kinds() -> Vec<What> {
+    fn kinds() -> Vec<AuditEvent> {
         let session = SessionId::new([0xab; 16]);
         vec![
-            What::Begun,
-            What::Failed,
-            What::Bootstrapped {
+            AuditEvent::Begun,
+            AuditEvent::Failed,
+            AuditEvent::Bootstrapped {
                 ledger_id: text("demo"),
                 no_prior_charges: true,
             },
-            What::Acquired {
+            AuditEvent::Acquired {
                 session,
                 holder: text("ana@desk"),
             },
-            What::SessionExpired { session },
-            What::Submitted {
+            AuditEvent::SessionExpired { session },
+            AuditEvent::Submitted {
                 customer: text("cus-0042"),
                 amount: AmountMinor::new(1_250).expect("a sum"),
                 currency: "EUR".to_owned().try_into().expect("a currency"),
             },
-            What::Requeued { reason: None },
-            What::Requeued {
+            AuditEvent::Requeued { reason: None },
+            AuditEvent::Requeued {
                 reason: Some(text("card renewed")),
             },
-            What::Declined {
+            AuditEvent::Declined {
                 code: text("card_declined"),
                 retryable: false,
                 finality: Finality::SoleSend,
                 proven: true,
             },
-            What::Pending {
+            AuditEvent::Pending {
                 expected_by: WallTime(1),
             },
-            What::Resolved {
-                verdict: Verdict::NotCharged,
+            AuditEvent::Resolved {
+                verdict: Resolution::NotCharged,
                 evidence: text("dashboard"),
             },
-            What::Resolved {
-                verdict: Verdict::Charged(Charged {
+            AuditEvent::Resolved {
+                verdict: Resolution::Charged(Charged {
                     reference: text("pi_1"),
                     amount: Some(AmountMinor::new(125).expect("a sum")),
                     currency: None,
                 }),
                 evidence: text("dashboard"),
             },
-            What::PutInReview {
+            AuditEvent::PutInReview {
                 reason: ReviewReason::OtherSum,
             },
-            What::NotCharged {
+            AuditEvent::NotCharged {
                 code: text("amount_too_small"),
                 reason: Some(text("Amount must be at least $0.50 usd")),
                 finality: Finality::NoObject,
@@ -676,7 +676,7 @@ pub(crate) mod tests {
                 retry_in: Some(RetryInMs::new(86_400_000).expect("a day")),
                 counted: true,
             },
-            What::PaymentStruck {
+            AuditEvent::PaymentStruck {
                 reference: text("bank transfer 4711"),
                 evidence: text("paid back"),
             },
@@ -702,7 +702,7 @@ pub(crate) mod tests {
     /// Users may verify stored records years later with their own programs.
     #[test]
     fn the_canonical_form_stays_as_it_is() {
-        let written = record_of(What::Begun, Some("inv-7")).canonical();
+        let written = record_of(AuditEvent::Begun, Some("inv-7")).canonical();
         let expected = [
             &[7][..],                              // index
             &[0xe8, 0x07],                         // cluster time
@@ -723,7 +723,7 @@ pub(crate) mod tests {
     #[test]
     fn the_log_hashes_what_it_keeps() {
         let mut log = crate::ledger::record::audit_log::AuditLog::starting_at(7, CHAIN_START);
-        let record = record_of(What::Begun, Some("inv-7"));
+        let record = record_of(AuditEvent::Begun, Some("inv-7"));
         log.push(&record.fields(), usize::MAX);
         let kept = log.get(7).expect("it was just pushed");
         assert_eq!(kept.hash, chain_hash(&CHAIN_START, &record.canonical()));
@@ -733,7 +733,7 @@ pub(crate) mod tests {
     /// postcard also reads numbers in longer forms.
     #[test]
     fn a_longer_form_of_the_same_record_is_refused() {
-        let bytes = record_of(What::Begun, None).canonical();
+        let bytes = record_of(AuditEvent::Begun, None).canonical();
         assert_eq!(bytes[0], 7, "the index");
         let longer = [&[0x87, 0][..], &bytes[1..]].concat();
         assert_eq!(read(&longer), Err(NotCanonical::OtherForm));

@@ -695,7 +695,7 @@ impl Deck {
     fn settle(&mut self, dice: &mut Dice, model: &Model, invoice: InvoiceId) -> Command {
         let mut token = self.token(dice, model, &invoice);
         let key = self.key(dice, model, &invoice);
-        let declined = |retryable, finality| Outcome::Declined {
+        let declined = |retryable, finality| AttemptOutcome::Declined {
             code: DeclineCode::new("card_declined").expect("short"),
             retryable,
             finality,
@@ -709,7 +709,7 @@ impl Deck {
         ]);
         let outcome = if self.honest {
             match dice.below(4) {
-                0 => Outcome::Unknown { detail: None },
+                0 => AttemptOutcome::Unknown { detail: None },
                 3 => not_charged(dice, "card_declined", Finality::None),
                 1 => declined(true, Finality::None),
                 _ => {
@@ -720,20 +720,20 @@ impl Deck {
             }
         } else {
             match dice.below(20) {
-                0 => Outcome::Charged(self.charged(dice)),
+                0 => AttemptOutcome::Charged(self.charged(dice)),
                 1 => declined(false, Finality::None),
                 2..=5 => not_charged(dice, "card_declined", finality),
                 6..=9 => declined(dice.percent(85), finality),
-                10 if dice.percent(30) => Outcome::LookedUp(Some(self.charged(dice))),
-                10..=13 => Outcome::LookedUp(None),
-                14..=15 => Outcome::Cancelled {
+                10 if dice.percent(30) => AttemptOutcome::LookedUp(Some(self.charged(dice))),
+                10..=13 => AttemptOutcome::LookedUp(None),
+                14..=15 => AttemptOutcome::Cancelled {
                     object: self.object(dice),
                 },
-                16..=17 => Outcome::Pending {
+                16..=17 => AttemptOutcome::Pending {
                     expected_by: WallTime(model.wall + self.wait_for_provider(dice)),
                 },
-                18 => Outcome::Undecided { detail: None },
-                _ => Outcome::Unknown { detail: None },
+                18 => AttemptOutcome::Undecided { detail: None },
+                _ => AttemptOutcome::Unknown { detail: None },
             }
         };
         Command::SettleCharge(Box::new(SettleCharge {
@@ -758,9 +758,9 @@ impl Deck {
         }
         let key = self.key(dice, model, &invoice);
         let verdict = if dice.percent(30) {
-            Verdict::Charged(self.charged(dice))
+            Resolution::Charged(self.charged(dice))
         } else {
-            Verdict::NotCharged
+            Resolution::NotCharged
         };
         Command::ResolveCharge(Box::new(ResolveCharge {
             invoice,
@@ -780,7 +780,7 @@ fn retry_in(dice: &mut Dice) -> RetryInMs {
 }
 
 /// A decline with the provider's message and a random schedule for the next attempt.
-pub fn not_charged(dice: &mut Dice, code: &str, finality: Finality) -> Outcome {
+pub fn not_charged(dice: &mut Dice, code: &str, finality: Finality) -> AttemptOutcome {
     let retry = match dice.below(10) {
         0 => Retry::Never,
         1..=3 => Retry::Uncounted(retry_in(dice)),
@@ -789,7 +789,7 @@ pub fn not_charged(dice: &mut Dice, code: &str, finality: Finality) -> Outcome {
             Retry::After(RetryWaits::new(waits).expect("few"))
         }
     };
-    Outcome::NotCharged(Box::new(NotCharged {
+    AttemptOutcome::NotCharged(Box::new(NotCharged {
         code: DeclineCode::new(code).expect("short"),
         reason: dice.percent(80).then(|| detail("the bank said so")),
         finality,

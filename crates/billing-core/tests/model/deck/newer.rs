@@ -29,7 +29,7 @@ impl Deck {
                 source: None,
             })),
             Command::SettleCharge(settle) => match &settle.outcome {
-                Outcome::Charged(charged) if dice.percent(70) => {
+                AttemptOutcome::Charged(charged) if dice.percent(70) => {
                     let record = payment_entry(&settle.key, settle.token, charged);
                     self.record(dice, model, record)
                 }
@@ -98,7 +98,7 @@ impl Deck {
             12 | 13 => {
                 let object = invoice.payable_object()?.id.clone();
                 let key = self.key(dice, model, &id);
-                Some(webhook(id, key, Outcome::Cancelled { object }))
+                Some(webhook(id, key, AttemptOutcome::Cancelled { object }))
             }
             14 => {
                 let key = self.key(dice, model, &id);
@@ -196,7 +196,7 @@ pub fn payment_entry(key: &IdempotencyKey, token: FencingToken, charged: &Charge
 }
 
 /// A report without a lease.
-fn webhook(invoice: InvoiceId, key: IdempotencyKey, outcome: Outcome) -> Command {
+fn webhook(invoice: InvoiceId, key: IdempotencyKey, outcome: AttemptOutcome) -> Command {
     Command::SettleCharge(Box::new(SettleCharge {
         invoice,
         token: FencingToken::NONE,

@@ -360,14 +360,14 @@ impl Model {
         let id = &settle.invoice;
         let mut reasons = self.key_reasons(id, &settle.key);
         match &settle.outcome {
-            Outcome::Charged(charged) | Outcome::LookedUp(Some(charged)) => {
+            AttemptOutcome::Charged(charged) | AttemptOutcome::LookedUp(Some(charged)) => {
                 refuse_for(reasons)?;
                 if self.release < 3 {
                     return self.charged(id, settle.key.number, charged, settle.token);
                 }
                 return self.record_outcome(id, settle.key.number, charged, settle.token);
             }
-            Outcome::NotCharged(ended)
+            AttemptOutcome::NotCharged(ended)
                 if settle.token == FencingToken::NONE && self.keeps_late_decline(id) =>
             {
                 reasons.extend(attempt_reasons(id, &self.invoices[id], &settle.key));
@@ -379,23 +379,23 @@ impl Model {
                 }
                 return self.status_reply(id);
             }
-            Outcome::Cancelled { object } => return self.cancelled(settle, object, reasons),
+            AttemptOutcome::Cancelled { object } => return self.cancelled(settle, object, reasons),
             _ => reasons.extend(self.not_about_the_live_attempt(settle)),
         }
         refuse_for(reasons)?;
         match &settle.outcome {
-            Outcome::Declined {
+            AttemptOutcome::Declined {
                 code,
                 retryable,
                 finality,
             } => self.declined(settle, code, *retryable, *finality),
-            Outcome::NotCharged(ended) => self.not_charged(settle, ended, ended.finality),
-            Outcome::LookedUp(_) => {
+            AttemptOutcome::NotCharged(ended) => self.not_charged(settle, ended, ended.finality),
+            AttemptOutcome::LookedUp(_) => {
                 if self.look_up_counts(id) && !self.invoices[id].customer_can_pay() {
                     self.end_without_charge(id, AttemptState::Cancelled, None);
                 }
             }
-            Outcome::Undecided { .. } => {
+            AttemptOutcome::Undecided { .. } => {
                 if self.look_up_counts(id) {
                     let invoice = self.invoices.get_mut(id).expect("leased");
                     invoice.final_status =
@@ -403,7 +403,7 @@ impl Model {
                     invoice.pending_until = 0;
                 }
             }
-            Outcome::Pending { expected_by } => {
+            AttemptOutcome::Pending { expected_by } => {
                 let wait = expected_by.0.saturating_sub(self.wall_high);
                 if wait > limits::PENDING_MS_MAX {
                     return Err(vec![invalid()]);
@@ -413,7 +413,9 @@ impl Model {
                 invoice.pending_until = until;
                 invoice.live_mut().expect("checked").was_pending = true;
             }
-            Outcome::Charged(_) | Outcome::Cancelled { .. } | Outcome::Unknown { .. } => {}
+            AttemptOutcome::Charged(_)
+            | AttemptOutcome::Cancelled { .. }
+            | AttemptOutcome::Unknown { .. } => {}
         }
         self.end_lease_if_held(id);
         self.status_reply(id)
@@ -616,7 +618,7 @@ impl Model {
     pub fn resolve(&mut self, resolve: &ResolveCharge) -> Expected {
         let id = &resolve.invoice;
         let mut reasons = self.key_reasons(id, &resolve.key);
-        if let Verdict::Charged(charged) = &resolve.verdict {
+        if let Resolution::Charged(charged) = &resolve.verdict {
             refuse_for(reasons)?;
             if self.release < 3 {
                 return self.confirmed(resolve, charged);

@@ -287,9 +287,9 @@ impl Play {
             "resolves" => {
                 let key = key(second, after("ledger").unwrap_or("L"));
                 let verdict = if has("not") {
-                    Verdict::NotCharged
+                    Resolution::NotCharged
                 } else {
-                    Verdict::Charged(charged(after("charged").unwrap(), rest))
+                    Resolution::Charged(charged(after("charged").unwrap(), rest))
                 };
                 Command::ResolveCharge(Box::new(ResolveCharge {
                     invoice: key.invoice.clone(),
@@ -435,7 +435,7 @@ fn entry(words: &[&str], token: FencingToken) -> RecordEntry {
     }
 }
 
-fn outcome(words: &[&str], wall: WallTime) -> Outcome {
+fn outcome(words: &[&str], wall: WallTime) -> AttemptOutcome {
     let has = |word: &str| words.contains(&word);
     let after = |word: &str| after(words, word);
     if let Some(code) = after("declined") {
@@ -461,14 +461,14 @@ fn outcome(words: &[&str], wall: WallTime) -> Outcome {
             (None, None) => None,
         };
         if let Some(retry) = retry {
-            return Outcome::NotCharged(Box::new(NotCharged {
+            return AttemptOutcome::NotCharged(Box::new(NotCharged {
                 code: DeclineCode::new(code).unwrap(),
                 reason: Some(Detail::new("the bank said so").unwrap()),
                 finality,
                 retry,
             }));
         }
-        return Outcome::Declined {
+        return AttemptOutcome::Declined {
             code: DeclineCode::new(code).unwrap(),
             retryable: has("retryable"),
             finality,
@@ -480,17 +480,17 @@ fn outcome(words: &[&str], wall: WallTime) -> Outcome {
         after("cancelled"),
         after("pending"),
     ) {
-        (Some(reference), _, _, _) => Outcome::Charged(charged(reference, words)),
-        (_, Some("none"), _, _) => Outcome::LookedUp(None),
-        (_, Some(reference), _, _) => Outcome::LookedUp(Some(charged(reference, words))),
-        (_, _, Some(object), _) => Outcome::Cancelled {
+        (Some(reference), _, _, _) => AttemptOutcome::Charged(charged(reference, words)),
+        (_, Some("none"), _, _) => AttemptOutcome::LookedUp(None),
+        (_, Some(reference), _, _) => AttemptOutcome::LookedUp(Some(charged(reference, words))),
+        (_, _, Some(object), _) => AttemptOutcome::Cancelled {
             object: ObjectId::new(object).unwrap(),
         },
-        (_, _, _, Some(until)) => Outcome::Pending {
+        (_, _, _, Some(until)) => AttemptOutcome::Pending {
             expected_by: wall.plus(ms(until)),
         },
-        _ if has("undecided") => Outcome::Undecided { detail: None },
-        _ if has("unknown") => Outcome::Unknown { detail: None },
+        _ if has("undecided") => AttemptOutcome::Undecided { detail: None },
+        _ if has("unknown") => AttemptOutcome::Unknown { detail: None },
         _ => panic!("unknown outcome: {words:?}"),
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use billing_env::Env;
-use billing_sandbox::{Settings, Witness};
+use billing_sandbox::{SandboxHandle, Settings};
 use http_body_util::BodyExt;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -79,7 +79,7 @@ async fn sandbox_answer(situation: &Situation) -> Answer {
         processing: Duration::from_secs(3_600),
         ..Settings::default()
     };
-    let sandbox = Witness::new(Env::real(), settings).expect("a sandbox");
+    let sandbox = SandboxHandle::new(Env::real(), settings).expect("a sandbox");
     let mut key = "sk_test_recordings";
     let mut answer = Answer::default();
     let mut ids = BTreeMap::<String, String>::new();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use billing_env::within;
-use billing_store::{Archive, LogCursor, RepairObstacle, StoreError};
+use billing_store::{Archive, LogCheckCursor, RepairObstacle, StoreError};
 
 use crate::node::Node;
 
@@ -38,7 +38,7 @@ impl Node {
         let clock = &*self.running.node.env.clock;
         if let Some(check) = self.running.log_check.clone()
             && let Some(Err(error)) =
-                within(clock, CHECK_WAIT_MAX, check.step(LogCursor::default())).await
+                within(clock, CHECK_WAIT_MAX, check.step(LogCheckCursor::default())).await
         {
             tracing::warn!(%error, "the log was not checked");
         }

@@ -37,7 +37,7 @@ pub(in crate::node) async fn run(copies: PeerArchives) {
         let before = health.borrow().clone();
         let mut rest = Duration::ZERO;
         let stepped = match before.stage {
-            _ if !archive.has_room_to_repair() => Ok(Some(RepairObstacle::DiskFull)),
+            _ if !archive.has_space_to_repair() => Ok(Some(RepairObstacle::DiskFull)),
             ArchiveStage::Salvaging => salvage(&copies).await,
             ArchiveStage::Fetching => fetch(&copies, before.found, &mut rest).await,
             ArchiveStage::Indexing | ArchiveStage::Whole => index(&copies).await,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use billing_store::{
-    Archive, CheckCursor, LogCheck, LogCursor, SnapshotId, SnapshotStore, StoreError,
+    Archive, ArchiveCheckCursor, LogCheck, LogCheckCursor, SnapshotId, SnapshotStore, StoreError,
 };
 use openraft::async_runtime::WatchReceiver as _;
 
@@ -44,7 +44,7 @@ impl Scrub {
                 Err(error) => return self.node.fail_stop.trip(error),
             }
             self.node.env.clock.sleep(self.every).await;
-            match self.archivist.blocking(Archive::forget_cached).await {
+            match self.archivist.blocking(Archive::drop_caches).await {
                 Ok(()) => {}
                 Err(StoreError::Closed) => return,
                 Err(error) => return self.node.fail_stop.trip(error),
@@ -65,7 +65,7 @@ impl Scrub {
             }
         }
         self.replace_lost_snapshot().await;
-        let mut next = Some(CheckCursor::default());
+        let mut next = Some(ArchiveCheckCursor::default());
         while let Some(cursor) = next {
             let step = move |archive: &Archive| archive.check(&cursor);
             next = self.paced(self.archivist.blocking(step)).await?;
@@ -74,7 +74,7 @@ impl Scrub {
     }
 
     async fn check_log(&self) -> Result<(), StoreError> {
-        let mut next = Some(LogCursor::default());
+        let mut next = Some(LogCheckCursor::default());
         while let (Some(check), Some(cursor)) = (&self.log_check, next) {
             next = self.paced(check.clone().step(cursor)).await?;
         }

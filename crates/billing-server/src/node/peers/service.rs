@@ -428,7 +428,9 @@ impl PeerService {
             .encode()
             .map_err(|error| Status::internal(error.to_string()))?;
         // The leader backs off, and offers the snapshot again.
-        self.snapshots.check_room(header.bytes).map_err(failed)?;
+        self.snapshots
+            .check_free_space(header.bytes)
+            .map_err(failed)?;
         let mut writer = self.snapshots.create(index, meta).await.map_err(failed)?;
         let mut receiving = Receiving {
             received: 0,

@@ -198,7 +198,7 @@ async fn lose_a_record_everywhere(nodes: u64) -> Result<()> {
     let cluster = archived(nodes, unchecked).await?;
     for at in cluster.ids() {
         damage_record(&cluster, at, 7)?;
-        cluster.node(at).archive().forget_cached()?;
+        cluster.node(at).archive().drop_caches()?;
     }
     // The read asks every node, so each one meets its damage.
     assert!(cluster.view(1, &id(7)).await.is_err());
@@ -247,7 +247,7 @@ async fn neither_an_undecodable_copy_nor_a_silent_node_holds_up_a_repair() -> Re
     let right = answers(&cluster, 1).await?;
     let lose_record = |cluster: &Cluster| {
         damage_record(cluster, 1, 7)?;
-        anyhow::Ok(cluster.node(1).archive().forget_cached()?)
+        anyhow::Ok(cluster.node(1).archive().drop_caches()?)
     };
     // The first node asks the second before the third.
     let good = replace_record(&cluster, 2, 7, vec![0xff])?;
@@ -306,7 +306,7 @@ async fn reads_backups_and_joins_that_meet_damage_use_another_copy() -> Result<(
         found += 1;
         damage_record(cluster, leader, 7)?;
         // In a debug build redb reads every page when it reopens, so this call finds the damage.
-        anyhow::Ok(cluster.node(leader).archive().forget_cached()?)
+        anyhow::Ok(cluster.node(leader).archive().drop_caches()?)
     };
     damage_leader(&cluster).await?;
     let view = cluster.view(leader, &id(7)).await?;

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use billing_client::v1::EntryKind;
-use billing_core::{AttemptNumber, What};
+use billing_core::{AttemptNumber, AuditEvent};
 use tokio::sync::oneshot;
 
 use super::advice::OperatorSession;
@@ -332,10 +332,9 @@ impl OutsideActors {
             Act::FollowAdvice => follow_advice(shop),
             Act::CallWithOtherAmount => {
                 // As the first call, it would be the invoice.
-                shop.world
-                    .records()
-                    .iter()
-                    .find(|seen| seen.is_of(&id) && seen.record.what == What::ChargeRequested)?;
+                shop.world.records().iter().find(|seen| {
+                    seen.is_of(&id) && seen.record.what == AuditEvent::ChargeRequested
+                })?;
                 call(shop, debt, 1, None)
             }
             Act::PayNow => {
@@ -442,7 +441,7 @@ impl OutsideActors {
                 shop.world
                     .records()
                     .iter()
-                    .find(|seen| seen.record.what == What::Begun)?;
+                    .find(|seen| seen.record.what == AuditEvent::Begun)?;
                 self.chores.push(FollowUp::MendSecondWorker);
                 shop.start_second_worker(SecondWorker::WithTestKey)
             }

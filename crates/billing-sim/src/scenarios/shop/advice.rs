@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context, Result};
 use billing_client::v1::{self, EntryKind, NextStepKind};
 use billing_core::{AttemptNumber, IdempotencyKey, InvoiceId, LedgerId};
-use billing_worker::reconcile::{Finding, NextStep};
+use billing_worker::reconcile::{Finding, OperatorStep};
 
 use super::debt::Way;
 use super::operator::Request;
@@ -64,10 +64,10 @@ impl OperatorSession {
                         .any(|invoice_id| invoice_id.as_str() == id)
                 })
                 .flat_map(|finding| &finding.next_step);
-            if steps.clone().any(|step| *step == NextStep::Wait) {
+            if steps.clone().any(|step| *step == OperatorStep::Wait) {
                 continue;
             }
-            let mut steps = steps.filter(|step| !matches!(step, NextStep::Ledger { .. }));
+            let mut steps = steps.filter(|step| !matches!(step, OperatorStep::Ledger { .. }));
             if let Some(step) = in_ledger
                 .next_step
                 .iter()
@@ -155,17 +155,17 @@ impl InvoiceReview<'_, '_> {
         Ok(())
     }
 
-    fn repair(&mut self, step: &NextStep) -> Result<()> {
+    fn repair(&mut self, step: &OperatorStep) -> Result<()> {
         let debt = self.debt;
         let is_given_up = self.shop.debts[debt].closed_with.is_some();
         let truth = self.shop.standing(debt);
         let excess = truth.excess_over(truth.price);
         match step {
-            NextStep::Strike { entry_id } => self.ask(Request::Strike(entry_id.clone())),
-            NextStep::RepeatCorrection => self.shop.restate(debt, self.in_ledger.revision)?,
-            NextStep::RestoreRow => self.shop.publish(debt)?,
-            NextStep::CheckVoidRow if excess > 0 => self.refund("", excess)?,
-            NextStep::BookPayment | NextStep::CheckVoidRow => {
+            OperatorStep::Strike { entry_id } => self.ask(Request::Strike(entry_id.clone())),
+            OperatorStep::RepeatCorrection => self.shop.restate(debt, self.in_ledger.revision)?,
+            OperatorStep::RestoreRow => self.shop.publish(debt)?,
+            OperatorStep::CheckVoidRow if excess > 0 => self.refund("", excess)?,
+            OperatorStep::BookPayment | OperatorStep::CheckVoidRow => {
                 for entry in self
                     .entries()
                     .iter()
@@ -174,20 +174,20 @@ impl InvoiceReview<'_, '_> {
                     self.shop.book(debt, &entry.entry_id)?;
                 }
             }
-            NextStep::CancelInvoice | NextStep::ReopenRow | NextStep::IdentifyRow
+            OperatorStep::CancelInvoice | OperatorStep::ReopenRow | OperatorStep::IdentifyRow
                 if is_given_up =>
             {
                 self.ask(Request::CancelAsAdvised)
             }
-            NextStep::ReopenRow | NextStep::IdentifyRow => {
+            OperatorStep::ReopenRow | OperatorStep::IdentifyRow => {
                 if !self.book_losses()? {
                     self.record_transfers();
                 }
             }
             // Workers and `--fix` run after each step. A row that is not due is not collected yet.
-            NextStep::Fix | NextStep::RunWorker | NextStep::IdentifyPayment { .. } => {}
+            OperatorStep::Fix | OperatorStep::RunWorker | OperatorStep::IdentifyPayment { .. } => {}
             // The shop takes no discount back, so the judge sees the row as it is.
-            NextStep::CorrectRow => {}
+            OperatorStep::CorrectRow => {}
             _ => return Err(self.cannot_take(step)),
         }
         Ok(())

@@ -8,10 +8,10 @@ use std::time::Duration;
 use anyhow::Result;
 use billing_client::v1::InvoiceStatus;
 use billing_core::{
-    AmountMinor, AttemptNumber, AuditRecord, Currency, CustomerId, InvoiceId, MethodId, What,
+    AmountMinor, AttemptNumber, AuditEvent, AuditRecord, Currency, CustomerId, InvoiceId, MethodId,
 };
 use billing_gate::PaymentForm;
-use billing_worker::api::{self, Api, ApiError, ChargeCall, NextStep, Reason};
+use billing_worker::api::{self, Api, ApiError, CallerAdvice, ChargeCall, Reason};
 use futures::future::{AbortHandle, Abortable, Aborted};
 use tokio::sync::oneshot;
 
@@ -211,8 +211,10 @@ impl Application {
 
     /// Checks the property `secret_ends` at a record about this debt.
     pub fn check_secrets(&self, world: &World, debt: usize, record: &AuditRecord) -> Result<()> {
-        let (What::ObjectCancelled { .. } | What::NotCharged { proven: true, .. }, Some(key)) =
-            (&record.what, &record.key)
+        let (
+            AuditEvent::ObjectCancelled { .. } | AuditEvent::NotCharged { proven: true, .. },
+            Some(key),
+        ) = (&record.what, &record.key)
         else {
             return Ok(());
         };
@@ -280,29 +282,30 @@ impl Application {
         answer: &CallResult,
     ) -> Result<()> {
         match (answer, answer.error().map(|error| error.next_step)) {
-            (CallResult::Form(_), _) | (_, Some(NextStep::CallLater | NextStep::LeaveToTable)) => {}
+            (CallResult::Form(_), _)
+            | (_, Some(CallerAdvice::CallLater | CallerAdvice::LeaveToTable)) => {}
             // The running payment may be for an older amount. Then a job is told to call later.
             (CallResult::Charge(asked, Ok(InvoiceStatus::Waiting)), _) if asked.is_exact => {}
             (CallResult::Stated(_), None) => {
                 debt.needs_call = true;
                 self.charge(world, nth, debt, 0, None)?;
             }
-            (_, None | Some(NextStep::UseOtherMethod)) => debt.needs_call = false,
-            (_, Some(NextStep::CheckAmount)) => {
+            (_, None | Some(CallerAdvice::UseOtherMethod)) => debt.needs_call = false,
+            (_, Some(CallerAdvice::CheckAmount)) => {
                 self.partly_paid.insert(nth);
                 self.charge(world, nth, debt, 0, None)?;
             }
-            (_, Some(NextStep::PayNow)) => {
+            (_, Some(CallerAdvice::PayNow)) => {
                 debt.needs_call = false;
                 self.pay_now(world, nth, debt)?;
             }
-            (_, Some(NextStep::CorrectDebt | NextStep::StateDebt)) => {
+            (_, Some(CallerAdvice::CorrectDebt | CallerAdvice::StateDebt)) => {
                 let shown = answer.error().and_then(|error| error.invoice.as_ref());
                 let revision = shown.map_or(0, |invoice| invoice.revision);
                 self.state(world, nth, &debt.id, (debt.statement().clone(), revision))?;
             }
             // The shop drops a correction that has come too late.
-            (_, Some(NextStep::AskOperator | NextStep::StopCollecting)) => {
+            (_, Some(CallerAdvice::AskOperator | CallerAdvice::StopCollecting)) => {
                 debt.wanted = debt.accepted
             }
             (_, Some(step)) => {
@@ -315,7 +318,7 @@ impl Application {
 }
 
 fn is_retryable(error: &ApiError) -> bool {
-    [NextStep::RepeatCall, NextStep::CallOtherWorker].contains(&error.next_step)
+    [CallerAdvice::RepeatCall, CallerAdvice::CallOtherWorker].contains(&error.next_step)
 }
 
 fn is_unresolved(error: &ApiError) -> bool {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use billing_core::{EntryKind, Evidence, What};
+use billing_core::{AuditEvent, EntryKind, Evidence};
 use billing_gate::Payer;
 
 use super::books::{Payment, Payments};
@@ -125,10 +125,10 @@ impl DebtSums {
 /// The customer and amount, if this record states or corrects that invoice.
 pub fn statement_in(seen: &SeenRecord, invoice: &str) -> Option<Statement> {
     match &seen.record.what {
-        What::Submitted {
+        AuditEvent::Submitted {
             customer, amount, ..
         }
-        | What::Corrected {
+        | AuditEvent::Corrected {
             customer, amount, ..
         } if seen.is_of(invoice) => Some(Statement {
             customer: customer.to_string(),
@@ -148,7 +148,7 @@ impl Share {
     /// Whether the provider or the ledger shows that the payment may be meant for `invoice`.
     fn is_visible(&self, invoice: &str, records: &[SeenRecord]) -> bool {
         let recorded = records.iter().position(|seen| match &seen.record.what {
-            What::Charged { reference } => reference.as_str() == self.payment,
+            AuditEvent::Charged { reference } => reference.as_str() == self.payment,
             _ => false,
         });
         let before = &records[..recorded.unwrap_or(0)];
@@ -255,17 +255,18 @@ impl Debt {
         let mut cancelled_with = None;
         for seen in records.iter().filter(|seen| seen.is_of(&self.id)) {
             match &seen.record.what {
-                What::Charged { reference: id }
-                | What::MarkedPaid { reference: id }
-                | What::EntryRecorded { id, .. } => {
+                AuditEvent::Charged { reference: id }
+                | AuditEvent::MarkedPaid { reference: id }
+                | AuditEvent::EntryRecorded { id, .. } => {
                     recorded.insert(id.as_str().to_owned());
                 }
-                What::InvoiceCancelled { reason } | What::WithdrawalAsked { reason }
+                AuditEvent::InvoiceCancelled { reason }
+                | AuditEvent::WithdrawalAsked { reason }
                     if by_operator(reason) =>
                 {
                     cancelled_with.get_or_insert_with(|| recorded.clone());
                 }
-                What::Requeued { reason } if by_operator(reason) => cancelled_with = None,
+                AuditEvent::Requeued { reason } if by_operator(reason) => cancelled_with = None,
                 _ => {}
             }
         }
@@ -276,7 +277,7 @@ impl Debt {
     pub fn unrecorded_losses(&self, payments: &Payments, records: &[SeenRecord]) -> u64 {
         let is_recorded = |id: &str| {
             records.iter().any(|seen| {
-                matches!(&seen.record.what, What::EntryRecorded { kind: EntryKind::Dispute { payment }, .. }
+                matches!(&seen.record.what, AuditEvent::EntryRecorded { kind: EntryKind::Dispute { payment }, .. }
                     if payment.as_str() == id)
             })
         };
@@ -294,11 +295,11 @@ impl Debt {
         let mut refunds = Vec::new();
         for seen in records.iter().filter(|seen| seen.is_of(&self.id)) {
             match &seen.record.what {
-                What::PaymentStruck { reference, .. } => {
+                AuditEvent::PaymentStruck { reference, .. } => {
                     recorded.remove(reference.as_str());
                 }
                 // The operator refunds a transfer only if it was not owed.
-                What::EntryRecorded {
+                AuditEvent::EntryRecorded {
                     id,
                     kind: EntryKind::Refund { payment },
                     amount,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use billing_client::v1::{self, InvoiceStatus, NextStepKind};
-use billing_core::{IdempotencyKey, ObjectId, What};
+use billing_core::{AuditEvent, IdempotencyKey, ObjectId};
 
 use super::application::Form;
 use super::books::{Payments, text};
@@ -115,11 +115,13 @@ fn lease_and_begin(world: &World, sent: &Confirmation) -> Option<(Duration, usiz
         .find_map(|(before, seen)| {
             let record = &seen.record;
             match &record.what {
-                What::Acquired { holder, .. } if holder.as_str() == sent.worker => {
+                AuditEvent::Acquired { holder, .. } if holder.as_str() == sent.worker => {
                     leases.insert(record.token, seen.not_before);
                     None
                 }
-                What::Begun | What::TakenOver if record.key.as_ref() == Some(&sent.key) => {
+                AuditEvent::Begun | AuditEvent::TakenOver
+                    if record.key.as_ref() == Some(&sent.key) =>
+                {
                     Some((*leases.get(&record.token)?, before))
                 }
                 _ => None,

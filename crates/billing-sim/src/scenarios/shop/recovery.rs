@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use billing_client::{Client, v1::EntryKind};
-use billing_core::What;
-use billing_worker::reconcile::NextStep;
+use billing_core::AuditEvent;
+use billing_worker::reconcile::OperatorStep;
 
 use super::debt::Way;
 use super::operator::{self, Request};
@@ -124,15 +124,15 @@ fn workers_have_waited(shop: &Shop, kept: usize) -> Result<()> {
         .find(|record| {
             matches!(
                 record.what,
-                What::Submitted { .. }
-                    | What::RowChanged { .. }
-                    | What::InvoiceCancelled { .. }
-                    | What::WithdrawalAsked { .. }
-                    | What::Requeued { .. }
-                    | What::Charged { .. }
-                    | What::EntryRecorded { .. }
-                    | What::ObjectCancelled { .. }
-                    | What::Postponed { .. }
+                AuditEvent::Submitted { .. }
+                    | AuditEvent::RowChanged { .. }
+                    | AuditEvent::InvoiceCancelled { .. }
+                    | AuditEvent::WithdrawalAsked { .. }
+                    | AuditEvent::Requeued { .. }
+                    | AuditEvent::Charged { .. }
+                    | AuditEvent::EntryRecorded { .. }
+                    | AuditEvent::ObjectCancelled { .. }
+                    | AuditEvent::Postponed { .. }
             )
         });
     let Some(record) = by_worker else {
@@ -158,7 +158,7 @@ fn recover(shop: &mut Shop) -> Result<bool> {
             .findings
             .iter()
             .flat_map(|finding| &finding.next_step)
-            .any(|next_step| *next_step == NextStep::RepeatCorrection);
+            .any(|next_step| *next_step == OperatorStep::RepeatCorrection);
         ensure!(recovery.ready || has_step, "recover is stuck: {recovery}");
         is_ready &= recovery.ready;
     }

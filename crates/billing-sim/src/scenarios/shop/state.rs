@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use billing_client::v1::{self, InvoiceStatus};
-use billing_core::What;
+use billing_core::AuditEvent;
 use billing_gate::Payer;
 use billing_worker::reconcile::Finding;
 use billing_worker::reconcile::FindingKind::{BookedOnly, NotBooked, ReusedId, RowLost};
@@ -467,8 +467,10 @@ impl<'w> Shop<'w> {
                     .check_secrets(self.world, debt, &seen.record)?;
             }
             match &seen.record.what {
-                What::Acquired { .. } => self.just_leased.push(debt),
-                What::ObjectAttached { object } => drop(self.attached.insert(object.to_string())),
+                AuditEvent::Acquired { .. } => self.just_leased.push(debt),
+                AuditEvent::ObjectAttached { object } => {
+                    drop(self.attached.insert(object.to_string()))
+                }
                 _ => {}
             }
         }
@@ -587,8 +589,9 @@ impl<'w> Shop<'w> {
                     .map(|table| table.booked(&debt.id))
                     .transpose()?
                     .unwrap_or_default(),
-                was_cancelled_early: early
-                    .any(|record| matches!(record.record.what, What::InvoiceCancelled { .. })),
+                was_cancelled_early: early.any(|record| {
+                    matches!(record.record.what, AuditEvent::InvoiceCancelled { .. })
+                }),
                 was_lost: self.lost.contains(&debt.id),
                 has_finding: named.any(|id| id.as_str() == debt.id),
                 object: replayed.and_then(|attempt| attempt.object.as_ref()),

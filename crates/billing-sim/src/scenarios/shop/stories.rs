@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use billing_client::v1::InvoiceStatus::{self, Cancelled, Failed, Paid, Pending, Review, Waiting};
 
-use billing_core::What;
+use billing_core::AuditEvent;
 
 use self::Step::{
     Backup, Bill, BillAgain, BillDueIn, BillSilently, Charged, Chores, Days, Declines, Do, Expect,
@@ -340,7 +340,7 @@ fn take(shop: &mut Shop, people: &mut OutsideActors, step: Step) -> Result<()> {
                 .records()
                 .iter()
                 .map(|seen| &seen.record.what)
-                .filter(|event| matches!(event, What::NotCharged { counted: true, .. }))
+                .filter(|event| matches!(event, AuditEvent::NotCharged { counted: true, .. }))
                 .count();
             if found != wanted {
                 return Err(failed(
