@@ -24,7 +24,7 @@ groups:
         expr: max by (ledger) (billingd_self_check_failures_total) > 0
         labels: { severity: critical }
         annotations:
-          summary: The ledger began an attempt that it should have refused. No gate was allowed to charge.
+          summary: The ledger began an attempt that it should have refused.
           description: >-
             This is a bug in billingd. Run `billingctl cluster pause-charges --reason TEXT`. The log
             of each node names the invoice, in a line with "self-check".
