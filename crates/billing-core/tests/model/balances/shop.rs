@@ -229,8 +229,11 @@ impl Shop<'_> {
     /// What can still go back of a recorded payment.
     fn left_of(&self, nth: usize) -> u64 {
         let payment = &self.books.payments[nth];
-        (payment.amount - payment.refunded - payment.disputed)
-            * u64::from(payment.reported && !payment.struck)
+        if payment.reported && !payment.struck {
+            payment.amount - payment.refunded - payment.disputed
+        } else {
+            0
+        }
     }
 
     fn refund(&mut self, nth: usize, most: u64) {
