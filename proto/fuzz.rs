@@ -94,15 +94,11 @@ pub fn requests(bytes: &[u8]) {
         BeginPayment::try_from(asked.clone())
     });
     command(bytes, |asked: &v1::ReportRowsRequest| {
-        Ok(balance::rows(asked.clone())?
-            .into_iter()
-            .collect::<Vec<_>>())
+        Ok(balance::rows(asked.clone())?.collect::<Vec<_>>())
     });
     command(bytes, debt::entry_command);
     command(bytes, |asked: &v1::StateDebtsRequest| {
-        Ok(debt::statements(asked.clone())?
-            .into_iter()
-            .collect::<Vec<_>>())
+        Ok(debt::statements(asked.clone())?.collect::<Vec<_>>())
     });
     command(bytes, |asked: &v1::CancelDebtRequest| {
         CancelDebt::try_from(asked.clone())

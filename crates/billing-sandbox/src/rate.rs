@@ -99,8 +99,11 @@ mod tests {
             let limits = RateLimits::stripe(live);
             let admitted = ["a", "b", "c", "d", "e"].map(|endpoint| {
                 (0..30)
-                    .map(|_| limiter.admit("a", endpoint.into(), limits, MonoTime(0)))
-                    .flatten()
+                    .filter(|_| {
+                        limiter
+                            .admit("a", endpoint.into(), limits, MonoTime(0))
+                            .is_ok()
+                    })
                     .count()
             });
             assert_eq!(admitted, expected);
