@@ -108,7 +108,7 @@ test-stalls: debug ## the tests, while one random thread after another stops for
 	$(CARGO) test --locked --workspace --no-run $(ARGS)
 	tests/stalls.py --seconds '$(STALL)' -- $(RUN_TESTS) $(ARGS)
 
-test-switches: ## without a cluster: the ledger's invariants notice a safety rule that is switched off
+test-switches: ## the ledger's invariants and a node's self-check notice a safety rule that is switched off
 	$(RUN_TESTS) --features billing-sim/sabotage --test sabotage
 
 test-release: build ## with a release build of billingd: a node whose state differs from the majority's must exit

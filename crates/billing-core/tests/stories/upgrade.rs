@@ -131,7 +131,7 @@ fn a_mixed_ledger_is_live_after_the_upgrade() {
     );
 }
 
-/// Random stories with the state hashes that the ledger of 0.3 gave them.
+/// Stories with the state hashes that the ledgers of 0.3 and 0.4 gave them.
 #[test]
 fn old_logs_replay_to_the_state_of_their_release() {
     let recorded = std::fs::read_to_string(concat!(
