@@ -8,6 +8,11 @@ SHIPPED := -p billing-server -p billingctl -p billing-worker -p billing-sandbox
 # link-time optimization, and cargo cannot set that for one package. So the libraries keep their bitcode,
 # and the node's link gets the flag.
 OPTIMIZED := --release --locked --config 'build.rustflags=["-Cembed-bitcode=yes"]'
+# A RUSTFLAGS variable replaces build.rustflags, so it needs the flag too.
+ifdef RUSTFLAGS
+override RUSTFLAGS += -Cembed-bitcode=yes
+export RUSTFLAGS
+endif
 TOOLS := --bin billingctl --bin billing-worker --bin billing-sandbox
 NODE_WITH_LTO := --bin billingd -- -Clto=thin
 # Debug builds select the whole workspace, so that they all have the same features and compile each crate once.

@@ -75,12 +75,12 @@ impl From<&OrderView> for v1::Order {
         let declines = order
             .declines
             .iter()
-            .map(|(method, retry_in_ms)| v1::MethodDecline {
-                payment_method: method.method.to_string(),
-                attempt: method.attempt.get(),
-                code: method.code.to_string(),
-                reason: text_or_empty(method.reason.as_ref()),
-                counted: method.counted,
+            .map(|(decline, retry_in_ms)| v1::MethodDecline {
+                payment_method: decline.method.to_string(),
+                attempt: decline.attempt.get(),
+                code: decline.code.to_string(),
+                reason: text_or_empty(decline.reason.as_ref()),
+                counted: decline.counted,
                 is_final: retry_in_ms.is_none(),
                 retry_in_ms: retry_in_ms.unwrap_or(0),
             });

@@ -214,7 +214,7 @@ struct Details {
 impl Details {
     fn of(status: &Status) -> Details {
         let mut known = Details::default();
-        // UnreadableRejection details prove nothing, so they count as absent.
+        // Unreadable details prove nothing, so they count as absent.
         let details = pb::Status::decode(status.details())
             .map(|status| status.details)
             .unwrap_or_default();

@@ -127,8 +127,9 @@ impl Modules {
     fn definition(&self, path: &[String]) -> (ItemPath, Option<String>) {
         let modules = (1..=path.len()).take_while(|depth| self.0.contains_key(&path[..*depth]));
         let (module, rest) = path.split_at(modules.count());
-        let (module, Some(name)) = (module.to_vec(), rest.first()) else {
-            return (module.to_vec(), None);
+        let module = module.to_vec();
+        let Some(name) = rest.first() else {
+            return (module, None);
         };
         let uses = self.0[&module]
             .split(';')

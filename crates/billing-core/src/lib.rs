@@ -27,9 +27,6 @@ pub mod reply;
 pub mod rules;
 mod status;
 
-/// The name of [`AttemptOutcome`] before version 0.5, which implementations of the gate's
-/// `LedgerPort` use.
-pub use command::AttemptOutcome as Outcome;
 pub use command::*;
 pub use currency::Currency;
 pub use debt::{
@@ -50,3 +47,10 @@ pub use order::OrderView;
 pub use refusal::{RefusalKind, refusal_kind};
 pub use rejection::{Bound, MembershipReason, Rejection};
 pub use reply::*;
+
+// The names before version 0.5. Programs reach these types through the client and the gate.
+#[doc(hidden)]
+pub use self::{
+    AttemptOutcome as Outcome, AuditEvent as What, InvoiceNextStep as NextStep,
+    Resolution as Verdict,
+};

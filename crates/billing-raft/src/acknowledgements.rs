@@ -18,7 +18,7 @@ use tonic::{Request, Status};
 use super::codec;
 use super::types::Vote;
 
-/// The gRPC metadata of an append stream with a [`Acknowledgement`]. The first release neither
+/// The gRPC metadata of an append stream with an [`Acknowledgement`]. The first release neither
 /// sends nor reads it.
 const ACKNOWLEDGEMENT_KEY: &str = "billing-reached-bin";
 

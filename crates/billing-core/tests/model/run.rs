@@ -392,6 +392,9 @@ impl Run {
         if panicked {
             return Err("the ledger panicked in the last batch, see above".into());
         }
+        if let Some(failed) = applied.failed_self_checks.first() {
+            return Err(format!("the ledger's self-check failed: {failed:?}"));
+        }
         for archived in &applied.archived {
             let record = archived.record.clone();
             if self.archive.insert(archived.number, record).is_some() {

@@ -275,6 +275,7 @@ impl Play {
 
     fn apply_entry(&mut self, stamp: Stamp, batch: &[(Actor, Command)]) -> Applied {
         let applied = self.ledger.apply(stamp, batch);
+        assert_eq!(applied.failed_self_checks, [], "after {batch:?}");
         for archived in &applied.archived {
             self.archive
                 .insert(archived.number, archived.record.clone());

@@ -144,6 +144,7 @@ impl Desk {
         let actor = Actor::new("test").expect("an actor");
         let mut ledger = self.ledger.lock();
         let applied = ledger.apply(stamp, &[(actor, command)]);
+        assert_eq!(applied.failed_self_checks, []);
         applied.results.into_iter().next().expect("one result")
     }
 }

@@ -33,12 +33,8 @@ pub fn run(world: &mut World) -> Result<()> {
     let all = world.node_ids();
     for _ in 0..ROUNDS {
         world.wait_for_leader(&all)?;
-        let sandbox_handle = pick(world, &all)?;
-        let purged = |world: &World| {
-            world
-                .status(sandbox_handle)
-                .and_then(|status| status.purged)
-        };
+        let watched_node = pick(world, &all)?;
+        let purged = |world: &World| world.status(watched_node).and_then(|status| status.purged);
         let before = purged(world);
         let leader = world.wait_for_leader(&all)?;
         let stop = start_ticking(world, leader, WRITERS)?;
@@ -46,7 +42,7 @@ pub fn run(world: &mut World) -> Result<()> {
         world.run_between_ms(0, 400)?;
         stop.store(true, Ordering::Relaxed);
         let victims = match world.random.below(3) {
-            0 => vec![sandbox_handle],
+            0 => vec![watched_node],
             _ => all.clone(),
         };
         for &id in &victims {

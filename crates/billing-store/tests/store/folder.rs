@@ -102,7 +102,8 @@ async fn opening_a_folder_of_format_1_upgrades_it() {
         // A kill right after the upgrade must not lose the new entry.
         last += 1;
         append(&disk, entries(last..=last)).await;
-        let found = device.copied().open().expect("opens");
+        let killed = device.copied();
+        let found = killed.open().expect("opens");
         assert_eq!(last_index(&found), Some(last), "{what}");
         disk.log.close().await.expect("closes");
     }

@@ -32,8 +32,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(25);
 const TIME_FOR_CHARGE: Duration = Duration::from_secs(15);
 const QUEUED_ANSWER_WITHIN: Duration = Duration::from_secs(45);
 
-/// The time at which the caller gets an answer, whether or not the call has ended. The call begins
-/// nothing new after it.
+/// The time at which the caller gets an answer, whether or not the call has ended. After it the
+/// call sends no new request. It still makes an attempt that the ledger has just granted.
 pub struct Deadline {
     arrived: MonoTime,
     at: Mutex<MonoTime>,

@@ -4,8 +4,8 @@
 //! driver performs it, and reports the result as a [`ChargeEvent`] to [`ChargeState::apply`]. A
 //! first charge of a new invoice takes these actions:
 //!
-//! `LockInvoice`, `WaitForSlot`, `ReadRelease` or `ReadCustomer`, `Request`, `AttemptGranted`,
-//! `Answer`.
+//! `LockInvoice`, `WaitForSlot`, `ReadRelease` or `ReadCustomer` (both in a cluster before
+//! release 4), `Request`, `AttemptGranted`, `Answer`.
 //!
 //! The state only keeps a call from needless work. The ledger and the gate keep it from a second
 //! charge.
@@ -36,7 +36,7 @@ pub struct ChargeState {
     release: Option<u32>,
     /// The call's requests that the ledger has granted, or whose result the call does not know.
     requests: u32,
-    /// The newest attempt that had ended before the last request that the ledger has granted.
+    /// The newest attempt that had ended at the read before the call's last granted request.
     granted_after: Option<u32>,
     progress: CallProgress,
 }
@@ -102,7 +102,8 @@ pub enum ChargeEvent {
     ReleaseRead(u32),
     /// The provider knows the customer, and this is the method to charge.
     CustomerRead(MethodId),
-    /// The ledger has granted the request. `after` is the newest attempt that had ended by then.
+    /// The ledger has granted the request. `after` is the newest attempt that had ended at the last
+    /// read before the request.
     RequestGranted {
         after: u32,
     },
@@ -172,8 +173,8 @@ impl ChargeState {
         &self.progress
     }
 
-    /// The newest attempt that had ended before the call's last granted request. `None`: the ledger
-    /// has granted this call no request, as far as the call knows.
+    /// The newest attempt that had ended at the read before the call's last granted request.
+    /// `None`: the ledger has granted this call no request, as far as the call knows.
     pub fn granted_after(&self) -> Option<u32> {
         self.granted_after
     }

@@ -27,7 +27,7 @@ pub enum Reason {
     Cancelled,
     InReview,
     NotDue,
-    /// A payment of the invoice was disputed or voided. Only an operator starts another charge.
+    /// A payment of the invoice was disputed or struck. Only an operator starts another charge.
     PaymentReturned,
     /// A bank debit or another payment is running.
     PaymentProcessing,

@@ -139,7 +139,7 @@ pub fn payment_of(invoice: &InvoiceFacts, amount: AmountMinor) -> Option<&EntryF
         .rfind(|entry| entry.amount == amount.get())
 }
 
-/// Whether billingd has made a payment for the invoice, even one that was disputed or voided since.
+/// Whether billingd has made a payment for the invoice, even one that was disputed or struck since.
 fn has_own_payment(invoice: &InvoiceFacts) -> bool {
     invoice.entries.iter().any(|entry| entry.own)
 }

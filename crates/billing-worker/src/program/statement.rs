@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use super::output::OutputFormat;
 use super::{DONE, REFUSED_OR_UNFINISHED};
-use crate::statement::{PublicKey, SigningKey, VerifyError, verify_all};
+use crate::statement::{PublicKey, SeriesError, SigningKey, VerifyError, verify_all};
 
 /// The subcommands of `billing-worker statement`.
 #[derive(Debug, clap::Subcommand)]
@@ -53,12 +53,14 @@ impl StatementCommand {
             } => {
                 let statements = match verify_all(files, public_key) {
                     Ok(statements) => statements,
+                    Err(
+                        error @ SeriesError::File {
+                            source: VerifyError::Unreadable(_) | VerifyError::Version(_),
+                            ..
+                        },
+                    ) => return Err(error.into()),
                     Err(error) => {
-                        if let Some(VerifyError::Unreadable(_) | VerifyError::Version(_)) =
-                            error.downcast_ref()
-                        {
-                            return Err(error);
-                        }
+                        let error = anyhow::Error::from(error);
                         eprintln!("billing-worker: NOT VERIFIED: {error:#}");
                         return Ok(REFUSED_OR_UNFINISHED);
                     }

@@ -8,24 +8,33 @@ mod new_file;
 use std::fmt;
 use std::path::PathBuf;
 
-use anyhow::{Context, ensure};
-
 pub(crate) use self::format::StatementWriter;
 pub use self::format::{Verified, VerifyError, verify_file};
 pub use self::key::{PublicKey, SigningKey};
 
+/// Why a series of statements was not verified.
+#[derive(Debug, thiserror::Error)]
+pub enum SeriesError {
+    #[error("{}", path.display())]
+    File { path: PathBuf, source: VerifyError },
+    #[error("{} does not continue the statement before it", path.display())]
+    NotConsecutive { path: PathBuf },
+}
+
 /// Verifies statements, the oldest first. Each must continue the one before it.
-pub fn verify_all(files: &[PathBuf], key: &PublicKey) -> anyhow::Result<Vec<Verified>> {
+pub fn verify_all(files: &[PathBuf], key: &PublicKey) -> Result<Vec<Verified>, SeriesError> {
     let mut statements: Vec<Verified> = Vec::new();
     for path in files {
-        let name = path.display();
-        let statement = verify_file(path, key).with_context(|| name.to_string())?;
-        ensure!(
-            statements
-                .last()
-                .is_none_or(|last| statement.previous.as_ref() == Some(&last.hash)),
-            "{name} does not continue the statement before it"
-        );
+        let statement = verify_file(path, key).map_err(|source| SeriesError::File {
+            path: path.clone(),
+            source,
+        })?;
+        let continues = statements
+            .last()
+            .is_none_or(|last| statement.previous.as_ref() == Some(&last.hash));
+        if !continues {
+            return Err(SeriesError::NotConsecutive { path: path.clone() });
+        }
         statements.push(statement);
     }
     Ok(statements)

@@ -594,7 +594,7 @@ impl<'w> Shop<'w> {
                 }),
                 was_lost: self.lost.contains(&debt.id),
                 has_finding: named.any(|id| id.as_str() == debt.id),
-                object: replayed.and_then(|attempt| attempt.object.as_ref()),
+                object: replayed.and_then(|invoice| invoice.object.as_ref()),
                 attached: &self.attached,
                 forms: &self.application.forms,
             });
