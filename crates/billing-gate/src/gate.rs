@@ -356,8 +356,8 @@ impl Gate {
     /// Charges the bill, or continues `open_attempt`, the attempt that came with the lease. Reports
     /// the outcome to the ledger, and returns it.
     ///
-    /// The bill's amount must be what is due. If [`ChargeOutcome::ended_the_lease`] is false, the caller
-    /// has to release the lease.
+    /// The bill's amount must be what is due. If [`ChargeOutcome::ended_the_lease`] is false, the
+    /// caller has to release the lease.
     pub async fn charge<L: LedgerPort, H: HeldLease>(
         &self,
         ledger: &L,

@@ -438,7 +438,7 @@ impl Gates {
             terms,
         };
         let command = match view.and_then(|view| AmountMinor::new(view.balance.due).ok()) {
-            Some(amount) if self.release >= 3 => {
+            Some(amount) if self.release >= 3 && dice.percent(80) => {
                 Command::BeginPayment(BeginPayment { begin, amount })
             }
             Some(_) | None => Command::BeginCharge(begin),

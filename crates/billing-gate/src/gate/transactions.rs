@@ -292,8 +292,7 @@ impl Gate {
         Ok(page)
     }
 
-    /// Reads one page. Repeats a failed request up to `TRIES_MAX` times, with a smaller page each
-    /// time.
+    /// Reads one page. Tries up to `TRIES_MAX` times, with a smaller page after each failure.
     async fn read_page(
         &self,
         mut query: TransactionsQuery,

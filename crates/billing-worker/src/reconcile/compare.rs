@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-
 use billing_client::{Client, Failure, Rejection};
 use billing_core::{InvoiceId, InvoiceStatus, ProviderAccount, Reference, rule};
 use billing_env::MonoTime;

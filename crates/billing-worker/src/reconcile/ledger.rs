@@ -69,7 +69,7 @@ pub trait ComparedInvoice {
     /// Whether the entry is a part of another invoice's payment.
     fn is_share(&self, id: &str) -> bool;
 
-    /// Whether the entry is a transfer, which no provider knows.
+    /// Whether the entry is a transfer: a payment that was recorded by hand.
     fn is_transfer(&self, id: &str) -> bool;
 }
 

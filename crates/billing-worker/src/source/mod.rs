@@ -34,7 +34,6 @@ use crate::stop::StopSignal;
 use error::SourceError;
 pub use health::Health;
 use health::SourceJob;
-
 use row_check::RowCheck;
 pub use rows::report;
 use rows::{RowPlan, RowPlanner};

@@ -120,11 +120,12 @@ impl Ledger {
         )
     }
 
-    /// Cancels an invoice, even if a payment can still succeed.
+    /// Cancels an invoice, even while an attempt is open. Refused while the attempt is `Closing`.
     ///
-    /// If none can, the invoice is CANCELLED at once. Otherwise the attempt is withdrawn: the next
-    /// holder cancels the payment at the provider, and the invoice then becomes CANCELLED. If the
-    /// charge succeeds first, the invoice goes to REVIEW, or is PAID before release 3.
+    /// If no payment can still succeed, the invoice is CANCELLED at once. Otherwise the attempt is
+    /// withdrawn: the next holder cancels the payment at the provider, and the invoice then becomes
+    /// CANCELLED. If the charge succeeds first, the invoice goes to REVIEW, or is PAID before
+    /// release 3.
     pub(crate) fn withdraw_invoice(
         &mut self,
         invoice: &mut InvoiceHandle,

@@ -2,7 +2,8 @@
 //!
 //! A client opens a session and acquires a lease. Each grant has a higher fencing token than all
 //! before it, and only the token of the current lease lets a client begin a charge. A lease ends
-//! when its holder releases it, when its TTL is over, or when its session ends.
+//! when its holder releases it or reports an outcome, when its TTL is over, when its session ends,
+//! when the invoice is closed or goes to REVIEW, or when an operator forces its end.
 //!
 //! - `leases.rs` grants, renews and ends leases, and checks fencing tokens.
 //! - `sessions.rs` opens and ends sessions, and keeps their answers for retried requests.

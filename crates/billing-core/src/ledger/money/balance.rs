@@ -1,4 +1,5 @@
-//! Computes how much the customer owes, has paid and must still pay on one invoice. Changes nothing.
+//! Computes how much the customer owes, has paid and must still pay on one invoice. Changes
+//! nothing.
 
 use std::borrow::Cow;
 
@@ -109,11 +110,12 @@ impl Invoice {
     /// Whether the row may have taken this payment just before it was closed, or before its first
     /// report. No amount that the ledger has seen would show that.
     ///
-    /// A row of 80 is paid by 50 and by a debit of 30 that is dated later. Only a void row proves by
-    /// the date that the 30 were not owed.
+    /// A row of 80 is paid by 50 and by a debit of 30 that is dated later. Only a void row proves
+    /// by the date that the 30 were not owed.
     fn may_have_closed_with(&self, payment: &Entry) -> bool {
         let second = |time: WallTime| time.0 / 1_000;
-        // Providers date payments by the second. Release 3 took that of the closing for a later one.
+        // Providers date payments by the second. Release 3 took that of the closing for a later
+        // one.
         let until = |closing: Closing| second(closing.at) + u64::from(!self.is_of_release_3());
         let is_before = |closing: Closing| payment.at.map(second) < Some(until(closing));
         let is_paid = |closing: Closing| !closing.is_void && !self.is_of_release_3();
@@ -126,7 +128,8 @@ impl Invoice {
             if payment.own {
                 !self.is_of_release_3() && self.entries().iter().any(is_dispute)
             } else {
-                // The shop books 2 on a row of 95, and voids the rest before a worker has read the 93.
+                // The shop books 2 on a row of 95, and voids the rest before a worker has read the
+                // 93.
                 row.remainder || (is_part && !self.is_of_release_3())
             }
         };

@@ -1,4 +1,5 @@
-//! What a cancelled invoice still owes: the payments that the merchant has kept, less their disputes.
+//! What a cancelled invoice still owes: the payments that the merchant has kept, less their
+//! disputes.
 //!
 //! An invoice of 86 is cancelled with 33 paid, and 53 more arrive. If a bank then takes 11 of the
 //! 33 back, 22 are owed, and all 53 are to be refunded. If the merchant wins, 33 are owed again.

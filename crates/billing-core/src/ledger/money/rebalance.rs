@@ -1,5 +1,5 @@
-//! What follows when the money of an invoice changes: an attempt for the old amount is withdrawn, its
-//! provider object is marked for cancellation, and the balance decides the status.
+//! What follows when the money of an invoice changes: an attempt for the old amount is withdrawn,
+//! its provider object is marked for cancellation, and the balance decides the status.
 
 use crate::debt::StopReason;
 use crate::entry::{Closing, Decision, Entry, EntryKind, Question};
@@ -147,8 +147,8 @@ impl Invoice {
             let is_idle = match entry.question {
                 Some(Question::Short) => sums.balance.due == 0,
                 Some(Question::AboveDebt) => !is_overpaid || !self.is_above_debt(entry),
-                // We charged 80, and the row asks for 30 again. That is owed only if the bank took 30
-                // back, or if all 80 were refunded as too much.
+                // We charged 80, and the row asks for 30 again. That is owed only if the bank took
+                // 30 back, or if all 80 were refunded as too much.
                 Some(Question::Uncounted) if entry.own && sums.balance.disputed == 0 => {
                     sums.balance.due == 0
                         || (entry.refunded_excess(&entries) == amount && !self.is_of_release_3())
@@ -271,7 +271,8 @@ impl Ledger {
             self.close_object(invoice);
         }
         self.decide_by_balance(invoice, cause);
-        // The bank took our 80 back before the debt was stated again. Only an operator charges anew.
+        // The bank took our 80 back before the debt was stated again. Only an operator charges
+        // anew.
         if is_first_statement && invoice.phase == Phase::Ready && balance.disputed > 0 {
             self.close_invoice(invoice, Phase::Failed, AuditEvent::Failed);
         }

@@ -252,7 +252,7 @@ pub(crate) struct Invoice {
     pub retries: u32,
     /// Leases that ended while the current attempt had no answer. Each one doubles the back-off.
     pub doubts: u32,
-    /// No attempt begins or continues before this time.
+    /// No worker begins or continues an attempt before this time. A customer attempt does not wait.
     pub next_try: ClusterTime,
     /// The unresolved attempt waits for the provider or the customer until then.
     pub waiting_until: Option<ClusterTime>,

@@ -469,7 +469,7 @@ impl<'w> Shop<'w> {
             match &seen.record.what {
                 AuditEvent::Acquired { .. } => self.just_leased.push(debt),
                 AuditEvent::ObjectAttached { object } => {
-                    drop(self.attached.insert(object.to_string()))
+                    self.attached.insert(object.to_string());
                 }
                 _ => {}
             }
