@@ -89,6 +89,7 @@ fn nanos(duration: Duration) -> u64 {
 }
 
 impl SimClock {
+    /// Creates a clock that runs fast by `rate_ppm` parts per million, or slow if that is negative.
     pub fn new(rate_ppm: i64) -> SimClock {
         let clock = SimClock::default();
         clock.state().rate_ppm = rate_ppm;
@@ -99,7 +100,8 @@ impl SimClock {
         self.0.lock()
     }
 
-    /// Sets the true time. The driver must call this before it uses the clock.
+    /// Sets the true (simulated, drift-free) time. The driver, `World`, must call this before it
+    /// uses the clock.
     pub fn set_true_time(&self, now: Duration) {
         let mut state = self.state();
         state.seen_ns = state.seen_ns.max(nanos(now));
@@ -114,11 +116,12 @@ impl SimClock {
         state.rate_ppm = rate_ppm;
     }
 
-    /// Moves all three clocks forward at once.
+    /// Moves the monotonic, boot and wall clocks forward at once.
     pub fn skip(&self, time: Duration) {
         self.state().base_local_ns += nanos(time);
     }
 
+    /// How far the wall clock is set ahead, in ms. Negative: it is set back.
     pub fn wall_offset_ms(&self) -> i64 {
         self.state().wall_offset_ms
     }

@@ -70,8 +70,8 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The faults that every swarm draws from. A change of this list changes the meaning of the
-    /// recorded seeds.
+    /// The faults that every swarm (a scenario with a random subset of faults) draws from. A change
+    /// of this list changes the meaning of the recorded seeds.
     pub const ALL: [Kind; 26] = [
         Kind::NodeCutOff,
         Kind::OneWay,
@@ -161,7 +161,8 @@ impl Faults {
         }
     }
 
-    /// Ends the faults that delay messages or stop their receivers.
+    /// Ends the faults that delay messages or stop their receivers, so that messages in flight
+    /// arrive.
     pub fn let_arrive(&mut self, world: &mut World) -> Result<()> {
         self.heal_where(world, |_, heal| {
             matches!(heal, Heal::Release(..) | Heal::Thaw(_) | Heal::NoDelay)
@@ -195,8 +196,8 @@ impl Faults {
         ));
     }
 
-    /// Starts a fault on a machine that it draws. Does nothing when the fault is impossible at the
-    /// moment.
+    /// Injects a fault of this kind on a random machine. Does nothing when the fault is impossible
+    /// at the moment.
     pub fn bring(&mut self, world: &mut World, kind: Kind) -> Result<()> {
         self.begin(world, kind).unwrap_or(Ok(()))
     }
@@ -519,7 +520,7 @@ pub async fn open_key(client: &Client, invoice: &str) -> Option<String> {
 }
 
 /// Draws the unsynced data that a node keeps when it loses power. One time in `torn_in`, a slot of
-/// its `high` file is torn.
+/// its `high` file (the high-water mark of its log) is torn.
 pub fn draw_crash(world: &World, node: u64, torn_in: u64) -> Crash {
     let unsynced = world.hosts[&node].disk.unsynced() as u64;
     Crash {

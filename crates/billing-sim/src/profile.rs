@@ -143,6 +143,7 @@ pub fn id_at_provider(customer: &str) -> String {
     format!("cus_{customer}")
 }
 
+/// The configuration of a gate, the library that sends charges, for this provider.
 pub fn gate_config(provider: Provider) -> anyhow::Result<GateConfig> {
     let shown = |duration: Duration| format!("{}ms", duration.as_millis());
     let (api, objects, more) = match provider {
@@ -192,6 +193,7 @@ pub fn gate_config(provider: Provider) -> anyhow::Result<GateConfig> {
     })
 }
 
+/// What the properties may assume in a run with this provider.
 pub fn guarantees(provider: Provider) -> Guarantees {
     Guarantees {
         one_charge: true,

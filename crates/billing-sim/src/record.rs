@@ -119,7 +119,7 @@ pub struct Forgotten {
 }
 
 impl Forgotten {
-    /// Whether an acknowledgement from this moment may be lost.
+    /// Whether a restore may have lost a change that was acknowledged at `at`.
     pub fn heard_at(&self, at: Duration) -> bool {
         self.times.iter().any(|(from, to)| *from <= at && at < *to)
     }
@@ -168,11 +168,12 @@ impl RunRecord {
         self.0.lock()
     }
 
+    /// Prints each further event to standard error as it happens.
     pub fn set_loud(&self) {
         self.inner().loud = true;
     }
 
-    /// Sets the driver's time.
+    /// Sets the true time for calls from outside a simulated machine, such as those of `World`.
     pub fn set_true_time(&self, now: Duration) {
         self.inner().now = now;
     }
@@ -193,6 +194,7 @@ impl RunRecord {
         inner.trace.push((now, event));
     }
 
+    /// Records that the client `who` acts now as the holder of the invoice's lease.
     pub fn act(&self, invoice: &str, token: u64, who: &str) {
         let act = HolderAct {
             at: self.now(),
@@ -208,6 +210,7 @@ impl RunRecord {
         std::mem::take(&mut self.inner().acts)
     }
 
+    /// Records that a request that can move money has reached the provider from the machine `from`.
     pub fn sent(&self, from: &str, key: &str) {
         let send = Send {
             at: self.now(),
@@ -222,6 +225,7 @@ impl RunRecord {
         std::mem::take(&mut self.inner().sends)
     }
 
+    /// Records that the cluster has acknowledged this change to a client.
     pub fn acknowledged(&self, invoice: &str, acknowledgement: Acknowledgement) {
         let now = self.now();
         self.inner()
@@ -231,6 +235,7 @@ impl RunRecord {
             .push((now, acknowledgement));
     }
 
+    /// All acknowledgements with their times, by invoice.
     pub fn acknowledgements(&self) -> BTreeMap<String, Vec<(Duration, Acknowledgement)>> {
         self.inner().acknowledgements.clone()
     }
@@ -257,10 +262,12 @@ impl RunRecord {
             .extend(tokens.into_iter().chain(granted));
     }
 
+    /// The periods and leases that restores have lost.
     pub fn forgotten(&self) -> Forgotten {
         self.inner().forgotten.clone()
     }
 
+    /// Adds a client's call to the history for the linearizability check.
     pub fn call(&self, call: Call) {
         self.inner().calls.push(call);
     }
@@ -281,15 +288,17 @@ impl RunRecord {
         self.inner().one_request.get(session).copied()
     }
 
-    /// Counts how often a judge has asked for less, by the name of the cause.
+    /// Adds `times` to the count of an exemption: a named reason why a check was relaxed.
     pub fn count_exemption(&self, name: String, times: u64) {
         *self.inner().exemptions.entry(name).or_default() += times;
     }
 
+    /// How often each exemption was used, by name.
     pub fn exemptions(&self) -> BTreeMap<String, u64> {
         self.inner().exemptions.clone()
     }
 
+    /// The number of events in the trace.
     pub fn events(&self) -> usize {
         self.inner().trace.len()
     }
@@ -302,6 +311,7 @@ impl RunRecord {
             .collect()
     }
 
+    /// The first 16 hex digits of the trace's BLAKE3 hash.
     pub fn hash(&self) -> String {
         blake3::hash(self.text().as_bytes()).to_hex()[..16].to_owned()
     }

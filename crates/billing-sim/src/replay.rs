@@ -71,7 +71,8 @@ pub struct Invoice {
 }
 
 impl Invoice {
-    /// The recorded object, unless it has been paid. The rest of an invoice needs a new one.
+    /// The recorded provider object (PaymentIntent), unless it has been paid. The rest of an
+    /// invoice needs a new one.
     pub fn unpaid_object(&self) -> Option<&ObjectId> {
         let is_paid =
             |object: &ObjectId| self.charges.iter().any(|charge| charge == object.as_str());
@@ -103,7 +104,7 @@ impl Replay {
         &self.invoices
     }
 
-    /// `None`: no record is about this invoice.
+    /// The invoice's state after the records so far. `None`: no record is about this invoice.
     pub fn invoice(&self, id: &str) -> Option<&Invoice> {
         self.invoices.get(&InvoiceId::new(id).ok()?)
     }

@@ -152,7 +152,7 @@ fn drift(random: &SeededRandom) -> i64 {
 }
 
 impl World {
-    /// Creates the machines. They found the cluster when the simulation starts.
+    /// Creates the machines. The nodes bootstrap the cluster when the simulation starts.
     pub fn new(seed: u64, settings: WorldSettings) -> Result<World> {
         align_task_ids()?;
         seed_this_thread(seed);
@@ -308,6 +308,7 @@ impl World {
         self.note(format_args!("node {id} is out of use"));
     }
 
+    /// The simulated time since the start, without the time that [`World::skip`] has skipped.
     pub fn elapsed(&self) -> Duration {
         self.sim.elapsed()
     }
@@ -333,6 +334,7 @@ impl World {
         self.record.note(event);
     }
 
+    /// The state of the invoices, rebuilt from the audit records so far.
     pub fn replay(&self) -> &Replay {
         &self.replay
     }
@@ -528,6 +530,7 @@ impl World {
             .collect()
     }
 
+    /// The node's status. `None`: it does not run.
     pub fn status(&self, id: u64) -> Option<NodeStatus> {
         Some(self.hosts.get(&id)?.node()?.status())
     }
@@ -537,6 +540,7 @@ impl World {
         self.wait_until_within(PATIENCE, what, condition)
     }
 
+    /// Advances the simulation until `condition` holds. Fails after `patience`, and names `what`.
     pub fn wait_until_within(
         &mut self,
         patience: Duration,
@@ -635,6 +639,7 @@ impl World {
         self.done_within(JOB_PATIENCE, what, job)
     }
 
+    /// Like [`World::done`], but fails after `patience`.
     pub fn done_within<T>(
         &mut self,
         patience: Duration,
@@ -713,6 +718,7 @@ impl World {
         self.note(format_args!("node {id} is cut off"));
     }
 
+    /// Repairs the links between a node and all other machines.
     pub fn reconnect(&mut self, id: u64) {
         let name = node_name(id);
         for other in self.machines.keys().filter(|other| **other != name) {
@@ -785,6 +791,7 @@ impl World {
         Ok(())
     }
 
+    /// Starts a new process on the node's machine, with the same disk.
     pub fn restart(&mut self, id: u64) {
         if let Some(host) = self.hosts.get(&id) {
             host.begin_process();

@@ -35,7 +35,8 @@ pub struct Canary {
 }
 
 impl Canary {
-    /// True if the recorded property failed for every rule.
+    /// Runs the canaries: simulations with one safety rule switched off, which must fail. Returns
+    /// true if the recorded property failed for every rule.
     pub fn run(&self) -> Result<bool> {
         let is_chosen = |rule: &Rule| self.rule.is_none_or(|only| only == *rule);
         let mut lines = self.read()?;
@@ -202,7 +203,8 @@ impl fmt::Display for Line {
     }
 }
 
-/// Checks the lines in their order. Lines with the same seed share its run with every rule in force.
+/// Checks the lines in their order. Lines with the same seed share its run with every rule in
+/// force.
 fn count_missed(lines: &[Line]) -> Result<usize> {
     let mut jobs = Vec::new();
     for job in lines.iter().flat_map(Line::jobs) {

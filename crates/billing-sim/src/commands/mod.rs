@@ -1,5 +1,5 @@
-//! The commands of both binaries: run one seed, many seeds, each seed twice, and the canaries.
-//! Every seed runs in a process of its own.
+//! The commands of both binaries: run one seed, many seeds, each seed twice, and the canaries (runs
+//! with one safety rule switched off, which must fail). Every seed runs in a process of its own.
 
 #[cfg(feature = "sabotage")]
 mod canary;
@@ -127,7 +127,7 @@ fn prepare(run: &Run) -> anyhow::Result<(Scenario, World)> {
     Ok((scenario, world))
 }
 
-/// How a person repeats a run.
+/// The command line that repeats a run.
 fn repeat_line(scenario: &str, seed: u64, without: Option<&str>) -> String {
     let without = without.map_or(String::new(), |rule| format!(" WITHOUT={rule}"));
     format!("repeat with: make sim-one SCENARIO={scenario} SEED={seed}{without}")

@@ -46,7 +46,8 @@ impl Totals {
     }
 }
 
-/// Each pair begins with a space.
+/// Formats the counts as ` exempt.NAME=COUNT` pairs, each with a leading space. An exemption is a
+/// named reason why a check was relaxed.
 pub fn exemption_pairs(counts: &BTreeMap<String, u64>) -> String {
     counts
         .iter()
@@ -64,6 +65,7 @@ impl RunResult {
     }
 }
 
+/// Returns the value of `key` in a line of `key=value` pairs.
 pub fn value<'a>(line: &'a str, key: &str) -> Option<&'a str> {
     line.split_whitespace()
         .filter_map(|pair| pair.split_once('='))
@@ -165,6 +167,7 @@ pub fn run_all(
     }
 }
 
+/// The number of available CPU cores, or 1 if it is unknown.
 pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
@@ -187,7 +190,7 @@ pub struct Sweep {
 }
 
 impl Sweep {
-    /// Returns true when every seed passed.
+    /// Runs the scenario under each seed. Returns true when every seed passed.
     pub fn run(&self) -> Result<bool> {
         ensure!(self.at_once > 0, "--at-once must be 1 or more");
         let mut done = match &self.resume {
@@ -300,7 +303,7 @@ pub struct Twice {
 }
 
 impl Twice {
-    /// Returns true when each seed gave the same trace twice.
+    /// Runs each seed twice. Returns true when each seed gave the same trace both times.
     pub fn run(&self) -> Result<bool> {
         let folder = tempfile::tempdir().context("a folder for traces")?;
         let mut same = true;

@@ -49,6 +49,8 @@ impl Caller {
         self.resting.store(true, Ordering::Relaxed);
     }
 
+    /// Runs one process of the caller: one session after the other, until [`Caller::rest`] is
+    /// called.
     pub async fn run(self: Arc<Caller>) -> turmoil::Result {
         let client = Client::builder()
             .endpoints(endpoints(self.settings.nodes))

@@ -66,6 +66,7 @@ struct Process {
     ended: Option<String>,
 }
 
+/// The Raft and client addresses of the node with this id.
 pub fn peer(id: u64) -> Peer {
     let host = node_name(id);
     Peer {
@@ -74,6 +75,7 @@ pub fn peer(id: u64) -> Peer {
     }
 }
 
+/// The initial members, with ids from 1 to `nodes`.
 pub fn members(nodes: u64) -> BTreeMap<u64, Peer> {
     (1..=nodes).map(|id| (id, peer(id))).collect()
 }
@@ -119,12 +121,12 @@ impl NodeMachine {
         self.process().ended.clone()
     }
 
-    /// Must be called before a new process starts.
+    /// Clears the reason why the last process exited. Call it before a new process starts.
     pub fn begin_process(&self) {
         self.process().ended = None;
     }
 
-    /// Must be called after the process was destroyed.
+    /// Drops the handles to the node and its job queue. Call it after the process was destroyed.
     pub fn forget_process(&self) {
         let mut process = self.process();
         process.node = None;

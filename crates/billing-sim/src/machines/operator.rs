@@ -35,6 +35,7 @@ impl OperatorMachine {
         jobs.as_ref().is_some_and(|jobs| jobs.try_send(job).is_ok())
     }
 
+    /// Runs the machine's process: starts each queued job with a client of the cluster.
     pub async fn run(self: Arc<OperatorMachine>) -> turmoil::Result {
         let client = Client::builder()
             .endpoints(endpoints(self.nodes))

@@ -108,12 +108,13 @@ impl OtherLedger {
         Ok(())
     }
 
-    /// `None`: the invoice was never submitted here.
+    /// The invoice's status in this ledger. `None`: the invoice was never submitted here.
     pub fn status(&self, invoice: &InvoiceId) -> Option<InvoiceStatus> {
         let view = self.ledger().invoice_view(invoice);
         view.map(|view| view.status)
     }
 
+    /// Runs the machine's process: polls for due invoices, and leases and charges each.
     pub async fn run(self: Arc<Self>) -> turmoil::Result {
         let gate = Arc::new(Gate::new(self.machine.env(), self.gate.clone())?);
         loop {

@@ -121,6 +121,7 @@ impl ProviderMachine {
         self.set_faults(self.usual_faults());
     }
 
+    /// Runs the machine's process: accepts connections and serves the provider's API.
     pub async fn run(self: Arc<ProviderMachine>) -> turmoil::Result {
         let net = SimNet(self.machine.clock.clone());
         let mut listener = net.listen(&format!("0.0.0.0:{PROVIDER_PORT}")).await?;
@@ -151,7 +152,7 @@ impl ProviderMachine {
     }
 }
 
-/// The provider's books at one moment.
+/// The provider's books at one moment: its own record of all charges.
 #[derive(Default)]
 pub struct Books(pub Value);
 
@@ -217,6 +218,7 @@ struct ObservedConnection {
 }
 
 impl ObservedConnection {
+    /// Writes the request in `bytes` to the trace, and records it as a send if it can move money.
     /// Requests are small and arrive in one piece.
     fn hear(&self, bytes: &[u8]) {
         let text = String::from_utf8_lossy(bytes);

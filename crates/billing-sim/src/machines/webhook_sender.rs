@@ -64,6 +64,8 @@ impl WebhookSender {
         self.wrongly_accepted.get().cloned()
     }
 
+    /// Polls the provider for events and delivers them, forever. Until [`Self::rest`] is called, it
+    /// also delays, duplicates and forges them, and changes payments.
     pub async fn run(self: Arc<Self>) {
         let mut tasks = JoinSet::new();
         loop {
@@ -93,7 +95,8 @@ impl WebhookSender {
         self.random.between_ms(0, most_ms)
     }
 
-    /// Like Stripe, signs each delivery again and stops at the first 200.
+    /// Delivers the event to a worker after `delay`. Like Stripe, signs each retry again and stops
+    /// at the first 200.
     pub async fn deliver(self: Arc<Self>, event: Value, delay: Duration) {
         sleep(delay).await;
         let accepted = loop {

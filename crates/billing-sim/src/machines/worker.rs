@@ -37,6 +37,7 @@ pub struct SourceFiles {
 }
 
 impl SourceFiles {
+    /// Parses `billing.toml` into the configuration of a source that runs in the simulation.
     pub fn config(&self, env: &Env) -> anyhow::Result<billing_source::Config> {
         Ok(billing_source::Config::parse(&self.mapping)?.in_simulation(env.clone())?)
     }
@@ -80,11 +81,13 @@ impl Worker {
         self.api.lock().0 = true;
     }
 
-    /// The calls pass no network. They fail once that process has ended.
+    /// The API of the newest process, if it serves one. The calls bypass the network, and fail once
+    /// that process has exited.
     pub fn api(&self) -> Option<Api> {
         self.api.lock().1.clone()
     }
 
+    /// Runs the worker, and restarts it after [`RESTART_AFTER`] whenever it exits.
     pub async fn run(self: Arc<Worker>) -> turmoil::Result {
         loop {
             let ended = self.live().await?;

@@ -44,6 +44,7 @@ impl Property for AckedSurvives {
     }
 }
 
+/// Whether this audit record shows the change that was acknowledged.
 pub(super) fn is_evidence_of(record: &AuditRecord, acknowledgement: &Acknowledgement) -> bool {
     match acknowledgement {
         Acknowledgement::Submitted => matches!(record.what, AuditEvent::Submitted { .. }),

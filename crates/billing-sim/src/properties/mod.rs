@@ -52,7 +52,8 @@ impl fmt::Display for BrokenProperty {
 
 impl std::error::Error for BrokenProperty {}
 
-/// Gives a missed wait the name `property`, so that a canary can tell it from other time-outs.
+/// Turns the error of a wait into a failure of `property`, so that a canary (a run with one safety
+/// rule switched off) can tell it from other time-outs. A [`BrokenProperty`] stays as it is.
 pub fn missed(property: &str, error: anyhow::Error) -> anyhow::Error {
     if error.is::<BrokenProperty>() {
         error

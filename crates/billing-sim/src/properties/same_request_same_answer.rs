@@ -22,6 +22,7 @@ impl Property for SameRequestSameAnswer {
     }
 }
 
+/// Checks that no session with a single request was granted more leases than it asked for.
 pub(super) fn granted_once(records: &[SeenRecord], requests: &RunRecord) -> PropertyResult {
     let mut grants: BTreeMap<SessionId, u64> = BTreeMap::new();
     for seen in records {

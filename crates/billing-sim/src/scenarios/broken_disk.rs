@@ -12,6 +12,7 @@ use crate::world::World;
 
 const ENDS_WITHIN: Duration = Duration::from_secs(60);
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let all = world.node_ids();
     world.wait_for_leader(&all)?;

@@ -15,6 +15,7 @@ use crate::world::World;
 /// Longer than a node waits before it saves its committed index.
 const SAVED_WITHIN: Duration = Duration::from_secs(1);
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let leader = world.wait_for_leader(&world.node_ids())?;
     let behind = pick(world, &all_but(world, &[leader]))?;

@@ -24,6 +24,7 @@ use crate::world::World;
 
 const TTL: Duration = Duration::from_secs(120);
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     world.wait_for_leader(&world.node_ids())?;
     for round in 1..=4 {

@@ -37,6 +37,7 @@ enum Cluster {
     SlowDisks,
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     for round in 0..ROUNDS {
         one_round(world, round)?;

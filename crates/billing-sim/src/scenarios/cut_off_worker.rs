@@ -21,6 +21,7 @@ enum WorkerFault {
     Stopped,
 }
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     let keys_only = [Provider::StickyKeys, Provider::LooseKeys, Provider::Nothing];
     WorldSettings {
@@ -31,6 +32,7 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
     }
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     for _ in 0..ROUNDS {
         one_round(world)?;

@@ -11,6 +11,7 @@ use crate::machines::node::NodeSettings;
 use crate::random::SeededRandom;
 use crate::world::{World, WorldSettings};
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     WorldSettings {
         workers: 2,
@@ -22,6 +23,7 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
     }
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let all = world.node_ids();
     for &id in &all {

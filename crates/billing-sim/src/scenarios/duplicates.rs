@@ -23,6 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(150);
 /// A copy waits this long for its answer before it is sent again.
 const COPY_PATIENCE: Duration = Duration::from_secs(100);
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     WorldSettings {
         callers: 2,
@@ -44,6 +45,7 @@ enum SecondArrival {
     Held(Duration),
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let all = world.node_ids();
     world.wait_for_leader(&all)?;

@@ -24,6 +24,7 @@ const GRANT_PATIENCE: Duration = Duration::from_secs(5);
 /// The least share of the true time by which ClusterTime must advance.
 const PACE_MIN: f64 = 0.98;
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(_: &SeededRandom) -> WorldSettings {
     WorldSettings {
         workers: 2,
@@ -42,6 +43,7 @@ enum Cut {
     Bridge,
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let leader = world.wait_for_leader(&world.node_ids())?;
     let cut = pick(world, &[Cut::Deaf, Cut::Mute, Cut::Alone, Cut::Bridge])?;

@@ -1,6 +1,7 @@
-//! One new node after the other joins by snapshot. The first one crashes after the first sync of its
-//! disk, the second one after the second, until a join is done before its crash. Each must catch up
-//! after its restart. The last one replaces a dead voter, and crashes after each sync meanwhile.
+//! One new node after the other joins by snapshot. The first one crashes after the first sync of
+//! its disk, the second one after the second, until a join is done before its crash. Each must
+//! catch up after its restart. The last one replaces a dead voter, and crashes after each sync
+//! meanwhile.
 //!
 //! The seed decides whether the cluster is idle or busy, and whether it was restored. The leader of
 //! a restored cluster still sends the snapshot of the restore.
@@ -23,6 +24,7 @@ const SYNCS_MIN: u64 = 3;
 /// A node purges no fewer entries at a time.
 const ENTRIES_PURGED_MIN: u64 = 256;
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(_: &SeededRandom) -> WorldSettings {
     WorldSettings {
         callers: 1,
@@ -34,6 +36,7 @@ pub fn settings(_: &SeededRandom) -> WorldSettings {
     }
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let is_idle = world.seed & 1 == 0;
     let is_restored = world.seed & 2 == 0;

@@ -16,6 +16,7 @@ use crate::world::{World, WorldSettings};
 
 const ROUNDS: u64 = 4;
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     let keys_only = [
         Provider::StickyKeys,
@@ -30,6 +31,7 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
     }
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     for _ in 0..ROUNDS {
         let late = pick(world, &[500, 5_000, 25_000, 60_000])?;

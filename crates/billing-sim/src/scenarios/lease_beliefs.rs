@@ -27,6 +27,7 @@ const WAIT: Duration = Duration::from_secs(60);
 const LONG_TTL: Duration = Duration::from_secs(10);
 const READ_EVERY: Duration = Duration::from_millis(50);
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     believe_reads(world)?;
     believe_a_batch(world)?;
@@ -151,7 +152,8 @@ fn believe_a_batch(world: &mut World) -> Result<()> {
     Ok(())
 }
 
-/// A waiter's node is stopped while the lease is granted to the waiter, expires, and goes to the rival.
+/// A waiter's node is stopped while the lease is granted to the waiter, expires, and goes to the
+/// rival.
 fn believe_a_stopped_follower(world: &mut World) -> Result<()> {
     const INVOICE: &str = "stopped";
     let leader = world.wait_for_leader(&world.node_ids())?;

@@ -16,6 +16,7 @@ use crate::random::SeededRandom;
 use crate::replay::SeenRecord;
 use crate::world::{World, WorldSettings};
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     WorldSettings {
         workers: 2,
@@ -33,6 +34,7 @@ enum Outage {
     Both,
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     world.provider.set_faults(Faults {
         lose_reply_share: 0.7,

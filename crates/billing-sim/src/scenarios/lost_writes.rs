@@ -1,7 +1,7 @@
 //! A disk loses writes that it had reported as synced. The leader is down, and the third node never
 //! had these entries, so both remaining nodes would be a majority without acknowledged changes. The
-//! node with the damaged disk finds out from its `high` file, and ends before it votes. A new node
-//! replaces it.
+//! node with the damaged disk finds out from its `high` file (the log's high-water mark), and exits
+//! before it votes. A new node replaces it.
 
 use anyhow::{Result, bail};
 use billing_store::REJOIN;
@@ -9,6 +9,7 @@ use billing_store::REJOIN;
 use super::steps::{all_but, finish_run, leads, pick, rejoin, wait_for_advice, writes};
 use crate::world::World;
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     world.run_between_ms(1_000, 4_000)?;
     let leader = world.wait_for_leader(&world.node_ids())?;

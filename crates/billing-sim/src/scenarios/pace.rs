@@ -22,6 +22,7 @@ const TICKERS: u64 = 12;
 const LEASERS: u64 = 4;
 const ENTRIES_MIN: u64 = 1_500;
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let leader = world.wait_for_leader(&world.node_ids())?;
     let stop = start_ticking(world, leader, TICKERS)?;

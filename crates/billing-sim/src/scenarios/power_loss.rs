@@ -18,6 +18,7 @@ const ROUNDS: u64 = 3;
 /// Tasks that write one entry after the other, so that the log grows while a snapshot is written.
 const WRITERS: u64 = 8;
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     WorldSettings {
         callers: 2,
@@ -29,6 +30,7 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
     }
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let all = world.node_ids();
     for _ in 0..ROUNDS {

@@ -20,8 +20,8 @@ pub fn open_session(session: SessionId, holder: &str, ttl_ms: u64) -> Result<Com
     }))
 }
 
-/// Asks for the lease without waiting for it. The session has the answers to all requests below
-/// `done_below`.
+/// Builds a command that asks for the lease without waiting for it. The session has the answers to
+/// all requests below `done_below`.
 pub fn acquire(session: SessionId, seq: u64, done_below: u64, invoice: &str) -> Result<Command> {
     Ok(Command::AcquireLease(AcquireLease {
         invoice: InvoiceId::new(invoice)?,

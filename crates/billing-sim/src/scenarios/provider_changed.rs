@@ -19,6 +19,7 @@ use crate::world::{World, WorldSettings};
 /// A worker of the old provider would claim the attempts within this time.
 const CLAIMED_WITHIN: Duration = Duration::from_secs(20);
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     // Both store declines, so the rules for evidence are the same.
     let sticky = [Provider::Objects, Provider::StickyKeys];
@@ -29,6 +30,7 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
     }
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let old = world.settings.provider;
     let new = match old {

@@ -17,6 +17,7 @@ const ROUNDS: u64 = 4;
 /// A round may draw no refusal, so more rounds follow until one has.
 const ROUNDS_MAX: u64 = 16;
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     for round in 0..ROUNDS_MAX {
         if round >= ROUNDS && world.records().iter().any(is_refusal) {

@@ -36,6 +36,7 @@ enum SecondArrival {
     Overtakes(Duration),
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     world.wait_for_leader(&world.node_ids())?;
     for round in 1..=ROUNDS {

@@ -30,6 +30,7 @@ use crate::world::{World, WorldSettings};
 /// Counted from the restore.
 const GRANTS_AFTER: Duration = Duration::from_millis(billing_core::limits::TTL_MS_MAX);
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     WorldSettings {
         workers: 2,
@@ -43,6 +44,7 @@ pub(super) fn comparable(random: &SeededRandom) -> Provider {
     random.one_of(&[Provider::Objects, Provider::StickyKeys, Provider::LooseKeys])
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     submit(world, 8)?;
     world.run_between_ms(0, 1_500)?;
@@ -85,6 +87,7 @@ pub(super) fn backup_length(file: &[u8]) -> Result<u64> {
     Ok(ledger.audit_last_index())
 }
 
+/// The greatest fencing token in the audit log, or 0.
 pub(super) fn greatest_token(world: &World) -> u64 {
     world
         .records()
@@ -94,6 +97,7 @@ pub(super) fn greatest_token(world: &World) -> u64 {
         .unwrap_or(0)
 }
 
+/// Crashes every node, and checks what must hold when all disks are lost.
 pub(super) fn lose_all(world: &mut World) -> Result<()> {
     for id in world.node_ids() {
         world.crash(id)?;

@@ -24,6 +24,7 @@ const CUSTOMER: &str = "dora";
 /// Several times the attempt's time window and the back-offs within it.
 const ENDED_WITHIN: Duration = Duration::from_secs(180);
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(_: &SeededRandom) -> WorldSettings {
     WorldSettings {
         workers: 1,
@@ -32,6 +33,7 @@ pub fn settings(_: &SeededRandom) -> WorldSettings {
     }
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let file = insist(world, "take a backup", take_backup)?;
     lose_all(world)?;

@@ -22,6 +22,7 @@ const CUSTOMER: &str = "ana";
 const AMOUNT: u64 = 1_500;
 const RECORDED_WITHIN: Duration = Duration::from_secs(3_600);
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(_: &SeededRandom) -> WorldSettings {
     WorldSettings {
         workers: 2,
@@ -30,6 +31,7 @@ pub fn settings(_: &SeededRandom) -> WorldSettings {
     }
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     for number in 1..=ROUNDS {
         one_round(world, &format!("inv-{number}"))?;

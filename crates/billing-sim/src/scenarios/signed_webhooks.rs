@@ -28,6 +28,7 @@ const CUSTOMERS: [(&str, &str); 2] = [
     ("hugo", "pm_usBankAccount_insufficientFunds"),
 ];
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     WorldSettings {
         workers: 2,
@@ -40,6 +41,7 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
     }
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     for worker in world.workers.clone().values() {
         worker.reconfigure(gate(world)?);

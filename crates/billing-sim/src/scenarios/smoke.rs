@@ -17,6 +17,7 @@ const TTL_MS: u64 = 120_000; // Longer than the scenario: the sessions are not k
 const CALLS_UNDER_CRASH: u64 = 200;
 const RETRY: Duration = Duration::from_millis(100);
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let all = world.node_ids();
     let old = world.wait_for_leader(&all)?;

@@ -24,6 +24,7 @@ const LOAD_MAX: u64 = 100;
 const ANSWERED: &str = "answered-1";
 const ANSWERED_TTL: Duration = Duration::from_secs(280);
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     WorldSettings {
         nodes: if random.below(4) == 0 { 5 } else { 3 },
@@ -37,6 +38,7 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
     }
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let leader = world.wait_for_leader(&world.node_ids())?;
     let away = pick(world, &all_but(world, &[leader]))?;

@@ -1,7 +1,7 @@
 //! The provider does not store declines under their key. A gate's first request hangs in the
 //! network. The gate sends it again, or is restarted and the next gate does. The second request is
 //! declined, then the first one arrives and succeeds. So the decline must not end the attempt as
-//! SOLE_SEND.
+//! SOLE_SEND, which claims that the declined request was the only one under its key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +32,7 @@ enum SecondSender {
     NextGate,
 }
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(_: &SeededRandom) -> WorldSettings {
     WorldSettings {
         workers: 1,
@@ -40,6 +41,7 @@ pub fn settings(_: &SeededRandom) -> WorldSettings {
     }
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     // The first request arrives late on purpose.
     world.guarantees.sends_are_prompt = false;

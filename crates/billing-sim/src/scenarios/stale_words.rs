@@ -30,6 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// ClusterTime stands still for at most this time when the leader changes.
 const STANDSTILL_MAX: Duration = Duration::from_secs(6);
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     WorldSettings {
         callers: 1,
@@ -40,6 +41,7 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
 
 type Story = fn(&mut World, &str) -> Result<()>;
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     world.wait_for_leader(&world.node_ids())?;
     let mut stories: Vec<(&str, Story)> = vec![

@@ -15,6 +15,7 @@ const ROUNDS: u64 = 5;
 /// the last heartbeat, which may be a third of a second older than the standstill.
 const LASTS_MS: (u64, u64) = (1_000, 1_900);
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let all = world.node_ids();
     let leader = world.wait_for_leader(&all)?;

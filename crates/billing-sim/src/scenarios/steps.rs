@@ -21,7 +21,7 @@ use crate::world::World;
 const RETRY: Duration = Duration::from_millis(200);
 /// A node that must end itself does so within this time.
 const END_PATIENCE: Duration = Duration::from_secs(60);
-/// An invoice may take this long to end, because the back-off of a doubt doubles.
+/// An invoice may take this long to end, because the back-off of an attempt in doubt doubles.
 const ENDING_PATIENCE: Duration = Duration::from_secs(2 * 3_600);
 /// The longest duration of a charge that has just begun.
 const REST_PATIENCE: Duration = Duration::from_secs(120);
@@ -31,6 +31,7 @@ pub fn pick<T: Copy>(world: &World, among: &[T]) -> Result<T> {
     world.random.pick(among).context("nothing to choose from")
 }
 
+/// The ids of all nodes except `left_out`.
 pub fn all_but(world: &World, left_out: &[u64]) -> Vec<u64> {
     world
         .hosts
@@ -59,6 +60,7 @@ pub async fn until_done<T>(client: Client, work: impl AsyncFn(Client) -> Result<
     }
 }
 
+/// Builds an invoice in USD without a due date. `amount` is in cents.
 pub fn bill(invoice: &str, customer: &str, amount: u64) -> v1::Invoice {
     v1::Invoice {
         invoice_id: invoice.to_owned(),
@@ -181,6 +183,7 @@ pub fn writes(world: &mut World, times: u64) -> Result<()> {
     Ok(())
 }
 
+/// Releases the lease with this token, and retries until the call succeeds.
 pub fn release(world: &mut World, invoice: &str, token: u64) -> Result<()> {
     let invoice = invoice.to_owned();
     insist(world, "release a lease", async move |client| {
@@ -310,6 +313,7 @@ fn has(members: &[v1::Member], id: u64, voter: bool) -> bool {
         .any(|member| member.node_id == id && (member.voter || !voter))
 }
 
+/// Starts adding the node as a learner. The receiver resolves once it is a member.
 pub fn begin_add(world: &World, id: u64) -> Result<oneshot::Receiver<()>> {
     let peer = peer(id);
     change(
@@ -319,7 +323,8 @@ pub fn begin_add(world: &World, id: u64) -> Result<oneshot::Receiver<()>> {
     )
 }
 
-/// Makes a learner a voter. With `Some`, it replaces that member.
+/// Starts promoting a learner to voter, in place of `replaces` if that is given. The receiver
+/// resolves once the membership shows the change.
 pub fn begin_promote(
     world: &World,
     id: u64,
@@ -334,6 +339,7 @@ pub fn begin_promote(
     )
 }
 
+/// Starts removing the node. The receiver resolves once it is no longer a member.
 pub fn begin_remove(world: &World, id: u64) -> Result<oneshot::Receiver<()>> {
     change(
         world,

@@ -23,8 +23,8 @@ use crate::world::{World, WorldSettings};
 
 /// The least simulated time.
 const LASTS_MIN: Duration = Duration::from_secs(120);
-/// An invoice may take this long to end after the last fault, because the back-off of a doubt
-/// doubles.
+/// An invoice may take this long to end after the last fault, because the back-off of an attempt in
+/// doubt doubles.
 const ENDING_PATIENCE: Duration = Duration::from_secs(2_400);
 /// An operator resolves attempts that stay in doubt this long. That needs only ClusterTime, no wall
 /// clock.
@@ -32,6 +32,7 @@ const OPERATOR_EVERY: Duration = Duration::from_secs(600);
 /// The first waiter must get the lease this long after the previous lease ended.
 const GRANT_PATIENCE: Duration = Duration::from_millis(1_500);
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     let provider = random.one_of(&Provider::ALL);
     // Workers would claim the invoices that callers charge by hand, so each world has one or the
@@ -54,6 +55,7 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
     }
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let mut faulty = FaultyPhase::begin(world)?;
     let lasts = Duration::from_millis(60_000 + world.random.below(30_000));
@@ -112,7 +114,7 @@ impl FaultyPhase {
         self.submissions.at_once = true;
     }
 
-    /// Brings faults about and submits invoices for this time. Calls `also` at each step.
+    /// Injects faults and submits invoices for this time. Calls `also` at each step.
     pub fn run_for(
         &mut self,
         world: &mut World,

@@ -1,5 +1,5 @@
-//! The swarm with changes of the membership: nodes are added, replaced and removed while faults
-//! occur.
+//! The `swarm` scenario (random faults under load) with changes of the membership: nodes are added,
+//! replaced and removed while faults occur.
 
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use crate::world::{World, WorldSettings};
 /// A node that was away during its removal asks the others at least once a minute.
 const ENDS_WITHIN: Duration = Duration::from_secs(150);
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     WorldSettings {
         // The number of members changes during the run.
@@ -23,6 +24,7 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
     }
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let mut faulty = FaultyPhase::begin(world)?;
     faulty.submit_due_at_once();

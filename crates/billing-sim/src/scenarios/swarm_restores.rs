@@ -1,6 +1,6 @@
-//! The swarm with a restore: a backup is taken during the faults, charges continue, every disk is
-//! lost, and a new cluster is restored from the backup, in some runs twice. The checks between
-//! restore and AllowCharges are those of `restore`.
+//! The `swarm` scenario (random faults under load) with a restore: a backup is taken during the
+//! faults, charges continue, every disk is lost, and a new cluster is restored from the backup, in
+//! some runs twice. The checks between restore and AllowCharges are those of `restore`.
 
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ use crate::world::{World, WorldSettings};
 /// All messages of the lost nodes have arrived after this time.
 const ALL_ARRIVED: Duration = Duration::from_secs(2);
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     WorldSettings {
         provider: comparable(random),
@@ -31,6 +32,7 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
     }
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let mut faulty = FaultyPhase::begin(world)?;
     faulty.submit_due_at_once();

@@ -1,6 +1,6 @@
 //! A leader that was cut off has entries that no other node has. The next leader makes it drop
 //! them, and it crashes during that truncation, in each round at another moment. It must start
-//! again every time, because it lowers the mark in its `high` file first.
+//! again every time, because it lowers the log's high-water mark, in its `high` file, first.
 
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ const ROUNDS: u64 = 6;
 /// The truncation has happened by then, or will not happen.
 const OVER_WITHIN: Duration = Duration::from_secs(10);
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let mut truncated = 0;
     for round in 0..ROUNDS {

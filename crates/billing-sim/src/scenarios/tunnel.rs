@@ -49,6 +49,7 @@ impl Net for Tunnelled {
     }
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let node = pick(world, &world.node_ids())?;
     hold_silently(world, INVOICE.to_owned(), TTL)?;

@@ -28,6 +28,7 @@ const PAYERS: [&str; 4] = ["ana", "ben", "cleo", "fred"];
 /// An invoice whose payment the other ledger cancelled is tried again after its back-off.
 const PAID_WITHIN: Duration = Duration::from_secs(3_600);
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     let provider = match random.below(4) {
         0 => Provider::StickyKeys,
@@ -58,6 +59,7 @@ enum LedgerFault {
     None,
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let other = world.add_other_ledger()?;
     let slow = world.random.below(2) == 0;

@@ -17,6 +17,7 @@ const ROUNDS: u64 = 3;
 const WORKER: u64 = 1;
 const PLACE: &str = "before_settle";
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     // Not a provider without keys: there the gate must not repeat a request.
     let keys_or_objects = [Provider::Objects, Provider::StickyKeys, Provider::LooseKeys];
@@ -27,6 +28,7 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
     }
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     world.wait_for_leader(&world.node_ids())?;
     let worker = worker_name(WORKER);

@@ -19,6 +19,7 @@ const ENDS_WITHIN: Duration = Duration::from_secs(10);
 /// The callers' last calls and sessions have ended by then.
 const QUIET_AFTER: Duration = Duration::from_secs(12);
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let leader = world.wait_for_leader(&world.node_ids())?;
     let away = pick(world, &all_but(world, &[leader]))?;

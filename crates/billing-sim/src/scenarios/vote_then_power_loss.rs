@@ -17,6 +17,7 @@ const ELECTED_WITHIN: Duration = Duration::from_secs(3);
 /// round. So the first leader has the greatest id.
 const FIRST: u64 = 3;
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let mut votes_lost = 0;
     for _ in 0..ROUNDS {

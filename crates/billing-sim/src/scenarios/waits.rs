@@ -25,6 +25,7 @@ const GONE_WAITERS: u64 = 4;
 /// Resolves with the answer to one call, or with `None` if its outcome is open.
 type Call = oneshot::Receiver<Option<Result<u64, Rejection>>>;
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     repeat_after_broken_connection(world)?;
     let leader = world.wait_for_leader(&world.node_ids())?;
@@ -65,7 +66,8 @@ fn granted(world: &mut World, waiter: Call, patience: Duration, property: &str) 
     }
 }
 
-/// The first waiter repeats its request, before or after its first node notices the broken connection.
+/// The first waiter repeats its request, before or after its first node notices the broken
+/// connection.
 fn repeat_after_broken_connection(world: &mut World) -> Result<()> {
     const INVOICE: &str = "repeated";
     let all = world.node_ids();

@@ -28,6 +28,7 @@ const LEASE: Duration = Duration::from_secs(25);
 /// Both invoices have ended by then, unless they wait for the wrong date.
 const ENDED_WITHIN: Duration = Duration::from_secs(90);
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(random: &SeededRandom) -> WorldSettings {
     WorldSettings {
         workers: 1,
@@ -36,6 +37,7 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
     }
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     // The worker must not claim the invoice before the silent holder has it.
     let worker = worker_name(1);

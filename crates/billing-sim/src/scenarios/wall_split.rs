@@ -19,6 +19,7 @@ const AMOUNT: u64 = 500;
 /// The leader has compared the clocks by then, although one node does not answer.
 const COMPARED_WITHIN: Duration = Duration::from_secs(3);
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let all = world.node_ids();
     let leader = world.wait_for_leader(&all)?;

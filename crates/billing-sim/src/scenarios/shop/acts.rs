@@ -188,7 +188,7 @@ impl OutsideActors {
         self.chores.push(FollowUp::FirstCall { debt });
     }
 
-    /// Returns false if the act is impossible now.
+    /// Performs the act on the debt with this index. Returns false if the act is impossible now.
     pub fn act(&mut self, shop: &mut Shop, act: Act, debt: usize) -> Result<bool> {
         shop.read_books()?;
         let Some(done) = self.attempt(shop, act, debt) else {
@@ -560,7 +560,8 @@ impl OutsideActors {
         }
     }
 
-    /// Does half of the chores, or all of them.
+    /// Does the pending follow-ups of earlier acts, such as booking a payment: all of them, or each
+    /// with a chance of one half.
     pub fn do_chores(&mut self, shop: &mut Shop, all: bool) -> Result<()> {
         for chore in std::mem::take(&mut self.chores) {
             if !all && shop.random.below(2) == 0 {

@@ -206,7 +206,8 @@ impl InvoiceReview<'_, '_> {
         self.shop.ask(self.debt, request);
     }
 
-    /// `billingctl charge resolve --charged`, which uses the invoice's newest key, or else its first.
+    /// `billingctl charge resolve --charged`, which uses the invoice's newest key, or else its
+    /// first.
     fn confirm(&mut self, entry: &str) -> Result<()> {
         let id = &self.shop.debts[self.debt].id;
         let key = self
@@ -312,7 +313,8 @@ impl InvoiceReview<'_, '_> {
         Ok(has_changed)
     }
 
-    /// Of 130, the customer has meant 50 for the other invoice. It gets them, as far as it lacks them.
+    /// Of 130, the customer has meant 50 for the other invoice. It gets them, as far as it lacks
+    /// them.
     fn split(&mut self, step: &v1::NextStep) -> Result<()> {
         let other = self.shop.debts[self.debt].sibling.context("no sibling")?;
         let (from, to) = match step.kind() {

@@ -72,7 +72,8 @@ struct RunningCall {
 pub struct Application {
     /// It retries by itself, as a job that uses Stripe's library does.
     pub caller_retries: bool,
-    /// Such a job asks for exact amounts. For these debts it was refused, and names the whole invoice.
+    /// Such a job asks for exact amounts. For these debts it was refused, and names the whole
+    /// invoice.
     partly_paid: BTreeSet<usize>,
     pub forms: Vec<Form>,
     running: Vec<RunningCall>,
@@ -82,21 +83,25 @@ pub struct Application {
 }
 
 impl Application {
+    /// Whether no call is in flight.
     pub fn is_idle(&self) -> bool {
         self.running.is_empty()
     }
 
+    /// Whether a call of [`Application::state`] is in flight.
     pub fn is_stating(&self) -> bool {
         self.running.iter().any(|call| call.is_statement)
     }
 
-    /// The application is stopped, as the operator does before a restore.
+    /// Aborts all calls and forgets the corrections, as when the operator stops the application
+    /// before a restore.
     pub fn hang_up(&mut self) {
         self.running.drain(..).for_each(|call| call.abort.abort());
         self.corrections.clear();
     }
 
-    /// `PUT /v1/invoices/{id}`.
+    /// Starts `PUT /v1/invoices/{id}`, which sets the customer and amount of debt number `nth` as a
+    /// correction of `revision`.
     pub fn state(
         &mut self,
         world: &World,
@@ -122,7 +127,8 @@ impl Application {
         Ok(())
     }
 
-    /// `too_much`: what the call adds to the amount by mistake.
+    /// Starts a charge call for debt number `nth`. The call adds `too_much` to the amount by
+    /// mistake.
     pub fn charge(
         &mut self,
         world: &World,
@@ -157,6 +163,7 @@ impl Application {
         })
     }
 
+    /// Starts a call that asks for a payment form for debt number `nth`.
     pub fn pay_now(&mut self, world: &World, nth: usize, debt: &Debt) -> Result<()> {
         let id = InvoiceId::new(&debt.id)?;
         let pay_now = move |api: Api| {
@@ -340,7 +347,8 @@ fn judge(answer: &CallResult, debt: &Debt, payments: &Payments) -> (&'static str
         .map(|payment| payment.amount)
         .chain(papers.copied())
         .sum::<u64>();
-    // The amount of a payment that still runs is compared by the HTTP route, which is not simulated.
+    // The amount of a payment that still runs is compared by the HTTP route, which is not
+    // simulated.
     let is_right = |asked: &RequestedAmount, status| {
         let is_booked = asked.is_exact && status == InvoiceStatus::Paid;
         let mut confirmed = payments

@@ -1,4 +1,4 @@
-//! The provider's books, as the shop's judge reads them.
+//! The provider's books (its payments, refunds and disputes), as the shop's checks read them.
 
 use std::collections::BTreeMap;
 
@@ -36,15 +36,18 @@ impl Payment {
         self.status == "succeeded"
     }
 
+    /// Whether the payment is still processing.
     pub fn is_running(&self) -> bool {
         self.status == "processing"
     }
 
+    /// Whether the PaymentIntent can still be paid: its status is one of `requires_*`.
     pub fn is_payable(&self) -> bool {
         self.status.starts_with("requires_")
     }
 
-    /// What it has paid. A refund does not lower that.
+    /// The amount of a successful payment less lost disputes, or else 0. A refund does not lower
+    /// it.
     pub fn paid(&self) -> u64 {
         u64::from(self.has_succeeded()) * (self.amount - self.lost)
     }
@@ -55,6 +58,7 @@ impl Payment {
 pub struct Payments(Vec<Payment>);
 
 impl Payments {
+    /// Reads all PaymentIntents from the provider, with their charges, refunds and disputes.
     pub fn read(provider: &ProviderMachine) -> Result<Payments> {
         let objects = provider.execute("GET", "/_config/objects", "")?;
         let all = |kind: &str| objects[kind].as_array().into_iter().flatten();
@@ -70,6 +74,7 @@ impl Payments {
         Ok(Payments(payments.collect()))
     }
 
+    /// The payments whose metadata names this invoice first.
     pub fn of<'a>(&'a self, invoice: &'a str) -> impl Iterator<Item = &'a Payment> {
         self.0
             .iter()
@@ -111,6 +116,7 @@ fn payment(intent: &Value, parts: &[&Value]) -> Payment {
     }
 }
 
+/// The JSON value as a string. Empty if it is not a string.
 pub fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }

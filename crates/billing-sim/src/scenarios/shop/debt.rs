@@ -47,7 +47,8 @@ pub struct Debt {
     pub sibling: Option<usize>,
     /// The first statement and its corrections. No two are equal.
     pub statements: Vec<Statement>,
-    /// The index of the newest statement that a ledger has taken. No restore or late request lowers it.
+    /// The index of the newest statement that a ledger has taken. No restore or late request lowers
+    /// it.
     pub accepted: usize,
     /// The index of the statement that the shop sends.
     pub wanted: usize,
@@ -77,7 +78,8 @@ pub struct Debt {
     pub undisturbed: bool,
     /// The most that the customer has ever had paid too much.
     pub overpaid_most: u64,
-    /// The refunds for which there was no overpayment. A later one may be set off against them or not.
+    /// The refunds for which there was no overpayment. A later one may be set off against them or
+    /// not.
     pub gifts: u64,
     /// Each change of [`DebtSums::chargeable`], with its time.
     pub history: Vec<(Duration, u64)>,
@@ -104,14 +106,17 @@ pub struct DebtSums {
 }
 
 impl DebtSums {
+    /// The price less what was paid.
     pub fn unpaid(&self) -> u64 {
         self.price.saturating_sub(self.paid)
     }
 
+    /// The most that may be unpaid: refunds of an overpayment count as owed again.
     pub fn unpaid_most(&self) -> u64 {
         (self.price + self.excess_refunded).saturating_sub(self.paid)
     }
 
+    /// The most that billingd may charge: [`Self::unpaid_most`] less the payments in progress.
     pub fn chargeable(&self) -> u64 {
         self.unpaid_most().saturating_sub(self.running)
     }
@@ -138,6 +143,7 @@ pub fn statement_in(seen: &SeenRecord, invoice: &str) -> Option<Statement> {
     }
 }
 
+/// Whether one of the records submits or corrects this invoice.
 pub fn is_stated(records: &[SeenRecord], invoice: &str) -> bool {
     records
         .iter()
@@ -157,11 +163,13 @@ impl Share {
 }
 
 impl Debt {
+    /// The customer and amount that the shop currently sends to billingd.
     pub fn statement(&self) -> &Statement {
         &self.statements[self.wanted]
     }
 
-    /// A correction changes the true debt once a ledger has taken it. False: the record undoes one.
+    /// Updates the true debt if the record shows that a ledger has accepted a newer statement.
+    /// Returns false if the record goes back to an older one.
     pub fn note_correction(&mut self, seen: &SeenRecord) -> bool {
         let taken = statement_in(seen, &self.id);
         let nth = self
@@ -189,6 +197,8 @@ impl Debt {
         paid.unwrap_or(0) - self.moved.get(id).unwrap_or(&0)
     }
 
+    /// Computes the debt's true sums from the shop's data, the provider's payments and the audit
+    /// log.
     pub fn standing(&self, payments: &Payments, records: &[SeenRecord]) -> DebtSums {
         let (recorded, cancelled_with) = self.requests_in(records);
         let mut money: BTreeMap<_, _> = (self.transfers.iter())

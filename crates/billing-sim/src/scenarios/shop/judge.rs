@@ -26,7 +26,8 @@ struct Confirmation {
     customer: String,
 }
 
-/// Property 1, `charges_what_is_owed`.
+/// The property `charges_what_is_owed`: no worker asks the provider for more than was owed under
+/// its lease.
 #[derive(Default)]
 pub struct ChargesWhatIsOwed {
     lines_read: usize,
@@ -62,7 +63,8 @@ impl ChargesWhatIsOwed {
         Ok(())
     }
 
-    /// Returns the number of requests that it has judged.
+    /// Checks that each request read at least [`RECORDS_READ_AFTER`] ago asks for no more than was
+    /// owed. Returns how many it has checked.
     pub fn check(&mut self, world: &World, debts: &[Debt]) -> Result<u64> {
         let mut judged = 0;
         let is_ready = |sent: &Confirmation| sent.at + RECORDS_READ_AFTER <= world.elapsed();
@@ -132,8 +134,8 @@ fn lease_and_begin(world: &World, sent: &Confirmation) -> Option<(Duration, usiz
 /// A fact that was out of billingd's reach. None of them excuses a charge or a refund.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exemption {
-    /// Without a `payments` query, a transfer of 80 has closed a row, and the customer has also paid
-    /// 80 that the shop has not booked. The row looks as if that payment had closed it.
+    /// Without a `payments` query, a transfer of 80 has closed a row, and the customer has also
+    /// paid 80 that the shop has not booked. The row looks as if that payment had closed it.
     HiddenTransfer,
     /// A restore of the database has lost billingd's result, so the row may be another debt under
     /// the same id. `reconcile` must name the invoice.
@@ -252,11 +254,13 @@ impl Ending<'_> {
         balance.unwrap_or_default()
     }
 
+    /// The invoice's status in the ledger. `Unspecified` if the ledger does not have it.
     pub fn status(&self) -> InvoiceStatus {
         (self.invoice()).map_or(InvoiceStatus::Unspecified, |invoice| invoice.status())
     }
 
-    /// A program that asked about everything would never take wrong money.
+    /// Reports a question to the operator that has no cause. Without this check, a program that
+    /// asked about everything would pass, because it never takes wrong money.
     fn question_has_cause(&self) -> Option<String> {
         let step = self.step()?;
         let debt = self.debt;
@@ -308,7 +312,8 @@ impl Ending<'_> {
         }
     }
 
-    /// After payments of 80 and 30 for a debt of 80, billingd may name 30 at most, and only in a REVIEW.
+    /// Reports a refund that billingd advises beyond the overpayment, or on a PAID or CANCELLED
+    /// invoice. After payments of 80 and 30 for a debt of 80, billingd may name 30 at most.
     fn refund_is_owed(&self) -> Option<String> {
         let given_back = self.truth.refunded.saturating_sub(self.debt.gifts);
         let most = (self.truth.paid).saturating_sub(self.truth.price_least + given_back);
@@ -322,7 +327,8 @@ impl Ending<'_> {
             .then(|| format!("a REVIEW may name {most} to refund"))
     }
 
-    /// A row that was closed before it was due has never been billingd's invoice.
+    /// Reports an overpayment that was not refunded. Skips an invoice that the ledger does not
+    /// have, such as a row that was closed before it was due.
     fn excess_is_refunded(&self, hidden: u64) -> Option<String> {
         let excess = self.truth.excess_over(self.truth.price + hidden);
         (self.in_ledger.is_some() && excess > 0)
@@ -334,8 +340,9 @@ impl Ending<'_> {
         (self.status() == InvoiceStatus::Paid && is_short).then(|| "it is not paid".to_owned())
     }
 
-    /// Nor may an object ask for more than is owed. No customer can reach one that was neither
-    /// attached nor confirmed.
+    /// Reports a PaymentIntent of billingd that can still be paid and asks for more than is owed. A
+    /// closed invoice owes nothing. No customer can reach one that was neither attached nor
+    /// confirmed.
     fn closed_is_not_payable(&self) -> Option<String> {
         let closed = [InvoiceStatus::Paid, InvoiceStatus::Cancelled];
         let owed = if closed.contains(&self.status()) {

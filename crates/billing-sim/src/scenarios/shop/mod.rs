@@ -1,6 +1,6 @@
-//! Weeks in the life of a shop, with the real worker, source, webhooks and reconciliation. Each seed
-//! draws the faults, and what customers, the shop, banks and operators do. The provider's books and
-//! the shop's true debts judge the result. See docs/internals/testing.md.
+//! Weeks in the life of a shop, with the real worker, source, webhooks and reconciliation. Each
+//! seed draws the faults, and what customers, the shop, banks and operators do. The provider's
+//! books and the shop's true debts judge the result. See docs/internals/testing.md.
 
 mod acts;
 mod advice;
@@ -51,6 +51,7 @@ const COUNTED: [&str; 18] = [
     "step ListPayment",
 ];
 
+/// The settings of the simulated world for this scenario.
 pub fn settings(_: &SeededRandom) -> WorldSettings {
     WorldSettings {
         workers: 2,
@@ -60,6 +61,7 @@ pub fn settings(_: &SeededRandom) -> WorldSettings {
     }
 }
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let random = SeededRandom::new(world.seed, "swarm of the shop");
     let keeping = [

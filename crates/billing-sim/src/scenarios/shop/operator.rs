@@ -66,6 +66,7 @@ pub enum Request {
 }
 
 impl Request {
+    /// Builds a request that records a bank transfer.
     pub fn transfer(id: String, amount: u64) -> Request {
         let kind = v1::EntryKind::Transfer;
         Request::Record { id, kind, amount }
@@ -169,10 +170,12 @@ impl Operator {
         })
     }
 
+    /// Queues a request about the invoice. [`Operator::work`] sends it.
     pub fn ask(&mut self, invoice: &str, request: Request) {
         self.queue.push_back((invoice.to_owned(), request));
     }
 
+    /// Whether no request is queued or in flight.
     pub fn is_idle(&self) -> bool {
         self.queue.is_empty() && self.current.is_none()
     }

@@ -15,10 +15,12 @@ use crate::properties::broken;
 use crate::scenarios::restore::{backup_length, lose_all, restore};
 use crate::scenarios::steps::until_done;
 
-/// `requests_kept`: how many of the operator's requests the backup is sure to contain. The workers
-/// start again at once, as under systemd. The other faults pause. `in_haste`: the operator repeats
-/// the transfers of invoices that billingd has collected, and their refunds, only after charges have
-/// begun.
+/// Destroys the cluster and restores it from the backup. The workers start again at once, as under
+/// systemd. The other faults pause.
+///
+/// `requests_kept`: how many of the operator's requests the backup is sure to contain. `in_haste`:
+/// the operator repeats the transfers of invoices that billingd has collected, and their refunds,
+/// only after charges have begun.
 pub fn restore_cluster(
     shop: &mut Shop,
     backup: &[u8],

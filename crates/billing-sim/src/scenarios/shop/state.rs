@@ -117,6 +117,7 @@ pub struct Shop<'w> {
 }
 
 impl<'w> Shop<'w> {
+    /// Creates a shop without debts, and restarts the workers with its configuration.
     pub fn open(
         world: &'w mut World,
         keeping: InvoiceStorage,
@@ -170,7 +171,8 @@ impl<'w> Shop<'w> {
         Ok(shop)
     }
 
-    /// Both files have the default name. The refusal of one worker tells the operator to set `name`.
+    /// Both files have the default name. The refusal of one worker tells the operator to set
+    /// `name`.
     fn name_refused_seller(&mut self) -> Result<()> {
         let mut refused = None;
         self.wait_until("one seller's worker is refused", |shop| {
@@ -186,6 +188,7 @@ impl<'w> Shop<'w> {
         self.restart_workers()
     }
 
+    /// The numbers of the sellers: 1, or 1 and 2.
     pub fn sellers(&self) -> RangeInclusive<u64> {
         1..=1 + u64::from(self.keeping == InvoiceStorage::TwoSellers)
     }
@@ -197,7 +200,8 @@ impl<'w> Shop<'w> {
             .filter(|_| self.debts[debt].way == Way::Row)
     }
 
-    /// `None`: the debt is not from the table.
+    /// The open amount of the debt's row in the shop's table. `None`: the debt is not from the
+    /// table.
     pub fn row_open(&self, debt: usize) -> Result<Option<u64>> {
         let table = self.table_of(debt);
         table
@@ -216,6 +220,7 @@ impl<'w> Shop<'w> {
         table.book(id, reference, amount)
     }
 
+    /// Queues an operator's request about the debt's invoice.
     pub fn ask(&mut self, debt: usize, request: Request) {
         self.operator.ask(&self.debts[debt].id, request);
     }
@@ -224,16 +229,18 @@ impl<'w> Shop<'w> {
         self.wait_until("the operator is done", |shop| shop.operator.is_idle())
     }
 
+    /// Adds `times` to the count of this kind of event.
     pub fn count(&mut self, event: &str, times: u64) {
         *self.counts.entry(event.to_owned()).or_default() += times;
     }
 
+    /// The true sums of the debt with this index.
     pub fn standing(&self, debt: usize) -> DebtSums {
         self.debts[debt].standing(&self.payments, self.world.records())
     }
 
-    /// Bills a new customer with this payment method, or the customer of `sibling`. Returns the debt,
-    /// which [`Shop::state`] then sends.
+    /// Bills a new customer with this payment method, or the customer of `sibling`. Returns the
+    /// debt, which [`Shop::state`] then sends.
     pub fn bill(
         &mut self,
         method: &str,
@@ -327,6 +334,7 @@ impl<'w> Shop<'w> {
         }
     }
 
+    /// Builds the invoice that the operator submits for this debt.
     pub fn invoice(&self, debt: usize) -> v1::Invoice {
         let debt = &self.debts[debt];
         let mut bill = bill(
@@ -346,11 +354,14 @@ impl<'w> Shop<'w> {
         }
     }
 
+    /// The source files with which `program` reads this seller's rows. `None`: the shop has no
+    /// table.
     pub fn source(&self, program: &str, seller: u64) -> Option<SourceFiles> {
         Some(self.table.as_ref()?.source(program, seller))
     }
 
-    /// Starts both workers rightly. That also ends the long pause after a scan during which days passed.
+    /// Restarts both workers with the correct configuration. That also ends the long pause after a
+    /// scan during which days passed.
     pub fn mend_workers(&mut self) -> Result<()> {
         self.second_worker = SecondWorker::LikeTheFirst;
         self.restart_workers()
@@ -361,6 +372,7 @@ impl<'w> Shop<'w> {
         self.start_second_worker(self.second_worker)
     }
 
+    /// Restarts worker 2 with this configuration, which later restarts keep.
     pub fn start_second_worker(&mut self, how: SecondWorker) -> Result<()> {
         self.second_worker = how;
         self.start_worker(2, how)
@@ -420,6 +432,7 @@ impl<'w> Shop<'w> {
         Ok(())
     }
 
+    /// Advances the shop until `holds` is true. Fails after [`PATIENCE`].
     pub fn wait_until(&mut self, what: &str, mut holds: impl FnMut(&Shop) -> bool) -> Result<()> {
         let deadline = self.world.elapsed() + PATIENCE;
         while !holds(self) {
@@ -477,7 +490,8 @@ impl<'w> Shop<'w> {
         Ok(has_records)
     }
 
-    /// Call it after each change at the provider or in the shop.
+    /// Reads the provider's payments again. Call it after each change at the provider or in the
+    /// shop.
     pub fn read_books(&mut self) -> Result<()> {
         self.payments = Payments::read(&self.world.provider)?;
         self.note_debts();
@@ -672,7 +686,7 @@ impl<'w> Shop<'w> {
         self.wait_until("the workers have accepted every webhook", is_delivered)
     }
 
-    /// Returns the findings of all sellers.
+    /// Runs `reconcile --fix` for each seller, and returns all findings.
     pub fn reconcile(&mut self) -> Result<Vec<Finding>> {
         let mut findings = Vec::new();
         for seller in self.sellers() {
@@ -682,6 +696,7 @@ impl<'w> Shop<'w> {
         Ok(findings)
     }
 
+    /// Starts `reconcile --fix` for one seller. The receiver gets the findings.
     pub fn start_reconcile(
         &mut self,
         seller: u64,
@@ -699,6 +714,7 @@ impl<'w> Shop<'w> {
         })
     }
 
+    /// Reads each debt's balance from the ledger. `None`: the ledger does not have that invoice.
     pub fn read_invoices(&mut self) -> Result<Vec<Option<v1::InvoiceBalance>>> {
         let invoices = self.debts.iter().map(|debt| debt.id.clone()).collect();
         let job = (self.world).start_as_operator(|client| operator::read(client, invoices))?;

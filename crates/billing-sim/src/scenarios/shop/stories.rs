@@ -1,5 +1,6 @@
-//! Short fixed stories in the shop, for the canaries. The seed is the story's number. The properties
-//! are those of `shop`, and each story also says how its last invoice stands.
+//! Short fixed stories in the shop, for the canaries (runs with one safety rule switched off). The
+//! seed is the story's number. The properties are those of `shop`, and each story also says how its
+//! last invoice stands.
 
 use std::time::Duration;
 
@@ -124,7 +125,7 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
     (Files, Prompt, &[
         Bill(POOR), Work, Do(Act::PayPartOnPage), Work, Expect(Pending), Do(Act::NewCustomer),
     ]),
-    // 19. The shop voids a row between the worker's last look at it and the charge.
+    // 19. The shop voids a row between the worker's last read of it and the charge.
     (Table, Absent, &[Bill(VISA), Stall("checked"), Do(Act::Void), Work, Work, Expect(Review)]),
     // 20. The bank takes back a part, and the shop's statements cannot book that.
     (TableWithPayments, Prompt, &[
@@ -153,7 +154,7 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
         Work, Backup, BillDueIn(1), Days(2), Work, Work, Do(Act::RestoreDatabase), Do(Act::Lower), Work,
         Work, Expect(Review),
     ]),
-    // 27. After a part payment, the shop lowers the row between the last look and the charge.
+    // 27. After a part payment, the shop lowers the row between the last read and the charge.
     (TableWithPayments, Prompt, &[
         Bill(ASKS), Work, Do(Act::PayPartOnPage), Days(4), Chores, Work, Work, Do(Act::NewCustomer),
         Do(Act::Retry), Stall("checked"), Do(Act::Lower), Work, Work, Work, Expect(Review),
@@ -236,13 +237,15 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
         Bill(POOR), Work, Do(Act::PayPartOnPage), Days(4), Chores, Work, Expect(Review), Do(Act::NewCustomer),
         Do(Act::FollowAdvice), Days(2), Work, Work, Expect(Paid),
     ]),
-    // 48. A row of 79 takes 50 and 29. Another 29 and 1 arrive, which add up to the stated 80 with the 50.
+    // 48. A row of 79 takes 50 and 29. Another 29 and 1 arrive, which add up to the stated 80 with
+    // the 50.
     (Table, Prompt, &[
         Bill(ASKS), Work, Part(1), Do(Act::Lower), Work, Part(50), Do(Act::PayPartOnPage), Days(5), Chores, Work,
         Do(Act::Transfer), Do(Act::Transfer), Part(1), Do(Act::PayPartOnPage), Chores, Days(5), Work, Work,
         Expect(Review),
     ]),
-    // 49. billingd charges the rest after a deposit. The bank takes the deposit back, and a transfer replaces it.
+    // 49. billingd charges the rest after a deposit. The bank takes the deposit back, and a
+    // transfer replaces it.
     (TableWithPayments, Prompt, &[
         BillDueIn(9), Do(Act::PayPartOnPage), Days(5), Chores, Do(Act::LoseDispute), Days(5), Work, Work,
         Expect(Paid), Chores, Chores, Work, Work, Expect(Failed), Do(Act::Transfer), Chores, Work, Work, Expect(Paid),
@@ -251,7 +254,8 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
     (Files, Absent, &[
         Bill(DEBIT), Work, Backup, Do(Act::Discount), Work, Days(5), Work, Work, Do(Act::RestoreBackup), Expect(Review),
     ]),
-    // 51. The backup has an open payment form. The lost log has ended it, and charged another payer.
+    // 51. The backup has an open payment form. The lost log has ended it, and charged another
+    // payer.
     (Api, Absent, &[
         Bill(ASKS), Work, Work, Do(Act::PayNow), Work, Backup, Days(1), Work, Work, Do(Act::NewCustomer), Work, Work,
         Expect(Paid), Do(Act::RestoreBackup), Work, Work, Expect(Paid),
@@ -260,7 +264,8 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
     (TableWithPayments, Absent, &[
         Backup, Bill(DEBIT), Work, Do(Act::RestoreBackup), Part(70), Do(Act::TransferPart), Chores, Work, Work,
     ]),
-    // 53. The shop books a dispute and the transfer that replaces it before billingd hears of the dispute.
+    // 53. The shop books a dispute and the transfer that replaces it before billingd hears of the
+    // dispute.
     (TableWithPayments, Absent, &[
         Bill(ASKS), Work, Do(Act::PayOnPage), Days(5), Chores, Do(Act::Reconcile), Work, Work, Part(30),
         Do(Act::LosePartDispute), Chores, Do(Act::MarkPaid), Work, Chores, Work, Work, Expect(Review),
@@ -269,6 +274,7 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
     (Files, Prompt, &[Bill(ASKS), Work, Do(Act::CompleteChallenge), Work, Expect(Paid)]),
 ];
 
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let number = usize::try_from(world.seed.wrapping_sub(1) % STORIES.len() as u64)?;
     let (keeping, webhooks, steps) = STORIES[number];

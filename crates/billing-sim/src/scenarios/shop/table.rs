@@ -74,6 +74,7 @@ impl Table {
         })
     }
 
+    /// Whether `billing.toml` has a query for the payments that a row counts.
     pub fn lists_payments(&self) -> bool {
         self.mapping == Mapping::QueriesWithPayments
     }
@@ -161,8 +162,8 @@ impl Table {
         self.update_columns(invoice).map(|()| is_new)
     }
 
-    /// With version 1 the shop stores the rest and the status. A row that billingd has paid stays paid
-    /// until the shop corrects that payment.
+    /// With version 1 the shop stores the rest and the status. A row that billingd has paid stays
+    /// paid until the shop corrects that payment.
     fn update_columns(&mut self, invoice: &str) -> Result<()> {
         if self.mapping != Mapping::Columns {
             return Ok(());
