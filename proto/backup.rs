@@ -129,7 +129,7 @@ impl Checker {
         self.bytes
     }
 
-    /// `None` before the first message.
+    /// Returns the backup's header, or `None` before the first message.
     pub fn header(&self) -> Option<&BackupHeader> {
         self.header.as_ref()
     }
@@ -179,7 +179,8 @@ impl Checker {
         Ok(())
     }
 
-    /// Call this after the last message. Fails if the trailer was missing.
+    /// Returns the summary of the complete backup. Call this after the last message. Fails if the
+    /// trailer was missing.
     pub fn finish(self) -> Result<Whole, BackupError> {
         let bytes = self.bytes;
         let header = self.header.ok_or(BackupError::NotABackup("it is empty"))?;

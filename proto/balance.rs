@@ -19,7 +19,8 @@ use crate::{request::ITEMS_MAX, v1};
 pub const BALANCES_MAX: usize = 256;
 
 impl v1::RecordEntryRequest {
-    /// An entry over all that is due, dated now. Set the other fields as needed.
+    /// Creates the request to record a journal entry, such as a payment, over all that is due,
+    /// dated now. Set the other fields as needed.
     #[must_use]
     pub fn new(invoice_id: &str, entry_id: &str, kind: v1::EntryKind) -> Self {
         Self {
@@ -32,7 +33,8 @@ impl v1::RecordEntryRequest {
 }
 
 impl v1::Row {
-    /// An open row that counts no payment.
+    /// Creates the report of an invoice's row in the user's table: open, and with no payment
+    /// counted.
     #[must_use]
     pub fn new(invoice: v1::Invoice) -> Self {
         Self {
@@ -43,7 +45,7 @@ impl v1::Row {
 }
 
 impl v1::ProviderAccount {
-    /// `live`: real money, not the provider's test mode.
+    /// Names an account at a payment provider. `live`: real money, not the provider's test mode.
     #[must_use]
     pub fn new(provider: &str, account: &str, live: bool) -> Self {
         Self {
@@ -165,7 +167,8 @@ pub fn row_counting(found: &v1::InvoiceBalance, entry_id: &str) -> Result<v1::Ro
         return Err(OutOfBounds::new("invoice_id", bound));
     }
     let mut entries = found.balance.clone().unwrap_or_default().entries;
-    // Workers book our own payments. Only after a dispute does the shop book the rest of one.
+    // Workers write our own payments into the user's database. Only after a dispute does the shop
+    // write the rest of one.
     let is_disputed = entries.iter().any(|entry| {
         entry.kind() == v1::EntryKind::Dispute && entry.payment_id == entry_id && !entry.struck
     });

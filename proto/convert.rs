@@ -15,6 +15,7 @@ use prost_types::Timestamp;
 use crate::note::note;
 use crate::v1::{self, settle_charge_request as wire};
 
+/// Converts a wall-clock time to a protobuf timestamp.
 #[must_use]
 pub fn timestamp(time: WallTime) -> Timestamp {
     // Neither cast loses anything: `u64::MAX / 1_000` fits an i64, and 10^9 nanoseconds an i32.
@@ -36,12 +37,12 @@ pub fn wall_time(time: &Timestamp, field: &'static str) -> Result<WallTime, OutO
     Ok(WallTime(seconds * 1_000 + nanos / 1_000_000))
 }
 
-/// An empty text on the wire stands for no value.
+/// Returns the value as a string. On the wire, an empty string stands for no value.
 pub(crate) fn text_or_empty(value: Option<&impl ToString>) -> String {
     value.map(ToString::to_string).unwrap_or_default()
 }
 
-/// The opposite of [`text_or_empty`]. `read` checks the bounds.
+/// Reads an optional value from a string, which is empty for `None`. `read` checks the bounds.
 pub fn value_or_none<T>(
     text: &str,
     read: impl FnOnce(&str) -> Result<T, OutOfBounds>,
@@ -313,7 +314,7 @@ pub(crate) fn amount_from_wire(amount: i64) -> Result<AmountMinor, OutOfBounds> 
     AmountMinor::new(u64::try_from(amount).unwrap_or(0))
 }
 
-/// Zero stands for no amount.
+/// Reads an optional amount. Zero stands for no amount.
 pub(crate) fn amount_or_none(amount: i64) -> Result<Option<AmountMinor>, OutOfBounds> {
     (amount != 0).then(|| amount_from_wire(amount)).transpose()
 }

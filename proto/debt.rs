@@ -1,5 +1,6 @@
 //! Translates the messages of `DebtService`, owners and next steps to and from the types of the
-//! ledger.
+//! ledger. A debt is an invoice's total, a *statement* is one version of it, and its *owner* is who
+//! may change it: an operator, an application or a table.
 
 use billing_core::limits::LISTED_INVOICES_MAX;
 use billing_core::{
@@ -12,7 +13,7 @@ use crate::convert::{WireEnum, amount_or_none, in_field, text_or_empty, value_or
 use crate::{request::ITEMS_MAX, v1};
 
 impl v1::DebtStatement {
-    /// A first statement. Set the other fields for a correction.
+    /// Creates the first version of an invoice's debt. Set the other fields for a correction.
     #[must_use]
     pub fn new(invoice: v1::Invoice, owner: v1::Owner) -> Self {
         Self {
@@ -24,7 +25,8 @@ impl v1::DebtStatement {
 }
 
 impl v1::Awaited {
-    /// `Unspecified` stands for any owner, and an empty id for any customer.
+    /// Describes the invoice that a payment waits for, by its owner and customer. `Unspecified`
+    /// stands for any owner, and an empty id for any customer.
     #[must_use]
     pub fn new(owner: v1::Owner, customer_id: &str) -> Self {
         Self {
@@ -36,7 +38,7 @@ impl v1::Awaited {
 }
 
 impl v1::CancelDebtRequest {
-    /// For an invoice that the ledger knows.
+    /// Creates the request to cancel an invoice that the ledger knows.
     #[must_use]
     pub fn new(invoice_id: &str, reason: &str, stop_reason: v1::StopReason) -> Self {
         Self {
@@ -49,7 +51,7 @@ impl v1::CancelDebtRequest {
 }
 
 impl v1::SplitPaymentRequest {
-    /// Gives `amount_minor` of the entry to the second invoice.
+    /// Creates the request to give `amount_minor` of the payment `entry_id` to `to_invoice_id`.
     #[must_use]
     pub fn new(invoice_id: &str, entry_id: &str, to_invoice_id: &str, amount_minor: i64) -> Self {
         Self {
@@ -62,7 +64,7 @@ impl v1::SplitPaymentRequest {
 }
 
 impl v1::NextStep {
-    /// A step that concerns no other invoice.
+    /// Creates a next step for the operator that concerns no other invoice.
     #[must_use]
     pub fn new(kind: v1::NextStepKind, entry_id: &str, amount_minor: i64) -> Self {
         Self {
@@ -106,7 +108,8 @@ fn state_debt(statement: v1::DebtStatement) -> Result<Command, OutOfBounds> {
     })))
 }
 
-/// The oldest command that holds all fields of the request.
+/// Translates the request to a command. Uses the older `RecordEntry` if that holds all fields of
+/// the request, and otherwise `RecordMoney`.
 pub fn entry_command(request: &v1::RecordEntryRequest) -> Result<Command, OutOfBounds> {
     let record = request.try_into()?;
     let others = &request.other_invoice_ids;

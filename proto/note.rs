@@ -5,7 +5,8 @@ use billing_core::{
     EntryKind, EntryView, InvoiceStatus, InvoiceView, Money, NextStepKind, Reference, ReviewReason,
 };
 
-/// The facts, separated by `; `. Clients read the code of a decline from the last one.
+/// Returns the invoice's note: its facts, separated by `; `. Clients read the code of a decline
+/// from the last one.
 pub(crate) fn note(view: &InvoiceView) -> String {
     let mut notes = Vec::new();
     // Such a payment may have exactly the sum that the row showed.

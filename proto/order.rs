@@ -1,4 +1,5 @@
-//! Translates orders and customer attempts to and from the types of the ledger.
+//! Translates orders (an application's requests to charge an invoice now) and attempts that the
+//! customer confirms to and from the types of the ledger.
 
 use std::sync::Arc;
 
@@ -30,7 +31,8 @@ impl TryFrom<v1::RequestChargeRequest> for RequestCharge {
     }
 }
 
-/// The oldest command that holds all fields of the request.
+/// Uses the older `RequestCharge` if that holds all fields of the request, and otherwise
+/// `RequestAmount`.
 impl TryFrom<v1::RequestChargeRequest> for Command {
     type Error = OutOfBounds;
     fn try_from(request: v1::RequestChargeRequest) -> Result<Command, OutOfBounds> {
@@ -63,7 +65,7 @@ impl TryFrom<v1::OpenCustomerAttemptRequest> for OpenCustomerAttempt {
 }
 
 impl v1::RequestChargeResponse {
-    /// `requested`: an attempt follows because of the call.
+    /// Creates the response. `requested` says whether a charge attempt follows because of the call.
     #[must_use]
     pub fn new(requested: bool) -> Self {
         Self { requested }

@@ -21,7 +21,8 @@ pub const PAGE_SIZE_DEFAULT: usize = 100;
 /// Items of one AcquireLeases, ReleaseLeases or RenewLeases.
 pub const ITEMS_MAX: usize = 1_000;
 
-/// `drawn` becomes the session's id if the client names none.
+/// Translates the request to its command. The random id `drawn` becomes the session's id if the
+/// client names none.
 pub fn open_session(
     request: &v1::OpenSessionRequest,
     drawn: [u8; 16],
@@ -41,7 +42,8 @@ fn session_id(bytes: &[u8], drawn: [u8; 16]) -> Result<SessionId, OutOfBounds> {
     }
 }
 
-/// `drawn` returns an id for a request with neither a `session_id` nor a `request_id`.
+/// Translates the request to its command. `drawn` returns a random id for a request with neither a
+/// `session_id` nor a `request_id`.
 pub fn acquire_lease(
     request: &v1::AcquireLeaseRequest,
     drawn: impl FnOnce() -> [u8; 16],

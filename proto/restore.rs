@@ -1,5 +1,5 @@
-//! The id of a restore. The first restored node draws and prints it, and the operator gives it to
-//! all other nodes.
+//! The id of a restore. The first restored node generates and prints it, and the operator gives it
+//! to all other nodes.
 
 use std::fmt;
 use std::str::FromStr;

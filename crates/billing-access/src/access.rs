@@ -34,7 +34,8 @@ pub struct Access {
 }
 
 impl Access {
-    /// Every caller needs a certificate, one of `tokens`, or the operator token.
+    /// Creates the access rules under which every caller needs a certificate, one of `tokens`, or
+    /// the operator token.
     #[must_use]
     pub fn new(tokens: TokenFile, operator_token: Option<&OperatorToken>) -> Access {
         let access = Access {
@@ -46,7 +47,8 @@ impl Access {
         access
     }
 
-    /// Callers without the operator token have the roles worker and gate.
+    /// Creates the access rules under which callers without the operator token have the roles
+    /// worker and gate.
     #[must_use]
     pub fn operator_only(token: &OperatorToken) -> Access {
         Access {

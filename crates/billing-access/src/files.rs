@@ -17,6 +17,7 @@ pub(crate) fn open(path: &Path, flags: OFlags) -> io::Result<File> {
     Ok(file)
 }
 
+/// Reads the file as UTF-8. Fails if it has more than `bytes_max` bytes.
 pub(crate) fn read(file: File, bytes_max: usize) -> io::Result<String> {
     let mut text = String::new();
     file.take(bytes_max as u64 + 1).read_to_string(&mut text)?;

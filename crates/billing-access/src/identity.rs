@@ -118,7 +118,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Fails for a name that the audit log cannot store.
+    /// Creates an identity. Fails for a name that the audit log cannot store.
     pub fn new(
         name: &str,
         roles: impl IntoIterator<Item = Role>,

@@ -15,6 +15,7 @@ pub(crate) fn own_uid() -> u32 {
     rustix::process::geteuid().as_raw()
 }
 
+/// Returns the Unix user id of the process at the other end.
 pub(crate) fn peer_uid(stream: &UnixStream) -> io::Result<u32> {
     Ok(stream.peer_cred()?.uid())
 }
@@ -23,6 +24,7 @@ fn name(purpose: &str, port: SocketAddr) -> String {
     format!("\0billingd/{purpose}/{port}")
 }
 
+/// Listens on the socket that stands in for the TCP address `port`. `purpose` is part of its name.
 pub(crate) fn bind(purpose: &str, port: SocketAddr) -> io::Result<UnixListener> {
     UnixListener::bind(name(purpose, port))
 }

@@ -96,7 +96,8 @@ pub struct OperatorListener {
 }
 
 impl OperatorListener {
-    /// `port` is the node's bound address for clients.
+    /// Listens on the Unix socket that stands in for `port`. `port` is the node's bound address for
+    /// clients.
     pub fn bind(port: SocketAddr) -> io::Result<OperatorListener> {
         let socket = local_socket::bind(PURPOSE, port)?;
         Ok(OperatorListener { socket, port })
@@ -119,7 +120,7 @@ impl OperatorListener {
 pub struct OperatorNet(Arc<dyn Net>);
 
 impl OperatorNet {
-    /// `env` with this network in front of its own.
+    /// Returns `env` with its network wrapped in an `OperatorNet`.
     #[must_use]
     pub fn around(env: &Env) -> Env {
         Env {

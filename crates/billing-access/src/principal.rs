@@ -41,7 +41,7 @@ impl Owner {
 }
 
 impl Principal {
-    /// A caller that owns the sessions of the name `owner`.
+    /// Creates a caller with a proved identity. It owns the sessions of the name `owner`.
     pub(crate) fn proved(identity: Identity, owner: &str) -> Principal {
         let included = identity.roles().iter().flat_map(|role| role.includes());
         Principal {
@@ -52,7 +52,7 @@ impl Principal {
         }
     }
 
-    /// A caller that owns all sessions but those of the name `other`.
+    /// Creates a caller without an identity. It owns all sessions but those of the name `other`.
     pub(crate) fn anonymous(roles: &[Role], other: &str) -> Principal {
         Principal {
             identity: None,
@@ -62,7 +62,8 @@ impl Principal {
         }
     }
 
-    /// `None`: the caller presented neither a certificate nor a token.
+    /// Returns the caller's proved name and roles. `None`: the caller presented neither a
+    /// certificate nor a token.
     #[must_use]
     pub fn identity(&self) -> Option<&Identity> {
         self.identity.as_ref()
@@ -74,8 +75,8 @@ impl Principal {
         &self.roles
     }
 
-    /// Cancelled when the caller's token is revoked or changed. `None`: the caller has no token of
-    /// the token file.
+    /// Returns the signal that is cancelled when the caller's token is revoked or changed. `None`:
+    /// the caller has no token of the token file.
     #[must_use]
     pub fn revoked(&self) -> Option<&CancellationToken> {
         self.revoked.as_ref()

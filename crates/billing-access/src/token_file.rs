@@ -28,19 +28,22 @@ const ID_BYTES: usize = 6;
 
 pub(crate) type Hash = [u8; 32];
 
-/// A token has 256 random bits, so its hash needs no salt and no comparison in constant time.
+/// Returns the SHA-256 hash. A token has 256 random bits, so its hash needs no salt and no
+/// comparison in constant time.
 pub(crate) fn sha256(bytes: &[u8]) -> Hash {
     let mut hash = Hash::default();
     hash.copy_from_slice(digest(&SHA256, bytes).as_ref());
     hash
 }
 
+/// Generates a new random bearer token.
 pub(crate) fn draw_token(random: &dyn RandomSource) -> String {
     let mut bytes = [0; TOKEN_RANDOM_BYTES];
     random.fill(&mut bytes);
     format!("{TOKEN_PREFIX}{}", hex::encode(bytes))
 }
 
+/// Whether the text has the form of a token. Does not check that any node accepts it.
 pub(crate) fn is_token(text: &str) -> bool {
     text.strip_prefix(TOKEN_PREFIX)
         .is_some_and(|digits| hex::decode_to_slice(digits, &mut [0; TOKEN_RANDOM_BYTES]).is_ok())
@@ -102,7 +105,7 @@ pub struct TokenFile {
 }
 
 impl TokenFile {
-    /// Fails if any line is invalid.
+    /// Reads and parses a token file. Fails if any line is invalid.
     pub fn read(path: &Path) -> Result<TokenFile, TokenFileError> {
         read_text(path)?.parse()
     }
@@ -137,7 +140,7 @@ impl TokenFile {
         Ok(result)
     }
 
-    /// Draws a token for `identity` and adds its hash. Returns the token and its entry.
+    /// Generates a token for `identity` and adds its hash. Returns the token and its entry.
     pub fn create(
         &mut self,
         identity: Identity,

@@ -18,6 +18,7 @@ pub fn is_denied(failure: &Failure) -> bool {
     matches!(failure, Failure::NotApplied(status) if denies(status.code()))
 }
 
+/// Whether the code means that the node refused the caller's credentials or roles.
 pub(crate) fn denies(code: Code) -> bool {
     matches!(code, Code::Unauthenticated | Code::PermissionDenied)
 }

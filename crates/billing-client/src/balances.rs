@@ -1,5 +1,5 @@
-//! Reads and changes the balance of an invoice. If a node runs a release without balances, the
-//! client uses the calls of that release where they mean the same.
+//! Reads and changes the balance of an invoice. If a node runs a release (a cluster version)
+//! without balances, the client uses the calls of that release where they mean the same.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ crate::unary::unary! {
     }
 }
 
-/// A request with rows or statements ends once it has this size. A node reads at most 512 KiB.
+/// A request with table rows or debts ends once it has this size. A node reads at most 512 KiB.
 const PART_BYTES_MAX: usize = 256 << 10;
 
 /// Turns the failure `UNIMPLEMENTED` into `None`: the node runs a release without this method, and
@@ -52,6 +52,7 @@ fn needs_upgrade(method: &str) -> Failure {
     )))
 }
 
+/// Turns a value that is out of bounds into [`Failure::Rejected`].
 pub(crate) fn out_of_bounds(out: OutOfBounds) -> Failure {
     Failure::Rejected(out.into())
 }
@@ -66,7 +67,8 @@ fn without_balance(invoice: v1::GetInvoiceResponse) -> v1::InvoiceBalance {
     shown
 }
 
-/// A node older than 0.4 sends neither the owner nor the revision of a stated debt.
+/// Fills in the owner (who may change the debt) and the revision of a submitted invoice that lacks
+/// them. A node older than 0.4 sends neither.
 pub(crate) fn derive_owner(shown: &mut v1::InvoiceBalance) {
     let bill = shown
         .invoice
@@ -84,7 +86,8 @@ pub(crate) fn derive_owner(shown: &mut v1::InvoiceBalance) {
 }
 
 impl Client {
-    /// As [`Client::call`], for a method that has no form in an older release.
+    /// As [`Client::call`], for a method that has no form in an older release. If the node does not
+    /// know the method, the failure says that the cluster needs an upgrade.
     pub(crate) async fn call_upgraded<R: Unary>(
         &self,
         repeat: Repeat,
@@ -337,9 +340,10 @@ impl Client {
         self.pages(request)
     }
 
-    /// The provider objects that can still be paid although their invoice was closed or its amount
-    /// has changed: those of one account, or all. Cancel each one at the provider, and report the
-    /// result with [`Client::settle_charge`]. A cluster that is not upgraded yet has none.
+    /// Lists the provider objects, such as PaymentIntents, that can still be paid although their
+    /// invoice was closed or its amount has changed: those of one account, or all. Cancel each one
+    /// at the provider, and report the result with [`Client::settle_charge`]. A cluster that is not
+    /// upgraded yet has none.
     pub fn objects_to_close(
         &self,
         account: Option<&v1::ProviderAccount>,

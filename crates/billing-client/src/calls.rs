@@ -32,14 +32,14 @@ const ATTEMPT_MIN: Duration = Duration::from_millis(10);
 const RESERVE_MAX: Duration = Duration::from_millis(500);
 /// A short call reserves only this fraction of its time.
 const RESERVES_PER_CALL: u32 = 4;
-/// A call that hurries pauses for at most this fraction of its remaining time.
+/// A call with `TimeLimits::hurries` pauses for at most this fraction of its remaining time.
 const PAUSES_PER_TIME_LEFT: u32 = 10;
 
 /// Whether a request may be sent again after an attempt without a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Repeat {
     /// The same request gets the same response: reads, releases, submissions, and requests with an
-    /// id or a seq.
+    /// id or a sequence number.
     Freely,
     /// Sending it again does no harm, but may be refused because the first copy was applied: the
     /// lease has ended by then, or the invoice has another status. Such a refusal proves nothing.
@@ -61,7 +61,7 @@ pub(crate) struct TimeLimits {
 }
 
 impl TimeLimits {
-    /// For a request that may wait in a lease's queue for `wait`.
+    /// Returns the limits for a request that may also wait in a lease's queue for `wait`.
     pub fn with_wait(self, wait: Duration) -> TimeLimits {
         TimeLimits {
             call: self.call + wait,
@@ -111,6 +111,7 @@ pub(crate) struct Reply<T> {
 }
 
 impl<T> Reply<T> {
+    /// Converts the response, and keeps the times at which its request was sent.
     pub fn try_map<U>(
         self,
         map: impl FnOnce(T) -> Result<U, Failure>,
@@ -152,6 +153,7 @@ impl<T> Attempt<T> {
 }
 
 impl Client {
+    /// Returns the client's configured limits for a call and for each attempt.
     pub(crate) fn time_limits(&self) -> TimeLimits {
         TimeLimits {
             call: self.inner.deadline,
@@ -160,13 +162,14 @@ impl Client {
         }
     }
 
-    /// A read. Always a call of its own. Its failure is never `Unknown`.
+    /// Sends a request that only reads, as a unary gRPC call. Its failure is never `Unknown`.
     pub(crate) async fn read<R: Unary>(&self, request: R) -> Result<R::Response, Failure> {
         let reply = self.call(Repeat::Freely, self.time_limits(), request);
         Ok(reply.await.map_err(Failure::of_read)?.value)
     }
 
-    /// As [`Client::read`], over the node's Pipeline if it has one.
+    /// As [`Client::read`], over the node's Pipeline (a stream that many requests share) if it has
+    /// one.
     pub(crate) async fn read_pipelined<R: Pipelined>(
         &self,
         request: R,
@@ -174,14 +177,14 @@ impl Client {
         self.send(request).await.map_err(Failure::of_read)
     }
 
-    /// A change that may be sent again, whose refusal proves nothing after a lost response. Always
-    /// a call of its own.
+    /// Sends a change as a unary gRPC call, and repeats it if the response is lost. A refusal of
+    /// such a repeat proves nothing.
     pub(crate) async fn change<R: Unary>(&self, request: R) -> Result<R::Response, Failure> {
         let reply = self.call(Repeat::DoubtingRefusals, self.time_limits(), request);
         Ok(reply.await?.value)
     }
 
-    /// Sends `request` as a call of its own until it is answered, may not be repeated, or time is
+    /// Sends `request` as a unary gRPC call until it is answered, may not be repeated, or time is
     /// up.
     pub(crate) async fn call<R: Unary>(
         &self,
@@ -256,7 +259,8 @@ impl Client {
         .await
     }
 
-    /// A change that gets the same response each time, over the node's Pipeline if it has one.
+    /// Sends a change that gets the same response each time, over the node's Pipeline if it has
+    /// one.
     pub(crate) async fn send<R: Pipelined>(&self, request: R) -> Result<R::Response, Failure> {
         let reply = self.call_pipelined(Repeat::Freely, self.time_limits(), request);
         Ok(reply.await?.value)

@@ -17,7 +17,7 @@ use crate::{
 const DRIFT_DEFAULT: f64 = 0.01;
 /// With more drift than this, half of each TTL would be unusable.
 const DRIFT_MAX: f64 = 0.25;
-/// Covers the time between a look at the clock and the action that follows it.
+/// Covers the time between a read of the clock and the action that follows it.
 const MARGIN_DEFAULT: Duration = Duration::from_millis(100);
 /// Longer than a change of leader: an election takes one to two seconds, and may have to be
 /// repeated.

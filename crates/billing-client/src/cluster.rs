@@ -29,9 +29,9 @@ crate::unary::unary! {
 }
 
 impl Client {
-    /// A client for the nodes at `endpoints` (`host:port`), with the default settings, that has
-    /// reached one of them. One endpoint is enough; with more, the client also works while a node
-    /// is down.
+    /// Returns a client for the nodes at `endpoints` (`host:port`), with the default settings, that
+    /// has reached one of them. One endpoint is enough; with more, the client also works while a
+    /// node is down.
     pub async fn connect<E: Into<String>>(
         endpoints: impl IntoIterator<Item = E>,
     ) -> Result<Client, Failure> {
@@ -89,7 +89,7 @@ impl Client {
         Ok(self.call_target(address, timeout, request).await?.0)
     }
 
-    /// Also returns as what the node has answered.
+    /// Sends a request to one node, once. Also returns the `Target` under which the node answered.
     async fn call_target<R: Unary>(
         &self,
         address: &str,
@@ -162,7 +162,8 @@ impl Client {
     }
 
     /// Allows charges after a restore, or in a new ledger that may not hold all earlier charges.
-    /// `evidence` says what the operator compared with the provider's books. Safe to repeat.
+    /// `evidence` says what the operator compared with the provider's list of transactions. Safe to
+    /// repeat.
     pub async fn allow_charges(&self, evidence: &str) -> Result<(), Failure> {
         let request = v1::AllowChargesRequest {
             evidence: evidence.to_owned(),

@@ -77,7 +77,8 @@ struct DeadlineState {
 }
 
 impl Deadline {
-    /// Valid for `ttl` from `sent_at`, the instant before the request that granted it was sent.
+    /// Creates a deadline at `ttl`, less the safety margin, after `sent_at`, the instant before the
+    /// request that granted it was sent.
     pub fn new(
         clock: Arc<dyn Clock>,
         margin: SafetyMargin,
@@ -136,7 +137,7 @@ impl Deadline {
         true
     }
 
-    /// Ends it now. A loss that was noticed before keeps its reason.
+    /// Marks the session or lease as lost now. A loss that was noticed before keeps its reason.
     pub fn end(&self, loss: Loss) {
         let mut state = self.state.lock();
         if self.loss_in(&mut state).is_none() {

@@ -1,5 +1,7 @@
-//! States, corrects and stops debts. If a node runs a release without owners, the client uses the
-//! calls of that release where they mean the same.
+//! Submits, corrects and cancels debts. A debt is an invoice's total, to *state* it is to upsert
+//! it, and its *owner* is who may change it: an operator, an application or a table. If a node runs
+//! a release (a cluster version) without owners, the client uses the calls of that release where
+//! they mean the same.
 
 use billing_core::{OutOfBounds, Rejection};
 use billing_proto::{Failure, v1};
@@ -23,8 +25,8 @@ crate::unary::unary! {
 }
 
 impl Client {
-    /// States or corrects any number of debts. The positions of refused statements count over all
-    /// of them. After a failure it is safe to send all of them again.
+    /// Submits or corrects any number of debts, one in each statement. The positions of refused
+    /// statements count over all of them. After a failure it is safe to send all of them again.
     pub async fn state_debts(
         &self,
         request: v1::StateDebtsRequest,

@@ -39,7 +39,7 @@ pub struct AcquireOptions {
 }
 
 impl AcquireOptions {
-    /// Waits for the lease while another session holds it.
+    /// Returns options that wait up to `wait` while another session holds the lease.
     #[must_use]
     pub fn wait(wait: Duration) -> AcquireOptions {
         AcquireOptions { wait, ttl: None }
@@ -262,7 +262,8 @@ impl LeaseGuard {
         &self.lease.invoice_id
     }
 
-    /// Higher than the token of every lease that was granted before in the whole cluster.
+    /// The fencing token. It is higher than the token of every lease that was granted before in the
+    /// whole cluster.
     #[must_use]
     pub fn token(&self) -> FencingToken {
         FencingToken(self.lease.token)
@@ -411,7 +412,7 @@ impl LeaseGuard {
         self.held = false;
     }
 
-    /// The lease counts as lost from now on.
+    /// Marks the lease as lost from now on, in this process only.
     pub(crate) fn end(&self, loss: Loss) {
         self.deadline.end(loss);
     }

@@ -299,7 +299,7 @@ impl Client {
         Ok(self.change(request).await?.status())
     }
 
-    /// Returns an invoice that cannot be charged yet, for example because the customer has no
+    /// Postpones an invoice that cannot be charged yet, for example because the customer has no
     /// payment method. It can be claimed again after `retry_in`. Counts as no attempt, and ends the
     /// lease. After `Unknown`, release the lease: if the invoice was not postponed, it can then be
     /// claimed at once.

@@ -31,7 +31,8 @@ pub(crate) struct LeaseCheck {
 }
 
 impl LeaseCheck {
-    /// Ends the deadline when the cluster has ended the lease. Returns when the lease is lost.
+    /// Reads the lease from the cluster at intervals, and marks it as lost once the cluster has
+    /// ended it. Returns when the lease is lost.
     pub async fn run(self) {
         let session_lost = async {
             match &self.session {

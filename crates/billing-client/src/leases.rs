@@ -85,8 +85,9 @@ impl Client {
         Ok(self.send(by_token(invoice_id, token)).await?.was_current)
     }
 
-    /// Takes back an acquire whose response was lost: ends its lease or its place in the queue. A
-    /// copy of the acquire that arrives later is refused. Safe to repeat.
+    /// Takes back an acquire whose response was lost, by its session and sequence number: ends its
+    /// lease or its place in the queue. A copy of the acquire that arrives later is refused. Safe
+    /// to repeat.
     pub async fn withdraw(&self, session: SessionId, seq: u64) -> Result<bool, Failure> {
         Ok(self.send(by_seq(session, seq)).await?.was_current)
     }
@@ -112,6 +113,7 @@ impl Client {
         one_for_each(count, reply.value)
     }
 
+    /// Sends one AcquireLeases call. Returns a result for each item, and when the call was sent.
     pub(crate) async fn acquire_items(
         &self,
         items: Vec<v1::AcquireLeaseRequest>,
@@ -162,6 +164,7 @@ impl Client {
         Ok(self.renew(invoice_id, token, ttl).await?.value)
     }
 
+    /// As [`Client::renew_lease`], and also returns when the request was sent.
     pub(crate) async fn renew(
         &self,
         invoice_id: &str,
@@ -179,6 +182,7 @@ impl Client {
             .try_map(|response| response.lease.ok_or_else(|| missing("lease")))
     }
 
+    /// Sends one AcquireLease call, whose time limits include the wait in the lease's queue.
     pub(crate) async fn acquire_lease(
         &self,
         request: v1::AcquireLeaseRequest,
@@ -220,6 +224,7 @@ pub(crate) fn one_for_each<T>(count: usize, results: Vec<T>) -> Result<Vec<T>, F
     }
 }
 
+/// Builds the request that releases the lease with this fencing token.
 pub(crate) fn by_token(invoice_id: &str, token: FencingToken) -> v1::ReleaseLeaseRequest {
     v1::ReleaseLeaseRequest {
         invoice_id: invoice_id.to_owned(),
@@ -228,6 +233,7 @@ pub(crate) fn by_token(invoice_id: &str, token: FencingToken) -> v1::ReleaseLeas
     }
 }
 
+/// Builds the request that withdraws the session's request with the sequence number `seq`.
 pub(crate) fn by_seq(session: SessionId, seq: u64) -> v1::ReleaseLeaseRequest {
     v1::ReleaseLeaseRequest {
         session_id: session.as_bytes().to_vec(),

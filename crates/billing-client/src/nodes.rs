@@ -1,5 +1,6 @@
 //! Chooses the node for each attempt of a call: the leader if it is known, else the next configured
-//! endpoint. Keeps the connections, each with a Pipeline where the node has one.
+//! endpoint. Keeps the connections, each with a Pipeline (one gRPC stream that many requests share)
+//! where the node has one.
 //!
 //! Does not use tonic's load balancer, which takes a dead endpoint for a ready one.
 
@@ -190,6 +191,7 @@ impl Nodes {
         }
     }
 
+    /// Returns the configured endpoints, as `host:port`.
     pub fn configured(&self) -> Vec<String> {
         self.state
             .lock()
@@ -199,6 +201,7 @@ impl Nodes {
             .collect()
     }
 
+    /// Returns the leader's address, if it is known.
     pub fn leader(&self) -> Option<String> {
         self.state.lock().leader.as_ref().map(ToString::to_string)
     }
@@ -351,7 +354,8 @@ impl Nodes {
         self.learn_leader_address(address.unwrap_or_default())
     }
 
-    /// As [`Nodes::learn_leader`]. Empty: the response names no leader.
+    /// As [`Nodes::learn_leader`], for a leader's address. An empty one means that the response
+    /// names no leader.
     pub fn learn_leader_address(&self, address: &str) -> bool {
         if address.is_empty() {
             return false;

@@ -1,5 +1,5 @@
-//! Notices that a node without a response leads no more. A frozen or cut-off leader closes no
-//! connection, and the others replace it long before an HTTP/2 ping to it times out.
+//! Notices that a node that does not respond is no longer the leader. A frozen or cut-off leader
+//! closes no connection, and the others replace it long before an HTTP/2 ping to it times out.
 
 use std::time::Duration;
 

@@ -1,13 +1,13 @@
-//! An operator's answer about the row of a table.
+//! Records what an operator knows about an invoice's row in the user's own database table.
 
 use billing_proto::{Failure, balance, v1};
 
 use crate::{balances::out_of_bounds, client::Client, debts::check_accepted};
 
 impl Client {
-    /// Says that the open amount of the invoice's row already counts this payment, and returns the
-    /// invoice's new status. If the row asks for 50 after a payment of 30, then 50 is due, not 20.
-    /// A `payments` query overrules this. Safe to repeat.
+    /// Records that the open amount of the invoice's row already counts this payment, and returns
+    /// the invoice's new status. If the row asks for 50 after a payment of 30, then 50 is due, not
+    /// 20. A `payments` query overrules this. Safe to repeat.
     pub async fn count_payment(
         &self,
         invoice_id: &str,

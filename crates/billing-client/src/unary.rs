@@ -60,6 +60,7 @@ macro_rules! unary {
 }
 pub(crate) use unary;
 
+/// Returns the error for a response of type `T` that cannot be decoded.
 pub(crate) fn unreadable<T>(error: prost::DecodeError) -> Status {
     let kind = type_name::<T>().rsplit("::").next().unwrap_or_default();
     Status::internal(format!("{kind}: {error}"))

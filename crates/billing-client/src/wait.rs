@@ -33,6 +33,8 @@ pub(crate) struct BackOff {
 }
 
 impl BackOff {
+    /// Returns the length of the next pause, and doubles the range of the one after it, up to
+    /// `BACK_OFF_MAX`.
     pub fn next(&mut self, random: &dyn RandomSource) -> Duration {
         let at_most = doubled(BACK_OFF_FIRST, self.pauses, BACK_OFF_MAX);
         self.pauses = self.pauses.saturating_add(1);

@@ -32,13 +32,13 @@ pub struct WatchOptions {
 }
 
 impl WatchOptions {
-    /// All leases, from now on.
+    /// Returns options that watch all leases, from now on.
     #[must_use]
     pub fn all() -> WatchOptions {
         WatchOptions::default()
     }
 
-    /// The leases on one invoice, from now on.
+    /// Returns options that watch the leases on one invoice, from now on.
     #[must_use]
     pub fn invoice(invoice_id: impl Into<String>) -> WatchOptions {
         WatchOptions {

@@ -52,7 +52,8 @@ pub struct ConnectionState(Arc<Mutex<ConnectionActivity>>);
 #[derive(Default)]
 struct ConnectionActivity {
     client: Option<SocketAddr>,
-    /// At first, the time of the accept. Reads don't count: a slow client could send one byte after the other.
+    /// The time of the last write, or at first of the accept. Reads don't count: a slow client
+    /// could send one byte after the other.
     written_at: MonoTime,
     busy: bool,
     replaced: bool,
@@ -61,7 +62,8 @@ struct ConnectionActivity {
 }
 
 impl ConnectionState {
-    /// Set this while the server works on a request and needs nothing from the client.
+    /// Marks the connection as busy, so that it is not replaced, or as waiting for its client. It
+    /// is busy while the server works on a request and needs nothing from the client.
     pub fn set_busy(&self, busy: bool) {
         self.0.lock().busy = busy;
     }

@@ -5,7 +5,8 @@ use futures::future::BoxFuture;
 
 /// Called between two steps where a stall could do harm.
 pub trait PausePoints: Send + Sync + 'static {
-    /// `at` names the next step (`before_begin`) or the last one (`after_send`).
+    /// Returns when the process may continue: at once, unless the simulation stalls it here. `at`
+    /// names the next step (`before_begin`) or the last one (`after_send`).
     fn reach(&self, at: &'static str) -> BoxFuture<'static, ()>;
 }
 

@@ -22,7 +22,7 @@ const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 pub struct Scrape(Registry);
 
 impl Scrape {
-    /// Begins with Prometheus' standard metrics of a process.
+    /// Creates a scrape that begins with Prometheus' standard metrics of a process.
     #[must_use]
     pub fn of_process(started_unix_ms: u64) -> Scrape {
         let mut scrape = Scrape(Registry::default());

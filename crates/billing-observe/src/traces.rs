@@ -33,8 +33,8 @@ pub struct Traces {
 }
 
 impl Traces {
-    /// Connects to `endpoint` when there is a span to send. `instance` tells the processes of one
-    /// `service` apart.
+    /// Starts the exporter. It connects to `endpoint` when there is a span to send. `instance`
+    /// tells the processes of one `service` apart.
     pub fn start(
         endpoint: &str,
         service: &'static str,
@@ -72,7 +72,8 @@ impl Traces {
         Ok(Traces { provider })
     }
 
-    /// Passes the spans of the program to this exporter at every log level.
+    /// Returns the `tracing` layer that passes the spans of the program to this exporter at every
+    /// log level.
     #[must_use]
     pub fn layer(&self) -> Box<dyn Layer<Registry> + Send + Sync> {
         tracing_opentelemetry::layer()

@@ -27,15 +27,16 @@ pub struct Acceptor {
     peer: &'static str,
     free: Arc<Semaphore>,
     max: usize,
-    /// A connection was refused and logged. Further ones are not logged until half of the places
-    /// are free again.
+    /// A connection was refused and logged. Further ones are not logged until the open connections
+    /// have fallen to half of the bound.
     refusing: bool,
     /// `None`: plain text.
     handshakes: Option<Handshakes>,
 }
 
 impl Acceptor {
-    /// At most `max` connections of `listener` at the same time.
+    /// Creates an acceptor that keeps at most `max` connections of `listener` open at the same
+    /// time.
     pub fn new(
         listener: Box<dyn Listener>,
         clock: Arc<dyn Clock>,
@@ -53,7 +54,8 @@ impl Acceptor {
         }
     }
 
-    /// With `tls`, a connection is handed on after its handshake. It counts from its first moment.
+    /// Turns TLS on, if `tls` is given. A connection is then yielded only after its handshake, but
+    /// counts towards the bound as soon as it is accepted.
     #[must_use]
     pub fn tls(mut self, tls: Option<Tls>, port: Port) -> Acceptor {
         self.handshakes = tls.map(|tls| Handshakes::new(tls, port, self.clock.clone()));

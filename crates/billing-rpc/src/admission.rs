@@ -55,7 +55,8 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// At most `calls_max` calls at the same time; one more gets RESOURCE_EXHAUSTED at once.
+    /// Creates an admission that allows at most `calls_max` calls at the same time; one more gets
+    /// RESOURCE_EXHAUSTED at once.
     pub fn new(
         calls_max: usize,
         leader: LeaderHint,
@@ -83,7 +84,8 @@ impl Admission {
         Admission { spans, ..self }
     }
 
-    /// Puts `routes` behind this admission.
+    /// Returns a service that runs the checks of this admission before it passes a call to
+    /// `routes`.
     pub fn api(&self, routes: Routes) -> ClientApi {
         BoxCloneSyncService::new(self.layer(routes))
     }

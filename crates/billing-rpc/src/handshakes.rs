@@ -22,7 +22,8 @@ const WARN_EVERY: Duration = Duration::from_secs(10);
 /// Concurrent calls on a refused connection: as many as hyper sends before it knows the limit.
 const REFUSED_STREAMS_MAX: u32 = 100;
 
-/// The handshakes under way. Each holds its connection's place, which bounds their number.
+/// The handshakes under way. Each counts as an open connection of the listener, which bounds their
+/// number.
 pub(crate) struct Handshakes {
     listener: Arc<TlsListener>,
     running: FuturesUnordered<BoxFuture<'static, Option<Connection>>>,
@@ -48,6 +49,7 @@ impl Handshakes {
         }
     }
 
+    /// Queues the TLS handshake of a connection. It fails after `HANDSHAKE_WITHIN`.
     pub fn begin(&mut self, connection: Connection) {
         let listener = self.listener.clone();
         self.running.push(Box::pin(async move {
@@ -109,7 +111,7 @@ impl TlsListener {
 }
 
 /// Answers every call with UNAUTHENTICATED, which clients of every release take for "not applied".
-/// Not with PERMISSION_DENIED: a node ends when another node answers that.
+/// Not with PERMISSION_DENIED: a node exits when another node answers that.
 async fn refuse_grpc(io: BoxIo, why: &str) {
     let handshake = h2::server::Builder::new()
         .max_concurrent_streams(REFUSED_STREAMS_MAX)

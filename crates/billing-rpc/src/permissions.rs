@@ -43,10 +43,11 @@ fn roles_for(method: &str) -> Option<&'static [Role]> {
     })
 }
 
-/// The name under which to [`permit`] a command that needs more than its method does.
+/// Returns the name to pass to [`permit`] for a command that needs a stronger role than its method
+/// does. `None`: the method's own check is enough.
 pub fn stricter_name(command: &Command) -> Option<&'static str> {
     match command {
-        // This verdict allows a new charge without proof.
+        // This finding of an operator allows a new charge without proof.
         Command::ResolveCharge(resolve) if resolve.verdict == Resolution::NotCharged => {
             Some("ResolveCharge with not_charged")
         }

@@ -11,7 +11,8 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::Status;
 use tonic::body::Body;
 
-/// Not UNAUTHENTICATED, which tells a client that nothing was applied.
+/// The error of a call whose token was revoked. Not UNAUTHENTICATED, which tells a client that
+/// nothing was applied.
 fn cut_off() -> Status {
     outcome_unknown("the caller's token was revoked or changed during the call")
 }

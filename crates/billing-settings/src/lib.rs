@@ -92,7 +92,7 @@ pub struct Value {
 }
 
 impl Value {
-    /// A value that is not a list, or a list with one item.
+    /// Creates a value that is not a list, or a list with one item.
     pub fn new(text: impl Into<OsString>, source: Source) -> Value {
         let texts = vec![text.into()];
         Value { texts, source }
@@ -364,7 +364,7 @@ pub fn parse<S: Args>(values: &mut Values) -> Result<S, ConfigError> {
     Ok(parsed)
 }
 
-/// Names the source of the value that clap refused.
+/// Turns clap's error about a value into one that names the value's source.
 pub fn wrong_value(error: &clap::Error, values: &Values) -> ConfigError {
     // `--node-id <N>`
     let flag = match error.get(ContextKind::InvalidArg) {

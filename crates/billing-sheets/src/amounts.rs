@@ -30,7 +30,8 @@ pub enum DecimalMark {
 }
 
 impl DecimalMark {
-    /// The mark that some of these amounts prove, and none contradicts.
+    /// Infers the decimal mark of a column from its amounts. Returns the mark that some amounts
+    /// require, if no other amount contradicts it.
     pub fn proved_by<'a>(amounts: impl Iterator<Item = &'a str>) -> Option<DecimalMark> {
         unanimous(amounts.filter_map(|text| {
             let (_, number, _) = split_affixes(text)?;

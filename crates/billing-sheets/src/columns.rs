@@ -63,7 +63,7 @@ impl Column {
         }
     }
 
-    /// The column holds ids, so a number that a spreadsheet rounded breaks its row.
+    /// Marks the column as one of ids, so a number that a spreadsheet rounded breaks its row.
     pub const fn id(self) -> Column {
         Column {
             is_id: true,
@@ -71,7 +71,8 @@ impl Column {
         }
     }
 
-    /// The column holds amounts. A comma may split them, and the last row may be their sum.
+    /// Marks the column as one of amounts. A comma may split them, and the last row may be their
+    /// sum.
     pub const fn amount(self) -> Column {
         Column {
             is_amount: true,
@@ -79,7 +80,8 @@ impl Column {
         }
     }
 
-    /// The program only compares the cells with ASCII words, so their code page does not matter.
+    /// Marks the column as one of keywords. The program only compares the cells with ASCII words,
+    /// so their code page does not matter.
     pub const fn keyword(self) -> Column {
         Column {
             is_keyword: true,
@@ -92,18 +94,20 @@ impl Column {
         Column { key, ..self }
     }
 
-    /// Headings to propose for this column, separated by spaces. Write them in lower case, without
-    /// accents and punctuation. A `*` at the end matches any rest.
+    /// Sets the headings to propose for this column, separated by spaces. Write them in lower case,
+    /// without accents and punctuation. A `*` at the end matches any rest.
     pub const fn aliases(self, aliases: &'static str) -> Column {
         Column { aliases, ..self }
     }
 
-    /// Headings to propose before any alias, the best first. Write them like aliases, without `*`.
+    /// Sets the headings to propose before any alias, the best first. Write them like aliases,
+    /// without `*`.
     pub const fn preferred(self, preferred: &'static str) -> Column {
         Column { preferred, ..self }
     }
 
-    /// Whether a folded heading is an alias, or the name with a typing error.
+    /// Whether a heading, without letter case, accents and punctuation, is an alias, or the name
+    /// with a typing error.
     pub(crate) fn resembles(&self, heading: &str) -> bool {
         let matches = |alias: &str| match alias.strip_suffix('*') {
             Some(start) => heading.starts_with(start),
@@ -125,18 +129,21 @@ impl Column {
 pub struct Mapping(Vec<(String, String)>);
 
 impl Mapping {
+    /// Returns the heading that the user chose for the column, if any.
     pub(crate) fn heading(&self, column: &Column) -> Option<&str> {
         let pair = self.0.iter().find(|(key, _)| column.has_key(key));
         pair.map(|(_, heading)| heading.as_str())
     }
 
-    /// Drops the punctuation that would need escaping. Headings match without it.
+    /// Adds `heading` as the choice for the column. Drops the punctuation that would need escaping.
+    /// Headings match without it.
     pub(crate) fn with(mut self, column: &Column, heading: &str) -> Mapping {
         let heading = heading.replace(|c: char| c.is_control() || ",'".contains(c), " ");
         self.0.push((column.key.to_owned(), heading));
         self
     }
 
+    /// Fails if the mapping names an unknown column, or one column twice.
     pub(crate) fn check(&self, columns: &[Column]) -> Result<(), String> {
         let mut named = Vec::new();
         for (key, _) in &self.0 {

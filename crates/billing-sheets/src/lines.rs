@@ -69,7 +69,8 @@ pub struct Lines<R> {
 }
 
 impl<R: Read> Lines<R> {
-    /// A byte order mark overrides the encoding in `options`.
+    /// Begins to read `input` as lines of text. A byte order mark overrides the encoding in
+    /// `options`.
     pub fn open(mut input: R, options: &Options) -> Result<Self, Unreadable> {
         let mut start = Vec::new();
         (&mut input).take(SIGNATURE_BYTES).read_to_end(&mut start)?;
@@ -102,7 +103,7 @@ impl<R: Read> Lines<R> {
         })
     }
 
-    /// None: the file has ended.
+    /// Returns the next line, or `None` at the end of the file.
     pub fn read(&mut self) -> io::Result<Option<Line>> {
         let Some(bytes) = self.read_bytes()? else {
             return Ok(None);

@@ -16,6 +16,7 @@ pub struct Options {
 }
 
 impl Options {
+    /// Returns the full flag for a message, such as `--payers-columns` for `columns`.
     pub(crate) fn flag(&self, name: &str) -> String {
         format!("--{}{name}", self.flag_prefix)
     }

@@ -86,7 +86,8 @@ impl<R: Read, const N: usize> Table<R, N> {
         Self::open_with_proposal(input, columns, options)?.without_proposal(options)
     }
 
-    /// Turns a [`Header::proposal`] into an error.
+    /// Returns the table, or an error if its headings only resemble their columns, so that the user
+    /// must confirm a [`Header::proposal`].
     pub fn without_proposal(self, options: &Options) -> Result<Self, Unreadable> {
         match &self.header.proposal {
             None => Ok(self),

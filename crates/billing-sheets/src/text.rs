@@ -14,6 +14,7 @@ const HEADINGS_SHOWN_MAX: usize = 30;
 const TOTAL_LABELS: &str = "total totals subtotal grandtotal sum summe gesamt gesamtsumme \
     gesamtbetrag gesamtergebnis ergebnis zwischensumme endsumme insgesamt totaal totale";
 
+/// Returns the message for a value that breaks `bound`, such as
 /// `amount_minor must be 1..=10^12, not "0"`.
 pub fn wrong(value: &str, bound: &impl Display) -> String {
     format!("{bound}, not {}", quoted(value))
@@ -51,7 +52,8 @@ pub fn is_one_of(words: &str, cell: &str) -> bool {
     !cell.is_empty() && words.split(' ').any(|word| word == cell)
 }
 
-/// Whether a cell looks like `2.02612E+11`. `12E4` does not: it could be a hexadecimal id.
+/// Whether a spreadsheet has rounded the cell to scientific notation, such as `2.02612E+11`. `12E4`
+/// does not count: it could be a hexadecimal id.
 pub fn is_rounded(cell: &str) -> bool {
     let Some((mantissa, exponent)) = cell.split_once('+') else {
         return false;

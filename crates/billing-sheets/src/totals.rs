@@ -33,6 +33,7 @@ impl fmt::Display for Total {
 pub struct Totals(BTreeMap<Currency, Total>);
 
 impl Totals {
+    /// Adds one invoice to the total of its currency.
     pub fn add(&mut self, invoice_id: &str, amount_minor: u64, currency: Currency) {
         let amount = Money::new(amount_minor, currency);
         let total = self.0.entry(currency).or_insert_with(|| Total {
@@ -54,7 +55,7 @@ impl Totals {
         self.iter().map(|total| total.count).sum()
     }
 
-    /// Sorted by currency.
+    /// Returns the total of each currency, sorted by currency.
     pub fn iter(&self) -> impl Iterator<Item = &Total> {
         self.0.values()
     }

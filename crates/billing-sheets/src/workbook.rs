@@ -55,6 +55,8 @@ fn check_size(bytes: u64, bytes_max: u64, of: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
+/// Returns one sheet as tab-separated text: the one that `options` names, or the only visible one
+/// with a value.
 pub fn read(input: impl Read, options: &Options) -> Result<String, Unreadable> {
     let mut packed = Vec::new();
     input.take(PACKED_BYTES_MAX + 1).read_to_end(&mut packed)?;

@@ -9,7 +9,7 @@ const EXACT_BELOW: f64 = 1e15;
 const CUSTOM_FORMAT_ID_MIN: u32 = 164;
 const CURRENCY_SIGNS: [&str; 6] = ["€", "£", "¥", "₹", "R$", "$"];
 
-/// None: the cell has no value.
+/// Returns the cell's value as text, or `None` if it has no value.
 pub fn cell_text(value: &DataRef, format: Option<&NumberFormat>) -> Option<String> {
     let custom = format.filter(|format| format.format_id >= Some(CUSTOM_FORMAT_ID_MIN));
     Some(match value {

@@ -11,8 +11,9 @@ pub(crate) fn parse<'c>(der: &'c CertificateDer<'_>) -> Option<X509Certificate<'
     Some(certificate)
 }
 
-/// The common name is the name, and the organizations are the roles. An organization that is no
-/// role, such as a company's name, is ignored. `None` without exactly one usable name.
+/// Returns the identity in the chain's first certificate. The common name is the name, and the
+/// organizations are the roles. An organization that is no role, such as a company's name, is
+/// ignored. `None` without exactly one usable name.
 pub(crate) fn identity(chain: &[CertificateDer<'_>]) -> Option<Identity> {
     let certificate = parse(chain.first()?)?;
     let subject = certificate.subject();
@@ -26,6 +27,7 @@ pub(crate) fn identity(chain: &[CertificateDer<'_>]) -> Option<Identity> {
     Identity::new(name.as_str().ok()?, roles).ok()
 }
 
+/// Whether the chain's identity has the role `node`.
 pub(crate) fn is_node(chain: &[CertificateDer<'_>]) -> bool {
     identity(chain).is_some_and(|identity| identity.roles().contains(&Role::Node))
 }

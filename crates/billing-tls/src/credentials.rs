@@ -17,7 +17,7 @@ const TOKEN_BYTES_MAX: usize = 1_024;
 pub struct Token(HeaderValue);
 
 impl Token {
-    /// Ignores white space around the token.
+    /// Creates a token from its text. Ignores white space around the token.
     pub fn new(token: &str) -> Result<Token, CredentialsError> {
         let token = token.trim();
         let is_word = (1..=TOKEN_BYTES_MAX).contains(&token.len())
@@ -56,7 +56,8 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// False if the token would leave this machine in plain text.
+    /// Whether these credentials may be sent to `address`. False if the token would leave this
+    /// machine in plain text.
     #[must_use]
     pub fn may_call(&self, address: &str) -> bool {
         self.token.is_none() || self.tls.is_some() || loopback_or_insecure(address, false).is_ok()

@@ -12,6 +12,7 @@ use rustls::{AlertDescription, CertificateError};
 pub struct CredentialsError(pub(crate) String);
 
 impl CredentialsError {
+    /// Creates an error that names the file and says what is wrong with it.
     pub(crate) fn in_file(path: &Path, why: impl fmt::Display) -> CredentialsError {
         CredentialsError(format!("{}: {why}", path.display()))
     }
@@ -80,7 +81,8 @@ pub(crate) const NODES_ONLY: &str =
     "this port needs a certificate with the role node: clients use the port of --listen";
 pub(crate) const NOT_A_NODE: &str = "does not belong to a node: it needs a name (CN) and the role node (O=node), as from `billingctl cluster issue-cert --node`";
 
-/// Completes the sentence "the certificate ...".
+/// Says why rustls refused a certificate, in words that complete the sentence "the certificate
+/// ...".
 pub(crate) fn explain_certificate(error: &rustls::Error) -> String {
     let rustls::Error::InvalidCertificate(error) = error else {
         return format!("cannot be used: {error}");

@@ -70,6 +70,8 @@ impl Files {
         Ok(contents)
     }
 
+    /// Parses the files' bytes, and builds rustls' configurations. For a node, also checks its
+    /// certificate as the other nodes will.
     pub fn load(&self, contents: Contents) -> Result<Loaded, CredentialsError> {
         // rustls deprecates ring because it lacks post-quantum key exchange.
         #[allow(deprecated)]
@@ -238,7 +240,7 @@ fn certified_key(
     })
 }
 
-/// The clock by which rustls judges certificates.
+/// Returns the time by which rustls judges certificates, in Unix seconds.
 pub(crate) fn now_unix() -> i64 {
     UnixTime::now().as_secs().cast_signed()
 }

@@ -43,7 +43,7 @@ pub struct ClientFlags<V: ClientVariables> {
 }
 
 impl<V: ClientVariables> ClientFlags<V> {
-    /// Reads the files.
+    /// Reads the files that the flags name, and returns the client's credentials.
     pub fn load(&self) -> Result<Credentials, CredentialsError> {
         let missing = |flag: &str, variable: &str| {
             Err(CredentialsError(format!(

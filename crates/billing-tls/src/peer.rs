@@ -43,7 +43,8 @@ impl Peer {
         }
     }
 
-    /// Closes the connection if a new handshake would refuse the peer's certificate.
+    /// Returns whether the connection stays open. Closes it if a new handshake would refuse the
+    /// peer's certificate.
     pub fn stays_open(&mut self, loaded: &Arc<Loaded>) -> bool {
         let Some(close) = self.close.upgrade() else {
             return false;

@@ -29,7 +29,8 @@ struct SharedTls {
 }
 
 impl Tls {
-    /// For a client that presents no certificate. `cacert` holds the trusted CAs as PEM.
+    /// Loads the TLS settings of a client that presents no certificate. `cacert` holds the trusted
+    /// CAs as PEM.
     pub fn new(cacert: impl AsRef<Path>) -> Result<Tls, CredentialsError> {
         Tls::start(Files {
             cacert: cacert.as_ref().to_owned(),
@@ -38,8 +39,8 @@ impl Tls {
         })
     }
 
-    /// For a client that presents the certificate in `cert`. Any intermediate certificates follow
-    /// it in the same file.
+    /// Loads the TLS settings of a client that presents the certificate in `cert`. Any intermediate
+    /// certificates follow it in the same file.
     pub fn mutual(
         cacert: impl AsRef<Path>,
         cert: impl AsRef<Path>,
@@ -52,8 +53,8 @@ impl Tls {
         })
     }
 
-    /// For a node that others reach at `addresses` (`host:port`). Refuses a certificate that other
-    /// nodes with the same CAs would refuse, now and at each reload.
+    /// Loads the TLS settings of a node that others reach at `addresses` (`host:port`). Refuses a
+    /// certificate that other nodes with the same CAs would refuse, now and at each reload.
     pub fn for_node(
         cacert: &Path,
         cert: &Path,
@@ -94,10 +95,12 @@ impl Tls {
         self.loaded().authority_expires_unix
     }
 
+    /// Returns the version of the certificate files that is in use.
     pub(crate) fn loaded(&self) -> Arc<Loaded> {
         self.0.loaded.lock().clone()
     }
 
+    /// Adds an open connection to those whose peer's certificate is checked again.
     pub(crate) fn watch(&self, peer: Peer) {
         self.0.peers.lock().push(peer);
     }

@@ -23,7 +23,8 @@ struct WatchedStream {
     _tls: Tls,
 }
 
-/// Has `tls` check the peer of `stream` from now on. `host`: the peer is the server of that name.
+/// Wraps `stream`, so that it fails once `tls` no longer trusts its peer. `host`: the peer is the
+/// server of that name.
 pub(crate) fn watched(
     tls: Tls,
     verified_by: Arc<Loaded>,

@@ -47,7 +47,8 @@ impl AccountHealth {
         }
     }
 
-    /// Ends the error if a refused key works again, or if no charge repeats it.
+    /// Keeps checking a refused account, and clears the error once the key works again, or once no
+    /// charge has repeated the error for `ERROR_STANDS_FOR`. Never returns.
     pub async fn watch(&self, gate: &Gate, clock: &dyn Clock) -> Infallible {
         let mut errors = 0;
         let mut since = clock.monotonic();

@@ -9,7 +9,7 @@ use billing_core::release::BALANCES;
 use billing_core::{LedgerId, rule};
 
 const ASK_EVERY: Duration = Duration::from_millis(500);
-/// A new cluster needs a moment to start its release and to allow charges.
+/// A new cluster needs a moment to agree on its cluster version and to allow charges.
 const NEW_CLUSTER_WAIT: Duration = Duration::from_secs(5);
 
 /// Why a worker must leave invoices and rows as they are.
@@ -18,7 +18,8 @@ pub enum Barred {
     OldRelease(u32),
     /// The ledger comes from a backup, and may lack payments.
     Restored,
-    /// The worker may still finish the open attempts of its account, and close their objects.
+    /// The worker is in test mode, and the ledger is live. The worker may still finish the open
+    /// attempts of its account, and cancel their provider objects, such as PaymentIntents.
     TestOnLiveLedger,
     /// The nodes have started another ledger than the worker's, as when they go live.
     OtherLedger,
@@ -90,8 +91,8 @@ pub async fn wait_for_ledger(
     }
 }
 
-/// Waits for an answer, for the upgrade, and until charges are allowed. With a `patience` it waits
-/// only that long, and not for an operator. Returns what still bars the worker.
+/// Waits until the cluster answers, is upgraded and allows charges. With a `patience` it waits only
+/// that long, and not for an operator. Returns what still bars the worker.
 pub async fn wait(
     client: &Client,
     live: bool,

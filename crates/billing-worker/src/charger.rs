@@ -1,5 +1,5 @@
-//! Passes one leased invoice to the gate, and ends its lease. The charge run and the HTTP API both
-//! charge through it.
+//! Passes one leased invoice to the gate (the adapter that calls the payment provider), and ends
+//! its lease. The charge run and the HTTP API both charge through it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Lets a run ask the source of its invoices before each charge.
+//! Lets a run ask the source of its invoices, a table in the user's database, before each charge.
 
 use billing_client::LeaseGuard;
 use billing_core::Bill;

@@ -1,5 +1,6 @@
-//! Cancels the provider objects that the ledger no longer needs, so that no customer can complete
-//! them. The lease only keeps workers from repeating each other's requests: no safety rests on it.
+//! Cancels the provider objects, such as PaymentIntents, that the ledger no longer needs, so that
+//! no customer can complete them. The lease only keeps workers from repeating each other's
+//! requests: no safety rests on it.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

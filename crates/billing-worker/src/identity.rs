@@ -1,4 +1,5 @@
-//! Tells a worker at its start that a flag needs a token. Its first correction may come days later.
+//! Checks at a worker's start that it has the role for the corrections that a flag makes. Its first
+//! correction may come days later.
 
 use std::time::Duration;
 

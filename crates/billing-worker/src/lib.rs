@@ -1,5 +1,6 @@
 //! The worker as a library: when to claim invoices, how many to charge at once, when to pause and
-//! when to stop. The gate makes the charges, and checks the lease before each request.
+//! when to stop. The gate (`billing-gate`, the payment provider's adapter) makes the charges, and
+//! checks the lease before each request.
 //!
 //! | feature | what it adds |
 //! |---|---|

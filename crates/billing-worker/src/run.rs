@@ -1,6 +1,7 @@
 //! Decides when a charge run claims, charges, pauses, opens a new session and ends. Each charge is
 //! a task of its own: a slow provider delays no keep-alive, and a lost session interrupts no
-//! charge.
+//! charge. The *gate* is the adapter that calls the payment provider, and an *order* is an
+//! application's request to charge an invoice now.
 
 use std::collections::VecDeque;
 use std::fmt::Display;

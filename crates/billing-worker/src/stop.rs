@@ -6,7 +6,7 @@ use tokio::sync::watch;
 #[derive(Debug)]
 pub struct Stopper(watch::Sender<bool>);
 
-/// Receives it.
+/// Receives the signal to stop.
 #[derive(Clone, Debug)]
 pub struct StopSignal(watch::Receiver<bool>);
 

@@ -1,5 +1,6 @@
 //! The HTTP server for webhooks. It limits what an unknown sender can use, and answers 200 only
-//! when the gate has recorded the event or found nothing to record.
+//! when the gate (the payment provider's adapter) has recorded the event or found nothing to
+//! record.
 //!
 //! billing-observe's listener does not fit: it has its own thread, socket and clock, so the
 //! simulation cannot run it. It also gives a request only one second at shutdown.
@@ -48,8 +49,8 @@ struct WebhookServer {
     warn_from_ns: AtomicU64,
 }
 
-/// Receives events until `stop`. Then answers the requests that have arrived, and returns.
-/// `rows`: those of the worker's table.
+/// Receives the provider's events and records them in the ledger, until `stop`. Then answers the
+/// requests that have arrived, and returns. `rows`: those of the worker's table.
 pub async fn serve_webhooks(
     listener: Box<dyn Listener>,
     recorder: EventRecorder,

@@ -1,5 +1,6 @@
-//! Puts a whole worker together: client, gate, charge run, payers file, source and webhooks. Runs
-//! on the caller's runtime, and reads no flag and no terminal.
+//! Puts a whole worker together: client, gate (the payment provider's adapter), charge run, payers
+//! file, source (the user's table of invoices) and webhooks. Runs on the caller's runtime, and
+//! reads no flag and no terminal.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -45,7 +46,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// A worker that only charges the submitted invoices.
+    /// Returns the configuration of a worker that only charges the submitted invoices.
     pub fn new(cluster: ClientBuilder, gate: GateConfig, run: RunOptions) -> Config {
         Config {
             cluster,
@@ -122,6 +123,7 @@ pub struct Worker {
 }
 
 impl Worker {
+    /// Checks the configuration, and builds the gate and the client. Connects to nothing.
     pub fn new(config: Config, env: Env) -> Result<Worker> {
         let has_payers = !matches!(config.gate.payers, Payers::Everyone(_));
         let gate = Arc::new(Gate::with_looks(env.clone(), config.gate, config.looks)?);
@@ -161,13 +163,14 @@ impl Worker {
         })
     }
 
+    /// Returns the parts of the worker that other threads may use while it runs.
     pub fn handle(&self) -> Handle {
         self.handle.clone()
     }
 
-    /// Waits for the ledger that the configuration names, opens the database, has a new mapping
-    /// confirmed, and binds the port for webhooks. Submits and charges nothing, so it is safe to
-    /// cancel. With a new mapping it reads all due rows.
+    /// Waits for the ledger that the configuration names, opens the database, has a new mapping of
+    /// the table's columns confirmed, and binds the port for webhooks. Submits and charges nothing,
+    /// so it is safe to cancel. With a new mapping it reads all due rows.
     pub async fn open(mut self) -> Result<OpenWorker> {
         let Handle { client, gate, .. } = &self.handle;
         if let Some(expected) = &self.ledger_id {

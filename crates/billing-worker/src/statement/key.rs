@@ -1,4 +1,5 @@
-//! The Ed25519 keys of statements. The private key stays in a file that only its owner can read.
+//! The Ed25519 keys that sign and verify statements, the reports of a reconciliation. The private
+//! key stays in a file that only its owner can read.
 
 use std::fs::File;
 use std::io::Read;
@@ -63,7 +64,8 @@ impl SigningKey {
 pub struct PublicKey(Vec<u8>);
 
 impl PublicKey {
-    /// Accepts only the spelling that `SigningKey::sign` returns.
+    /// Whether `signature` is this key's signature of `message`. Accepts only the spelling that
+    /// `SigningKey::sign` returns.
     pub fn verifies(&self, message: &str, signature: &str) -> bool {
         let key = UnparsedPublicKey::new(&ED25519, &self.0);
         hex::decode(signature).is_ok_and(|bytes| {

@@ -34,7 +34,7 @@ impl NewFile {
             .with_context(|| cannot_write(&self.path))
     }
 
-    /// Gives the file its name.
+    /// Makes the finished file appear under its final name.
     pub fn publish(self) -> anyhow::Result<()> {
         let NewFile { path, temporary } = self;
         let publish = || {
