@@ -78,6 +78,7 @@ struct Caller<'a> {
     token: String,
 }
 
+/// Measures how long a charge takes, at an idle worker and at one with a long queue.
 pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     let mut cluster = BenchCluster::start(common).await?;
     let shop = Shop::open(cluster.folder(), &SANDBOX_FLAGS).await?;
@@ -107,6 +108,7 @@ pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     report(args, &idle, &busy, queue_per_second)
 }
 
+/// Measures how fast three workers answer calls that all arrive at once.
 pub async fn run_burst(common: &CommonArgs, args: &BurstArgs) -> Result<Report> {
     let cluster = BenchCluster::start(common).await?;
     let shop = Shop::open(cluster.folder(), &pace::SANDBOX_FLAGS).await?;

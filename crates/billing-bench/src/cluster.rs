@@ -145,7 +145,7 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// In megabytes, after the text.
+    /// A table row: when the memory was read, then each node's megabytes.
     pub fn row(&self) -> Vec<String> {
         let what = std::iter::once(self.what.to_owned());
         what.chain(self.resident_bytes.iter().copied().map(megabytes))

@@ -20,10 +20,12 @@ pub struct CommonArgs {
 }
 
 impl CommonArgs {
+    /// How long each measurement runs.
     pub fn length(&self) -> Duration {
         Duration::from_secs(u64::from(self.seconds))
     }
 
+    /// The numbers of the rounds, from 1.
     pub fn each_round(&self) -> RangeInclusive<u8> {
         1..=self.rounds
     }

@@ -35,6 +35,7 @@ pub struct Direct {
 pub struct Connection(SendRequest<Full<Bytes>>);
 
 impl Direct {
+    /// Prepares connections to the sandbox at `address`, which trust only `ca`.
     pub fn to(address: &str, ca: CertificateDer<'static>) -> Result<Direct> {
         let mut roots = RootCertStore::empty();
         roots.add(ca)?;
@@ -59,6 +60,7 @@ impl Direct {
         Connection::over(stream).await
     }
 
+    /// Sends a GET to the sandbox, and returns the JSON of the response.
     pub async fn get(&self, path: &str) -> Result<serde_json::Value> {
         self.connect()
             .await?
@@ -101,6 +103,7 @@ impl Direct {
 }
 
 impl Connection {
+    /// Starts HTTP/1.1 over an open stream.
     pub async fn over(
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     ) -> Result<Connection> {

@@ -57,6 +57,7 @@ pub enum Invoices {
 }
 
 impl Invoices {
+    /// The id of the invoice that this caller leases.
     pub fn invoice(self, caller: usize) -> String {
         match self {
             Invoices::Own => format!("bench-{caller}"),
@@ -64,6 +65,7 @@ impl Invoices {
         }
     }
 
+    /// How long an acquire may wait in the lease's queue.
     pub fn wait(self) -> Duration {
         match self {
             Invoices::Own => Duration::ZERO,

@@ -45,7 +45,7 @@ pub struct Size {
 }
 
 impl Size {
-    /// With at most one connection for each caller.
+    /// A load of `callers` callers, with at most one connection for each.
     pub fn of(callers: usize, connections: usize) -> Size {
         Size {
             callers,
@@ -168,7 +168,7 @@ impl Window {
         self
     }
 
-    /// Until the last caller had nothing left to do, if that was before the window ended.
+    /// How long the window lasted. It ends early when the last caller has nothing left to do.
     pub fn length(&self) -> Duration {
         self.last_ended - self.began
     }
@@ -195,6 +195,7 @@ pub struct Measurement {
 }
 
 impl Measurement {
+    /// Operations per second.
     pub fn per_second(&self) -> f64 {
         self.done as f64 / self.length.as_secs_f64()
     }

@@ -22,7 +22,8 @@ pub struct LookUp {
     pub ms: f64,
 }
 
-/// `paid` invoices are paid, among them all early ones.
+/// Times each kind of read, and returns the medians. The ledger must have `paid` paid invoices,
+/// among them the first [`invoices::EARLY`].
 pub async fn measure(client: &Client, paid: u64) -> Result<Vec<LookUp>> {
     let of_customer = async |number| {
         let request = v1::ListInvoicesRequest {

@@ -52,6 +52,7 @@ pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     report(args.invoices, &figures)
 }
 
+/// Formats the figures as a table with one row for each.
 pub fn report(invoices: u32, figures: &[Figure]) -> Result<Report> {
     let mut report = Report::default();
     report.line(format!(
@@ -109,7 +110,8 @@ async fn measure(common: &CommonArgs, workers: u8, invoices: u32) -> Result<Figu
 }
 
 impl Figure {
-    /// `ends`: when each charge ended. Fails unless the sandbox has charged each invoice once.
+    /// Computes a run's figures from `ends`, the time at which each charge ended. Fails unless the
+    /// sandbox has charged each invoice once.
     pub async fn new(shop: &Shop, workers: u8, invoices: u32, ends: &[Duration]) -> Result<Figure> {
         let totals = &shop.direct.get("/_config/books").await?["totals"];
         ensure!(

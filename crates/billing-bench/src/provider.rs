@@ -105,7 +105,8 @@ pub struct Shop {
 }
 
 impl Shop {
-    /// `flags`: further flags of the sandbox.
+    /// Starts the sandbox with a self-signed certificate and these further flags, and creates an
+    /// empty `payers.csv`.
     pub async fn open(folder: &Path, flags: &[&str]) -> Result<Shop> {
         let key = rcgen::KeyPair::generate()?;
         let params = rcgen::CertificateParams::new(["localhost".to_owned()])?;
@@ -163,7 +164,8 @@ impl Shop {
         Ok(command)
     }
 
-    /// The same with default settings and a live key. The worker asks the sandbox for payers.
+    /// The command for a worker with default settings and a live key. The worker asks the sandbox
+    /// for each customer's payment method.
     pub fn live_worker(&self, cluster: &BenchCluster, log: &str) -> Result<Command> {
         let mut command = self.worker(cluster, log)?;
         command.args(["--live", "--payers", "stripe"]);
@@ -171,7 +173,7 @@ impl Shop {
         Ok(command)
     }
 
-    /// Workers that run at the same time need different numbers.
+    /// Starts a worker. Workers that run at the same time need different numbers.
     pub fn start_worker(&self, number: u8, command: Command) -> Result<Process> {
         let output = Output::File(self.folder.join(format!("worker-{number}.log")));
         Process::start("worker", command, &output)
@@ -203,7 +205,7 @@ impl Shop {
     }
 }
 
-/// Returns the worker's log.
+/// Stops the worker, and returns its log.
 pub async fn stop_worker(worker: &mut Process) -> Result<String> {
     worker.signal(Signal::TERM)?;
     worker.expect_exit(0, &[]).await?;

@@ -11,6 +11,7 @@ pub struct Report {
 }
 
 impl Report {
+    /// Adds a line to the text.
     pub fn line(&mut self, line: impl AsRef<str>) {
         self.text.push_str(line.as_ref());
         self.text.push('\n');
@@ -42,11 +43,13 @@ impl Report {
         }
     }
 
+    /// Adds a field to the JSON.
     pub fn fact(&mut self, name: &str, value: impl Into<serde_json::Value>) {
         self.json.insert(name.to_owned(), value.into());
     }
 }
 
+/// Formats bytes as a number of megabytes, without the unit.
 pub fn megabytes(bytes: u64) -> String {
     number(bytes as f64 / 1e6)
 }

@@ -42,7 +42,7 @@ impl Latencies {
         merged
     }
 
-    /// All are zero without samples.
+    /// The percentiles in milliseconds. All are zero without samples.
     pub fn figures(&self) -> Percentiles {
         let ms = |percent| {
             if self.0.is_empty() {
@@ -100,7 +100,7 @@ impl fmt::Display for Median {
     }
 }
 
-/// Zeros without values.
+/// The median, the smallest and the largest of `values`. Zeros without values.
 pub fn median(values: &[f64]) -> Median {
     let mut sorted = values.to_vec();
     sorted.sort_unstable_by(f64::total_cmp);

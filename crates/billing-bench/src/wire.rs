@@ -89,6 +89,7 @@ impl Session {
     }
 }
 
+/// Builds the request that releases a lease.
 pub fn release(invoice: &str, token: u64) -> v1::ReleaseLeaseRequest {
     v1::ReleaseLeaseRequest {
         invoice_id: invoice.to_owned(),
@@ -97,6 +98,7 @@ pub fn release(invoice: &str, token: u64) -> v1::ReleaseLeaseRequest {
     }
 }
 
+/// The fencing token of a granted lease.
 pub fn token(granted: v1::AcquireLeaseResponse) -> Result<u64> {
     Ok(granted.lease.context("the answer names no lease")?.token)
 }
@@ -144,6 +146,7 @@ impl Lane {
         Ok(lanes)
     }
 
+    /// Sends a request on the Pipeline stream, and waits for its answer.
     pub async fn ask(
         &mut self,
         request: pipeline_request::Request,

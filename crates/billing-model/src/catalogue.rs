@@ -1,5 +1,7 @@
 //! The list of searches: each provider profile with all rules, then with single rules missing, and
 //! the verdict that each search must reach.
+//!
+//! An *object* is a single-use payment object, such as a PaymentIntent.
 
 use crate::config::{KeyRetention, MissingRules, Rule, SearchConfig, SearchResult};
 
@@ -222,6 +224,7 @@ pub const SLOW: &[&str] = &[
     "not-sticky/restore",
 ];
 
+/// Returns the search with this name.
 #[must_use]
 pub fn named(name: &str) -> Option<&'static SearchConfig> {
     SEARCHES.iter().find(|search| search.name == name)

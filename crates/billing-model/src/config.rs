@@ -1,4 +1,7 @@
 //! The assumptions of one search: provider, clocks, operators, and the rules that are missing.
+//!
+//! The *gate* is the worker's adapter to the provider. An *object* is a PaymentIntent. A *closing*
+//! attempt was declined without proof that the decline is final.
 
 /// How long the provider honours an idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,7 +108,7 @@ pub enum Rule {
     DisputeCountsItsAmount,
     /// A PAID invoice becomes FAILED when a dispute or a strike leaves something due.
     LossReopensInvoice,
-    /// A struck payment does not count when it is reported again.
+    /// A struck (voided) payment does not count when it is reported again.
     StruckStaysStruck,
     /// The refunds of a struck payment do not count either.
     StrikeTakesRefunds,
@@ -121,11 +124,13 @@ impl MissingRules {
         Self(0)
     }
 
+    /// Returns this set with `rule` added.
     #[must_use]
     pub const fn and(self, rule: Rule) -> Self {
         Self(self.0 | 1 << rule as u32)
     }
 
+    /// Whether `rule` is left out.
     #[must_use]
     pub const fn has(self, rule: Rule) -> bool {
         self.0 & (1 << rule as u32) != 0
@@ -197,6 +202,7 @@ pub struct SearchConfig {
 }
 
 impl SearchConfig {
+    /// Whether this search keeps the rule.
     #[must_use]
     pub const fn has(&self, rule: Rule) -> bool {
         !self.missing.has(rule)

@@ -1,6 +1,10 @@
 //! What a gate does: create, send, wait, give up, look up, restart. A gate may stall between any
 //! two steps. It does not check its lease before it sends, because safety must not depend on that
 //! check.
+//!
+//! The *gate* is the worker's adapter to the provider, and an *object* is a PaymentIntent. An
+//! *opening* is an attempt's index among all attempts, before and after a restore. A step returns
+//! `None` if it is not possible.
 
 use crate::config::Rule;
 use crate::model::InvoiceModel;

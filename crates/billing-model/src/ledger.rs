@@ -1,5 +1,8 @@
 //! The ledger's rules: leases, attempts and settlements. A command that `billing-core/src/ledger`
 //! would refuse returns `None` here.
+//!
+//! The *gate* is the worker's adapter to the provider, and an *object* is a PaymentIntent. A
+//! *closing* attempt was declined without proof that the decline is final.
 
 use crate::config::{KeyRetention, Rule};
 use crate::model::InvoiceModel;
@@ -62,7 +65,7 @@ impl InvoiceModel {
         }
     }
 
-    /// The lease was released, expired, or was ended by an operator.
+    /// Ends the lease, as a release, an expiry or an operator does.
     pub fn lease_ends(&self, state: &mut ProtocolState) -> Option<()> {
         state.ledger.leased.then(|| state.end_lease())
     }
@@ -72,6 +75,8 @@ impl InvoiceModel {
         who.current || (!self.config.has(rule) && state.ledger.phase != InvoicePhase::Paid)
     }
 
+    /// Applies BeginCharge: continues the open attempt, or opens the next one. Refused while an
+    /// attempt is closing.
     pub fn begin(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let config = &self.config;
         let ledger = state.ledger;
@@ -140,7 +145,8 @@ impl InvoiceModel {
         };
     }
 
-    /// The first attached object wins; later callers get it as the answer.
+    /// Records the worker's object for the invoice. The first attached object wins; later callers
+    /// get it as the answer.
     pub fn attach(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let ledger = state.ledger;
         let who = state.workers[worker];

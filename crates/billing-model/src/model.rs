@@ -73,8 +73,9 @@ pub struct InvoiceModel {
 }
 
 impl InvoiceModel {
-    /// The idempotency key of an opening, as the provider sees it. A restored ledger issues the
-    /// keys of its attempt numbers again, unless the search says otherwise.
+    /// Returns the idempotency key of an opening: an attempt's index among all attempts, before and
+    /// after a restore. A restored ledger issues the keys of its attempt numbers again, unless the
+    /// search says otherwise.
     pub fn key_of(&self, opening: u8) -> usize {
         if self.config.new_keys_after_restore {
             usize::from(opening)

@@ -1,6 +1,8 @@
 //! Clears the parts of a state that can have no further effect, so that the search visits fewer
 //! states. A wrong line here would hide states: `tests/search/equivalence.rs` compares searches with and
 //! without it.
+//!
+//! An *opening* is an attempt's index among all attempts, before and after a restore.
 
 use crate::config::{KeyRetention, Rule};
 use crate::model::InvoiceModel;
@@ -10,6 +12,7 @@ use crate::state::{
 };
 
 impl InvoiceModel {
+    /// Resets the parts of `state` that no later step depends on.
     pub fn normalize(&self, state: &mut ProtocolState) {
         for at in 0..state.workers.len() {
             let who = state.workers[at];

@@ -1,5 +1,6 @@
 //! What operators do: resolve, requeue, back up, restore, allow charges. They report truthfully,
-//! but their look at the books may be out of date.
+//! but what they read in the provider's books (its list of charges) may be out of date. A step
+//! returns `None` if it is not possible.
 
 use crate::config::Rule;
 use crate::model::InvoiceModel;
@@ -14,8 +15,8 @@ impl InvoiceModel {
         Some(())
     }
 
-    /// ResolveCharge "not charged". Only ClusterTime decides whether it is early, so that a wrong
-    /// wall clock cannot block it.
+    /// Applies ResolveCharge "not charged", which ends the unresolved attempt. Only ClusterTime
+    /// decides whether it is early, so that a wrong wall clock cannot block it.
     pub fn not_charged(&self, state: &mut ProtocolState) -> Option<()> {
         let config = &self.config;
         let ledger = state.ledger;
@@ -37,7 +38,8 @@ impl InvoiceModel {
         Some(())
     }
 
-    /// ResolveCharge "charged", for the one charge that is already recorded.
+    /// Applies ResolveCharge "charged": an invoice in REVIEW with exactly one recorded charge
+    /// becomes PAID.
     pub fn charge_confirmed(&self, state: &mut ProtocolState) -> Option<()> {
         let ledger = &state.ledger;
         let payable = ledger.phase == InvoicePhase::Review
@@ -48,6 +50,8 @@ impl InvoiceModel {
         Some(())
     }
 
+    /// Applies RequeueInvoice: a FAILED or REVIEW invoice without a recorded charge can be charged
+    /// again.
     pub fn requeue(&self, state: &mut ProtocolState) -> Option<()> {
         let ledger = &state.ledger;
         let over = matches!(ledger.phase, InvoicePhase::Failed | InvoicePhase::Review)
@@ -62,6 +66,7 @@ impl InvoiceModel {
         Some(())
     }
 
+    /// Takes the search's one backup of the ledger, without the lease.
     pub fn back_up(&self, state: &mut ProtocolState) -> Option<()> {
         only_if(self.config.restore && !state.restored && state.backup.is_none())?;
         let mut backup = state.ledger;
@@ -82,8 +87,9 @@ impl InvoiceModel {
         Some(())
     }
 
-    /// AllowCharges: after the longest `valid_for` + `in_flight_max`, and after a comparison with
-    /// the provider's books.
+    /// Applies AllowCharges, which permits charges again after a restore. The operator first waits
+    /// for the longest `valid_for` + `in_flight_max`, and compares the ledger with the provider's
+    /// books.
     pub fn allow_charges(&self, state: &mut ProtocolState) -> Option<()> {
         let config = &self.config;
         let quiet = state.stages.iter().all(|stage| *stage == stage::DRAINED)

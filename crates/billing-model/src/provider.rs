@@ -1,5 +1,7 @@
 //! How the provider handles a request, and when it forgets keys. It knows no tokens, leases or
 //! `not_after`.
+//!
+//! An *object* is a PaymentIntent. A step returns `None` if it is not possible.
 
 use crate::config::KeyRetention;
 use crate::model::InvoiceModel;
@@ -99,6 +101,8 @@ impl InvoiceModel {
         Some(())
     }
 
+    /// The provider forgets which object it created under this key, so a repeated request creates
+    /// another one.
     pub fn create_forgotten(&self, state: &mut ProtocolState, key: u8) -> Option<()> {
         let at = usize::from(key);
         only_if(self.config.creates_forgotten && state.creates[at] != NONE)?;

@@ -26,12 +26,15 @@ pub struct SearchOutcome {
 }
 
 impl SearchOutcome {
+    /// Whether the search found `expected`, and no bug in the model.
     #[must_use]
     pub fn as_expected(&self, expected: SearchResult) -> bool {
         matches!(self.finding, Ok((verdict, _)) if verdict == expected)
     }
 }
 
+/// Runs the search that `config` describes: for wrong amounts if `balance` is set, and otherwise
+/// for a second charge.
 #[must_use]
 pub fn search(config: &SearchConfig) -> SearchOutcome {
     if config.balance {

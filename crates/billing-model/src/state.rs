@@ -165,6 +165,7 @@ impl Ledger {
         (next < NUMBERS).then_some(next)
     }
 
+    /// The recorded object (PaymentIntent), unless the ledger knows that it is cancelled.
     pub fn standing_object(&self) -> Option<u8> {
         (self.object != NONE && !self.cancelled).then_some(self.object)
     }

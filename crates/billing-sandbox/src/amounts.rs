@@ -71,7 +71,8 @@ pub enum Limits {
 }
 
 impl Limits {
-    /// `currency` must be in lower case.
+    /// Refuses an amount that is 0 or outside the limits of `currency`, which must be in lower
+    /// case.
     pub(crate) fn check(self, amount: u64, currency: &str) -> Result<(), ApiError> {
         let found = LISTED.iter().find(|listed| listed.currency == currency);
         let (minimum, maximum) = match self {

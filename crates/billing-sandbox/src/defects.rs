@@ -49,8 +49,8 @@ pub enum Defect {
 }
 
 impl Defect {
-    /// Runs just before the request. `on_arrival`: the status that the request's PaymentIntent had
-    /// before the delay.
+    /// Applies the defect just before a request: changes the PaymentIntent's status or the
+    /// parameters. `on_arrival`: the status that the PaymentIntent had before the delay.
     pub(crate) fn before(
         self,
         provider: &mut Provider,
@@ -80,7 +80,7 @@ impl Defect {
         }
     }
 
-    /// Runs just after the request.
+    /// Applies the defect just after a request: changes the response or the PaymentIntent.
     pub(crate) fn after(
         self,
         provider: &mut Provider,

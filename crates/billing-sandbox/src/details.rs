@@ -57,6 +57,7 @@ impl Details {
         Ok(())
     }
 
+    /// Whether the payment accepts this type of payment method.
     pub fn allows(&self, method_type: &str) -> bool {
         let allows =
             |types: &[String]| types.is_empty() || types.iter().any(|kind| kind == method_type);

@@ -1,4 +1,6 @@
 //! Error responses in Stripe's format.
+//!
+//! Most constructors are named after the cause of the error.
 
 use http::StatusCode;
 use serde_json::{Map, Value, json};
@@ -55,17 +57,19 @@ impl ApiError {
         Self::invalid("parameter_invalid_integer", param, message)
     }
 
-    /// Stripe checks the minimum after the request began to execute, so the idempotency key stores
-    /// this response.
+    /// An amount below the minimum. Stripe checks that after the request began to execute, so the
+    /// idempotency key stores this response.
     pub fn amount_too_small(message: String) -> Self {
         Self::invalid("amount_too_small", "amount", message).after_execution()
     }
 
+    /// A 400 with only a message, and no code or parameter.
     pub fn malformed(message: impl Into<String>) -> Self {
         Self::refused(StatusCode::BAD_REQUEST, message)
     }
 
-    /// Stripe's refusal has neither a code nor a parameter. Only its message names the cause.
+    /// A payment method that was detached from its customer. Stripe's refusal has neither a code
+    /// nor a parameter. Only its message names the cause.
     pub fn detached_method() -> Self {
         let message = "The provided PaymentMethod was previously used with a PaymentIntent without Customer attachment, shared with a connected account without Customer attachment, or was detached from a Customer. It may not be used again.";
         Self::malformed(message).after_execution()
@@ -84,7 +88,7 @@ impl ApiError {
         Self::refused(StatusCode::TOO_MANY_REQUESTS, message).with("code", Some("lock_timeout"))
     }
 
-    /// Any `status` but 400 and 403 stands for an internal error.
+    /// The injected refusal of a search. Any `status` but 400 and 403 stands for an internal error.
     pub fn search_refused(status: u64, masked_key: &str) -> Self {
         match status {
             400 => Self::malformed("This account cannot search."),
@@ -100,6 +104,7 @@ impl ApiError {
         )
     }
 
+    /// A required parameter is missing.
     pub fn missing(param: &str) -> Self {
         let message = format!("Missing required param: {param}.");
         Self::invalid("parameter_missing", param, message)
@@ -110,6 +115,7 @@ impl ApiError {
         Self::invalid("parameter_unknown", param, message)
     }
 
+    /// `resource_missing`: no object of the kind `what` has this id.
     pub fn no_such(what: &str, id: &str, param: &str, status: StatusCode) -> Self {
         let mut error = Self::invalid("resource_missing", param, format!("No such {what}: '{id}'"));
         error.status = status;
@@ -129,10 +135,12 @@ impl ApiError {
         )
     }
 
+    /// An idempotency key was used before for a different request.
     pub fn key_reused(message: &str) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "idempotency_error", message)
     }
 
+    /// The first request with this idempotency key is still running.
     pub fn key_in_use(key: &str) -> Self {
         let message = format!(
             "There is currently another in-progress request using this Idempotency-Key: {key}"
@@ -225,6 +233,7 @@ impl ApiError {
         self
     }
 
+    /// Removes every field whose name ends in `code`, such as `decline_code`.
     pub fn remove_codes(&mut self) {
         self.fields.retain(|name, _| !name.ends_with("code"));
     }

@@ -204,12 +204,14 @@ impl FaultGenerator {
         }
     }
 
+    /// Returns true with the probability `share`.
     pub fn happens(&mut self, share: f64) -> bool {
         // Draws nothing for a share of 0, so switching on one fault does not change when the others
         // happen.
         share > 0.0 && self.random.random_bool(share.min(1.0))
     }
 
+    /// Draws a delay from `range`, which is in milliseconds. Does not sleep.
     pub fn pause(&mut self, range: &RangeInclusive<u64>) -> Duration {
         let low = *range.start();
         let high = *range.end();

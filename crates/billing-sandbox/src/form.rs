@@ -35,6 +35,7 @@ impl Params {
         Ok(Params(params))
     }
 
+    /// Removes and returns a parameter. An empty value counts as absent.
     pub fn take(&mut self, key: &str) -> Option<String> {
         self.0.remove(key).filter(|value| !value.is_empty())
     }
@@ -44,6 +45,7 @@ impl Params {
         self.0.remove(key)
     }
 
+    /// Takes a parameter, and fails if it is absent or empty.
     pub fn require(&mut self, key: &str) -> Result<String, ApiError> {
         self.take(key).ok_or_else(|| ApiError::missing(key))
     }
@@ -114,6 +116,7 @@ impl Params {
         self.take_group(key);
     }
 
+    /// Fails if a parameter is left that no handler has taken.
     pub fn finish(self) -> Result<(), ApiError> {
         match self.0.keys().next() {
             None => Ok(()),

@@ -55,6 +55,8 @@ impl Keys {
         }
     }
 
+    /// Checks a request against the earlier use of its idempotency key. Reserves a new key for this
+    /// request.
     pub fn claim(
         &mut self,
         account: &str,
@@ -84,6 +86,7 @@ impl Keys {
         KeyCheck::Execute
     }
 
+    /// Stores the response under a claimed key, so that retries get it again.
     pub fn store(&mut self, account: &str, key: &str, response: StoredResponse) {
         if let Some(entry) = self.entries.get_mut(&(account.to_owned(), key.to_owned())) {
             entry.response = Some(response);

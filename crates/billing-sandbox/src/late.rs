@@ -19,7 +19,7 @@ pub struct LateWork {
 pub struct LateQueue(Vec<LateWork>);
 
 impl LateQueue {
-    /// Returns the request if the queue is full.
+    /// Queues a request. Gives it back if the queue is full.
     pub fn push(&mut self, work: LateWork) -> Option<LateWork> {
         if self.0.len() >= LATE_MAX {
             return Some(work);

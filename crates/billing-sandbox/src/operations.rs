@@ -78,6 +78,7 @@ pub fn create_customer(context: &mut Context<'_>, _: &str, params: Params) -> Ap
     new_customer(id, params, context)
 }
 
+/// Creates a customer with an id of the caller's choice.
 pub fn import_customer(context: &mut Context<'_>, _: &str, mut params: Params) -> ApiResult {
     let id = chosen_id(&mut params)?;
     new_customer(id, params, context)
@@ -215,6 +216,7 @@ pub fn refund(context: &mut Context<'_>, _: &str, mut params: Params) -> ApiResu
     context.provider.refund(refund)
 }
 
+/// Hides all PaymentIntents and charges from the API, as if another account were used.
 pub fn forget_objects(context: &mut Context<'_>, _: &str, params: Params) -> ApiResult {
     params.finish()?;
     Ok(json!({ "forgotten": context.provider.forget_objects() }))
@@ -232,16 +234,19 @@ fn outcome(params: &mut Params) -> Result<bool, ApiError> {
     }
 }
 
+/// Ends a bank debit that would otherwise stay `processing`, as the parameter `outcome` says.
 pub fn end_debit(context: &mut Context<'_>, id: &str, mut params: Params) -> ApiResult {
     context.provider.end_debit(id, outcome(&mut params)?)
 }
 
+/// Lets the customer pass or fail 3-D Secure, as the parameter `outcome` says.
 pub fn authenticate(context: &mut Context<'_>, id: &str, mut params: Params) -> ApiResult {
     let passes = outcome(&mut params)?;
     let charge = context.id("ch");
     context.provider.authenticate(id, passes, charge)
 }
 
+/// Lets a bank transfer arrive for a PaymentIntent. Without `amount`, it pays in full.
 pub fn receive_transfer(context: &mut Context<'_>, id: &str, mut params: Params) -> ApiResult {
     let amount = params.take_integer("amount")?.unwrap_or(u64::MAX);
     params.finish()?;
@@ -249,6 +254,7 @@ pub fn receive_transfer(context: &mut Context<'_>, id: &str, mut params: Params)
     context.provider.receive_transfer(id, amount, charge)
 }
 
+/// Opens or decides a dispute of a payment. Without `status`, the merchant loses it.
 pub fn return_charge(context: &mut Context<'_>, id: &str, mut params: Params) -> ApiResult {
     let status = params.take("status");
     let amount = params.take_integer("amount")?;
@@ -257,6 +263,7 @@ pub fn return_charge(context: &mut Context<'_>, id: &str, mut params: Params) ->
     context.provider.return_charge(id, status, amount)
 }
 
+/// Lets a refund fail at the customer's bank.
 pub fn fail_refund(context: &mut Context<'_>, id: &str, params: Params) -> ApiResult {
     params.finish()?;
     context.provider.fail_refund(id)
@@ -289,14 +296,17 @@ fn list_returns(kind: ReturnKind, mut params: Params, context: &Context<'_>) -> 
         .list_returns(kind, payment.as_deref(), &page)
 }
 
+/// Returns all PaymentIntents, charges, refunds and disputes, including the hidden ones.
 pub fn objects(context: &mut Context<'_>, _: &str, _: Params) -> ApiResult {
     Ok(context.provider.objects())
 }
 
+/// Returns the webhook events that no earlier call has returned.
 pub fn take_events(context: &mut Context<'_>, _: &str, _: Params) -> ApiResult {
     Ok(context.provider.take_events())
 }
 
+/// Returns the books: the charges of each invoice, and totals.
 pub fn books(context: &mut Context<'_>, _: &str, _: Params) -> ApiResult {
     Ok(context.provider.books())
 }
@@ -408,6 +418,7 @@ fn amount_and_currency(
     Ok((amount, currency))
 }
 
+/// Creates a charge without a PaymentIntent, as `POST /v1/charges` does.
 pub fn charge_directly(context: &mut Context<'_>, _: &str, mut params: Params) -> ApiResult {
     let (amount, currency) = amount_and_currency(&mut params, context)?;
     if params

@@ -17,7 +17,7 @@ const WAIT_MAX: Duration = Duration::from_secs(20);
 pub struct Races(HashMap<String, Weak<Barrier>>);
 
 impl Races {
-    /// Returns `None` if the request has no valid header.
+    /// Adds a request to the race that its header names. Returns `None` if it has no valid header.
     pub fn join(&mut self, headers: &HeaderMap) -> Option<Racer> {
         let name = headers.get("sandbox-race")?.to_str().ok()?;
         let count = name.split_once(' ')?.0.parse().ok()?;

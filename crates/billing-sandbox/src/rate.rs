@@ -18,7 +18,7 @@ pub struct RateLimits {
 }
 
 impl RateLimits {
-    /// From <https://docs.stripe.com/rate-limits>.
+    /// Stripe's limits for a live or a test key, from <https://docs.stripe.com/rate-limits>.
     pub fn stripe(live: bool) -> RateLimits {
         RateLimits {
             all: if live { 100 } else { 25 },
@@ -37,6 +37,8 @@ pub struct RateLimiter {
 }
 
 impl RateLimiter {
+    /// Counts a request, or refuses it with a 429 if the account or the endpoint has reached its
+    /// limit.
     pub fn admit(
         &mut self,
         account: &str,

@@ -101,6 +101,7 @@ pub struct SandboxHandle {
 }
 
 impl SandboxHandle {
+    /// Creates a sandbox that listens on no port.
     pub fn new(env: Env, settings: Settings) -> Result<SandboxHandle, StartError> {
         let journal = settings
             .journal
@@ -123,7 +124,7 @@ impl SandboxHandle {
         Ok(SandboxHandle { service, router })
     }
 
-    /// The books, as `GET /_config/books` returns them.
+    /// The books (the charges of each invoice, and totals), as `GET /_config/books` returns them.
     pub fn books(&self) -> Value {
         self.service.books()
     }

@@ -121,7 +121,8 @@ impl Service {
         Ok(())
     }
 
-    /// The books, after the late requests and the bank debits that are due.
+    /// Returns the books (the charges of each invoice, and totals). First executes the late
+    /// requests and ends the bank debits that are due.
     pub fn books(&self) -> Value {
         let now = self.now();
         let mut state = self.state();
@@ -142,6 +143,7 @@ impl Service {
         }
     }
 
+    /// Locks the state that all requests share.
     pub fn state(&self) -> MutexGuard<'_, ServiceState> {
         self.state.lock()
     }

@@ -32,7 +32,7 @@ pub struct Request {
 }
 
 impl Request {
-    /// `line` is the method and the path, such as `POST /v1/refunds`.
+    /// Creates a request. `line` is the method and the path, such as `POST /v1/refunds`.
     pub fn new(line: &str) -> Request {
         Request {
             line: line.to_owned(),

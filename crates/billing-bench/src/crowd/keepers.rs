@@ -47,7 +47,8 @@ struct Shared {
 /// Results of all keep-alives.
 #[derive(Default)]
 pub struct KeepAliveResults {
-    /// The name of each phase, which is the other load meanwhile, and the latencies in it.
+    /// The name of each phase, which is the other load meanwhile, and the latencies of its
+    /// keep-alives ("beats").
     pub beats: Vec<(&'static str, Latencies)>,
     /// Keep-alives that were refused because the session had ended.
     pub lost: u64,

@@ -79,6 +79,7 @@ impl Log {
 }
 
 impl Callers {
+    /// Starts callers that use billingd's Rust client.
     pub async fn of_billingd(endpoints: Vec<String>, size: Size) -> Result<Callers> {
         let log = SharedLog::default();
         let shared = log.clone();
@@ -87,6 +88,7 @@ impl Callers {
         Ok(Callers { source, log })
     }
 
+    /// Starts callers that use billingd's Python client, run by the interpreter `python`.
     pub fn of_python(python: &Path, endpoints: &[String], size: Size) -> Result<Callers> {
         let log = SharedLog::default();
         let shared = log.clone();
@@ -101,6 +103,7 @@ impl Callers {
         Ok(Callers { source, log })
     }
 
+    /// Starts callers that lock keys in etcd.
     pub async fn of_etcd(endpoints: Vec<String>, size: Size) -> Result<Callers> {
         let log = SharedLog::default();
         let shared = log.clone();
@@ -150,7 +153,7 @@ impl Callers {
         Ok(checked)
     }
 
-    /// Returns how many leases were acquired, and how many calls failed.
+    /// Stops the callers. Returns how many leases were acquired, and how many calls failed.
     pub async fn stop(self) -> Result<(u64, u64)> {
         let kept = {
             let mut log = self.log.lock();

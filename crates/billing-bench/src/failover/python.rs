@@ -13,7 +13,7 @@ use anyhow::{Context, Result, bail};
 pub struct PythonCallers(Child);
 
 impl PythonCallers {
-    /// Calls `note` after each acquire, with whether it was granted.
+    /// Starts the process. Calls `note` after each acquire, with whether it was granted.
     pub fn start(
         python: &Path,
         endpoints: &[String],
@@ -33,6 +33,7 @@ impl PythonCallers {
         Ok(PythonCallers(child))
     }
 
+    /// Fails if the process has exited.
     pub fn check(&mut self) -> Result<()> {
         match self.0.try_wait()? {
             Some(status) => bail!("the Python callers ended ({status})"),

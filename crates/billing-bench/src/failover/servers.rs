@@ -23,6 +23,7 @@ pub enum Servers {
 }
 
 impl Servers {
+    /// Starts billingd's nodes, on the machines of `lan` if there is one.
     pub async fn billingd(
         mut options: ClusterOptions,
         lan: Option<&VirtualNetwork>,
@@ -41,12 +42,14 @@ impl Servers {
         Ok(Servers::Billingd(Box::new(cluster)))
     }
 
+    /// Starts etcd's members, on the machines of `lan` if there is one.
     pub async fn etcd(folder: &Path, lan: Option<&VirtualNetwork>) -> Result<Servers> {
         let hosts = lan.map(VirtualNetwork::hosts);
         Ok(Servers::Etcd(Etcd::start(folder, hosts).await?))
     }
 
-    /// `python`: billingd's callers use the Python client, and this program runs them.
+    /// Starts the load on these servers. With `python`, the path of an interpreter, billingd's
+    /// callers use the Python client.
     pub async fn start_callers(&self, size: Size, python: Option<&Path>) -> Result<Callers> {
         match self {
             Servers::Billingd(cluster) => match python {

@@ -1,5 +1,7 @@
 //! The ledger's rules for a balance, from docs/internals/ledger.md. A refused command returns
 //! `None`. The ledger knows only what it is told.
+//!
+//! An *object* is a PaymentIntent, and `at` is the index of a payment.
 
 use super::world::{AMOUNT, OUTSIDE};
 use crate::config::{MissingRules, Rule};
@@ -61,6 +63,7 @@ impl Ledger {
         }
     }
 
+    /// Whether this search keeps the rule.
     pub fn has(&self, rule: Rule) -> bool {
         !self.missing.has(rule)
     }
@@ -98,6 +101,7 @@ impl Ledger {
         }
     }
 
+    /// How much the customer has paid too much, less refunds.
     pub fn overpaid(&self) -> u8 {
         let refunded = if self.has(Rule::StrikeTakesRefunds) {
             self.sum(|entry| entry.refunded)
@@ -195,21 +199,23 @@ impl Ledger {
         self.decide();
     }
 
-    /// The object can be confirmed again, so its decline does not end a withdrawn attempt.
+    /// Records a decline, which ends the attempt. A withdrawn attempt stays, because its object can
+    /// be confirmed again.
     pub fn declined(&mut self) {
         if self.attempt.is_some_and(|attempt| !attempt.withdrawn) {
             self.end_attempt();
         }
     }
 
+    /// Marks the attempt as waiting: the provider is still processing the payment.
     pub fn pending(&mut self) {
         if let Some(attempt) = &mut self.attempt {
             attempt.waiting = true;
         }
     }
 
-    /// A wait is over. Otherwise the attempt ends without a charge, even if that report is out of
-    /// date, and an open invoice is FAILED.
+    /// Handles a report that the attempt has not charged. A waiting attempt only stops waiting. Any
+    /// other attempt ends, even if the report is out of date, and an open invoice is FAILED.
     pub fn ends_without_charge(&mut self) -> Option<()> {
         if !std::mem::take(&mut self.attempt.as_mut()?.waiting) {
             self.status = Status::Failed;
@@ -218,12 +224,14 @@ impl Ledger {
         Some(())
     }
 
+    /// Records that the provider has cancelled the object, which ends the attempt.
     pub fn object_cancelled(&mut self) {
         self.drop_object();
         self.end_attempt();
     }
 
-    /// A payment through the recorded object counts also after its attempt has ended.
+    /// Records a payment once. A payment through the recorded object counts also after its attempt
+    /// has ended.
     pub fn payment(&mut self, at: usize, amount: u8) {
         let entry = self.entries[at];
         if entry.amount > 0 && (!entry.struck || self.has(Rule::StruckStaysStruck)) {
@@ -239,10 +247,13 @@ impl Ledger {
         });
     }
 
+    /// Records that `amount` of a payment was refunded in total.
     pub fn refund(&mut self, at: usize, amount: u8) {
         self.change(|ledger| ledger.entries[at].refunded = amount);
     }
 
+    /// Records a lost dispute over `amount` of a payment. A dispute over all of it voids the
+    /// payment.
     pub fn dispute(&mut self, at: usize, amount: u8) {
         let whole = !self.has(Rule::DisputeCountsItsAmount);
         self.change(|ledger| {
@@ -252,20 +263,22 @@ impl Ledger {
         });
     }
 
+    /// Voids ("strikes") a payment, so that it no longer counts.
     pub fn strike(&mut self, at: usize) {
         self.change(|ledger| ledger.entries[at].struck = true);
     }
 
-    /// A credit note of one unit.
+    /// Records a credit note of one unit. Refused if nothing is due.
     pub fn credit(&mut self) -> Option<()> {
         (self.due() > 0).then(|| self.change(|ledger| ledger.credited += 1))
     }
 
-    /// Keeps a part payment and gives up the rest.
+    /// Cancels the invoice: keeps a part payment and gives up the rest. Refused if nothing is due.
     pub fn withdraw(&mut self) -> Option<()> {
         (self.due() > 0).then(|| self.change(|ledger| ledger.kept = Some(ledger.held())))
     }
 
+    /// Reopens a FAILED or CANCELLED invoice.
     pub fn requeue(&mut self) -> Option<()> {
         matches!(self.status, Status::Failed | Status::Cancelled).then(|| {
             self.change(|ledger| {

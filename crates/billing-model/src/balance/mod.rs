@@ -4,6 +4,8 @@
 //!
 //! Keys, tokens and clocks are left out, because the `object` searches cover them. Here any request
 //! may confirm a recorded object at any time.
+//!
+//! An *object* is a PaymentIntent.
 
 mod ledger;
 mod world;

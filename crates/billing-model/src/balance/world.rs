@@ -1,5 +1,8 @@
 //! What really happened to the money, and which of it billingd was told. The properties are judged
 //! from this alone, so it knows no rule of the ledger.
+//!
+//! An *object* is a PaymentIntent, and `at` is the index of a payment. A method that returns `None`
+//! stands for a step that is not possible.
 
 /// The amount of the invoice. Every other amount is one or two units.
 pub const AMOUNT: u8 = 2;
@@ -26,11 +29,11 @@ pub struct Payment {
     pub reported: bool,
     refunded: u8,
     pub refund_reported: bool,
-    /// The part of the refund that gave back what was too much. The rest is a gift.
+    /// The part of the refund that gave back an overpayment. The rest is a goodwill refund.
     returned: u8,
     taken_back: u8,
     dispute_reported: bool,
-    /// An operator has said that it pays nothing.
+    /// An operator has voided the payment, so it no longer counts.
     pub struck: bool,
 }
 
@@ -81,7 +84,8 @@ impl World {
         self.reported() - counted.map(|payment| payment.returned).sum::<u8>()
     }
 
-    /// A refund is no gift while the customer has paid too much.
+    /// Counts reported refunds as the return of an overpayment, as far as the customer has paid too
+    /// much. Only the rest is a goodwill refund.
     pub fn explain_refund(&mut self) {
         let too_much = self.covered().saturating_sub(self.owed());
         for payment in self
@@ -109,6 +113,7 @@ impl World {
         }
     }
 
+    /// Whether the reported payments cover what is owed.
     pub fn is_covered(&self) -> bool {
         self.covered() >= self.owed()
     }
@@ -124,10 +129,12 @@ impl World {
         self.reported().saturating_sub(self.owed() + refunded)
     }
 
+    /// Cancels the invoice. The merchant keeps what was paid, up to the debt.
     pub fn cancel(&mut self) {
         self.kept = Some(self.covered().min(self.debt));
     }
 
+    /// Lets the customer pay `amount` outside billingd, at most once in a search.
     pub fn pay_outside(&mut self, amount: u8) -> Option<()> {
         let payment = &mut self.payments[OUTSIDE];
         (payment.money == Money::Absent).then_some(())?;
@@ -143,35 +150,39 @@ impl World {
         (payment.money == Money::Paid && amount <= left).then_some(payment)
     }
 
-    /// A search has one refund.
+    /// Refunds `amount` of a payment, at most once in a search.
     pub fn refund(&mut self, at: usize, amount: u8) -> Option<()> {
         let first = self.payments.iter().all(|payment| payment.refunded == 0);
         self.returnable(at, amount).filter(|_| first)?.refunded = amount;
         Some(())
     }
 
-    /// A search has one lost dispute or returned payment.
+    /// Lets the bank take back `amount` of a payment, as a lost dispute or a returned debit, at
+    /// most once in a search.
     pub fn take_back(&mut self, at: usize, amount: u8) -> Option<()> {
         let first = self.payments.iter().all(|payment| payment.taken_back == 0);
         self.returnable(at, amount).filter(|_| first)?.taken_back = amount;
         Some(())
     }
 
-    /// The amount of the refund. It is reported after its payment, any number of times.
+    /// Marks a payment's refund as reported to billingd, and returns its amount. It is reported
+    /// after its payment, any number of times.
     pub fn report_refund(&mut self, at: usize) -> Option<u8> {
         let payment = &mut self.payments[at];
         payment.refund_reported = true;
         (payment.reported && payment.refunded > 0).then_some(payment.refunded)
     }
 
-    /// The amount of the dispute. It is reported after its payment, any number of times.
+    /// Marks a payment's dispute as reported to billingd, and returns its amount. It is reported
+    /// after its payment, any number of times.
     pub fn report_dispute(&mut self, at: usize) -> Option<u8> {
         let payment = &mut self.payments[at];
         payment.dispute_reported = true;
         (payment.reported && payment.taken_back > 0).then_some(payment.taken_back)
     }
 
-    /// An operator strikes only a payment of which nothing is left.
+    /// Voids ("strikes") a reported payment. An operator does so only if all of it has gone back to
+    /// the customer.
     pub fn strike(&mut self, at: usize) -> Option<()> {
         let payment = &mut self.payments[at];
         payment.struck = true;

@@ -87,7 +87,8 @@ impl Provider {
         Ok(self.charges[position].to_json())
     }
 
-    /// Adds a charge to the books and to the index. Returns its position.
+    /// Adds a charge to the books (the charges of each invoice) and to the index. Returns its
+    /// position.
     pub(super) fn book(&mut self, charge: Charge) -> usize {
         let position = self.charges.len();
         let invoice = charge

@@ -96,7 +96,7 @@ impl Provider {
         Ok(customer.to_json())
     }
 
-    /// The customer's payments stay.
+    /// Deletes a customer. The customer's payments stay.
     pub fn delete_customer(&mut self, id: &str) -> ApiResult {
         if self.customers.remove(id).is_none() {
             return Err(missing_customer(id, StatusCode::NOT_FOUND));
@@ -115,6 +115,7 @@ impl Provider {
             .ok_or_else(|| missing_customer(id, StatusCode::NOT_FOUND))
     }
 
+    /// The id of the customer's `default_source`, or else of the default payment method.
     pub fn default_method(&self, customer: &str) -> Option<String> {
         let customer = self.customers.get(customer)?;
         customer
@@ -179,6 +180,8 @@ impl Provider {
         Ok(method.to_json())
     }
 
+    /// Attaches a payment method to a customer. If `id` names a test method, this creates a method
+    /// with the id `fresh_id`.
     pub fn attach(&mut self, id: &str, customer: &str, fresh_id: String) -> ApiResult {
         if !self.customers.contains_key(customer) {
             return Err(missing_customer(customer, StatusCode::BAD_REQUEST));

@@ -30,7 +30,8 @@ impl Index {
         self.add_metadata(position, metadata);
     }
 
-    /// The former pairs of the object stay in the index. A search checks each candidate.
+    /// Indexes an object under these metadata pairs. Its former pairs stay in the index, so a
+    /// search checks each candidate.
     pub fn add_metadata(&mut self, position: usize, metadata: &Metadata) {
         for (key, value) in metadata {
             let pair = (key.clone(), value.clone());
@@ -46,11 +47,13 @@ impl Index {
         hidden.shown.len()
     }
 
+    /// The position of the object with this id, unless it is hidden.
     pub fn position(&self, id: &str) -> Option<usize> {
         self.by_id.get(id).copied()
     }
 
-    /// The customer's objects, or all objects without a customer. The oldest is first.
+    /// The positions of the customer's objects, or of all objects if `customer` is `None`. The
+    /// oldest is first.
     pub fn select(&self, customer: Option<&str>) -> Vec<usize> {
         match customer {
             None => self.shown.clone().collect(),

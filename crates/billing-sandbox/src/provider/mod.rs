@@ -1,6 +1,7 @@
-//! PaymentIntents and the books. At most one charge of a PaymentIntent succeeds. After a decline it
-//! can be confirmed again; a cancelled or succeeded one never changes. `charges.rs` has direct
-//! charges. Knows nothing of HTTP, idempotency keys or faults. The caller passes the time.
+//! PaymentIntents and the books, which list the charges of each invoice. At most one charge of a
+//! PaymentIntent succeeds. After a decline it can be confirmed again; a cancelled or succeeded one
+//! never changes. `charges.rs` has direct charges. Knows nothing of HTTP, idempotency keys or
+//! faults. The caller passes the time.
 
 mod charges;
 mod customers;
@@ -137,7 +138,8 @@ impl Provider {
         }
     }
 
-    /// The bank decides a debit that would otherwise stay `processing` for ever.
+    /// Lets a bank debit succeed or fail that would otherwise stay `processing` for ever. Refuses
+    /// any other payment.
     pub fn end_debit(&mut self, id: &str, succeeds: bool) -> ApiResult {
         let position = self.position(id)?;
         let intent = &self.intents[position];
@@ -222,23 +224,25 @@ impl Provider {
         }
     }
 
+    /// Returns a PaymentIntent as JSON.
     pub fn intent(&self, id: &str) -> ApiResult {
         self.position(id)
             .map(|position| self.intents[position].to_json())
     }
 
-    /// `None`: there is no such PaymentIntent.
+    /// The status of a PaymentIntent. `None` if there is none with this id.
     pub fn status(&self, id: &str) -> Option<IntentStatus> {
         Some(self.intents[self.intent_index.position(id)?].status)
     }
 
-    /// Ignores the rules of a PaymentIntent. Only a `Defect` may call it.
+    /// Sets a PaymentIntent's status against its rules. Only a `Defect` may call it.
     pub fn force_status(&mut self, id: &str, status: IntentStatus) {
         if let Some(position) = self.intent_index.position(id) {
             self.intents[position].status = status;
         }
     }
 
+    /// The fields of a PaymentIntent that the merchant chose, such as its payment method types.
     pub fn details(&self, id: &str) -> Result<Details, ApiError> {
         Ok(self.intents[self.position(id)?].details.clone())
     }
@@ -322,7 +326,8 @@ impl Provider {
         }
     }
 
-    /// As at Stripe, any update clears `last_payment_error`. The charges keep their metadata.
+    /// Updates a PaymentIntent. As at Stripe, any update clears `last_payment_error`. The charges
+    /// keep their metadata.
     pub fn update_intent(
         &mut self,
         id: &str,
@@ -345,7 +350,8 @@ impl Provider {
         Ok(self.intents[position].to_json())
     }
 
-    /// A bank transfer arrives. After 30 of 80, the PaymentIntent waits for the other 50.
+    /// Applies a bank transfer to a PaymentIntent that waits for one. For example, after 30 of 80
+    /// it waits for the other 50.
     pub fn receive_transfer(&mut self, id: &str, amount: u64, charge_id: String) -> ApiResult {
         let position = self.position_with(id, IntentStatus::RequiresAction)?;
         match &mut self.intents[position].action {

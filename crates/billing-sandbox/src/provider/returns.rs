@@ -155,10 +155,12 @@ impl Provider {
         })
     }
 
+    /// Returns the refund or dispute with this id as JSON.
     pub fn find_return(&self, kind: ReturnKind, id: &str) -> ApiResult {
         Ok(self.return_json(kind, self.return_position(kind, id)?))
     }
 
+    /// All refunds, or all disputes, of the account.
     pub(super) fn returns(&self, kind: ReturnKind) -> &Returns {
         match kind {
             ReturnKind::Refund => &self.refunds,
@@ -166,6 +168,7 @@ impl Provider {
         }
     }
 
+    /// The JSON of the refund or dispute at this position.
     pub(super) fn return_json(&self, kind: ReturnKind, position: usize) -> Value {
         let returned = &self.returns(kind).all[position];
         let charge = &self.charges[returned.charge];

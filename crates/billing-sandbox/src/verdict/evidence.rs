@@ -78,7 +78,7 @@ impl<'a> Payment<'a> {
         )
     }
 
-    /// Its customer and its sum, as words.
+    /// Describes its amount, currency and customer in words.
     pub fn debt(&self) -> String {
         let [customer, amount, currency] =
             ["customer", "amount", "currency"].map(|name| text(&self.0[name]).unwrap_or_default());

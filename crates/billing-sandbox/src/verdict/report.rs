@@ -178,7 +178,7 @@ impl fmt::Display for RequestRecord {
     }
 }
 
-/// Keeps the job's text from controlling the terminal.
+/// Returns the job's text in a form that cannot control the terminal.
 pub fn printable(text: &str) -> String {
     text.replace(char::is_control, "\u{fffd}")
 }

@@ -248,8 +248,9 @@ impl<'a> Trial<'a> {
         Ok(())
     }
 
-    /// The job has missed the reply for 49 from Ana under the id A, never asks for A again, and
-    /// charges her 49 under B. Counted by id, each invoice was charged once.
+    /// Fails if the job seems to give one debt a new invoice id in each run. For example, the job
+    /// misses the reply for 49 from Ana under the id A, never asks for A again, and charges her 49
+    /// under B. Counted by id, each invoice was charged once.
     fn check_stable_ids(&self) -> Result<()> {
         for (debt, ids) in &self.same_debt {
             if let Some(missed) = ids.intersection(&self.unresolved).next()

@@ -31,7 +31,8 @@ impl<S: Clone + Send + Sync + 'static> Answers<S> {
         Answers { state, by_method }
     }
 
-    /// One request and one response. Also for `KeepAlive`: the client opens a stream for each one.
+    /// Sets the answer of a method with one request and one response. Also for `KeepAlive`: the
+    /// client opens a stream for each one.
     pub fn unary<Q: Message + Default, A: Message + 'static>(
         &mut self,
         answer: impl Fn(&S, Q) -> Result<A, Status> + Send + Sync + 'static,
@@ -39,7 +40,7 @@ impl<S: Clone + Send + Sync + 'static> Answers<S> {
         self.client_streaming(move |state, requests| answer(state, single(requests)?));
     }
 
-    /// Many requests and one response.
+    /// Sets the answer of a method with many requests and one response.
     pub fn client_streaming<Q: Message + Default, A: Message + 'static>(
         &mut self,
         answer: impl Fn(&S, Vec<Q>) -> Result<A, Status> + Send + Sync + 'static,
@@ -47,7 +48,8 @@ impl<S: Clone + Send + Sync + 'static> Answers<S> {
         self.insert(move |state, requests| Ok(stream::iter([answer(state, requests)]).boxed()));
     }
 
-    /// One request and many responses. Also for a single response that comes later.
+    /// Sets the answer of a method with one request and many responses. Also for a single response
+    /// that comes later.
     pub fn server_streaming<Q: Message + Default, A: Message + 'static>(
         &mut self,
         answer: impl Fn(&S, Q) -> Result<Responses<A>, Status> + Send + Sync + 'static,
@@ -74,6 +76,7 @@ pub(super) fn method_of<Q>() -> &'static str {
     name.trim_end_matches("Request")
 }
 
+/// Returns the only message. Fails if there are none or several.
 pub(super) fn single<T>(messages: Vec<T>) -> Result<T, Status> {
     let [message] = <[T; 1]>::try_from(messages)
         .map_err(|_| Status::internal("this method has exactly one message"))?;

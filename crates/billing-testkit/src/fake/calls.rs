@@ -99,10 +99,12 @@ impl Calls {
         self.0.lock().pipelines_ended
     }
 
+    /// Counts a Pipeline stream as ended.
     pub(super) fn end_pipeline(&self) {
         self.0.lock().pipelines_ended += 1;
     }
 
+    /// The leader's address that [`Calls::set_hint`] has set.
     pub(super) fn hint(&self) -> Option<String> {
         self.0.lock().leader_hint.clone()
     }

@@ -22,7 +22,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// A call of any method but the Pipeline, with its fault.
+    /// Logs and answers a call of any method but the Pipeline, and applies its injected fault.
     pub fn call<'a>(
         &'a self,
         method: &'a str,
@@ -41,7 +41,8 @@ impl Node {
         decode(single(responses.try_collect().await?)?)
     }
 
-    /// A KeepAlive stream with one request. As in a real node, an error is a response in the stream.
+    /// Answers a KeepAlive stream with one request. As in a real node, an error is a response in
+    /// the stream.
     pub async fn keep_alive(&self, requests: Vec<Bytes>) -> Result<Responses<Bytes>, Status> {
         let request: v1::KeepAliveRequest = decode(single(requests)?)?;
         let tag = request.tag;

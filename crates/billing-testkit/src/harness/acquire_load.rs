@@ -67,11 +67,12 @@ impl AcquireLoad {
         })
     }
 
+    /// How many leases were granted so far.
     pub fn granted(&self) -> usize {
         self.granted.leases().len()
     }
 
-    /// The calls that were not applied, or whose outcome is unknown.
+    /// How many calls were not applied, or have an unknown outcome.
     pub fn failed(&self) -> usize {
         self.granted.failed.load(Ordering::Relaxed)
     }

@@ -268,6 +268,7 @@ impl Cluster {
         Ok(())
     }
 
+    /// The data folder of node `id`.
     pub fn data(&self, id: usize) -> PathBuf {
         let host = self.options.node_host(id);
         let disk = host
@@ -285,7 +286,7 @@ impl Cluster {
         format!("{}:{}", self.options.host(id), self.client_ports[id - 1])
     }
 
-    /// The default address for probes, metrics and the page, `host:port`.
+    /// The default address for probes, metrics and the web UI, `host:port`.
     pub fn http_address(&self, id: usize) -> String {
         let port = self.client_ports[id - 1] + HTTP_PORT_OFFSET;
         format!("{}:{port}", self.options.host(id))

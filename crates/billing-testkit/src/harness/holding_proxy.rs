@@ -48,6 +48,7 @@ struct Hold {
 }
 
 impl HoldingProxy {
+    /// Starts a proxy for each target (`host:port`), on the same port of 127.0.0.2.
     pub async fn in_front_of(targets: &[String]) -> Result<HoldingProxy> {
         let hold = Arc::new(Hold::default());
         let mut addresses = Vec::new();

@@ -39,7 +39,8 @@ pub struct MariaDb {
 }
 
 impl MariaDb {
-    /// `tls`: a certificate and its key, in PEM format. `None`: MariaDB is not installed.
+    /// Starts the server. Returns `None` if MariaDB is not installed. `tls`: a certificate and its
+    /// key, in PEM format.
     pub async fn start(tls: Option<[&str; 2]>) -> Result<Option<MariaDb>> {
         let Some(program) = oracle_program("mysqld").or_else(find_server) else {
             return Ok(None);

@@ -80,9 +80,9 @@ pub fn free_ports(count: usize) -> Result<Vec<u16>> {
     ports.take(count)
 }
 
-/// Binds the port without listening. A child that another thread forks meanwhile keeps the socket
-/// until its exec, and a listening socket would block the port for that long. A socket that is only
-/// bound blocks no server, if both set `SO_REUSEADDR`.
+/// Whether the port is free. The check binds the port without listening. A child that another
+/// thread forks meanwhile keeps the socket until its exec, and a listening socket would block the
+/// port for that long. A socket that is only bound blocks no server, if both set `SO_REUSEADDR`.
 pub fn is_free(port: u16) -> Result<bool> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;

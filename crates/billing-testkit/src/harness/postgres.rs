@@ -39,14 +39,14 @@ pub struct Postgres {
 }
 
 impl Postgres {
-    /// For tests: small files, little memory and no syncs. `tls`: a certificate and its key, in PEM
-    /// format. `None`: PostgreSQL is not installed.
+    /// Starts a server for tests: small files, little memory and no syncs. Returns `None` if
+    /// PostgreSQL is not installed. `tls`: a certificate and its key, in PEM format.
     pub async fn start(tls: Option<[&str; 2]>) -> Result<Option<Postgres>> {
         let settings = ["--shared-buffers=16MB", "--fsync=off"];
         Postgres::start_with(tls, &["--wal-segsize=1"], &settings).await
     }
 
-    /// For benchmarks: the server has its default settings, and syncs each commit.
+    /// Starts a server for benchmarks: it has its default settings, and syncs each commit.
     pub async fn start_with_defaults() -> Result<Option<Postgres>> {
         Postgres::start_with(None, &[], &[]).await
     }

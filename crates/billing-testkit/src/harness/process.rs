@@ -173,7 +173,8 @@ impl Process {
         Ok(())
     }
 
-    /// Waits at most `at_most` for the exit.
+    /// Waits at most `at_most` for the exit, and returns its status. `None` if the process still
+    /// runs.
     pub async fn ended(&mut self, at_most: Duration) -> Result<Option<ExitStatus>> {
         let deadline = tokio::time::Instant::now() + at_most;
         loop {

@@ -66,6 +66,7 @@ impl Provider {
         request.send(&self.address).await?.ok()?.json()
     }
 
+    /// Fetches the sandbox's books: its charges, by invoice.
     pub async fn books(&self) -> Result<Books> {
         books::ask(&self.address).await
     }

@@ -134,6 +134,7 @@ impl VirtualNetwork {
         ip(&format!("link set {} nomaster", port(number)))
     }
 
+    /// Undoes [`VirtualNetwork::disconnect`].
     pub fn reconnect(&self, number: usize) -> Result<()> {
         ip(&format!("link set {} master {BRIDGE}", port(number)))
     }
