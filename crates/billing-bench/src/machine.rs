@@ -60,7 +60,7 @@ pub fn show_load(averages: &[f64]) -> String {
     words.join(" ")
 }
 
-/// Returns the bytes of the line `name` in a file, such as `MemTotal: 1024 kB`.
+/// Returns the value, in bytes, of the line `name` in a file, such as `MemTotal: 1024 kB`.
 pub fn bytes(path: &str, name: &str) -> Result<u64> {
     let kilobytes: u64 = field(path, name)?.trim_end_matches(" kB").parse()?;
     Ok(kilobytes * 1024)

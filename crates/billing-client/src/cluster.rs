@@ -89,7 +89,8 @@ impl Client {
         Ok(self.call_target(address, timeout, request).await?.0)
     }
 
-    /// Sends a request to one node, once. Also returns the `Target` under which the node answered.
+    /// Sends a request to one node. Repeats it only if the node does not serve it as a checked
+    /// member. Also returns the `Target` under which the node answered.
     async fn call_target<R: Unary>(
         &self,
         address: &str,

@@ -43,8 +43,8 @@ fn roles_for(method: &str) -> Option<&'static [Role]> {
     })
 }
 
-/// Returns the name to pass to [`permit`] for a command that needs a stronger role than its method
-/// does. `None`: the method's own check is enough.
+/// Returns the name to pass to [`permit`] for a command that needs more than its method does: a
+/// stronger role, or a token or certificate. `None`: the method's own check is enough.
 pub fn stricter_name(command: &Command) -> Option<&'static str> {
     match command {
         // This finding of an operator allows a new charge without proof.

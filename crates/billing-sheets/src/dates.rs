@@ -33,8 +33,8 @@ pub enum DateOrder {
 
 impl DateOrder {
     /// Infers the order of day and month from a column's dates. Returns the order that some dates
-    /// require, if no other date contradicts it. If no date decides, dates like `01.02.2026` have
-    /// the day first.
+    /// require, if no other date contradicts it or has another form. If no date decides, dates like
+    /// `01.02.2026` have the day first.
     pub fn proved_by<'a>(dates: impl Iterator<Item = &'a str>) -> Option<DateOrder> {
         let mut forms = Vec::new();
         let mut proofs = Vec::new();

@@ -15,7 +15,7 @@ const TOTAL_LABELS: &str = "total totals subtotal grandtotal sum summe gesamt ge
     gesamtbetrag gesamtergebnis ergebnis zwischensumme endsumme insgesamt totaal totale";
 
 /// Returns the message for a value that breaks `bound`, such as
-/// `amount_minor must be 1..=10^12, not "0"`.
+/// `amount_minor must be 1..=1000000000000, not "0"`.
 pub fn wrong(value: &str, bound: &impl Display) -> String {
     format!("{bound}, not {}", quoted(value))
 }

@@ -1,5 +1,5 @@
-//! Checks at a worker's start that it has the role for the corrections that a flag makes. Its first
-//! correction may come days later.
+//! Refuses at a worker's start a flag whose corrections need a token, if the worker has none.
+//! Checks no role. The first correction may come days later.
 
 use std::time::Duration;
 

@@ -108,7 +108,7 @@ pub async fn recover(
     comparison.compare.fix = true;
     comparison.compare.ignore_unnamed = true;
     comparison.compare.allow_idle_account = options.allow_idle_account;
-    // No worker writes to the ledger or to the user's database before charges are allowed.
+    // No worker records a charge, or writes it to the user's database, before charges are allowed.
     if !ledger.charges_allowed {
         comparison.compare.wait = Duration::ZERO;
     }

@@ -96,7 +96,7 @@ impl WebhookSender {
     }
 
     /// Delivers the event to a worker after `delay`. Like Stripe, signs each retry again and stops
-    /// at the first 200.
+    /// at the first 200. One time in two, it later replays the accepted request.
     pub async fn deliver(self: Arc<Self>, event: Value, delay: Duration) {
         sleep(delay).await;
         let accepted = loop {

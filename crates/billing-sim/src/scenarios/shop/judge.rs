@@ -63,8 +63,8 @@ impl ChargesWhatIsOwed {
         Ok(())
     }
 
-    /// Checks that each request read at least [`RECORDS_READ_AFTER`] ago asks for no more than was
-    /// owed. Returns how many it has checked.
+    /// Checks that each request that reached the provider at least [`RECORDS_READ_AFTER`] ago asks
+    /// for no more than was owed. Returns how many it has checked.
     pub fn check(&mut self, world: &World, debts: &[Debt]) -> Result<u64> {
         let mut judged = 0;
         let is_ready = |sent: &Confirmation| sent.at + RECORDS_READ_AFTER <= world.elapsed();
