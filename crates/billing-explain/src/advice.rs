@@ -1,34 +1,34 @@
 //! Makes the sentence of a next step. It names a command for each answer to the step's question,
 //! because operators follow it to the letter.
 
+use billing_core::Owner;
 use billing_proto::v1::{self, NextStepKind};
 
-use crate::balance::InvoiceState;
-use crate::invoice::{id, payments};
+use crate::facts::{EntryFacts, InvoiceFacts, StepFacts};
 use crate::text::{decimal, quoted};
 
 /// What an operator does for this step, beginning in lower case and without a full stop.
 pub fn advice(invoice_id: &str, currency: &str, step: &v1::NextStep) -> String {
-    let mut state = InvoiceState::default();
-    let bill = state.response.invoice.get_or_insert_default();
+    let mut invoice = v1::GetInvoiceResponse::default();
+    let bill = invoice.invoice.get_or_insert_default();
     bill.invoice_id = invoice_id.to_owned();
     bill.currency = currency.to_owned();
-    sentence(&state, step)
+    sentence(&invoice.into(), &step.into())
 }
 
 /// As [`advice`], with the details that only the invoice has. Empty: it needs no operator.
-pub fn advice_for(state: &InvoiceState) -> String {
+pub fn advice_for(state: &InvoiceFacts) -> String {
     state
         .step()
         .map_or_else(String::new, |step| sentence(state, &step))
 }
 
-fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
-    let invoice_id = id(state);
-    let entry = &step.entry_id;
-    let id = quoted(&invoice_id);
+fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
+    let invoice_id = state.invoice_id();
+    let entry = step.entry_id();
+    let id = quoted(invoice_id);
     let reference = quoted(entry);
-    let sum = state.money(step.amount_minor);
+    let sum = state.amount_text(step.amount.cast_signed());
     let strike_of = |entry: &str| {
         let reference = quoted(entry);
         format!("billingctl charge strike {id} --reference {reference} --evidence TEXT")
@@ -36,8 +36,8 @@ fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
     let strike = strike_of(entry);
     let confirm = format!("billingctl charge resolve {id} --charged {reference} --evidence TEXT");
     let requeue = format!("billingctl invoice requeue {id} --reason TEXT");
-    let is_read = state.status() != v1::InvoiceStatus::Unspecified;
-    match step.kind() {
+    let is_read = state.status.is_some();
+    match step.kind {
         NextStepKind::ResolveAttempt if is_read && state.open_attempt.is_none() => {
             format!("{requeue}, or billingctl invoice cancel {id} --reason TEXT")
         }
@@ -52,23 +52,20 @@ fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
         // A node without balances knows no amounts and no refunds.
         NextStepKind::Refund if sum.is_empty() => format!("refund {entry}, then: {strike}"),
         // The ledger accepts too much money only from a single payment.
-        NextStepKind::Refund if payments(state).len() == 1 => {
+        NextStepKind::Refund if state.payments.len() == 1 => {
             format!("{}; to keep the money: {confirm}", refund(state, step))
         }
         NextStepKind::Refund => refund(state, step),
         NextStepKind::ConfirmOrStrike => {
             // An early transfer of 30 then counts as 30. A charge of another sum closes the invoice.
-            let is_early = |entry: &v1::Entry| !entry.own && entry.currency == state.currency();
-            let asked = state
-                .entries()
-                .iter()
-                .find(|known| known.entry_id == *entry);
+            let is_early = |entry: &EntryFacts| !entry.own && entry.currency == state.currency;
+            let asked = state.entry(entry);
             let does = match (asked, state.partial_excess(step)) {
                 (Some(entry), _) if is_early(entry) => "belongs to this invoice".to_owned(),
                 (_, Some(excess)) => format!(
                     "is for this invoice, refund up to {} that your books show as not owed, and \
                      if the review stays",
-                    state.money(excess)
+                    state.amount_text(excess)
                 ),
                 (_, None) => "pays the invoice".to_owned(),
             };
@@ -122,7 +119,7 @@ fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
             let mistake = typed.map(|typed_entry| {
                 format!(
                     "; if the id is a mistake: {}",
-                    strike_of(&typed_entry.entry_id)
+                    strike_of(typed_entry.id.as_str())
                 )
             });
             format!(
@@ -131,26 +128,26 @@ fn sentence(state: &InvoiceState, step: &v1::NextStep) -> String {
                 mistake.unwrap_or_default()
             )
         }
-        NextStepKind::SplitPayment => split(&invoice_id, entry, &step.other_invoice_id),
-        NextStepKind::TakeShare if state.owner == i32::from(v1::Owner::Api) => format!(
+        NextStepKind::SplitPayment => split(invoice_id, entry, step.other_invoice_id()),
+        NextStepKind::TakeShare if state.owner == Some(Owner::Api) => format!(
             "{}; if a rest is due, let the application repeat its charge call",
-            split(&step.other_invoice_id, entry, &invoice_id)
+            split(step.other_invoice_id(), entry, invoice_id)
         ),
-        NextStepKind::TakeShare => split(&step.other_invoice_id, entry, &invoice_id),
+        NextStepKind::TakeShare => split(step.other_invoice_id(), entry, invoice_id),
         _ => format!("use the billingctl of the cluster's version: billingctl invoice get {id}"),
     }
 }
 
-fn refund(state: &InvoiceState, step: &v1::NextStep) -> String {
+fn refund(state: &InvoiceFacts, step: &StepFacts) -> String {
     let (payment, minor) = state.refund_for(step);
     let how = if state.is_at_stripe(payment) {
         "at Stripe; a webhook or billing-worker reconcile --fix records that".to_owned()
     } else {
         format!(
             "to the customer, then: billingctl invoice refunded {} --payment {} --amount {} --reference TEXT",
-            quoted(&id(state)),
+            quoted(state.invoice_id()),
             quoted(payment),
-            decimal(minor, state.currency())
+            decimal(minor, state.currency_code())
         )
     };
     let check = if state.may_be_rest() {
@@ -165,7 +162,7 @@ fn refund(state: &InvoiceState, step: &v1::NextStep) -> String {
     };
     format!(
         "{check}{wait}refund {} of {payment} {how}",
-        state.money(minor)
+        state.amount_text(minor)
     )
 }
 
@@ -195,14 +192,14 @@ mod tests {
 
     /// The advice about the last of these receipts, for a debt of `owed` dollars.
     fn advice_about(kind: NextStepKind, owed: i64, receipts: &[v1::Entry]) -> String {
-        let mut state = InvoiceState::default();
-        let balance = state.balance.get_or_insert_default();
+        let mut message = v1::InvoiceBalance::default();
+        let balance = message.balance.get_or_insert_default();
         balance.owed_minor = owed * 100;
         balance.paid_minor = receipts.iter().map(|receipt| receipt.amount_minor).sum();
         balance.entries = receipts.to_vec();
         let last = &receipts[receipts.len() - 1];
         let step = v1::NextStep::new(kind, &last.entry_id, last.amount_minor);
-        sentence(&state, &step)
+        sentence(&message.into(), &StepFacts::from(&step))
     }
 
     #[test]

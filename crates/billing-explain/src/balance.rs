@@ -1,17 +1,16 @@
-//! An invoice as `billingctl` and the web UI show it, and what follows from its balance for their
-//! texts and forms.
+//! What follows from the facts of an invoice for the texts and forms of `billingctl` and the web
+//! UI: what is open, what to refund, and which step an operator must take.
 //!
-//! [`InvoiceState`] keeps the node's messages, because those programs print them field by field,
-//! even values that only a newer node knows. The worker decides from
-//! [`crate::facts::InvoiceFacts`].
+//! Amounts are signed here, because a difference can be negative. Each sum of the facts was an
+//! `int64` on the wire, so no cast loses anything.
 
-use std::ops::Deref;
-
-use billing_proto::v1::{self, EntryKind, GetInvoiceResponse, InvoiceStatus, NextStepKind};
+use billing_core::{InvoiceStatus, Owner, Reference};
+use billing_proto::convert::timestamp;
+use billing_proto::v1::{EntryKind, NextStepKind};
 use prost_types::Timestamp;
 
 use crate::{
-    invoice::{payments, terms},
+    facts::{EntryFacts, InvoiceFacts, StepFacts},
     text::money,
 };
 
@@ -19,112 +18,39 @@ use crate::{
 /// method that is.
 pub const DEFAULT_METHOD: &str = "the customer's present default at the provider";
 
-/// An invoice with its balance. It dereferences to the answer of `GetInvoice`.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct InvoiceState {
-    pub response: GetInvoiceResponse,
-    /// None: the node runs a release without balances.
-    pub balance: Option<v1::Balance>,
-    /// The table that the invoice comes from. Empty: none.
-    pub source: String,
-    /// The provider object that can still be paid. Empty: none.
-    pub provider_object: String,
-    /// A worker has yet to cancel `provider_object`.
-    pub closing_object: bool,
-    /// The open attempt asks for an amount that is no longer due.
-    pub attempt_outdated: bool,
-    /// The customer has a payment form, and has not begun a bank debit.
-    pub customer_attempt: bool,
-    /// A value of [`v1::Owner`].
-    pub owner: i32,
-    /// 1 for the first statement of the debt, and one more for each correction.
-    pub revision: u32,
-    /// Entries, a hold or a cancellation wait for the first statement.
-    pub awaits_debt: bool,
-    /// The last report of its row has said that the row owes nothing.
-    pub row_closed: bool,
-    /// As the node sent it. [`InvoiceState::step`] also works for older nodes.
-    pub next_step: Option<v1::NextStep>,
-    /// Set if an application has asked for the charge.
-    pub order: Option<v1::Order>,
-}
-
-impl From<v1::InvoiceBalance> for InvoiceState {
-    fn from(read: v1::InvoiceBalance) -> InvoiceState {
-        InvoiceState {
-            response: read.invoice.unwrap_or_default(),
-            balance: read.balance,
-            source: read.source,
-            provider_object: read.provider_object,
-            closing_object: read.closing_object,
-            attempt_outdated: read.attempt_outdated,
-            customer_attempt: read.customer_attempt && !read.debit_running,
-            owner: read.owner,
-            revision: read.revision,
-            awaits_debt: read.awaits_debt,
-            row_closed: read.row_closed,
-            next_step: read.next_step,
-            order: read.order,
-        }
-    }
-}
-
-impl From<GetInvoiceResponse> for InvoiceState {
-    fn from(response: GetInvoiceResponse) -> InvoiceState {
-        InvoiceState {
-            response,
-            ..InvoiceState::default()
-        }
-    }
-}
-
-impl Deref for InvoiceState {
-    type Target = GetInvoiceResponse;
-
-    fn deref(&self) -> &GetInvoiceResponse {
-        &self.response
-    }
-}
-
-impl InvoiceState {
+impl InvoiceFacts {
     /// Whether the invoice's debt is stated. False for an id that was only leased, or named by a
     /// payment.
     pub fn is_submitted(&self) -> bool {
-        !self.customer_id().is_empty()
+        self.bill.is_some()
     }
 
     /// Returns the customer's id. Empty if the invoice was never submitted.
     pub fn customer_id(&self) -> &str {
-        self.invoice.as_ref().map_or("", |bill| &bill.customer_id)
-    }
-
-    /// Returns the invoice's currency, or else that of its first entry. May be empty.
-    pub fn currency(&self) -> &str {
-        self.invoice
-            .iter()
-            .map(|bill| &bill.currency)
-            .chain(self.entries().iter().map(|entry| &entry.currency))
-            .find(|code| !code.is_empty())
-            .map_or("", |code| code)
+        self.bill.as_ref().map_or("", |bill| bill.customer.as_str())
     }
 
     /// Formats minor units of the invoice's currency as `362.63 EUR`. Empty for zero.
-    pub fn money(&self, minor: i64) -> String {
+    pub fn amount_text(&self, minor: i64) -> String {
         match minor {
             ..=0 => String::new(),
-            minor => money(minor.unsigned_abs().into(), self.currency()),
+            minor => money(minor.unsigned_abs().into(), self.currency_code()),
         }
     }
 
     /// Returns the payment method that an application has named for the next attempt.
     pub fn named_method(&self) -> Option<&str> {
-        Some(self.order.as_ref()?.payment_method.as_str()).filter(|method| !method.is_empty())
+        Some(self.order.as_ref()?.method.as_ref()?.as_str())
+    }
+
+    /// Whether the customer has a payment form, and has not begun a bank debit.
+    pub fn has_payment_form(&self) -> bool {
+        self.customer_attempt && !self.debit_running
     }
 
     /// Whether an application has stated the debt, and has not asked for its charge.
     pub fn awaits_call(&self) -> bool {
-        self.owner == i32::from(v1::Owner::Api) && self.order.is_none()
+        self.owner == Some(Owner::Api) && self.order.is_none()
     }
 
     /// Says in words which payment method a retry would charge.
@@ -140,26 +66,31 @@ impl InvoiceState {
 
     /// Returns the submitted amount, or 0.
     pub fn amount_minor(&self) -> i64 {
-        self.invoice.as_ref().map_or(0, |bill| bill.amount_minor)
+        self.bill
+            .as_ref()
+            .map_or(0, |bill| bill.amount.get().cast_signed())
     }
 
     /// Returns what remains to be paid. Without a balance that is all or nothing.
     pub fn open_minor(&self) -> i64 {
         match &self.balance {
-            Some(balance) => balance.due_minor,
-            None if self.status() == InvoiceStatus::Cancelled || !payments(self).is_empty() => 0,
+            Some(balance) => balance.due.cast_signed(),
+            None if self.status == Some(InvoiceStatus::Cancelled) || !self.payments.is_empty() => 0,
             None => self.amount_minor(),
         }
     }
 
     /// Returns what remains to be paid, or would remain if the invoice had not been cancelled.
     pub fn uncancelled_minor(&self) -> i64 {
-        let is_cancelled = self.status() == InvoiceStatus::Cancelled
+        let is_cancelled = self.status == Some(InvoiceStatus::Cancelled)
             || (self.is_withdrawn() && !self.attempt_outdated);
         match self.open_minor() {
             0 if is_cancelled => {
-                let settled =
-                    self.sum(|balance| balance.credited_minor.saturating_add(balance.paid_minor));
+                let sums = self.sums();
+                let settled = sums
+                    .credited
+                    .cast_signed()
+                    .saturating_add(sums.paid.cast_signed());
                 self.amount_minor().saturating_sub(settled).max(0)
             }
             open => open,
@@ -169,26 +100,7 @@ impl InvoiceState {
     /// Returns what the customer still owes, plus the gap: the part of the debt whose transfer or
     /// credit note a restore has lost.
     pub fn uncovered_minor(&self) -> i64 {
-        self.open_minor() + self.sum(|balance| balance.gap_minor)
-    }
-
-    /// Returns one sum of the balance. Zero if the node sends none.
-    pub fn sum(&self, field: fn(&v1::Balance) -> i64) -> i64 {
-        self.balance.as_ref().map_or(0, field)
-    }
-
-    /// Returns all entries of the balance, the oldest first.
-    pub fn entries(&self) -> &[v1::Entry] {
-        self.balance
-            .as_ref()
-            .map_or(&[], |balance| &balance.entries)
-    }
-
-    /// Returns the payments and transfers that count, the oldest first.
-    pub fn receipts(&self) -> impl DoubleEndedIterator<Item = &v1::Entry> {
-        self.entries()
-            .iter()
-            .filter(|entry| is_receipt(entry) && !entry.struck)
+        self.open_minor() + self.sums().gap.cast_signed()
     }
 
     /// Returns when the newest payment or transfer was made. `None`: there is none, or an earlier
@@ -196,40 +108,50 @@ impl InvoiceState {
     pub fn payment_date(&self) -> Option<Timestamp> {
         self.receipts()
             .filter_map(|entry| entry.at)
-            .max_by_key(|at| (at.seconds, at.nanos))
+            .max()
+            .map(timestamp)
     }
 
     /// Returns the part of a payment that no refund, dispute or split has taken.
-    pub fn kept_minor(&self, payment: &v1::Entry) -> i64 {
-        let back = self
-            .entries()
-            .iter()
-            .filter(|entry| !entry.struck && entry.payment_id == payment.entry_id);
-        let own = payment.amount_minor.saturating_sub(payment.moved_minor);
-        back.fold(own, |kept, entry| kept.saturating_sub(entry.amount_minor))
+    /// It is negative if those add up to more than the payment.
+    pub fn kept_minor(&self, payment: &EntryFacts) -> i64 {
+        let own = payment.amount.cast_signed() - payment.moved.cast_signed();
+        self.standing_entries()
+            .filter(|entry| entry.takes_from(payment.id.as_str()))
+            .fold(own, |kept, entry| {
+                kept.saturating_sub(entry.amount.cast_signed())
+            })
     }
 
     /// Returns the payment that can cover the most of this step's refund, and that amount. For
     /// example, if 50 are too much and no payment has more than 30 left, that is 30. The next step
     /// then names the other 20.
-    pub fn refund_for<'a>(&'a self, step: &'a v1::NextStep) -> (&'a str, i64) {
-        let part = |entry: &v1::Entry| self.kept_minor(entry).min(step.amount_minor);
+    pub fn refund_for<'a>(&'a self, step: &'a StepFacts) -> (&'a str, i64) {
+        let part = |entry: &EntryFacts| self.kept_minor(entry).min(step.amount.cast_signed());
         let receipts = self
             .receipts()
-            .filter(|receipt| receipt.currency == self.currency());
-        match receipts.max_by_key(|receipt| (part(receipt), receipt.entry_id == step.entry_id)) {
-            Some(best) => (&best.entry_id, part(best)),
-            None => (&step.entry_id, step.amount_minor),
+            .filter(|receipt| receipt.currency == self.currency);
+        match receipts.max_by_key(|receipt| (part(receipt), receipt.id.as_str() == step.entry_id()))
+        {
+            Some(best) => (best.id.as_str(), part(best)),
+            None => (step.entry_id(), step.amount.cast_signed()),
         }
+    }
+
+    /// Returns what the customer has paid, less the refunds.
+    pub fn net_paid_minor(&self) -> i64 {
+        let sums = self.sums();
+        sums.paid.cast_signed() - sums.refunded.cast_signed()
     }
 
     /// Returns the overpayment that the merchant would keep by confirming this step's payment, if
     /// that is only a part of the payment. For example, we charged 90 and the row asks for 2, so
     /// that is 88.
-    pub fn partial_excess(&self, step: &v1::NextStep) -> Option<i64> {
-        let excess =
-            self.sum(|balance| balance.paid_minor - balance.refunded_minor - balance.owed_minor);
-        (1..step.amount_minor).contains(&excess).then_some(excess)
+    pub fn partial_excess(&self, step: &StepFacts) -> Option<i64> {
+        let excess = self.net_paid_minor() - self.sums().owed.cast_signed();
+        (1..step.amount.cast_signed())
+            .contains(&excess)
+            .then_some(excess)
     }
 
     /// Whether a bank can still take back one of the payments, so that a refund by hand must wait.
@@ -237,42 +159,40 @@ impl InvoiceState {
     /// and the bank then takes the card's 80, nothing is paid.
     pub fn may_lose_payment(&self) -> bool {
         self.receipts()
-            .any(|receipt| self.is_at_stripe(&receipt.entry_id))
+            .any(|receipt| self.is_at_stripe(receipt.id.as_str()))
     }
 
     /// Whether the application may have stated only the rest of a debt, so that a seeming
     /// overpayment is none. For example, after a deposit of 50 a job's first call asks for the
     /// other 30, or repeats that after a restore.
     pub fn may_be_rest(&self) -> bool {
-        self.owner == i32::from(v1::Owner::Api)
+        self.owner == Some(Owner::Api)
             && self.revision == 1
-            && self.sum(|balance| balance.owed_minor) == self.amount_minor()
+            && self.sums().owed.cast_signed() == self.amount_minor()
             && self.receipts().any(|receipt| !receipt.own)
     }
 
     /// Returns the newest transfer or credit note that counts. Only such an entry can have a
     /// mistyped invoice id, so only it is offered for a strike. If our payment of 80 were struck, a
     /// worker would take 80 again.
-    pub fn last_typed_entry(&self) -> Option<&v1::Entry> {
+    pub fn last_typed_entry(&self) -> Option<&EntryFacts> {
         let is_typed = |kind| matches!(kind, EntryKind::Transfer | EntryKind::CreditNote);
-        self.entries()
-            .iter()
-            .rfind(|entry| is_typed(entry.kind()) && !entry.struck)
+        self.standing_entries().rfind(|entry| is_typed(entry.kind))
     }
 
     /// Returns the number of attempts to charge. The ledger's own count is higher, because it also
     /// numbers each payment from outside.
     pub fn charge_attempts(&self) -> usize {
         let outside = self
-            .entries()
+            .entries
             .iter()
-            .filter(|entry| is_receipt(entry) && !entry.own);
+            .filter(|entry| entry.is_receipt() && !entry.own);
         (self.attempts as usize).saturating_sub(outside.count())
     }
 
     /// Whether a payment was struck or disputed. Such an invoice is charged again only by its id.
     pub fn lost_a_payment(&self) -> bool {
-        !self.struck_references.is_empty() || self.sum(|balance| balance.disputed_minor) > 0
+        !self.struck_payments.is_empty() || self.sums().disputed > 0
     }
 
     /// Whether a worker must cancel the open attempt.
@@ -284,59 +204,58 @@ impl InvoiceState {
 
     /// Whether the newest attempt or a payment that counts was made in test mode.
     pub fn is_test(&self) -> bool {
-        self.receipts().any(|entry| entry.test) || terms(self).is_some_and(|terms| !terms.live)
+        self.receipts().any(|entry| entry.test)
+            || self.newest_account().is_some_and(|account| !account.live)
     }
 
     /// Whether this payment was made at Stripe. Other programs' payments are known by their prefix.
     pub fn is_at_stripe(&self, payment_id: &str) -> bool {
         let is_share =
-            |entry: &v1::Entry| entry.entry_id == payment_id && !entry.split_from.is_empty();
+            |entry: &EntryFacts| entry.id.as_str() == payment_id && entry.split_from.is_some();
         matches!(payment_id.split_once('_'), Some(("pi" | "ch" | "py", _)))
-            && !self.entries().iter().any(is_share)
-            && terms(self)
-                .is_none_or(|terms| matches!(&*terms.provider, "stripe" | "stripe-charges"))
+            && !self.entries.iter().any(is_share)
+            && self.newest_account().is_none_or(|account| {
+                matches!(account.provider.as_str(), "stripe" | "stripe-charges")
+            })
     }
 
     /// Returns what an operator must do. `None`: nothing.
-    pub fn step(&self) -> Option<v1::NextStep> {
-        let is_review = self.status() == InvoiceStatus::Review;
+    pub fn step(&self) -> Option<StepFacts> {
+        let is_review = self.status == Some(InvoiceStatus::Review);
         let derived = || is_review.then(|| self.step_of_older_node());
-        self.next_step.clone().or_else(derived)
+        self.named_step.clone().or_else(derived)
     }
 
     /// Derives the step for a REVIEW from the entries, because a node older than 0.4 names none.
-    fn step_of_older_node(&self) -> v1::NextStep {
+    fn step_of_older_node(&self) -> StepFacts {
         use NextStepKind::{CheckDispute, ConfirmOrStrike, ListPayment, Refund, ResolveAttempt};
-        let is_foreign = |entry: &&v1::Entry| entry.currency != self.currency();
+        let is_foreign = |entry: &EntryFacts| entry.currency != self.currency;
         let unclear = self
-            .entries()
-            .iter()
-            .find(|entry| !entry.struck && (entry.doubtful || is_foreign(entry)));
-        let to_refund = self.sum(|balance| balance.to_refund_minor);
-        let (kind, entry_id) = match (unclear, payments(self)) {
-            _ if self.open_attempt.is_some() => (ResolveAttempt, ""),
-            (_, []) => (ResolveAttempt, ""),
-            _ if !self.is_submitted() => (NextStepKind::StateDebt, ""),
-            (Some(entry), _) if entry.kind() == EntryKind::Dispute => {
-                (CheckDispute, &*entry.entry_id)
+            .standing_entries()
+            .find(|entry| entry.doubtful || is_foreign(entry));
+        let to_refund = self.sums().to_refund;
+        let (kind, entry): (_, Option<&Reference>) = match (unclear, self.payments.as_slice()) {
+            _ if self.open_attempt.is_some() => (ResolveAttempt, None),
+            (_, []) => (ResolveAttempt, None),
+            _ if !self.is_submitted() => (NextStepKind::StateDebt, None),
+            (Some(entry), _) if entry.kind == EntryKind::Dispute => (CheckDispute, Some(&entry.id)),
+            (Some(entry), _) if self.source.is_some() && !is_foreign(entry) => {
+                (ListPayment, Some(&entry.id))
             }
-            (Some(entry), _) if !self.source.is_empty() && !is_foreign(&entry) => {
-                (ListPayment, &*entry.entry_id)
+            (Some(entry), _) if to_refund == 0 || is_foreign(entry) => {
+                (ConfirmOrStrike, Some(&entry.id))
             }
-            (Some(entry), _) if to_refund == 0 || is_foreign(&entry) => {
-                (ConfirmOrStrike, &*entry.entry_id)
-            }
-            (_, [.., last]) if to_refund > 0 => (Refund, last.as_str()),
-            (_, [_, .., last]) if self.balance.is_none() => (Refund, last.as_str()),
-            (_, [.., last]) => (ConfirmOrStrike, last.as_str()),
+            (_, [.., last]) if to_refund > 0 => (Refund, Some(last)),
+            (_, [_, .., last]) if self.balance.is_none() => (Refund, Some(last)),
+            (_, [.., last]) => (ConfirmOrStrike, Some(last)),
         };
-        v1::NextStep::new(kind, entry_id, if kind == Refund { to_refund } else { 0 })
+        StepFacts {
+            kind,
+            entry: entry.cloned(),
+            amount: if kind == Refund { to_refund } else { 0 },
+            other_invoice: None,
+        }
     }
-}
-
-/// Whether the entry is a payment or a transfer.
-pub fn is_receipt(entry: &v1::Entry) -> bool {
-    matches!(entry.kind(), EntryKind::Payment | EntryKind::Transfer)
 }
 
 /// Returns the kind in words: `payment`, `credit note` and so on.
@@ -352,33 +271,38 @@ pub fn kind_name(kind: EntryKind) -> &'static str {
 }
 
 /// Formats the amount of an entry as `40.00 EUR`. Empty: it was never reported.
-pub fn entry_amount(entry: &v1::Entry) -> String {
-    match entry.amount_minor {
-        ..=0 => String::new(),
-        minor => money(minor.unsigned_abs().into(), &entry.currency),
+pub fn entry_amount(entry: &EntryFacts) -> String {
+    match entry.amount {
+        0 => String::new(),
+        minor => money(minor.into(), entry.currency_code()),
     }
 }
 
 /// Returns remarks on what is special about an entry, such as `of pi_1` and `test mode`.
-pub fn entry_remarks(entry: &v1::Entry) -> Vec<String> {
-    let is_outside = entry.kind() == EntryKind::Payment && !entry.own;
-    let of_payment = format!("of {}", entry.payment_id);
-    let moved = money(entry.moved_minor.unsigned_abs().into(), &entry.currency);
-    let moved = format!("{moved} of it for other invoices");
-    let share = format!("split from invoice {}", entry.split_from);
-    let remarks = [
-        (!entry.payment_id.is_empty(), of_payment.as_str()),
-        (entry.moved_minor > 0, moved.as_str()),
-        (!entry.split_from.is_empty(), share.as_str()),
+pub fn entry_remarks(entry: &EntryFacts) -> Vec<String> {
+    let mut remarks = Vec::new();
+    if let Some(payment) = &entry.payment {
+        remarks.push(format!("of {payment}"));
+    }
+    if entry.moved > 0 {
+        let moved = money(entry.moved.into(), entry.currency_code());
+        remarks.push(format!("{moved} of it for other invoices"));
+    }
+    if let Some(invoice) = &entry.split_from {
+        remarks.push(format!("split from invoice {invoice}"));
+    }
+    let is_outside = entry.kind == EntryKind::Payment && !entry.own;
+    let flags = [
         (is_outside, "not started by billingd"),
         (entry.test, "test mode"),
         (entry.counted_by_source, "counted by the table"),
         (entry.doubtful, "in doubt"),
         (entry.struck, "does not count"),
     ];
+    for (holds, remark) in flags {
+        if holds {
+            remarks.push(remark.to_owned());
+        }
+    }
     remarks
-        .into_iter()
-        .filter(|(holds, _)| *holds)
-        .map(|(_, remark)| remark.to_owned())
-        .collect()
 }

@@ -1,8 +1,8 @@
 //! Tells the merchant why an invoice is unpaid, and what can still pay it. The provider's own
 //! message for a decline is written for the cardholder.
 
-use crate::balance::InvoiceState;
-use crate::invoice::{is_by_bank, last_decline};
+use crate::facts::InvoiceFacts;
+use crate::invoice::is_by_bank;
 
 /// What can pay an invoice after a decline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,25 +47,30 @@ fn meaning(code: &str) -> (&'static str, Remedy) {
     }
 }
 
+/// The code of the newest decline. The server sends it as the last part of the note.
+pub fn last_decline(state: &InvoiceFacts) -> Option<&str> {
+    state.note.rsplit("; ").next()?.strip_prefix("declined: ")
+}
+
 /// None also if a payment was lost: the newest decline may be older than that payment.
-fn bank_decline(state: &InvoiceState) -> Option<&str> {
+fn bank_decline(state: &InvoiceFacts) -> Option<&str> {
     last_decline(state).filter(|code| is_by_bank(code) && !state.lost_a_payment())
 }
 
 /// None: no bank has declined.
-pub fn remedy(state: &InvoiceState) -> Option<Remedy> {
+pub fn remedy(state: &InvoiceFacts) -> Option<Remedy> {
     bank_decline(state).map(|code| meaning(code).1)
 }
 
 /// The bank's decline as a sentence. None: no bank has declined.
-pub fn sentence(state: &InvoiceState) -> Option<String> {
+pub fn sentence(state: &InvoiceFacts) -> Option<String> {
     bank_decline(state).map(|code| format!("{} ({code}).", meaning(code).0))
 }
 
 /// The words of a worker or the provider that [`sentence`] does not replace. The ledger does not
 /// store who wrote them. A worker names the decline's code. Earlier releases stored the provider's
 /// message to the cardholder, which is known by its "your".
-pub fn other_reason(state: &InvoiceState) -> Option<&str> {
+pub fn other_reason(state: &InvoiceFacts) -> Option<&str> {
     let is_replaced = |reason: &str| {
         let says_your = reason
             .split(' ')

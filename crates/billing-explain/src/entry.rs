@@ -8,8 +8,8 @@ use billing_proto::v1::{EntryKind, RecordEntryRequest};
 use billing_sheets::{BadTime, TimeArg, typed_amount};
 use jiff::{Timestamp, Zoned};
 
-use crate::balance::{InvoiceState, entry_amount};
-use crate::invoice::id;
+use crate::balance::entry_amount;
+use crate::facts::InvoiceFacts;
 
 /// An entry as the operator has typed it.
 pub struct TypedEntry<'a> {
@@ -80,20 +80,20 @@ impl TypedEntry<'_> {
     /// `state` is the invoice as it was just read. `now` has the time zone of the date.
     pub fn request(
         &self,
-        state: &InvoiceState,
+        state: &InvoiceFacts,
         now: &Zoned,
     ) -> Result<RecordEntryRequest, Mistake> {
         Reference::new(self.reference).map_err(Mistake::Reference)?;
-        let mut request = RecordEntryRequest::new(&id(state), self.reference, self.kind);
+        let mut request = RecordEntryRequest::new(state.invoice_id(), self.reference, self.kind);
         self.payment.clone_into(&mut request.payment_id);
-        request.awaited = state.awaits_debt.then(Default::default);
+        request.awaited = state.awaits_debt().then(Default::default);
         if let Some(text) = self.amount {
             let refunded = state
                 .receipts()
-                .find(|receipt| receipt.entry_id == self.payment);
+                .find(|receipt| receipt.id.as_str() == self.payment);
             let code = currency_of(
                 text,
-                refunded.map_or(state.currency(), |receipt| &receipt.currency),
+                refunded.map_or(state.currency_code(), |receipt| receipt.currency_code()),
             );
             request.amount_minor = minor_units(text, code)?;
             // A correction may have changed the invoice's currency since it was read.
@@ -137,13 +137,10 @@ pub fn share_minor(text: &str, currency: &str) -> Result<i64, Mistake> {
     }
 }
 
-fn check_against_balance(state: &InvoiceState, new: &RecordEntryRequest) -> Result<(), Mistake> {
+fn check_against_balance(state: &InvoiceFacts, new: &RecordEntryRequest) -> Result<(), Mistake> {
     let reference = new.entry_id.clone();
-    let known = state
-        .entries()
-        .iter()
-        .find(|entry| entry.entry_id == reference);
-    if known.is_some_and(|entry| entry.struck) || state.struck_references.contains(&reference) {
+    let known = state.entry(&reference);
+    if known.is_some_and(|entry| entry.struck) || state.has_struck_payment(&reference) {
         // A payment of all that is open may count again.
         return match new.amount_minor {
             0 => Ok(()),
@@ -153,7 +150,10 @@ fn check_against_balance(state: &InvoiceState, new: &RecordEntryRequest) -> Resu
     if let Some(known) = known {
         let is_repeat = match new.amount_minor {
             0 => state.open_minor() == 0,
-            minor => (minor, &new.payment_id) == (known.amount_minor, &known.payment_id),
+            minor => {
+                let payment = known.payment.as_ref().map_or("", Reference::as_str);
+                minor == known.amount.cast_signed() && new.payment_id == payment
+            }
         };
         if is_repeat {
             return Ok(());
@@ -163,13 +163,13 @@ fn check_against_balance(state: &InvoiceState, new: &RecordEntryRequest) -> Resu
     }
     let uncovered = state.uncovered_minor();
     if new.kind() == EntryKind::CreditNote && state.is_submitted() && new.amount_minor > uncovered {
-        let credit = state.money(new.amount_minor);
-        let open = state.money(uncovered);
+        let credit = state.amount_text(new.amount_minor);
+        let open = state.amount_text(uncovered);
         return Err(Mistake::CreditAboveOpen { credit, open });
     }
     let refunded = state
         .receipts()
-        .find(|receipt| receipt.entry_id == new.payment_id);
+        .find(|receipt| receipt.id.as_str() == new.payment_id);
     if refunded.is_some_and(|payment| state.kept_minor(payment) < new.amount_minor) {
         let payment = new.payment_id.clone();
         return Err(Mistake::RefundAboveKept { payment });

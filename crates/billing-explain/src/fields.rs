@@ -2,7 +2,7 @@
 //! `billingctl invoice get`, and the details in the web UI. A new field is shown by this file
 //! alone.
 
-use billing_core::WallTime;
+use billing_core::{Balance, WallTime};
 use billing_proto::{
     convert::timestamp,
     v1::{self, GetInvoiceResponse, InvoiceStatus},
@@ -12,9 +12,12 @@ use prost_types::Timestamp;
 
 use crate::{
     attempt::{account, attempt_lines, lease_lines, mode},
-    balance::{InvoiceState, entry_amount, entry_remarks, kind_name},
-    invoice::{due, id, last_decline, next_attempt, next_attempt_in_ms, payments, terms},
+    balance::{entry_amount, entry_remarks, kind_name},
+    decline::last_decline,
+    facts::{EntryFacts, InvoiceFacts},
+    invoice::{due, payments, terms},
     json::{self, Json, enum_name, object, status, time},
+    schedule::{next_attempt, next_attempt_in_ms},
     text::{customer_name, decimal, local_stamp},
 };
 
@@ -57,9 +60,13 @@ impl From<v1::Entry> for Json {
 
 impl From<v1::Balance> for Json {
     fn from(balance: v1::Balance) -> Json {
-        let sums = SUMS.map(|(name, _, sum)| (name.into(), sum(&balance).into()));
-        Json::Object(sums.into())
-            .merge(object! { entries: balance.entries, gap_minor: balance.gap_minor })
+        object! {
+            owed_minor: balance.owed_minor, credited_minor: balance.credited_minor,
+            paid_minor: balance.paid_minor, refunded_minor: balance.refunded_minor,
+            disputed_minor: balance.disputed_minor, due_minor: balance.due_minor,
+            to_refund_minor: balance.to_refund_minor, entries: balance.entries,
+            gap_minor: balance.gap_minor,
+        }
     }
 }
 
@@ -73,55 +80,60 @@ impl From<v1::NextStep> for Json {
     }
 }
 
-impl From<InvoiceState> for Json {
-    fn from(state: InvoiceState) -> Json {
+impl From<InvoiceFacts> for Json {
+    fn from(state: InvoiceFacts) -> Json {
         let balance = balance_json(&state, state.payment_date());
-        Json::from(state.response).merge(balance)
+        Json::from(state.into_message().invoice.unwrap_or_default()).merge(balance)
     }
 }
 
 /// The fields that follow those of `GetInvoice`.
-fn balance_json(state: &InvoiceState, payment_date: Option<Timestamp>) -> Json {
+fn balance_json(state: &InvoiceFacts, payment_date: Option<Timestamp>) -> Json {
     object! {
-        balance: state.balance.clone(), payment_date: payment_date.as_ref().map(time),
-        source: state.source.as_str(), provider_object: state.provider_object.as_str(),
+        balance: state.message().balance.clone(), payment_date: payment_date.as_ref().map(time),
+        source: state.source_id(), provider_object: state.object_id(),
         closing_object: state.closing_object, attempt_outdated: state.attempt_outdated,
-        owner: owner(state), revision: state.revision, awaits_debt: state.awaits_debt,
-        next_step: state.step(),
+        owner: owner(state), revision: state.revision, awaits_debt: state.awaits_debt(),
+        next_step: step_message(state),
     }
 }
 
+/// The step as the node sent it, or else the one that is derived for an older node.
+fn step_message(state: &InvoiceFacts) -> Option<v1::NextStep> {
+    state.message().next_step.clone().or_else(|| {
+        let step = state.step()?;
+        Some(v1::NextStep::new(
+            step.kind,
+            step.entry_id(),
+            step.amount.cast_signed(),
+        ))
+    })
+}
+
 /// `OPERATOR`, `API` or `SOURCE`. None: the debt is not stated.
-fn owner(state: &InvoiceState) -> Option<String> {
-    (state.owner != 0).then(|| enum_name(state.owner, v1::Owner::as_str_name, "OWNER_"))
+fn owner(state: &InvoiceFacts) -> Option<String> {
+    let owner = state.message().owner;
+    (owner != 0).then(|| enum_name(owner, v1::Owner::as_str_name, "OWNER_"))
 }
 
 /// `API, revision 2`
-fn owner_line(state: &InvoiceState) -> String {
+fn owner_line(state: &InvoiceFacts) -> String {
     owner(state)
         .map(|owner| format!("{owner}, revision {}", state.revision))
         .unwrap_or_default()
 }
 
 /// A sum of a balance: its name for programs, its label for people, and its value.
-type Sum = (&'static str, &'static str, fn(&v1::Balance) -> i64);
+type Sum = (&'static str, &'static str, fn(&Balance) -> u64);
 
 const SUMS: [Sum; 7] = [
-    ("owed_minor", "owed", |balance| balance.owed_minor),
-    ("credited_minor", "credited", |balance| {
-        balance.credited_minor
-    }),
-    ("paid_minor", "paid", |balance| balance.paid_minor),
-    ("refunded_minor", "refunded", |balance| {
-        balance.refunded_minor
-    }),
-    ("disputed_minor", "disputed", |balance| {
-        balance.disputed_minor
-    }),
-    ("due_minor", "open", |balance| balance.due_minor),
-    ("to_refund_minor", "to refund", |balance| {
-        balance.to_refund_minor
-    }),
+    ("owed_minor", "owed", |balance| balance.owed),
+    ("credited_minor", "credited", |balance| balance.credited),
+    ("paid_minor", "paid", |balance| balance.paid),
+    ("refunded_minor", "refunded", |balance| balance.refunded),
+    ("disputed_minor", "disputed", |balance| balance.disputed),
+    ("due_minor", "open", |balance| balance.due),
+    ("to_refund_minor", "to refund", |balance| balance.to_refund),
 ];
 
 impl From<InvoiceRow> for Json {
@@ -132,7 +144,9 @@ impl From<InvoiceRow> for Json {
             next_attempt_at: row.next_attempt_at(),
         };
         let balance = balance_json(&row.state, row.payment_date());
-        Json::from(row.state.response).merge(derived).merge(balance)
+        Json::from(row.state.into_message().invoice.unwrap_or_default())
+            .merge(derived)
+            .merge(balance)
     }
 }
 
@@ -140,7 +154,7 @@ impl From<InvoiceRow> for Json {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct InvoiceRow {
-    pub state: InvoiceState,
+    pub state: InvoiceFacts,
     /// When the ledger made the invoice PAID. None: not PAID, not looked up, or older than the
     /// audit log reaches.
     pub paid_at: Option<Timestamp>,
@@ -194,7 +208,7 @@ impl InvoiceRow {
     ];
 
     /// Without `paid_at`.
-    pub fn new(state: InvoiceState, now_ms: u64) -> InvoiceRow {
+    pub fn new(state: InvoiceFacts, now_ms: u64) -> InvoiceRow {
         InvoiceRow {
             state,
             paid_at: None,
@@ -205,17 +219,17 @@ impl InvoiceRow {
     /// One cell for each of [`InvoiceRow::CSV_COLUMNS`].
     pub fn csv(&self) -> Vec<String> {
         let state = &self.state;
-        let invoice = state.invoice.clone().unwrap_or_default();
+        let invoice = state.invoice_message().invoice.clone().unwrap_or_default();
         let mut cells = vec![
-            id(state),
+            state.invoice_id().to_owned(),
             invoice.customer_id,
             invoice.amount_minor.to_string(),
             invoice.currency,
             invoice.due_at.as_ref().map(time).unwrap_or_default(),
-            status(state.status),
+            status(state.invoice_message().status),
             self.mode(),
             self.paid_at.as_ref().map(time).unwrap_or_default(),
-            payments(state).join(", "),
+            state.payment_ids().join(", "),
             state.attempts.to_string(),
             last_decline(state).unwrap_or_default().to_owned(),
             self.next_attempt_at().unwrap_or_default(),
@@ -228,27 +242,31 @@ impl InvoiceRow {
     /// The row for a person's spreadsheet: the customer's name, and amounts in major units.
     pub fn sheet(&self) -> Vec<String> {
         let state = &self.state;
-        let major = |minor| match state.currency() {
+        let major = |minor| match state.currency_code() {
             "" => String::new(),
             currency => decimal(minor, currency),
         };
-        let due_at = state.invoice.as_ref().and_then(|invoice| invoice.due_at);
+        let due_at = state
+            .invoice_message()
+            .invoice
+            .as_ref()
+            .and_then(|invoice| invoice.due_at);
         vec![
-            id(state),
+            state.invoice_id().to_owned(),
             customer_name(state.customer_id()),
-            status(state.status),
-            state.currency().to_owned(),
+            status(state.invoice_message().status),
+            state.currency_code().to_owned(),
             major(state.amount_minor()),
-            major(state.sum(|balance| balance.paid_minor)),
-            major(state.sum(|balance| balance.refunded_minor)),
+            major(state.sums().paid.cast_signed()),
+            major(state.sums().refunded.cast_signed()),
             major(state.open_minor()),
-            major(state.sum(|balance| balance.to_refund_minor)),
+            major(state.sums().to_refund.cast_signed()),
             due_at.as_ref().map(time).unwrap_or_default(),
             self.payment_date().as_ref().map(time).unwrap_or_default(),
             mode_name(state).to_owned(),
-            payments(state).join(", "),
+            state.payment_ids().join(", "),
             match self.reason() {
-                _ if state.status() == InvoiceStatus::Paid => String::new(),
+                _ if state.api_status() == InvoiceStatus::Paid => String::new(),
                 "" => last_decline(state).unwrap_or_default().to_owned(),
                 reason => reason.to_owned(),
             },
@@ -270,7 +288,7 @@ impl InvoiceRow {
     /// Why the invoice is not paid. Leaves out a note that only repeats the decline code.
     pub fn reason(&self) -> &str {
         let state = &self.state;
-        match (state.status(), state.reason.as_str()) {
+        match (state.api_status(), state.reason.as_str()) {
             (_, "") if state.note.starts_with("declined: ") => "",
             (InvoiceStatus::Review, _) | (_, "") => &state.note,
             (_, reason) => reason,
@@ -279,7 +297,10 @@ impl InvoiceRow {
 
     /// `LIVE` or `test`. Empty before the first charge attempt.
     pub fn mode(&self) -> String {
-        terms(&self.state).map(mode).unwrap_or_default().to_owned()
+        terms(self.state.invoice_message())
+            .map(mode)
+            .unwrap_or_default()
+            .to_owned()
     }
 }
 
@@ -294,47 +315,52 @@ pub enum Reader {
 
 /// The labelled values of `billingctl invoice get`. `next` is the next step, if one is needed.
 pub fn lines(
-    state: &InvoiceState,
+    state: &InvoiceFacts,
     now_ms: u64,
     zone: &TimeZone,
     next: String,
     reader: Reader,
 ) -> Vec<(&'static str, String)> {
     let mut lines = vec![
-        ("invoice", id(state)),
-        ("status", status(state.status)),
+        ("invoice", state.invoice_id().to_owned()),
+        ("status", status(state.invoice_message().status)),
         ("next attempt", next_attempt(state, now_ms, zone)),
         ("reason", state.reason.clone()),
         ("note", state.note.clone()),
         ("next", next),
     ];
-    if let Some(invoice) = &state.invoice {
+    if let Some(invoice) = &state.invoice_message().invoice {
         lines.extend(customer_lines(state, reader));
         lines.push(("due", due(invoice)));
         lines.push(("priority", invoice.priority.to_string()));
     }
     if reader == Reader::Program || state.balance.is_none() {
-        lines.push(("charge", payments(state).join(", ")));
+        lines.push(("charge", state.payment_ids().join(", ")));
     } else {
-        let entries = state.entries().iter();
-        lines.extend(entries.map(|entry| (kind_name(entry.kind()), entry_line(entry, zone))));
+        let entries = state.entries.iter();
+        lines.extend(entries.map(|entry| (kind_name(entry.kind), entry_line(entry, zone))));
     }
     lines.push(("attempts", state.attempts.to_string()));
-    match &state.open_attempt {
+    match &state.invoice_message().open_attempt {
         Some(attempt) => lines.extend(attempt_lines(attempt)),
-        None => lines.push(("provider", terms(state).map(account).unwrap_or_default())),
+        None => lines.push((
+            "provider",
+            terms(state.invoice_message())
+                .map(account)
+                .unwrap_or_default(),
+        )),
     }
-    if let Some(lease) = &state.lease {
+    if let Some(lease) = &state.invoice_message().lease {
         lines.extend(lease_lines(lease).into_iter().skip(1));
     }
     if reader == Reader::Program {
         lines.extend(balance_cells(state, state.payment_date()));
     }
-    lines.push(("source", state.source.clone()));
+    lines.push(("source", state.source_id().to_owned()));
     // An open attempt has named it above.
     let is_named = reader == Reader::Person && state.open_attempt.is_some();
     if !is_named {
-        lines.push(("open payment", state.provider_object.clone()));
+        lines.push(("open payment", state.object_id().to_owned()));
     }
     lines.push(("owner", owner_line(state)));
     lines
@@ -342,8 +368,8 @@ pub fn lines(
 
 /// The customer and the amount, by which an operator recognizes an invoice. A person also gets the
 /// sums of the balance.
-pub fn customer_lines(state: &InvoiceState, reader: Reader) -> Vec<(&'static str, String)> {
-    match (reader, &state.invoice) {
+pub fn customer_lines(state: &InvoiceFacts, reader: Reader) -> Vec<(&'static str, String)> {
+    match (reader, &state.invoice_message().invoice) {
         (_, None) => Vec::new(),
         (Reader::Program, Some(invoice)) => vec![
             ("customer", invoice.customer_id.clone()),
@@ -358,13 +384,12 @@ pub fn customer_lines(state: &InvoiceState, reader: Reader) -> Vec<(&'static str
 }
 
 /// The amount, and the sums of the balance that are not zero. Leaves out those that the others imply.
-pub fn sums(state: &InvoiceState) -> Vec<(&'static str, String)> {
+pub fn sums(state: &InvoiceFacts) -> Vec<(&'static str, String)> {
     let amount = state.amount_minor();
-    let is_untouched = state.entries().is_empty();
+    let is_untouched = state.entries.is_empty();
     let says_more = |&(label, minor): &(&str, i64)| match label {
         "owed" => {
-            minor != amount - state.sum(|balance| balance.credited_minor)
-                && minor != state.open_minor()
+            minor != amount - state.sums().credited.cast_signed() && minor != state.open_minor()
         }
         "open" => minor != amount || !is_untouched,
         _ => true,
@@ -373,35 +398,37 @@ pub fn sums(state: &InvoiceState) -> Vec<(&'static str, String)> {
         .into_iter()
         .chain(all_sums(state))
         .filter(|sum| sum.1 > 0 && says_more(sum))
-        .map(|(label, minor)| (label, state.money(minor)))
+        .map(|(label, minor)| (label, state.amount_text(minor)))
         .collect()
 }
 
 /// Each sum of the balance with its label, in minor units. The order is always the same.
-pub fn all_sums(state: &InvoiceState) -> Vec<(&'static str, i64)> {
-    let sums = SUMS.map(|(_, label, sum)| (label, state.sum(sum)));
-    let gap = ("gap", state.sum(|balance| balance.gap_minor));
+pub fn all_sums(state: &InvoiceFacts) -> Vec<(&'static str, i64)> {
+    let balance = state.sums();
+    let sums = SUMS.map(|(_, label, sum)| (label, sum(&balance).cast_signed()));
+    let gap = ("gap", balance.gap.cast_signed());
     sums.into_iter().chain([gap]).collect()
 }
 
 /// The CSV columns of a balance, with their names. A node without balances leaves all sums but
 /// the open amount empty.
 pub fn balance_cells(
-    state: &InvoiceState,
+    state: &InvoiceFacts,
     payment_date: Option<Timestamp>,
 ) -> impl Iterator<Item = (&'static str, String)> {
     let balance = state.balance.as_ref();
     let sums = SUMS.map(|(name, _, sum)| {
         let open = (name == "due_minor").then(|| state.open_minor());
-        (name, balance.map(sum).or(open).map(|sum| sum.to_string()))
+        let minor = balance.map(|balance| sum(balance).cast_signed()).or(open);
+        (name, minor.map(|minor| minor.to_string()))
     });
     let entries: Vec<_> = state
-        .entries()
+        .entries
         .iter()
         .map(|entry| {
             format!(
                 "{} {}",
-                kind_name(entry.kind()),
+                kind_name(entry.kind),
                 entry_line(entry, &TimeZone::UTC)
             )
         })
@@ -416,9 +443,9 @@ pub fn balance_cells(
 }
 
 /// `re_1, 10.00 EUR, 2026-12-01 10:00 CET, of pi_1`
-fn entry_line(entry: &v1::Entry, zone: &TimeZone) -> String {
-    let mut parts = vec![entry.entry_id.clone(), entry_amount(entry)];
-    parts.extend(entry.at.map(|at| local_stamp(&at, zone)));
+fn entry_line(entry: &EntryFacts, zone: &TimeZone) -> String {
+    let mut parts = vec![entry.id.to_string(), entry_amount(entry)];
+    parts.extend(entry.at.map(|at| local_stamp(&timestamp(at), zone)));
     parts.extend(entry_remarks(entry));
     parts.retain(|part| !part.is_empty());
     parts.join(", ")
@@ -426,10 +453,10 @@ fn entry_line(entry: &v1::Entry, zone: &TimeZone) -> String {
 
 /// `Test`, or `Live` for real money. Empty without a provider: the terms of a manual attempt say
 /// nothing about its money.
-pub fn mode_name(state: &InvoiceState) -> &'static str {
-    match terms(state) {
+pub fn mode_name(state: &InvoiceFacts) -> &'static str {
+    match state.newest_account() {
         _ if state.is_test() => "Test",
-        Some(terms) if terms.provider != "manual" => "Live",
+        Some(account) if account.provider.as_str() != "manual" => "Live",
         Some(_) | None => "",
     }
 }
@@ -440,29 +467,29 @@ pub fn amount(invoice: &v1::Invoice) -> String {
 }
 
 /// The labelled values that the web UI shows beside the id, the status and the amount.
-pub fn details(state: &InvoiceState) -> Vec<(&'static str, String)> {
-    let invoice = state.invoice.clone().unwrap_or_default();
+pub fn details(state: &InvoiceFacts) -> Vec<(&'static str, String)> {
+    let invoice = state.invoice_message().invoice.clone().unwrap_or_default();
     let mut details = vec![
         ("Customer", customer_name(&invoice.customer_id)),
         ("Due", due(&invoice)),
         ("Owner", owner_line(state)),
-        ("Table", state.source.clone()),
+        ("Table", state.source_id().to_owned()),
         ("Charge attempts", state.charge_attempts().to_string()),
     ];
-    if let Some(terms) = terms(state) {
+    if let Some(newest) = state.newest_account() {
         details.push((
             "Provider",
-            format!("{}, account {}", terms.provider, terms.account),
+            format!("{}, account {}", newest.provider, newest.account),
         ));
     }
     details.push(("Mode", mode_name(state).to_owned()));
     if let Some(attempt) = &state.open_attempt {
         details.push(("Idempotency key", attempt.idempotency_key.clone()));
     }
-    if !state.is_at_stripe(&state.provider_object) {
-        details.push(("Provider's object", state.provider_object.clone()));
+    if !state.is_at_stripe(state.object_id()) {
+        details.push(("Provider's object", state.object_id().to_owned()));
     }
-    if let Some(lease) = &state.lease {
+    if let Some(lease) = &state.invoice_message().lease {
         details.push(("Held by", lease.holder.clone()));
     }
     details

@@ -12,6 +12,7 @@ pub mod fields;
 pub mod invoice;
 pub mod json;
 pub mod refusal;
+pub mod schedule;
 pub mod story;
 pub mod text;
 

@@ -7,9 +7,10 @@ use billing_proto::v1::{self, InvoiceStatus, NextStepKind};
 use jiff::tz::TimeZone;
 
 use crate::advice::advice_for;
-use crate::balance::InvoiceState;
-use crate::decline::{self, Remedy};
-use crate::invoice::{due, id, is_by_bank, last_decline, next_attempt, payments, terms};
+use crate::decline::{self, Remedy, last_decline};
+use crate::facts::InvoiceFacts;
+use crate::invoice::{due, is_by_bank};
+use crate::schedule::next_attempt;
 use crate::text::{customer_name, local, local_stamp, money, span};
 
 /// The gate's code for an attempt that waits for the customer to complete 3-D Secure.
@@ -253,33 +254,36 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
 }
 
 /// What the invoice is, and whether the customer has paid.
-pub fn summary(state: &InvoiceState) -> Vec<String> {
-    let invoice = state.invoice.clone().unwrap_or_default();
+pub fn summary(state: &InvoiceFacts) -> Vec<String> {
+    let sent = state.invoice_message().invoice.as_ref();
     let mut sentences = vec![match state.customer_id() {
-        "" => format!("No invoice was submitted under the id {}.", id(state)),
+        "" => format!(
+            "No invoice was submitted under the id {}.",
+            state.invoice_id()
+        ),
         customer => format!(
             "Invoice {} asks customer {} for {}, due {}.",
-            id(state),
+            state.invoice_id(),
             customer_name(customer),
-            state.money(invoice.amount_minor),
-            due(&invoice)
+            state.amount_text(state.amount_minor()),
+            sent.map(due).unwrap_or_default()
         ),
     }];
     sentences.push(status_sentence(state));
     sentences.extend(balance_sentences(state));
     if state.receipts().any(|entry| entry.test) {
         sentences.push("It has a payment in test mode, which moves no real money.".into());
-    } else if terms(state).is_some_and(|terms| !terms.live) {
+    } else if state.newest_account().is_some_and(|account| !account.live) {
         sentences.push("The last charge attempt used test mode, which moves no real money.".into());
     }
     sentences
 }
 
-fn status_sentence(state: &InvoiceState) -> String {
-    match state.status() {
+fn status_sentence(state: &InvoiceFacts) -> String {
+    match state.api_status() {
         InvoiceStatus::Pending | InvoiceStatus::Processing | InvoiceStatus::Failed => {
-            let unpaid = match state.sum(|balance| balance.paid_minor) {
-                ..=0 => "It is not paid",
+            let unpaid = match state.sums().paid {
+                0 => "It is not paid",
                 _ => "It is paid in part",
             };
             let mut sentences = vec![citing(unpaid, decline::other_reason(state))];
@@ -293,15 +297,15 @@ fn status_sentence(state: &InvoiceState) -> String {
         InvoiceStatus::InDoubt => {
             "A charge has no clear outcome yet. The customer may have paid.".into()
         }
-        InvoiceStatus::Waiting if state.awaits_debt => {
+        InvoiceStatus::Waiting if state.awaits_debt() => {
             "Its entries wait for the invoice. Until then nothing is charged or refunded.".into()
         }
         InvoiceStatus::Waiting => {
             "The provider is processing the payment. A bank debit takes days.".into()
         }
-        InvoiceStatus::Paid => match payments(state) {
+        InvoiceStatus::Paid => match state.payment_ids().as_slice() {
             [] => "It is paid.".into(),
-            [only] => citing("It is paid. The payment's reference is", Some(only)),
+            [only] => citing("It is paid. The payment's reference is", Some(*only)),
             all => format!("It is paid. The payments are {}.", all.join(", ")),
         },
         InvoiceStatus::Review => format!("It needs an operator's decision: {}", question(state)),
@@ -311,15 +315,15 @@ fn status_sentence(state: &InvoiceState) -> String {
 }
 
 /// Why an invoice is in REVIEW, beginning in lower case.
-pub fn question(state: &InvoiceState) -> String {
+pub fn question(state: &InvoiceFacts) -> String {
     let step = state.step().unwrap_or_default();
-    let entry = &step.entry_id;
-    let other = &step.other_invoice_id;
+    let entry = step.entry_id();
+    let other = step.other_invoice_id();
     let is_counted = "it is not known whether the table's open amount counts";
-    match step.kind() {
-        NextStepKind::Refund if step.amount_minor > 0 => format!(
+    match step.kind {
+        NextStepKind::Refund if step.amount > 0 => format!(
             "the customer has paid {} too much.",
-            state.money(state.sum(|balance| balance.to_refund_minor))
+            state.amount_text(state.sums().to_refund.cast_signed())
         ),
         NextStepKind::ListPayment => format!("{is_counted} payment {entry}."),
         NextStepKind::CheckDispute => format!("{is_counted} dispute {entry}."),
@@ -331,53 +335,53 @@ pub fn question(state: &InvoiceState) -> String {
 }
 
 /// The sums that the amount and the status do not imply.
-fn balance_sentences(state: &InvoiceState) -> Vec<String> {
+fn balance_sentences(state: &InvoiceFacts) -> Vec<String> {
     let Some(balance) = &state.balance else {
         return Vec::new();
     };
-    let unless_all = |minor| {
-        if minor == state.amount_minor() {
+    let unless_all = |minor: u64| {
+        if minor.cast_signed() == state.amount_minor() {
             0
         } else {
             minor
         }
     };
-    let is_plain = state.status() == InvoiceStatus::Paid && balance.refunded_minor == 0;
+    let is_plain = state.api_status() == InvoiceStatus::Paid && balance.refunded == 0;
     let paid = if is_plain {
-        unless_all(balance.paid_minor)
+        unless_all(balance.paid)
     } else {
-        balance.paid_minor
+        balance.paid
     };
-    let open = match state.entries() {
-        [] => unless_all(balance.due_minor),
-        _ => balance.due_minor,
+    let open = match state.entries.as_slice() {
+        [] => unless_all(balance.due),
+        _ => balance.due,
     };
     let parts = [
-        ("Credit notes lower it by", balance.credited_minor),
-        ("The bank has taken back", balance.disputed_minor),
+        ("Credit notes lower it by", balance.credited),
+        ("The bank has taken back", balance.disputed),
         ("The paid amount is", paid),
-        ("Refunds have given back", balance.refunded_minor),
+        ("Refunds have given back", balance.refunded),
         ("The open amount is", open),
-        ("No entry covers", balance.gap_minor),
+        ("No entry covers", balance.gap),
     ];
     parts
         .into_iter()
         .filter(|(_, minor)| *minor > 0)
-        .map(|(words, minor)| format!("{words} {}.", state.money(minor)))
+        .map(|(words, minor)| format!("{words} {}.", state.amount_text(minor.cast_signed())))
         .collect()
 }
 
 /// What a worker must still cancel at the provider, and what can happen until then. None: nothing.
-pub fn open_at_provider(state: &InvoiceState) -> Option<String> {
-    let payment = match state.provider_object.as_str() {
+pub fn open_at_provider(state: &InvoiceFacts) -> Option<String> {
+    let payment = match state.object_id() {
         "" => "the open payment".to_owned(),
         object => format!("payment {object}"),
     };
-    if state.is_withdrawn() && state.status() != InvoiceStatus::Review {
+    if state.is_withdrawn() && state.api_status() != InvoiceStatus::Review {
         let then = match (state.attempt_outdated, state.open_minor()) {
             (true, 1..) => format!(
                 " Then it charges the open amount of {}.",
-                state.money(state.open_minor())
+                state.amount_text(state.open_minor())
             ),
             _ => String::new(),
         };
@@ -395,9 +399,9 @@ pub fn open_at_provider(state: &InvoiceState) -> Option<String> {
 
 /// What happens next, or what an operator can do. `remedy` ends the sentence for an invoice that
 /// is FAILED or CANCELLED: it names a command or a button.
-pub fn next_step(state: &InvoiceState, now_ms: u64, zone: &TimeZone, remedy: &str) -> String {
+pub fn next_step(state: &InvoiceFacts, now_ms: u64, zone: &TimeZone, remedy: &str) -> String {
     let when = next_attempt(state, now_ms, zone);
-    let hint = match (last_decline(state), state.provider_object.as_str()) {
+    let hint = match (last_decline(state), state.object_id()) {
         _ if state.closing_object || state.lost_a_payment() => "",
         (Some(AWAITS_CUSTOMER), object) if !object.is_empty() => {
             "The customer has begun 3-D Secure and can still complete it. "
@@ -412,12 +416,14 @@ pub fn next_step(state: &InvoiceState, now_ms: u64, zone: &TimeZone, remedy: &st
         },
     };
     let for_operator = || format!("For the operator: {}", advice_for(state));
-    let step = match state.status() {
+    let step = match state.api_status() {
         InvoiceStatus::Review => for_operator(),
-        InvoiceStatus::Cancelled if state.awaits_debt => {
+        InvoiceStatus::Cancelled if state.awaits_debt() => {
             "It stays cancelled when its invoice arrives.".into()
         }
-        InvoiceStatus::Waiting | InvoiceStatus::Paid if state.next_step.is_some() => for_operator(),
+        InvoiceStatus::Waiting | InvoiceStatus::Paid if state.named_step.is_some() => {
+            for_operator()
+        }
         _ if state.is_withdrawn() => return open_at_provider(state).unwrap_or_default(),
         InvoiceStatus::Pending if state.awaits_call() => {
             format!("{hint}No attempt follows until the application asks for the charge.")
@@ -432,7 +438,7 @@ pub fn next_step(state: &InvoiceState, now_ms: u64, zone: &TimeZone, remedy: &st
         InvoiceStatus::InDoubt => {
             format!("A worker asks the provider {when}. Do not ask the customer to pay again.")
         }
-        InvoiceStatus::Waiting if state.customer_attempt => {
+        InvoiceStatus::Waiting if state.has_payment_form() => {
             "The customer has a payment form. If no payment comes, a worker cancels it, \
              and the earlier status returns."
                 .into()
@@ -442,9 +448,9 @@ pub fn next_step(state: &InvoiceState, now_ms: u64, zone: &TimeZone, remedy: &st
                 .into()
         }
         InvoiceStatus::Paid => "billingd does not charge the customer again.".into(),
-        InvoiceStatus::Failed if state.sum(|balance| balance.disputed_minor) > 0 => format!(
+        InvoiceStatus::Failed if state.sums().disputed > 0 => format!(
             "No attempt follows. Ask the customer why the money went back. To charge {} again: {remedy}",
-            state.money(state.open_minor())
+            state.amount_text(state.open_minor())
         ),
         InvoiceStatus::Failed if state.lost_a_payment() => format!(
             "No attempt follows. The customer may have been refunded. If the amount is still owed: {remedy}"
@@ -455,7 +461,7 @@ pub fn next_step(state: &InvoiceState, now_ms: u64, zone: &TimeZone, remedy: &st
         InvoiceStatus::Failed => {
             format!("{hint}No attempt follows. When the cause is corrected: {remedy}")
         }
-        InvoiceStatus::Cancelled if !state.source.is_empty() => {
+        InvoiceStatus::Cancelled if state.source.is_some() => {
             format!("No attempt follows. If its row is open and should be charged: {remedy}")
         }
         InvoiceStatus::Cancelled => format!("No attempt follows. To charge it after all: {remedy}"),

@@ -1,10 +1,10 @@
 //! The operator's actions: when the web UI offers each, and which ones answer an invoice's next
 //! step. The ledger has the rules about money, and may still refuse an action.
 
-use billing_explain::balance::InvoiceState;
+use billing_core::Owner;
 use billing_explain::decline::{self, Remedy};
-use billing_explain::invoice::payments;
-use billing_proto::v1::{self, InvoiceStatus, NextStepKind};
+use billing_explain::facts::{EntryFacts, InvoiceFacts};
+use billing_proto::v1::{InvoiceStatus, NextStepKind};
 
 use crate::visit::version_of;
 
@@ -112,15 +112,15 @@ impl Action {
     }
 
     /// The recorded entries of which the operator picks one. Empty: the action needs none.
-    pub fn choices(self, state: &InvoiceState) -> Vec<&v1::Entry> {
-        let asked = state.step().unwrap_or_default().entry_id;
-        let standing = state.entries().iter().filter(|entry| !entry.struck);
+    pub fn choices(self, state: &InvoiceFacts) -> Vec<&EntryFacts> {
+        let asked = state.step().unwrap_or_default().entry;
+        let standing = state.standing_entries();
         match self {
             Action::Strike => standing.collect(),
             Action::Keep => state.receipts().collect(),
             // The ledger would take the id of a refund or dispute for that of a new payment.
             Action::Confirm | Action::Counted => standing
-                .filter(|entry| entry.entry_id == asked && entry.payment_id.is_empty())
+                .filter(|entry| Some(&entry.id) == asked.as_ref() && entry.payment.is_none())
                 .collect(),
             Action::Refund => state
                 .receipts()
@@ -131,13 +131,13 @@ impl Action {
     }
 
     /// Whether the web UI offers this action for the invoice.
-    pub fn fits(self, state: &InvoiceState) -> bool {
+    pub fn fits(self, state: &InvoiceFacts) -> bool {
         use InvoiceStatus::{Cancelled, Failed, Review, Waiting};
-        let status = state.status();
+        let status = state.api_status();
         let attempt = state.open_attempt.as_ref();
         let is_open = state.is_submitted() && state.uncancelled_minor() > 0;
         let step = state.step().unwrap_or_default();
-        let asks_about_money = !payments(state).is_empty() || !step.entry_id.is_empty();
+        let asks_about_money = !state.payments.is_empty() || step.entry.is_some();
         // A requeue, a cancellation or "paid" would end such a review without an answer.
         let owed = is_open && !(status == Review && asks_about_money);
         let may_retry =
@@ -151,28 +151,28 @@ impl Action {
                 may_retry && !(names_method && decline::remedy(state) == Some(Remedy::PayNow))
             }
             Action::RetryWithDefault => may_retry && names_method,
-            Action::Requeue if step.kind() == NextStepKind::CheckDispute => true,
+            Action::Requeue if step.kind == NextStepKind::CheckDispute => true,
             Action::Requeue => owed && attempt.is_none() && matches!(status, Cancelled | Review),
-            Action::Charged | Action::NotCharged => attempt.is_some() && state.lease.is_none(),
+            Action::Charged | Action::NotCharged => attempt.is_some() && !state.is_leased,
             // The ledger accepts too much money only from a single payment.
-            Action::Keep => is_next && payments(state).len() == 1,
+            Action::Keep => is_next && state.payments.len() == 1,
             Action::Confirm | Action::Counted => is_next && has_choice,
             // Our own payments are never meant for another invoice.
             Action::Split => {
                 is_next
                     && !state
                         .receipts()
-                        .any(|receipt| receipt.own && receipt.entry_id == step.entry_id)
+                        .any(|receipt| receipt.own && receipt.id.as_str() == step.entry_id())
             }
             Action::StateDebt => is_next,
             Action::MarkPaid => owed,
-            Action::Transfer => state.is_submitted() || state.awaits_debt,
+            Action::Transfer => state.is_submitted() || state.awaits_debt(),
             // A table lowers the amount of its row instead.
             Action::Credit => {
-                state.source.is_empty() && (state.uncovered_minor() > 0 || state.awaits_debt)
+                state.source.is_none() && (state.uncovered_minor() > 0 || state.awaits_debt())
             }
             Action::Refund | Action::Strike => has_choice,
-            Action::ForceRelease => state.lease.is_some(),
+            Action::ForceRelease => state.is_leased,
             Action::Cancel => {
                 owed && status != Cancelled
                     && attempt.is_none_or(|open| !open.withdrawn && status != Review)
@@ -182,7 +182,7 @@ impl Action {
 }
 
 /// The answers to the ledger's next step, or else to a decline. Not each of them need fit.
-pub fn next_actions(state: &InvoiceState) -> &'static [Action] {
+pub fn next_actions(state: &InvoiceFacts) -> &'static [Action] {
     use Action::{
         Cancel, Charged, Confirm, Counted, Credit, Keep, NotCharged, Refund, Requeue, Retry,
         RetryWithDefault, Split, StateDebt, Strike, Transfer,
@@ -195,8 +195,8 @@ pub fn next_actions(state: &InvoiceState) -> &'static [Action] {
         };
     };
     // Only its owner corrects a debt.
-    let may_correct = state.owner == i32::from(v1::Owner::Operator);
-    match step.kind() {
+    let may_correct = state.owner == Some(Owner::Operator);
+    match step.kind {
         NextStepKind::ResolveAttempt if state.open_attempt.is_some() => &[Charged, NotCharged],
         NextStepKind::ResolveAttempt => &[Requeue, Cancel],
         NextStepKind::Refund => &[Refund, Keep, Split],
@@ -209,7 +209,7 @@ pub fn next_actions(state: &InvoiceState) -> &'static [Action] {
         NextStepKind::CheckDispute => &[Requeue],
         NextStepKind::RecordLostEntries if may_correct => &[Transfer, Credit, StateDebt],
         NextStepKind::RecordLostEntries => &[Transfer, Credit],
-        NextStepKind::StateDebt if step.entry_id.is_empty() => match state.last_typed_entry() {
+        NextStepKind::StateDebt if step.entry.is_none() => match state.last_typed_entry() {
             Some(_) => &[StateDebt, Strike],
             None => &[StateDebt],
         },
@@ -220,19 +220,30 @@ pub fn next_actions(state: &InvoiceState) -> &'static [Action] {
     }
 }
 
-/// Changes with every fact on which an operator bases a decision.
-pub fn invoice_version(state: &InvoiceState) -> String {
-    let attempt = state.open_attempt.as_ref();
+/// Changes with every fact on which an operator bases a decision. It hashes the node's messages, so
+/// that it also changes with a value that this version cannot name.
+pub fn invoice_version(state: &InvoiceFacts) -> String {
+    let message = state.message();
+    let sent = state.invoice_message();
+    let attempt = sent.open_attempt.as_ref();
+    let entries = message
+        .balance
+        .as_ref()
+        .map(|balance| balance.entries.as_slice());
     version_of((
         (
-            &state.invoice,
-            state.status,
-            state.attempts,
+            &sent.invoice,
+            sent.status,
+            sent.attempts,
             state.named_method(),
         ),
-        (&state.charge_references, &state.struck_references),
-        (state.open_minor(), state.entries(), &state.next_step),
-        state.lease.as_ref().map(|lease| lease.token),
+        (&sent.charge_references, &sent.struck_references),
+        (
+            state.open_minor(),
+            entries.unwrap_or_default(),
+            &message.next_step,
+        ),
+        sent.lease.as_ref().map(|lease| lease.token),
         // A search at the provider proves nothing if a request could still succeed after it.
         attempt.map(|open| (open.token, open.withdrawn, open.look_up_in_ms > 0)),
     ))

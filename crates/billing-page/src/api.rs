@@ -7,7 +7,7 @@ use std::time::Duration;
 use billing_access::Origin;
 use billing_core::Rejection;
 use billing_env::{Clock, within};
-use billing_explain::balance::InvoiceState;
+use billing_explain::facts::InvoiceFacts;
 use billing_proto::status;
 use billing_proto::v1::preview_change_request::Change;
 use billing_proto::v1::{
@@ -118,17 +118,17 @@ impl Api {
         matches!(read, Some(Ok(_)))
     }
 
-    pub async fn invoice(&self, id: &str, stale_ok: bool) -> Result<InvoiceState, Status> {
-        self.balance(id, stale_ok).await.map(InvoiceState::from)
-    }
-
-    pub async fn balance(&self, id: &str, stale_ok: bool) -> Result<v1::InvoiceBalance, Status> {
+    pub async fn invoice(&self, id: &str, stale_ok: bool) -> Result<InvoiceFacts, Status> {
         let mut request = v1::GetBalancesRequest::default();
         request.invoice_ids = vec![id.to_owned()];
         request.stale_ok = stale_ok;
         let mut found = self.balances().get_balances(request).await?.into_inner();
         let unknown = || Status::not_found(format!("invoice {id} is not known"));
-        found.invoices.pop().ok_or_else(unknown)
+        found
+            .invoices
+            .pop()
+            .map(InvoiceFacts::from)
+            .ok_or_else(unknown)
     }
 
     /// These invoices before and after [`Api::send`], by the node's own copy of the ledger.

@@ -3,7 +3,7 @@
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use billing_core::limits::PAGE_MAX;
-use billing_explain::{balance::InvoiceState, csv, fields::InvoiceRow};
+use billing_explain::{csv, facts::InvoiceFacts, fields::InvoiceRow};
 use futures::{StreamExt, stream};
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use tonic::Status;
@@ -43,7 +43,7 @@ pub async fn invoices(visit: &Visit<'_>) -> Result<Response, Status> {
     Ok((headers, body).into_response())
 }
 
-fn lines(invoices: Vec<InvoiceState>, now_ms: u64) -> std::io::Result<Vec<u8>> {
+fn lines(invoices: Vec<InvoiceFacts>, now_ms: u64) -> std::io::Result<Vec<u8>> {
     let rows = invoices
         .into_iter()
         .map(|state| InvoiceRow::new(state, now_ms).sheet());

@@ -2,9 +2,10 @@
 //! The checks here catch a person's mistakes, like those of `billingctl`. Calls nothing.
 
 use billing_core::{Evidence, Reference};
-use billing_explain::balance::{InvoiceState, entry_amount, is_receipt};
+use billing_explain::balance::entry_amount;
 use billing_explain::entry::{Mistake, TypedEntry, currency_of, minor_units, share_minor};
-use billing_explain::invoice::{id, newest_key};
+use billing_explain::facts::{EntryFacts, InvoiceFacts};
+use billing_explain::schedule::newest_key;
 use billing_explain::text::{customer_id, decimal, folded};
 use billing_proto::Failure;
 use billing_proto::balance::row_counting;
@@ -94,23 +95,25 @@ impl Form {
     }
 
     /// The values that the ledger knows. It knows no amount that only a bank or the books show.
-    pub fn suggested(action: Action, state: &InvoiceState, now: &Zoned) -> Form {
+    pub fn suggested(action: Action, state: &InvoiceFacts, now: &Zoned) -> Form {
         let step = state.step().unwrap_or_default();
         let mut form = Form {
             date: now.date().to_string(),
             ..Form::default()
         };
         if let [only] = action.choices(state)[..] {
-            form.entry.clone_from(&only.entry_id);
+            form.entry = only.id.to_string();
         }
-        match (action, step.kind()) {
+        match (action, step.kind) {
             (Action::Refund, NextStepKind::Refund) => {
                 let (payment, minor) = state.refund_for(&step);
                 form.entry = payment.into();
-                form.amount = decimal(minor, state.currency());
+                form.amount = decimal(minor, state.currency_code());
             }
-            (Action::Strike, NextStepKind::ConfirmOrStrike) => form.entry = step.entry_id,
-            (Action::Charged, _) => form.reference.clone_from(&state.provider_object),
+            (Action::Strike, NextStepKind::ConfirmOrStrike) => {
+                form.entry = step.entry_id().to_owned()
+            }
+            (Action::Charged, _) => form.reference = state.object_id().to_owned(),
             _ => {}
         }
         form
@@ -139,18 +142,19 @@ impl Form {
         &self,
         visit: &Visit<'_>,
         action: Action,
-        found: &v1::InvoiceBalance,
+        state: &InvoiceFacts,
     ) -> Result<Change, ActionError> {
-        let state = &InvoiceState::from(found.clone());
         let choices = action.choices(state);
-        let picked = choices.iter().find(|choice| choice.entry_id == self.entry);
+        let picked = choices
+            .iter()
+            .find(|choice| choice.id.as_str() == self.entry);
         if !choices.is_empty() && picked.is_none() {
             return Err(invalid("Pick one of the recorded entries"));
         }
         if action.has_amount() && action != Action::Charged && self.amount.is_empty() {
             return Err(invalid("Give an amount"));
         }
-        let invoice_id = id(state);
+        let invoice_id = state.invoice_id().to_owned();
         let reason = if action.has_reason() {
             self.checked_reason()?
         } else {
@@ -158,7 +162,7 @@ impl Form {
         };
         let resolve = |word| {
             Change::ResolveCharge(v1::ResolveChargeRequest {
-                invoice_id: id(state),
+                invoice_id: state.invoice_id().to_owned(),
                 idempotency_key: newest_key(state, &visit.node.ledger_id).unwrap_or_default(),
                 word: Some(word),
                 evidence: self.reason.clone(),
@@ -166,9 +170,9 @@ impl Form {
         };
         let record = |kind| self.record(action, kind, state, &visit.now());
         let retry = v1::RetryInvoiceRequest {
-            invoice_id: id(state),
+            invoice_id: state.invoice_id().to_owned(),
             reason: reason.clone(),
-            only_waiting: state.status() != InvoiceStatus::Failed,
+            only_waiting: state.api_status() != InvoiceStatus::Failed,
         };
         Ok(match action {
             Action::Pause | Action::Resume | Action::Allow => return Err(ActionError::Stale),
@@ -186,16 +190,16 @@ impl Form {
             // If the entry is struck meanwhile, the ledger records it again with these values.
             Action::Keep | Action::Confirm => resolve(Word::Charged(Charged {
                 reference: self.entry.clone(),
-                amount_minor: picked.map_or(0, |choice| choice.amount_minor),
+                amount_minor: picked.map_or(0, |choice| choice.amount.cast_signed()),
                 currency: picked
-                    .map(|choice| choice.currency.clone())
+                    .map(|choice| choice.currency_code().to_owned())
                     .unwrap_or_default(),
             })),
             Action::Counted => {
-                let row = row_counting(found, &self.entry)
+                let row = row_counting(state.message(), &self.entry)
                     .map_err(|_| invalid("Only the table can answer for this payment"))?;
                 let mut request = v1::ReportRowsRequest::default();
-                request.source = state.source.clone();
+                request.source = state.source_id().to_owned();
                 request.rows = vec![row];
                 Change::ReportRows(request)
             }
@@ -225,7 +229,7 @@ impl Form {
         &self,
         action: Action,
         kind: EntryKind,
-        state: &InvoiceState,
+        state: &InvoiceFacts,
         now: &Zoned,
     ) -> Result<Change, ActionError> {
         // An entry of today gets the present time. Midnight would put it before today's charges.
@@ -248,11 +252,11 @@ impl Form {
     }
 
     /// The payment of the open attempt. Without an amount, it has that of the attempt.
-    fn found_payment(&self, state: &InvoiceState) -> Result<Charged, Mistake> {
+    fn found_payment(&self, state: &InvoiceFacts) -> Result<Charged, Mistake> {
         Reference::new(&self.reference).map_err(Mistake::Reference)?;
         let amount_minor = match self.amount.as_str() {
             "" => 0,
-            text => minor_units(text, state.currency())?,
+            text => minor_units(text, state.currency_code())?,
         };
         Ok(Charged {
             reference: self.reference.clone(),
@@ -261,24 +265,33 @@ impl Form {
         })
     }
 
-    fn split(&self, state: &InvoiceState) -> Result<v1::SplitPaymentRequest, Mistake> {
+    fn split(&self, state: &InvoiceFacts) -> Result<v1::SplitPaymentRequest, Mistake> {
         let (from, mut to) = split_invoices(state);
         if to.is_empty() {
             to.clone_from(&self.other_invoice);
         }
-        let payment = state.step().unwrap_or_default().entry_id;
-        let minor = share_minor(&self.amount, state.currency())?;
-        Ok(v1::SplitPaymentRequest::new(&from, &payment, &to, minor))
+        let step = state.step().unwrap_or_default();
+        let minor = share_minor(&self.amount, state.currency_code())?;
+        Ok(v1::SplitPaymentRequest::new(
+            &from,
+            step.entry_id(),
+            &to,
+            minor,
+        ))
     }
 
     /// The first statement of a debt, or the same debt with the typed amount.
-    fn statement(&self, state: &InvoiceState) -> Result<v1::StateDebtsRequest, ActionError> {
-        let mut invoice = state.invoice.clone().unwrap_or_default();
+    fn statement(&self, state: &InvoiceFacts) -> Result<v1::StateDebtsRequest, ActionError> {
+        let mut invoice = state
+            .bill
+            .clone()
+            .map(v1::Invoice::from)
+            .unwrap_or_default();
         if !state.is_submitted() {
             let customer = customer_id(&self.customer).map_err(ActionError::Invalid)?;
-            invoice.invoice_id = id(state);
+            invoice.invoice_id = state.invoice_id().to_owned();
             invoice.customer_id = customer.to_string();
-            invoice.currency = currency_of(&self.amount, state.currency()).to_owned();
+            invoice.currency = currency_of(&self.amount, state.currency_code()).to_owned();
         }
         invoice.amount_minor = minor_units(&self.amount, &invoice.currency)?;
         invoice.due_at = None;
@@ -290,18 +303,24 @@ impl Form {
     }
 
     /// Why the `new` entry may count money a second time, as sentences.
-    pub fn suspicions(&self, action: Action, state: &InvoiceState, new: &v1::Entry) -> Vec<String> {
+    pub fn suspicions(
+        &self,
+        action: Action,
+        state: &InvoiceFacts,
+        new: &EntryFacts,
+    ) -> Vec<String> {
         let typed = &self.reference;
-        let object = &state.provider_object;
+        let object = state.object_id();
         let step = state.step().unwrap_or_default();
         let mut found = Vec::new();
-        if step.kind() == NextStepKind::TakeShare && is_receipt(new) {
+        if step.kind == NextStepKind::TakeShare && new.is_receipt() {
             found.push(format!(
                 "If this money is a part of \"{}\" on invoice {}, split that payment instead.",
-                step.entry_id, step.other_invoice_id
+                step.entry_id(),
+                step.other_invoice_id()
             ));
         }
-        if action == Action::Charged && !object.is_empty() && object != typed {
+        if action == Action::Charged && !object.is_empty() && object != typed.as_str() {
             found.push(format!(
                 "The open attempt pays through {object}, not through {typed}."
             ));
@@ -313,13 +332,12 @@ impl Form {
                 self.entry
             ));
         }
-        for known in state.entries().iter().filter(|entry| !entry.struck) {
-            let is_same_kind = known.kind == new.kind || (is_receipt(known) && is_receipt(new));
+        for known in state.standing_entries() {
+            let is_same_kind = known.kind == new.kind || (known.is_receipt() && new.is_receipt());
             // Two clerks name one transfer differently, but not its amount.
-            let is_alike =
-                known.amount_minor == new.amount_minor || resembles(&known.entry_id, typed);
+            let is_alike = known.amount == new.amount || resembles(known.id.as_str(), typed);
             if is_same_kind && is_alike {
-                let id = &known.entry_id;
+                let id = &known.id;
                 let amount = entry_amount(known);
                 found.push(format!("\"{id}\" is recorded already, with {amount}."));
             }
@@ -330,11 +348,17 @@ impl Form {
 
 /// The ids of the invoice that has the payment, and of the invoice that may get a part of it. The
 /// second is empty if the operator must name it, as for the subsidiary of a customer.
-pub fn split_invoices(state: &InvoiceState) -> (String, String) {
+pub fn split_invoices(state: &InvoiceFacts) -> (String, String) {
     let step = state.step().unwrap_or_default();
-    match step.kind() {
-        NextStepKind::TakeShare => (step.other_invoice_id, id(state)),
-        _ => (id(state), step.other_invoice_id),
+    match step.kind {
+        NextStepKind::TakeShare => (
+            step.other_invoice_id().to_owned(),
+            state.invoice_id().to_owned(),
+        ),
+        _ => (
+            state.invoice_id().to_owned(),
+            step.other_invoice_id().to_owned(),
+        ),
     }
 }
 

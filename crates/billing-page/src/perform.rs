@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use billing_core::{Reference, Rejection, limits::ALL_PROVIDERS};
 use billing_env::within;
-use billing_explain::balance::{InvoiceState, entry_amount};
+use billing_explain::balance::entry_amount;
+use billing_explain::facts::{EntryFacts, InvoiceFacts};
 use billing_explain::fields::all_sums;
-use billing_explain::invoice::{id, payments};
+use billing_explain::invoice::id;
 use billing_proto::Failure;
 use billing_proto::v1::{self, preview_change_request::Change};
 use tonic::Status;
@@ -22,37 +23,29 @@ const SEARCH_TIME_MAX: Duration = Duration::from_secs(25);
 const ACTION_TIME_MAX: Duration = Duration::from_secs(50);
 
 /// Each invoice of an action, before and after it. Empty: only the action itself can tell.
-pub type Preview = Vec<(InvoiceState, InvoiceState)>;
+pub type Preview = Vec<(InvoiceFacts, InvoiceFacts)>;
 
 /// The entry that the action records, with its amount as the ledger has read it.
-pub fn new_entry(preview: &Preview) -> Option<&v1::Entry> {
+pub fn new_entry(preview: &Preview) -> Option<&EntryFacts> {
     preview.iter().find_map(|(before, after)| {
-        let counted_before = |id: &str| {
-            before
-                .entries()
-                .iter()
-                .any(|entry| entry.entry_id == id && !entry.struck)
-        };
+        let counted_before =
+            |id: &Reference| before.standing_entries().any(|entry| entry.id == *id);
         after
-            .entries()
-            .iter()
-            .find(|entry| !entry.struck && !counted_before(&entry.entry_id))
+            .standing_entries()
+            .find(|entry| !counted_before(&entry.id))
     })
 }
 
 /// Whether the debt and the entries are as the preview had them. A worker may have charged what
 /// stayed open.
-fn is_as_previewed(now: &InvoiceState, previewed: &InvoiceState) -> bool {
-    let money = |state: &InvoiceState| {
+fn is_as_previewed(now: &InvoiceFacts, previewed: &InvoiceFacts) -> bool {
+    let money = |state: &InvoiceFacts| {
         let entries = state
-            .entries()
+            .entries
             .iter()
             .filter(|entry| !(entry.own && previewed.open_minor() > 0))
-            .map(|entry| (entry.entry_id.clone(), entry.amount_minor, entry.struck));
-        (
-            state.sum(|balance| balance.owed_minor),
-            entries.collect::<Vec<_>>(),
-        )
+            .map(|entry| (entry.id.clone(), entry.amount, entry.struck));
+        (state.sums().owed, entries.collect::<Vec<_>>())
     };
     money(now) == money(previewed)
 }
@@ -68,11 +61,11 @@ fn no_answer() -> Status {
 /// Names what a form shows: the invoice, and after a dot the result of the action.
 pub fn form_version(
     action: Action,
-    state: &InvoiceState,
+    state: &InvoiceFacts,
     form: &Form,
     preview: Option<&Preview>,
 ) -> String {
-    let figures = |state: &InvoiceState| (state.status, all_sums(state));
+    let figures = |state: &InvoiceFacts| (state.invoice_message().status, all_sums(state));
     let shown = preview.map(|invoices| {
         invoices
             .iter()
@@ -87,19 +80,19 @@ pub fn form_version(
 }
 
 /// Whether the invoice has changed since the form with these fields was shown.
-pub fn is_stale(state: &InvoiceState, fields: &Fields) -> bool {
+pub fn is_stale(state: &InvoiceFacts, fields: &Fields) -> bool {
     fields.get("version").split('.').next() != Some(invoice_version(state).as_str())
 }
 
 pub async fn preview(
     visit: &Visit<'_>,
     action: Action,
-    state: &InvoiceState,
+    state: &InvoiceFacts,
     change: Change,
 ) -> Result<Preview, ActionError> {
     let ids = match &change {
         Change::SplitPayment(split) => vec![split.invoice_id.clone(), split.to_invoice_id.clone()],
-        _ => vec![id(state)],
+        _ => vec![state.invoice_id().to_owned()],
     };
     let response = match visit.api.preview(ids, change).await.map_err(read_failed) {
         // The ledger's time stands still while it is idle, so the wait may be over.
@@ -162,16 +155,15 @@ async fn change_invoice(
     }
     // The second request of a double click waits here, and then finds the invoice changed.
     let lock = visit.site.action_lock.clone().lock_owned().await;
-    let found = visit
+    let state = visit
         .api
-        .balance(visit.query.get("id"), false)
+        .invoice(visit.query.get("id"), false)
         .await
         .map_err(read_failed)?;
-    let state = InvoiceState::from(found.clone());
     if is_stale(&state, fields) || !action.fits(&state) {
         return Err(ActionError::Stale);
     }
-    let change = form.change(visit, action, &found)?;
+    let change = form.change(visit, action, &state)?;
     let preview = preview(visit, action, &state, change.clone()).await?;
     if checks_reference && let Some(new) = new_entry(&preview) {
         suspicions.extend(form.suspicions(action, &state, new));
@@ -196,7 +188,7 @@ async fn change_invoice(
     // The lock does not stop another node's form, billingctl or a webhook. Of two changes in the
     // same instant, the later one sees both here.
     for (_, previewed) in &preview {
-        let now = visit.api.invoice(&id(previewed), false).await;
+        let now = visit.api.invoice(previewed.invoice_id(), false).await;
         let unread = |_| Failure::Unknown(Status::unavailable("its result could not be read"));
         if !is_as_previewed(&now.map_err(unread).map_err(ActionError::Call)?, previewed) {
             return Err(ActionError::Overlapped);
@@ -217,7 +209,7 @@ async fn other_invoice_paid_by(
     };
     // After a split, several invoices have the same payment.
     let own = visit.api.invoice(own_id, false).await?;
-    if payments(&own).contains(&request.reference) {
+    if own.has_payment(reference) {
         return Ok(None);
     }
     loop {
@@ -267,7 +259,7 @@ mod tests {
     use super::*;
 
     /// The ids of our own payments begin with `pi`.
-    fn invoice(owed_minor: i64, due_minor: i64, ids: &[&str]) -> InvoiceState {
+    fn invoice(owed_minor: i64, due_minor: i64, ids: &[&str]) -> InvoiceFacts {
         let mut balance = v1::Balance::default();
         balance.owed_minor = owed_minor;
         balance.due_minor = due_minor;
@@ -277,9 +269,9 @@ mod tests {
             entry.own = id.starts_with("pi");
             balance.entries.push(entry);
         }
-        let mut state = InvoiceState::default();
-        state.balance = Some(balance);
-        state
+        let mut message = v1::InvoiceBalance::default();
+        message.balance = Some(balance);
+        message.into()
     }
 
     #[test]

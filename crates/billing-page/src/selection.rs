@@ -1,9 +1,10 @@
 //! The invoices that the query of a URL selects, for a list and for its download.
 
+use billing_core::WallTime;
 use billing_core::limits::PAGE_MAX;
-use billing_explain::balance::InvoiceState;
-use billing_explain::invoice::id;
+use billing_explain::facts::InvoiceFacts;
 use billing_explain::text::{TimeArg, customer_id, customer_name, decimal, folded};
+use billing_proto::convert::timestamp;
 use billing_proto::v1::{self, InvoiceStatus, ReportGroup};
 use jiff::tz::TimeZone;
 use tonic::Status;
@@ -48,7 +49,7 @@ pub struct Period {
 }
 
 /// One page of invoices, and the token of the next. An empty token ends the list.
-pub type Page = (Vec<InvoiceState>, String);
+pub type Page = (Vec<InvoiceFacts>, String);
 
 /// `IN_DOUBT`, for URLs and the style sheet.
 pub fn status_key(status: InvoiceStatus) -> &'static str {
@@ -86,14 +87,16 @@ impl Period {
         Ok(from.or(to).map(|_| Period { by_payment, unix_s }))
     }
 
-    fn has(&self, state: &InvoiceState) -> bool {
-        let mut times = Vec::new();
+    fn has(&self, state: &InvoiceFacts) -> bool {
+        let contains = |at: WallTime| self.unix_s.contains(&timestamp(at).seconds);
         if self.by_payment {
-            times.extend(state.receipts().filter_map(|entry| entry.at))
+            state.receipts().filter_map(|entry| entry.at).any(contains)
         } else {
-            times.extend(state.invoice.as_ref().and_then(|invoice| invoice.due_at))
+            state
+                .bill
+                .as_ref()
+                .is_some_and(|bill| contains(bill.due_at))
         }
-        times.iter().any(|at| self.unix_s.contains(&at.seconds))
     }
 }
 
@@ -126,17 +129,20 @@ impl Selection {
         !self.words.is_empty() || self.period.is_some()
     }
 
-    fn matches(&self, state: &InvoiceState) -> bool {
+    fn matches(&self, state: &InvoiceFacts) -> bool {
         self.period.as_ref().is_none_or(|period| period.has(state))
             && (self.words.is_empty() || self.has_words(state))
     }
 
     /// A word is a part of the id, the customer's name or an entry's id, or it is the whole amount.
-    fn has_words(&self, state: &InvoiceState) -> bool {
-        let mut texts = vec![id(state), customer_name(state.customer_id())];
-        texts.extend(state.entries().iter().map(|entry| entry.entry_id.clone()));
+    fn has_words(&self, state: &InvoiceFacts) -> bool {
+        let mut texts = vec![
+            state.invoice_id().to_owned(),
+            customer_name(state.customer_id()),
+        ];
+        texts.extend(state.entries.iter().map(|entry| entry.id.to_string()));
         let texts: Vec<_> = texts.iter().map(|text| folded(text)).collect();
-        let amount = folded(&decimal(state.amount_minor(), state.currency()));
+        let amount = folded(&decimal(state.amount_minor(), state.currency_code()));
         let is_found =
             |word: &String| *word == amount || texts.iter().any(|text| text.contains(word));
         // Punctuation alone would be a part of every text.
@@ -209,7 +215,7 @@ impl Selection {
             api.reports().list_group(request).await?
         };
         let page = page.into_inner();
-        let invoices = page.invoices.into_iter().map(InvoiceState::from);
+        let invoices = page.invoices.into_iter().map(InvoiceFacts::from);
         Ok((invoices.collect(), page.next_page_token))
     }
 }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, future::ready, time::Duration};
 
 use billing_client::{BuildError, Client, CredentialsError, is_denied};
 use billing_env::{Env, within};
-use billing_explain::balance::InvoiceState;
+use billing_explain::facts::InvoiceFacts;
 use billing_proto::{Failure, v1};
 use billing_tls::HandshakeError;
 use futures::{Stream, StreamExt, TryStreamExt, future::join_all, stream::FuturesUnordered};
@@ -180,7 +180,7 @@ impl Cluster {
         Ok(self.status_of(&any.leader_address).await.unwrap_or(any))
     }
 
-    pub async fn invoice(&self, invoice_id: &str) -> Result<InvoiceState, Problem> {
+    pub async fn invoice(&self, invoice_id: &str) -> Result<InvoiceFacts, Problem> {
         let client = self.client().await?;
         Ok(client.get_balance(invoice_id, false).await?.into())
     }
@@ -233,10 +233,10 @@ impl From<BuildError> for Problem {
 pub fn invoices(
     client: &Client,
     list: v1::ListInvoicesRequest,
-) -> impl Stream<Item = Result<InvoiceState, Failure>> + use<> {
+) -> impl Stream<Item = Result<InvoiceFacts, Failure>> + use<> {
     let mut request = v1::ListBalancesRequest::default();
     request.list = Some(list);
-    client.balances(request).map_ok(InvoiceState::from)
+    client.balances(request).map_ok(InvoiceFacts::from)
 }
 
 #[cfg(test)]

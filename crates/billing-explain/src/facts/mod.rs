@@ -2,11 +2,13 @@
 //! which decides about money reads the ledger's types and not the fields of a protobuf message.
 //!
 //! The view only states facts. What follows from them for a row, a charge call or a comparison with
-//! the provider is decided by its readers.
+//! the provider is decided by its readers. What follows for an operator is in [`crate::balance`].
 
 mod parse;
 #[cfg(test)]
 mod tests;
+
+use std::sync::LazyLock;
 
 use billing_core::{
     AttemptNumber, Awaited, Balance, Bill, Currency, DeclineCode, InvoiceId, InvoiceStatus,
@@ -33,6 +35,8 @@ pub struct InvoiceFacts {
     /// The debt as it was submitted or last corrected, before payments and credit notes. `None`:
     /// the id was only leased, cancelled or named by a payment.
     pub bill: Option<Bill>,
+    /// The currency of the debt, or else of the first entry that has one.
+    pub currency: Option<Currency>,
     /// Who has stated the debt. `None`: nobody, or an owner that this version does not know.
     pub owner: Option<Owner>,
     /// 1 for the first statement of the debt, and one more for each correction. 0: not stated.
@@ -56,6 +60,8 @@ pub struct InvoiceFacts {
 
     /// Whether a client holds the lease.
     pub is_leased: bool,
+    /// The id that the lease names. A node may send no other id for an invoice without a debt.
+    pub leased_id: Option<InvoiceId>,
     /// The number of the newest attempt. 0: there was none.
     pub attempts: u32,
     /// The attempt that has no final outcome yet.
@@ -89,6 +95,9 @@ pub struct InvoiceFacts {
     pub stop_reason: Option<StopReason>,
     /// What the ledger asks an operator to do. A node older than 0.4 does not say.
     pub next_step: Option<NextStepKind>,
+    /// That step with its entry and amount, even if this version does not know its kind.
+    /// [`InvoiceFacts::step`] also works for older nodes.
+    pub named_step: Option<StepFacts>,
     /// What an operator should know, in the ledger's words. May be empty.
     pub note: String,
     /// Why the last attempt failed or the invoice was postponed, in a worker's words. May be empty.
@@ -141,6 +150,26 @@ pub struct AttemptFacts {
     pub account: Option<ProviderAccount>,
     /// A worker must cancel the payment at the provider, and send no charge.
     pub withdrawn: bool,
+    /// The attempt is OPEN: it is neither withdrawn nor declined by the provider.
+    pub is_open: bool,
+    /// The time in which the lease holder may still send the charge.
+    pub send_within_ms: u64,
+    /// The time until a look-up at the provider can prove that no money has moved.
+    pub look_up_in_ms: u64,
+}
+
+/// What the ledger asks an operator to do. The default is no step.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StepFacts {
+    /// `Unspecified`: a kind that this version does not know.
+    pub kind: v1::NextStepKind,
+    /// The entry that the step is about.
+    pub entry: Option<Reference>,
+    /// In minor units. 0: the step names no amount.
+    pub amount: u64,
+    /// For a split: the other invoice that the payment may pay.
+    pub other_invoice: Option<InvoiceId>,
 }
 
 /// An application's request to charge an invoice.
@@ -149,6 +178,8 @@ pub struct AttemptFacts {
 pub struct OrderFacts {
     /// Only the workers of this account charge the invoice.
     pub account: Option<ProviderAccount>,
+    /// The payment method that the application has named for the next attempt.
+    pub method: Option<MethodId>,
     /// A request waits for its attempt to begin or to end.
     pub requested: bool,
     /// Form-encoded parameters for the provider, such as a description. May be empty.
@@ -175,14 +206,74 @@ pub struct DeclineFacts {
 }
 
 impl InvoiceFacts {
-    /// Returns the node's answer, to pass it on unchanged. Decisions read the typed fields.
+    /// Returns the node's answer, to print it or pass it on unchanged. Decisions read the typed
+    /// fields.
     pub fn message(&self) -> &v1::InvoiceBalance {
         &self.message
+    }
+
+    /// Returns the part of [`InvoiceFacts::message`] that `GetInvoice` also answers.
+    pub fn invoice_message(&self) -> &v1::GetInvoiceResponse {
+        static NO_INVOICE: LazyLock<v1::GetInvoiceResponse> = LazyLock::new(Default::default);
+        self.message.invoice.as_ref().unwrap_or(&NO_INVOICE)
     }
 
     /// As [`InvoiceFacts::message`], without a copy.
     pub fn into_message(self) -> v1::InvoiceBalance {
         self.message
+    }
+
+    /// Returns the invoice's id, or else the id in its lease. Empty: the ledger knows neither.
+    pub fn invoice_id(&self) -> &str {
+        let id = self.id.as_ref().or(self.leased_id.as_ref());
+        id.map_or("", InvoiceId::as_str)
+    }
+
+    /// Returns the status as the API's enum, in which a status that this version does not know is
+    /// `Unspecified`.
+    pub fn api_status(&self) -> v1::InvoiceStatus {
+        self.status
+            .map_or(v1::InvoiceStatus::Unspecified, Into::into)
+    }
+
+    /// Returns the code of [`InvoiceFacts::currency`]. May be empty.
+    pub fn currency_code(&self) -> &str {
+        self.currency.as_ref().map_or("", Currency::as_str)
+    }
+
+    /// Returns the id of [`InvoiceFacts::object`]. May be empty.
+    pub fn object_id(&self) -> &str {
+        self.object.as_ref().map_or("", ObjectId::as_str)
+    }
+
+    /// Returns the id of [`InvoiceFacts::source`]. May be empty.
+    pub fn source_id(&self) -> &str {
+        self.source.as_ref().map_or("", SourceId::as_str)
+    }
+
+    /// Returns the ids of [`InvoiceFacts::payments`] as text.
+    pub fn payment_ids(&self) -> Vec<&str> {
+        self.payments.iter().map(Reference::as_str).collect()
+    }
+
+    /// Whether a payment or transfer with this id counts.
+    pub fn has_payment(&self, id: &str) -> bool {
+        self.payments.iter().any(|known| known.as_str() == id)
+    }
+
+    /// Whether a payment with this id was struck.
+    pub fn has_struck_payment(&self, id: &str) -> bool {
+        self.struck_payments
+            .iter()
+            .any(|known| known.as_str() == id)
+    }
+
+    /// Returns the account of the open attempt, or else of the last one.
+    pub fn newest_account(&self) -> Option<&ProviderAccount> {
+        self.open_attempt
+            .as_ref()
+            .and_then(|attempt| attempt.account.as_ref())
+            .or(self.last_account.as_ref())
     }
 
     /// Returns the bill if it is within this version's bounds. A newer node may have accepted a
@@ -227,7 +318,24 @@ impl InvoiceFacts {
     }
 }
 
+impl StepFacts {
+    /// Returns the id of the step's entry. May be empty.
+    pub fn entry_id(&self) -> &str {
+        self.entry.as_ref().map_or("", Reference::as_str)
+    }
+
+    /// Returns the id of the other invoice. May be empty.
+    pub fn other_invoice_id(&self) -> &str {
+        self.other_invoice.as_ref().map_or("", InvoiceId::as_str)
+    }
+}
+
 impl EntryFacts {
+    /// Returns the code of the entry's currency. May be empty.
+    pub fn currency_code(&self) -> &str {
+        self.currency.as_ref().map_or("", Currency::as_str)
+    }
+
     /// Whether the entry is a payment or a transfer.
     pub fn is_receipt(&self) -> bool {
         matches!(self.kind, EntryKind::Payment | EntryKind::Transfer)

@@ -9,7 +9,7 @@ use billing_proto::v1;
 use prost_types::Timestamp;
 use serde::de::{DeserializeOwned, IntoDeserializer, value};
 
-use super::{AttemptFacts, DeclineFacts, EntryFacts, InvoiceFacts, OrderFacts};
+use super::{AttemptFacts, DeclineFacts, EntryFacts, InvoiceFacts, OrderFacts, StepFacts};
 
 /// Replaces a currency that is not three letters, which no node sends. ISO 4217 has no such code,
 /// so it equals the currency of no call, row or payment.
@@ -28,6 +28,7 @@ impl From<v1::InvoiceBalance> for InvoiceFacts {
                 .and_then(|sent| id_or_none(&sent.invoice_id)),
             status: status_from_wire(invoice.status).ok(),
             bill: invoice.invoice.as_ref().and_then(bill),
+            currency: first_currency(&message),
             owner: owner(message.owner()),
             revision: message.revision,
             has_due_date: message.has_due_date,
@@ -37,6 +38,10 @@ impl From<v1::InvoiceBalance> for InvoiceFacts {
             payments: references(crate::invoice::payments(invoice)),
             struck_payments: references(&invoice.struck_references),
             is_leased: invoice.lease.is_some(),
+            leased_id: invoice
+                .lease
+                .as_ref()
+                .and_then(|lease| id_or_none(&lease.invoice_id)),
             attempts: invoice.attempts,
             open_attempt: invoice.open_attempt.as_ref().map(attempt),
             last_account: invoice.last_terms.as_ref().map(account_of_terms),
@@ -52,9 +57,29 @@ impl From<v1::InvoiceBalance> for InvoiceFacts {
             row_closed: message.row_closed,
             stop_reason: stop_reason(message.stop_reason()),
             next_step: next_step.and_then(|step| next_step_kind(step.kind())),
+            named_step: next_step.map(StepFacts::from),
             note: invoice.note.clone(),
             reason: invoice.reason.clone(),
             message,
+        }
+    }
+}
+
+impl From<v1::GetInvoiceResponse> for InvoiceFacts {
+    fn from(invoice: v1::GetInvoiceResponse) -> InvoiceFacts {
+        let mut message = v1::InvoiceBalance::default();
+        message.invoice = Some(invoice);
+        InvoiceFacts::from(message)
+    }
+}
+
+impl From<&v1::NextStep> for StepFacts {
+    fn from(step: &v1::NextStep) -> StepFacts {
+        StepFacts {
+            kind: step.kind(),
+            entry: id_or_none(&step.entry_id),
+            amount: minor(step.amount_minor),
+            other_invoice: id_or_none(&step.other_invoice_id),
         }
     }
 }
@@ -68,7 +93,7 @@ fn unchecked<T: DeserializeOwned>(
 
 /// Reads one of the ledger's ids. Not for a currency, which must be three letters.
 fn id<T: DeserializeOwned>(text: &str) -> T {
-    unchecked(text.to_owned()).expect("a stored id can be any string")
+    unchecked(text).expect("a stored id can be any string")
 }
 
 /// As [`id`]. An empty string on the wire stands for no id.
@@ -84,6 +109,17 @@ fn currency(code: &str) -> Currency {
     unchecked(code.to_ascii_uppercase())
         .or_else(|_| unchecked(NO_CURRENCY))
         .expect("NO_CURRENCY is three upper-case letters")
+}
+
+/// Returns the currency of the debt, or else of the first entry that has one.
+fn first_currency(message: &v1::InvoiceBalance) -> Option<Currency> {
+    let bills = message.invoice.iter().flat_map(|invoice| &invoice.invoice);
+    let entries = message.balance.iter().flat_map(|balance| &balance.entries);
+    bills
+        .map(|bill| bill.currency.as_str())
+        .chain(entries.map(|entry| entry.currency.as_str()))
+        .find(|code| !code.is_empty())
+        .map(currency)
 }
 
 /// The ledger's amounts are unsigned. Only the wire has them as `int64`.
@@ -163,6 +199,9 @@ fn attempt(attempt: &v1::ChargeAttempt) -> AttemptFacts {
         object: id_or_none(&attempt.provider_object),
         account: attempt.terms.as_ref().map(account_of_terms),
         withdrawn: attempt.withdrawn,
+        is_open: attempt.state() == v1::AttemptState::Open,
+        send_within_ms: attempt.send_within_ms,
+        look_up_in_ms: attempt.look_up_in_ms,
     }
 }
 
@@ -185,6 +224,7 @@ fn account(account: &v1::ProviderAccount) -> ProviderAccount {
 fn order(order: &v1::Order) -> OrderFacts {
     OrderFacts {
         account: order.account.as_ref().map(account),
+        method: id_or_none(&order.payment_method),
         requested: order.requested,
         details: order.details.clone(),
         declines: order.declines.iter().map(decline).collect(),

@@ -171,6 +171,8 @@ fn enum_values_of_a_newer_node_are_unknown_and_the_rest_is_read() {
     assert_eq!(facts.owner, None);
     assert_eq!(facts.stop_reason, None);
     assert_eq!(facts.next_step, None);
+    assert_eq!(facts.step().unwrap().kind, v1::NextStepKind::Unspecified);
+    assert_eq!(facts.api_status(), v1::InvoiceStatus::Unspecified);
     assert_eq!(facts.entries[0].kind, EntryKind::Unspecified);
     assert!(facts.entries[0].takes_from("pi_1"));
     assert_eq!(facts.receipts().count(), 0);
@@ -205,4 +207,18 @@ fn a_bill_with_a_malformed_currency_is_still_a_bill() {
     let facts = InvoiceFacts::from(message);
     assert!(facts.bill.is_some());
     assert_eq!(facts.bill_within_bounds(), None);
+}
+
+#[test]
+fn a_plain_answer_about_a_leased_id_names_that_id() {
+    let facts = InvoiceFacts::from(v1::GetInvoiceResponse {
+        lease: Some(v1::Lease {
+            invoice_id: "inv-1".into(),
+            ..v1::Lease::default()
+        }),
+        ..v1::GetInvoiceResponse::default()
+    });
+    assert_eq!(facts.id, None);
+    assert_eq!(facts.invoice_id(), "inv-1");
+    assert_eq!(facts.currency_code(), "");
 }

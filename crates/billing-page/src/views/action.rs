@@ -3,9 +3,9 @@
 
 use axum::response::{IntoResponse, Redirect, Response};
 use billing_core::limits::{ALL_PROVIDERS, EVIDENCE_BYTES_MAX, TEXT_BYTES_MAX};
-use billing_explain::balance::{DEFAULT_METHOD, InvoiceState, entry_amount, kind_name};
+use billing_explain::balance::{DEFAULT_METHOD, entry_amount, kind_name};
+use billing_explain::facts::InvoiceFacts;
 use billing_explain::fields::all_sums;
-use billing_explain::invoice::id;
 use billing_explain::refusal::in_words;
 use billing_explain::text::{clean, customer_name, money, span};
 use billing_proto::Failure;
@@ -40,8 +40,7 @@ pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Re
         return show_for_cluster(visit, named, fields, posted).await;
     }
     let back = invoice_url(visit.query.get("id"));
-    let found = visit.api.balance(visit.query.get("id"), true).await?;
-    let state = InvoiceState::from(found.clone());
+    let state = visit.api.invoice(visit.query.get("id"), true).await?;
     let fitting = Action::ALL
         .into_iter()
         .find(|action| is_named(action) && action.fits(&state));
@@ -61,7 +60,7 @@ pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Re
     } else {
         Form::suggested(action, &state, &visit.now())
     };
-    let previewed = match form.completed_for_preview().change(visit, action, &found) {
+    let previewed = match form.completed_for_preview().change(visit, action, &state) {
         Ok(change) => preview(visit, action, &state, change).await,
         Err(why) => Err(why),
     };
@@ -93,7 +92,7 @@ pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Re
             @if let Some(previewed) = &previewed {
                 @let sum = amount(action, previewed);
                 button.primary {
-                    (wording(action).0) ": " (id(&state)) @if !sum.is_empty() { ", " (sum) }
+                    (wording(action).0) ": " (state.invoice_id()) @if !sum.is_empty() { ", " (sum) }
                 }
             } @else {
                 button.primary name="preview" value="1" formnovalidate { (SHOW_PREVIEW) }
@@ -169,17 +168,17 @@ fn dialog(
 fn amount(action: Action, preview: &Preview) -> String {
     use Action::{Cancel, Counted, Keep, Requeue, Retry, RetryWithDefault};
     match (action, preview.first()) {
-        (Keep, Some((before, _))) => before.money(before.sum(|balance| balance.to_refund_minor)),
-        (Cancel, Some((before, _))) => before.money(before.uncancelled_minor()),
+        (Keep, Some((before, _))) => before.amount_text(before.sums().to_refund.cast_signed()),
+        (Cancel, Some((before, _))) => before.amount_text(before.uncancelled_minor()),
         (Counted | Requeue | Retry | RetryWithDefault, Some((_, after))) => {
-            after.money(after.open_minor())
+            after.amount_text(after.open_minor())
         }
         _ => new_entry(preview).map(entry_amount).unwrap_or_default(),
     }
 }
 
 /// The invoice that the operator decides about.
-fn subject(action: Action, state: &InvoiceState) -> Markup {
+fn subject(action: Action, state: &InvoiceFacts) -> Markup {
     let attempt = state.open_attempt.as_ref();
     let look_up_in_ms = attempt.map_or(0, |open| open.look_up_in_ms);
     let is_about_attempt = matches!(
@@ -188,14 +187,14 @@ fn subject(action: Action, state: &InvoiceState) -> Markup {
     );
     html! {
         dl.facts {
-            (fact("Invoice", &id(state)))
-            (fact("Invoiced", &state.money(state.amount_minor())))
+            (fact("Invoice", state.invoice_id()))
+            (fact("Invoiced", &state.amount_text(state.amount_minor())))
             @if is_about_attempt { (facts(state)) }
             @else { (fact("Customer", &customer_name(state.customer_id()))) }
             @if action == Action::Retry { (fact("Payment method", &state.retry_method())) }
             @if action == Action::RetryWithDefault { (fact("Payment method", DEFAULT_METHOD)) }
             @if action == Action::Split {
-                (fact("Payment", &state.step().unwrap_or_default().entry_id))
+                (fact("Payment", state.step().unwrap_or_default().entry_id()))
             }
         }
         @if state.lost_a_payment() {
@@ -211,7 +210,7 @@ fn subject(action: Action, state: &InvoiceState) -> Markup {
 }
 
 /// The fields with `data-previewed` change the result.
-fn inputs(visit: &Visit<'_>, action: Action, state: &InvoiceState, form: &Form) -> Markup {
+fn inputs(visit: &Visit<'_>, action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
     let choices = action.choices(state);
     let (reference_label, reference_hint) = match action {
         Action::Credit => ("Number of the credit note", "As in your books."),
@@ -230,11 +229,11 @@ fn inputs(visit: &Visit<'_>, action: Action, state: &InvoiceState, form: &Form) 
                 legend { @if action == Action::Refund { "Refunded payment" } @else { "Entry" } }
                 @for entry in &choices {
                     label.choice {
-                        input type="radio" name=(entry_field(action)) value=(entry.entry_id)
-                            required checked[entry.entry_id == form.entry] data-previewed;
+                        input type="radio" name=(entry_field(action)) value=(entry.id.as_str())
+                            required checked[entry.id.as_str() == form.entry] data-previewed;
                         span {
-                            bdi { (clean(&entry.entry_id)) }
-                            small { (capitalized(kind_name(entry.kind()))) ", " (entry_amount(entry)) }
+                            bdi { (clean(entry.id.as_str())) }
+                            small { (capitalized(kind_name(entry.kind))) ", " (entry_amount(entry)) }
                         }
                     }
                 }
@@ -257,7 +256,7 @@ fn inputs(visit: &Visit<'_>, action: Action, state: &InvoiceState, form: &Form) 
             label {
                 (amount_label(action, state))
                 input name="amount" value=(form.amount) required[action != Action::Charged]
-                    inputmode=[(!state.currency().is_empty()).then_some("decimal")]
+                    inputmode=[(!state.currency_code().is_empty()).then_some("decimal")]
                     autocomplete="off" data-previewed;
             }
         }
@@ -279,10 +278,10 @@ fn inputs(visit: &Visit<'_>, action: Action, state: &InvoiceState, form: &Form) 
     }
 }
 
-fn amount_label(action: Action, state: &InvoiceState) -> Markup {
-    let currency = state.currency();
+fn amount_label(action: Action, state: &InvoiceFacts) -> Markup {
+    let currency = state.currency_code();
     let to = split_invoices(state).1;
-    let lacking = state.money(state.step().unwrap_or_default().amount_minor);
+    let lacking = state.amount_text(state.step().unwrap_or_default().amount.cast_signed());
     let share_label = format!("Amount for {to}");
     let share_hint = format!("That invoice lacks {lacking}. Type 0 if nothing is for it.");
     let (label, hint) = match action {
@@ -312,17 +311,17 @@ fn reason_input(action: Action, reason: &str) -> Markup {
     }
 }
 
-fn balances(action: Action, state: &InvoiceState, preview: Option<&Preview>) -> Markup {
-    let owed = |state: &InvoiceState| state.sum(|balance| balance.owed_minor);
+fn balances(action: Action, state: &InvoiceFacts, preview: Option<&Preview>) -> Markup {
+    let owed = |state: &InvoiceFacts| state.sums().owed.cast_signed();
     let own = preview.and_then(|invoices| invoices.first());
     let given_up = own.map_or(0, |(before, after)| owed(before) - owed(after));
     html! {
         @if matches!(action, Action::Confirm | Action::Requeue) && given_up > 0 {
-            (banner("warn", &format!("This gives up {}.", state.money(given_up)),
+            (banner("warn", &format!("This gives up {}.", state.amount_text(given_up)),
                 "billingd will not charge that rest.", html! {}))
         }
         @if action == Action::Confirm && given_up < 0 {
-            (banner("warn", &format!("This keeps another {}.", state.money(-given_up)),
+            (banner("warn", &format!("This keeps another {}.", state.amount_text(-given_up)),
                 "billingd will not ask you to refund that.", html! {}))
         }
         @if let Some(invoices) = preview.filter(|invoices| !invoices.is_empty()) {
@@ -332,9 +331,9 @@ fn balances(action: Action, state: &InvoiceState, preview: Option<&Preview>) -> 
 }
 
 /// The sums that are not zero on both sides. An invoice without a debt has none.
-fn balance(before: &InvoiceState, after: Option<&InvoiceState>) -> Markup {
+fn balance(before: &InvoiceFacts, after: Option<&InvoiceFacts>) -> Markup {
     let newest = after.unwrap_or(before);
-    let text = |minor: i64| money(minor.unsigned_abs().into(), newest.currency());
+    let text = |minor: i64| money(minor.unsigned_abs().into(), newest.currency_code());
     let sums = all_sums(before)
         .into_iter()
         .zip(all_sums(newest))
@@ -342,13 +341,13 @@ fn balance(before: &InvoiceState, after: Option<&InvoiceState>) -> Markup {
     html! {
         table.preview {
             thead { tr {
-                th { "Invoice " (id(before)) } th.number { "Now" }
+                th { "Invoice " (before.invoice_id()) } th.number { "Now" }
                 @if after.is_some() { th.number { "After" } }
             } }
             tbody {
                 tr {
-                    th scope="row" { "Status" } td.number { (badge(before.status())) }
-                    @if let Some(after) = after { td.number.after { (badge(after.status())) } }
+                    th scope="row" { "Status" } td.number { (badge(before.api_status())) }
+                    @if let Some(after) = after { td.number.after { (badge(after.api_status())) } }
                 }
                 @for ((label, old), (_, new)) in sums {
                     tr {

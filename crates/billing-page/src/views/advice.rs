@@ -1,11 +1,10 @@
 //! What a clerk does next about an invoice, in words and as buttons. `billing-explain` has the same
 //! steps as commands.
 
-use billing_explain::balance::InvoiceState;
-use billing_explain::invoice::id;
+use billing_explain::facts::{InvoiceFacts, StepFacts};
 use billing_explain::story;
 use billing_explain::text::clean;
-use billing_proto::v1::{self, InvoiceStatus, NextStepKind};
+use billing_proto::v1::{InvoiceStatus, NextStepKind};
 use maud::{Markup, html};
 
 use super::buttons::button;
@@ -13,8 +12,8 @@ use crate::actions::{Action, next_actions};
 use crate::form::split_invoices;
 use crate::visit::{Visit, invoice_url};
 
-pub fn advice(visit: &Visit<'_>, state: &InvoiceState) -> Markup {
-    let remedy = match state.status() {
+pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
+    let remedy = match state.api_status() {
         InvoiceStatus::Failed => "an operator can retry it.",
         _ => "an operator can requeue it.",
     };
@@ -25,30 +24,31 @@ pub fn advice(visit: &Visit<'_>, state: &InvoiceState) -> Markup {
         }
         None => story::next_step(state, visit.now_ms, &visit.zone, remedy),
     };
-    let other_invoice = state.step().unwrap_or_default().other_invoice_id;
+    let step = state.step().unwrap_or_default();
+    let other_invoice = step.other_invoice_id();
     let fits = |action: &Action| visit.is_operator() && action.fits(state);
     let next: Vec<_> = next_actions(state).iter().copied().filter(fits).collect();
     let others = Action::ALL.into_iter().filter(fits);
-    let id = id(state);
+    let id = state.invoice_id();
     html! {
         p.outlook {
             (clean(text.trim_start()))
             @if !other_invoice.is_empty() {
-                " " a href=(invoice_url(&other_invoice)) { "Show " (other_invoice) }
+                " " a href=(invoice_url(other_invoice)) { "Show " (other_invoice) }
             }
         }
-        div #next-actions .buttons { @for action in &next { (button(visit, *action, &id)) } }
+        div #next-actions .buttons { @for action in &next { (button(visit, *action, id)) } }
         div #other-actions .buttons {
-            @for action in others { @if !next.contains(&action) { (button(visit, action, &id)) } }
+            @for action in others { @if !next.contains(&action) { (button(visit, action, id)) } }
         }
     }
 }
 
-fn step_in_words(state: &InvoiceState, step: &v1::NextStep) -> String {
+fn step_in_words(state: &InvoiceFacts, step: &StepFacts) -> String {
     // A reference may be a customer's text from a bank statement. It must not read as advice.
-    let entry = format!("\"{}\"", step.entry_id);
+    let entry = format!("\"{}\"", step.entry_id());
     let offers = |action| next_actions(state).contains(&action);
-    match step.kind() {
+    match step.kind {
         NextStepKind::ResolveAttempt if offers(Action::Requeue) => {
             "Requeue the invoice to charge it, or cancel it.".into()
         }
@@ -62,7 +62,7 @@ fn step_in_words(state: &InvoiceState, step: &v1::NextStep) -> String {
             let first = match state.partial_excess(step) {
                 Some(excess) => format!(
                     "That can keep {} too much, so first refund what your books show as not owed.",
-                    state.money(excess)
+                    state.amount_text(excess)
                 ),
                 None => "After that, billingd might not charge the rest, so first record money \
                          that came another way."
@@ -94,13 +94,12 @@ fn step_in_words(state: &InvoiceState, step: &v1::NextStep) -> String {
         NextStepKind::RecordLostEntries => format!(
             "A restore has lost transfers or credit notes of {}, which billingd does not charge. \
              Record each of them again. If the debt was lowered instead, repeat that correction.",
-            state.money(step.amount_minor)
+            state.amount_text(step.amount.cast_signed())
         ),
-        NextStepKind::StateDebt if step.entry_id.is_empty() => {
+        NextStepKind::StateDebt if step.entry.is_none() => {
             let typed = state.last_typed_entry();
-            let strike = typed.map(|typed_entry| {
-                format!(" If the id is wrong, strike \"{}\".", typed_entry.entry_id)
-            });
+            let strike = typed
+                .map(|typed_entry| format!(" If the id is wrong, strike \"{}\".", typed_entry.id));
             format!(
                 "If the invoice comes from an application or from an open row of a table, wait for \
                  it. Otherwise state the whole debt here.{}",
@@ -124,9 +123,9 @@ fn step_in_words(state: &InvoiceState, step: &v1::NextStep) -> String {
     }
 }
 
-fn refund(state: &InvoiceState, step: &v1::NextStep) -> String {
+fn refund(state: &InvoiceFacts, step: &StepFacts) -> String {
     let (payment, minor) = state.refund_for(step);
-    let sum = state.money(minor);
+    let sum = state.amount_text(minor);
     let mut sentences = Vec::new();
     if state.may_be_rest() {
         let check = "First check that the amount here is the whole invoice, and not what was left \

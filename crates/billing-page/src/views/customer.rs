@@ -32,7 +32,7 @@ pub async fn totals(visit: &Visit<'_>, selection: &Selection) -> Result<Markup, 
             let sums = all_sums(state);
             let zeros = || sums.iter().map(|(label, _)| (*label, 0)).collect();
             let total = totals
-                .entry(state.currency().to_owned())
+                .entry(state.currency_code().to_owned())
                 .or_insert_with(zeros);
             for (total, (_, minor)) in total.iter_mut().zip(&sums) {
                 total.1 += u128::from(minor.unsigned_abs());

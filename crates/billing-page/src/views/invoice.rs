@@ -1,10 +1,12 @@
 //! One invoice: its state, its story, and the actions that fit it.
 
 use axum::response::Response;
-use billing_explain::balance::{InvoiceState, entry_amount, entry_remarks, kind_name};
+use billing_explain::balance::{entry_amount, entry_remarks, kind_name};
+use billing_explain::facts::InvoiceFacts;
 use billing_explain::fields::{details, sums};
 use billing_explain::story;
 use billing_explain::text::{clean, customer_name, local_stamp, time};
+use billing_proto::convert::timestamp;
 use billing_proto::v1::EntryKind;
 use maud::{Markup, html};
 use tonic::Status;
@@ -27,7 +29,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         state.next_attempt_in_ms > 0,
         state.closing_object,
     ));
-    let events = costly(visit, &version, events(visit, id, state.currency())).await?;
+    let events = costly(visit, &version, events(visit, id, state.currency_code())).await?;
     let customer = state.customer_id();
     let searched = visit.query.get("q");
     let content = html! {
@@ -37,8 +39,8 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
                 html! {}))
         }
         div.heading {
-            h1 { (id) " " span aria-live="polite" { (badge(state.status())) } (test_badge(visit, &state)) }
-            p.amount { (state.money(state.amount_minor())) }
+            h1 { (id) " " span aria-live="polite" { (badge(state.api_status())) } (test_badge(visit, &state)) }
+            p.amount { (state.amount_text(state.amount_minor())) }
         }
         div.columns.top {
             div {
@@ -47,7 +49,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
                     p { (clean(&story::summary(&state).join(" "))) }
                     (advice(visit, &state))
                 }
-                @if !state.entries().is_empty() || sums(&state).len() > 1 {
+                @if !state.entries.is_empty() || sums(&state).len() > 1 {
                     (balance(visit, &state))
                 }
                 section.card { h2 { "Story" } (events) }
@@ -58,8 +60,8 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
                     (facts(&state))
                     (order_facts(&state))
                 }
-                @if state.is_at_stripe(&state.provider_object) {
-                    p { "At Stripe: " (payment_link(&state, &state.provider_object)) }
+                @if state.is_at_stripe(state.object_id()) {
+                    p { "At Stripe: " (payment_link(&state, state.object_id())) }
                 }
                 @if state.is_submitted() {
                     p {
@@ -80,12 +82,12 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     Ok(layout::live(visit, id, content))
 }
 
-pub fn facts(state: &InvoiceState) -> Markup {
+pub fn facts(state: &InvoiceFacts) -> Markup {
     html! { @for (label, value) in details(state) { (fact(label, &value)) } }
 }
 
 /// What an application has said about its charge.
-fn order_facts(state: &InvoiceState) -> Markup {
+fn order_facts(state: &InvoiceFacts) -> Markup {
     let details = state.order.as_ref().map_or("", |order| &order.details);
     let details = Fields::parse(details.as_bytes());
     html! {
@@ -95,7 +97,7 @@ fn order_facts(state: &InvoiceState) -> Markup {
     }
 }
 
-fn balance(visit: &Visit<'_>, state: &InvoiceState) -> Markup {
+fn balance(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
     html! {
         section #balance .card {
             h2 { "Balance" }
@@ -104,22 +106,22 @@ fn balance(visit: &Visit<'_>, state: &InvoiceState) -> Markup {
                     div data-key=(label) { dt { (capitalized(label)) } dd { strong { (value) } } }
                 }
             }
-            @if !state.entries().is_empty() {
+            @if !state.entries.is_empty() {
                 table {
                     thead { tr { th { "Entry" } th { "Date" } th.number { "Amount" } } }
                     tbody {
-                        @for entry in state.entries() {
-                            tr data-key=(entry.entry_id) {
+                        @for entry in &state.entries {
+                            tr data-key=(entry.id.as_str()) {
                                 td {
-                                    @if entry.kind() == EntryKind::Payment {
-                                        (payment_link(state, &entry.entry_id))
-                                    } @else { bdi { (clean(&entry.entry_id)) } }
+                                    @if entry.kind == EntryKind::Payment {
+                                        (payment_link(state, entry.id.as_str()))
+                                    } @else { bdi { (clean(entry.id.as_str())) } }
                                     small {
-                                        (capitalized(kind_name(entry.kind())))
+                                        (capitalized(kind_name(entry.kind)))
                                         @for remark in entry_remarks(entry) { ", " (clean(&remark)) }
                                     }
                                 }
-                                td { @if let Some(at) = &entry.at { (local_stamp(at, &visit.zone)) } }
+                                td { @if let Some(at) = entry.at { (local_stamp(&timestamp(at), &visit.zone)) } }
                                 td.number.outdated[entry.struck] { (entry_amount(entry)) }
                             }
                         }

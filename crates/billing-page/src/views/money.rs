@@ -1,6 +1,6 @@
 //! The sums of each currency, and its largest declined invoices.
 
-use billing_explain::balance::InvoiceState;
+use billing_explain::facts::InvoiceFacts;
 use billing_explain::text::{grouped, money};
 use billing_proto::v1::{CurrencyReport, GetReportResponse, ReportGroup};
 use maud::{Markup, html};
@@ -130,7 +130,7 @@ pub fn declined(visit: &Visit<'_>, report: &GetReportResponse) -> Markup {
     };
     let largest: Vec<_> = currencies()
         .flat_map(|currency| currency.largest_declined.iter().cloned())
-        .map(InvoiceState::from)
+        .map(InvoiceFacts::from)
         .collect();
     if largest.is_empty() {
         return html! {};

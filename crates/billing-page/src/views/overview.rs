@@ -2,8 +2,8 @@
 
 use axum::response::Response;
 use billing_core::limits::ALL_PROVIDERS;
-use billing_explain::balance::InvoiceState;
-use billing_explain::invoice::{id, next_attempt_in_ms};
+use billing_explain::facts::InvoiceFacts;
+use billing_explain::schedule::next_attempt_in_ms;
 use billing_explain::story;
 use billing_explain::text::{grouped, span};
 use billing_proto::v1::InvoiceStatus;
@@ -73,7 +73,7 @@ async fn first_invoices(
     visit: &Visit<'_>,
     status: InvoiceStatus,
     count: u32,
-) -> Result<Vec<InvoiceState>, Status> {
+) -> Result<Vec<InvoiceFacts>, Status> {
     let selection = Selection {
         status,
         ..Selection::default()
@@ -211,16 +211,19 @@ async fn why_idle(visit: &Visit<'_>) -> Result<Markup, Status> {
 }
 
 /// Only the audit log says why a charge is in doubt.
-async fn last_event(visit: &Visit<'_>, state: &InvoiceState) -> Result<Markup, Status> {
-    let page = visit.api.history(&id(state), RECORDS_READ, "").await?;
-    let event = story::events(&page.records, state.currency(), &visit.zone).pop();
+async fn last_event(visit: &Visit<'_>, state: &InvoiceFacts) -> Result<Markup, Status> {
+    let page = visit
+        .api
+        .history(state.invoice_id(), RECORDS_READ, "")
+        .await?;
+    let event = story::events(&page.records, state.currency_code(), &visit.zone).pop();
     Ok(cause(&event.map_or_else(|| why(state), |event| event.text)))
 }
 
 fn attention(
     visit: &Visit<'_>,
     status: InvoiceStatus,
-    invoices: &[InvoiceState],
+    invoices: &[InvoiceFacts],
     causes: &[Markup],
     title: &str,
     advice: &str,

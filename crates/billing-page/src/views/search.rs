@@ -3,7 +3,6 @@
 
 use axum::response::{IntoResponse, Redirect, Response};
 use billing_core::{InvoiceId, Reference};
-use billing_explain::invoice::id;
 use tonic::{Code, Status};
 
 use crate::selection::Selection;
@@ -36,7 +35,7 @@ async fn only_invoice(visit: &Visit<'_>, text: &str) -> Result<Option<String>, S
     };
     let (invoices, next_token) = paid_by.read(&visit.api, 2, "", true).await?;
     Ok(match (&invoices[..], next_token.as_str()) {
-        ([only], "") => Some(id(only)),
+        ([only], "") => Some(only.invoice_id().to_owned()),
         _ => None,
     })
 }

@@ -1,8 +1,9 @@
 //! The table of invoices, with the reason for each status and the links to Stripe.
 
-use billing_explain::balance::InvoiceState;
 use billing_explain::decline::{self, Remedy};
-use billing_explain::invoice::{due, id, next_attempt_in_ms, payments, terms};
+use billing_explain::facts::InvoiceFacts;
+use billing_explain::invoice::due;
+use billing_explain::schedule::next_attempt_in_ms;
 use billing_explain::story::question;
 use billing_explain::text::{clean, customer_name, local_stamp, short, span};
 use billing_proto::v1::InvoiceStatus;
@@ -14,7 +15,7 @@ use crate::visit::{Visit, invoice_url};
 const REASON_CHARS_LISTED: usize = 120;
 
 /// `causes` explain the first rows. The other rows show [`why`].
-pub fn invoice_table(visit: &Visit<'_>, invoices: &[InvoiceState], causes: &[Markup]) -> Markup {
+pub fn invoice_table(visit: &Visit<'_>, invoices: &[InvoiceFacts], causes: &[Markup]) -> Markup {
     html! {
         table.invoices {
             thead { tr {
@@ -23,10 +24,10 @@ pub fn invoice_table(visit: &Visit<'_>, invoices: &[InvoiceState], causes: &[Mar
             } }
             tbody {
                 @for (row, state) in invoices.iter().enumerate() {
-                    @let id = id(state);
+                    @let id = state.invoice_id();
                     @let customer = state.customer_id();
                     tr data-key=(id) {
-                        th scope="row" { a href=(invoice_url(&id)) { (id) } }
+                        th scope="row" { a href=(invoice_url(id)) { (id) } }
                         td {
                             @if state.is_submitted() {
                                 a href=(customer_url(customer)) {
@@ -35,7 +36,7 @@ pub fn invoice_table(visit: &Visit<'_>, invoices: &[InvoiceState], causes: &[Mar
                             }
                         }
                         td.number { (amount(state)) }
-                        td { (badge(state.status())) (test_badge(visit, state)) }
+                        td { (badge(state.api_status())) (test_badge(visit, state)) }
                         td { (dates(visit, state)) }
                         td {
                             (causes.get(row).cloned().unwrap_or_else(|| cause(&why(state))))
@@ -50,30 +51,35 @@ pub fn invoice_table(visit: &Visit<'_>, invoices: &[InvoiceState], causes: &[Mar
 }
 
 /// The open amount if it is a part of the invoice's amount, and otherwise that amount.
-fn amount(state: &InvoiceState) -> Markup {
+fn amount(state: &InvoiceFacts) -> Markup {
     let open = state.open_minor();
-    let whole = state.money(state.amount_minor());
+    let whole = state.amount_text(state.amount_minor());
     html! {
         @if open > 0 && open != state.amount_minor() {
-            (state.money(open)) small { "open of " (whole) }
+            (state.amount_text(open)) small { "open of " (whole) }
         } @else { (whole) }
     }
 }
 
 /// In a ledger without real money, every view says so already.
-pub fn test_badge(visit: &Visit<'_>, state: &InvoiceState) -> Markup {
+pub fn test_badge(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
     html! { @if visit.ledger.live && state.is_test() { " " span.badge.warn { "Test" } } }
 }
 
 /// Only the days. The invoice's view has the times.
-fn dates(visit: &Visit<'_>, state: &InvoiceState) -> Markup {
+fn dates(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
     let day = |time: String| time.split(' ').next().unwrap_or_default().to_owned();
-    let due = day(state.invoice.as_ref().map(due).unwrap_or_default());
+    let due = day(state
+        .invoice_message()
+        .invoice
+        .as_ref()
+        .map(due)
+        .unwrap_or_default());
     let paid = state.payment_date();
     html! {
         @if let Some(at) = paid {
             span.day {
-                @if state.status() == InvoiceStatus::Paid { "Paid " } @else { "Payment " }
+                @if state.api_status() == InvoiceStatus::Paid { "Paid " } @else { "Payment " }
                 (day(local_stamp(&at, &visit.zone)))
             }
             " "
@@ -87,17 +93,15 @@ pub fn cause(text: &str) -> Markup {
 }
 
 /// Why the invoice has its status, as far as its state tells.
-pub fn why(state: &InvoiceState) -> String {
-    let disputed = state.money(state.sum(|balance| balance.disputed_minor));
-    match state.status() {
+pub fn why(state: &InvoiceFacts) -> String {
+    let disputed = state.amount_text(state.sums().disputed.cast_signed());
+    match state.api_status() {
         InvoiceStatus::Review => capitalized(&question(state)),
         InvoiceStatus::InDoubt if state.is_withdrawn() => "A worker cancels the payment.".into(),
         // `reason` may belong to an earlier attempt.
         InvoiceStatus::InDoubt => "The charge has no clear outcome yet.".into(),
-        InvoiceStatus::Waiting if state.awaits_debt => "Waits for its invoice.".into(),
-        InvoiceStatus::Paid if state.sum(|balance| balance.gap_minor) > 0 => {
-            capitalized(&state.note)
-        }
+        InvoiceStatus::Waiting if state.awaits_debt() => "Waits for its invoice.".into(),
+        InvoiceStatus::Paid if state.sums().gap > 0 => capitalized(&state.note),
         InvoiceStatus::Waiting => "The provider is processing the payment.".into(),
         // The newest decline may be older than that payment.
         InvoiceStatus::Failed if !disputed.is_empty() => format!("The bank took back {disputed}."),
@@ -113,7 +117,7 @@ pub fn why(state: &InvoiceState) -> String {
     }
 }
 
-fn why_unpaid(state: &InvoiceState) -> String {
+fn why_unpaid(state: &InvoiceFacts) -> String {
     let mut sentences: Vec<_> = decline::sentence(state).into_iter().collect();
     sentences.extend(
         match (decline::other_reason(state), decline::remedy(state)) {
@@ -123,22 +127,25 @@ fn why_unpaid(state: &InvoiceState) -> String {
             (None, Some(Remedy::OtherMethod)) => Some("Ask for another payment method.".to_owned()),
             (None, Some(Remedy::Retry)) => None,
             // With entries, the other cells show the balance that the note would repeat.
-            (None, None) => state.entries().is_empty().then(|| capitalized(&state.note)),
+            (None, None) => state.entries.is_empty().then(|| capitalized(&state.note)),
         },
     );
     sentences.join(" ")
 }
 
 /// The payments, and the object that can still be paid.
-fn payment_links(state: &InvoiceState) -> Markup {
-    let object = &state.provider_object;
-    let is_new = !object.is_empty() && !payments(state).contains(object);
-    let all = payments(state).iter().chain(is_new.then_some(object));
+fn payment_links(state: &InvoiceFacts) -> Markup {
+    let object = state.object_id();
+    let is_new = !object.is_empty() && !state.has_payment(object);
+    let all = state
+        .payment_ids()
+        .into_iter()
+        .chain(is_new.then_some(object));
     html! { @for payment in all { span.payment { (payment_link(state, payment)) } } }
 }
 
 /// The reference of a payment. That of a payment at Stripe links to Stripe's dashboard.
-pub fn payment_link(state: &InvoiceState, payment: &str) -> Markup {
+pub fn payment_link(state: &InvoiceFacts, payment: &str) -> Markup {
     html! {
         @if let Some(url) = stripe_url(state, payment) {
             a.external href=(url) target="_blank" rel="noreferrer"
@@ -147,19 +154,17 @@ pub fn payment_link(state: &InvoiceState, payment: &str) -> Markup {
     }
 }
 
-fn stripe_url(state: &InvoiceState, payment: &str) -> Option<String> {
+fn stripe_url(state: &InvoiceFacts, payment: &str) -> Option<String> {
     let is_id = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     if !state.is_at_stripe(payment) || !is_id(payment) {
         return None;
     }
-    let entry = state
-        .entries()
-        .iter()
-        .find(|entry| entry.entry_id == payment);
+    let entry = state.entry(payment);
     let is_test = entry.map_or_else(|| state.is_test(), |entry| entry.test);
     // Without the account, the dashboard opens the one that the viewer used last.
-    let account = terms(state)
-        .map(|terms| terms.account.as_str())
+    let account = state
+        .newest_account()
+        .map(|newest| newest.account.as_str())
         .filter(|account| account.starts_with("acct_") && is_id(account));
     let mut parts = vec!["https://dashboard.stripe.com"];
     parts.extend(account);
@@ -168,10 +173,10 @@ fn stripe_url(state: &InvoiceState, payment: &str) -> Option<String> {
     Some(parts.join("/"))
 }
 
-fn next_worker(state: &InvoiceState, now_ms: u64) -> Markup {
+fn next_worker(state: &InvoiceFacts, now_ms: u64) -> Markup {
     html! {
         @if state.closing_object { small { "A worker has yet to cancel the open payment" } }
-        @if let Some(lease) = &state.lease { small { "Held by " (clean(&lease.holder)) } }
+        @if let Some(lease) = &state.invoice_message().lease { small { "Held by " (clean(&lease.holder)) } }
         @match next_attempt_in_ms(state, now_ms) {
             None => {}
             Some(0) => small { "Waits for a worker" },
@@ -189,11 +194,14 @@ mod tests {
     #[test]
     fn a_link_names_the_account_and_the_mode_of_a_payment_at_stripe() {
         let link = |provider: &str, account: &str, live, payment| {
-            let mut state = InvoiceState::default();
-            state.response.last_terms = Some(v1::ChargeTerms {
+            let terms = v1::ChargeTerms {
                 provider: provider.into(),
                 account: account.into(),
                 live,
+                ..Default::default()
+            };
+            let state = InvoiceFacts::from(v1::GetInvoiceResponse {
+                last_terms: Some(terms),
                 ..Default::default()
             });
             let url = stripe_url(&state, payment)?;

@@ -14,8 +14,8 @@ use crate::{
     args::Cancel,
     failure::{Exit, Problem},
     output::{
-        InvoiceState,
-        invoice::{self, advice_for, payments},
+        InvoiceFacts,
+        invoice::{self, advice_for},
         json::status,
     },
     text::{quoted, span},
@@ -33,7 +33,11 @@ pub async fn run(mut context: Context<'_, '_>, cancel: Cancel) -> Result<Exit, P
     };
     let client = context.cluster.client().await?;
     let cluster = context.cluster;
-    let now = if even_if_unknown && read_invoice(cluster, &invoice_id, true).await?.awaits_debt {
+    let now = if even_if_unknown
+        && read_invoice(cluster, &invoice_id, true)
+            .await?
+            .awaits_debt()
+    {
         let mut request =
             CancelDebtRequest::new(&invoice_id, &reason.reason, StopReason::Unspecified);
         request.even_if_unknown = true;
@@ -47,7 +51,7 @@ pub async fn run(mut context: Context<'_, '_>, cancel: Cancel) -> Result<Exit, P
         let state = context.cluster.invoice(&invoice_id).await.ok();
         if wait.is_zero() || state.as_ref().is_some_and(|state| !state.closing_object) {
             context.print(invoice::changed(invoice_id, now))?;
-            if let Some(state) = state.filter(|state| state.status() == now) {
+            if let Some(state) = state.filter(|state| state.api_status() == now) {
                 say_what_is_kept(&mut context, &state);
                 say_next(&mut context, &state);
             }
@@ -61,28 +65,31 @@ pub async fn run(mut context: Context<'_, '_>, cancel: Cancel) -> Result<Exit, P
         ));
     }
     let state = outcome(context.cluster, &*context.env.clock, &invoice_id, wait).await?;
-    context.print(invoice::changed(invoice_id.clone(), state.status))?;
+    context.print(invoice::changed(
+        invoice_id.clone(),
+        state.invoice_message().status,
+    ))?;
     say_what_is_kept(&mut context, &state);
     verdict(&invoice_id, &state)
 }
 
-fn say_what_is_kept(context: &mut Context<'_, '_>, state: &InvoiceState) {
-    let kept = state.sum(|balance| balance.paid_minor - balance.refunded_minor);
-    if kept > 0 && state.status() == InvoiceStatus::Cancelled {
-        let kept = state.money(kept);
+fn say_what_is_kept(context: &mut Context<'_, '_>, state: &InvoiceFacts) {
+    let kept = state.net_paid_minor();
+    if kept > 0 && state.api_status() == InvoiceStatus::Cancelled {
+        let kept = state.amount_text(kept);
         context.say(&format!(
             "note: the {kept} that the customer has paid are not refunded"
         ));
     }
 }
 
-fn verdict(invoice_id: &str, state: &InvoiceState) -> Result<Exit, Problem> {
+fn verdict(invoice_id: &str, state: &InvoiceFacts) -> Result<Exit, Problem> {
     let id = quoted(invoice_id);
-    match state.status() {
+    match state.api_status() {
         InvoiceStatus::Cancelled if state.closing_object => Err(Problem::unknown(
             format!(
                 "invoice {invoice_id} is CANCELLED, but no worker has cancelled {} yet, so the customer can still pay it",
-                state.provider_object
+                state.object_id()
             ),
             "check that a worker runs: billingctl doctor",
         )),
@@ -93,7 +100,7 @@ fn verdict(invoice_id: &str, state: &InvoiceState) -> Result<Exit, Problem> {
             ),
             format!(
                 "refund it at the provider, then: billingctl charge strike {id} --reference {} --evidence TEXT",
-                quoted(&state.charge_reference)
+                quoted(&state.invoice_message().charge_reference)
             ),
         )),
         open if has_open_payment(open) => Err(Problem::unknown(
@@ -104,7 +111,7 @@ fn verdict(invoice_id: &str, state: &InvoiceState) -> Result<Exit, Problem> {
                 "see whether it ends CANCELLED, or the money has moved: billingctl invoice get {id}; or repeat this with --wait 2m"
             ),
         )),
-        InvoiceStatus::Review if state.open_attempt.is_none() && !payments(state).is_empty() => {
+        InvoiceStatus::Review if state.open_attempt.is_none() && !state.payments.is_empty() => {
             Err(Problem::refused(
                 format!(
                     "the money moved before the payment of invoice {invoice_id} could be cancelled: {}",
@@ -120,7 +127,7 @@ fn verdict(invoice_id: &str, state: &InvoiceState) -> Result<Exit, Problem> {
         _ => Err(Problem::refused(
             format!(
                 "invoice {invoice_id} is now {}: a worker or another operator changed it",
-                status(state.status)
+                status(state.invoice_message().status)
             ),
             format!("see what happened: billingctl invoice history {id}"),
         )),

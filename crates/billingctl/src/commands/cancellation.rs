@@ -6,7 +6,7 @@ use billing_client::{Client, Rejection};
 use billing_env::Clock;
 use billing_proto::{Failure, v1::InvoiceStatus};
 
-use crate::{cluster::Cluster, failure::Problem, output::InvoiceState, text::quoted};
+use crate::{cluster::Cluster, failure::Problem, output::InvoiceFacts, text::quoted};
 
 /// How often `--wait` reads the invoice.
 const READ_EVERY: Duration = Duration::from_millis(500);
@@ -32,13 +32,13 @@ pub async fn outcome(
     clock: &dyn Clock,
     invoice_id: &str,
     wait: Duration,
-) -> Result<InvoiceState, Problem> {
+) -> Result<InvoiceFacts, Problem> {
     let began = clock.monotonic();
     loop {
         let answer = cluster.invoice(invoice_id).await;
         let ended = answer
             .as_ref()
-            .is_ok_and(|state| !has_open_payment(state.status()) && !state.closing_object);
+            .is_ok_and(|state| !has_open_payment(state.api_status()) && !state.closing_object);
         let left = wait.saturating_sub(clock.monotonic().since(began));
         if ended || left.is_zero() {
             return answer.map_err(|problem| {

@@ -13,7 +13,7 @@ use crate::{
     args::{Charge as Verb, Resolve},
     cluster::{Cluster, invoices},
     failure::{Exit, Problem},
-    output::invoice::{self, ChargeRow, advice_for, payments},
+    output::invoice::{self, ChargeRow, advice_for},
     text::quoted,
 };
 
@@ -155,16 +155,16 @@ async fn refuse_other_object(
     reference: &str,
 ) -> Result<(), Problem> {
     let state = context.cluster.invoice(invoice_id).await?;
-    let recorded = payments(&state).iter().any(|known| known == reference);
-    let Some(attempt) = state.response.open_attempt else {
+    let recorded = state.has_payment(reference);
+    let Some(attempt) = state.open_attempt else {
         return Ok(());
     };
     let other_attempt = key.is_some_and(|key| key != attempt.idempotency_key);
-    let object = attempt.provider_object;
+    let object = attempt.object.as_ref().map_or("", |object| object.as_str());
     if other_attempt || recorded || object.is_empty() || object == reference {
         return Ok(());
     }
-    if same_kind(&object, reference) {
+    if same_kind(object, reference) {
         return Err(Problem::refused(
             format!(
                 "the open attempt of invoice {invoice_id} pays through {object}, not through {reference}"
@@ -184,10 +184,10 @@ async fn refuse_other_object(
 /// of its invoice, whichever attempt made it.
 async fn newest_key(cluster: &Cluster, invoice_id: &str) -> Result<String, Problem> {
     let state = cluster.invoice(invoice_id).await?;
-    if let Some(attempt) = state.response.open_attempt {
+    if let Some(attempt) = state.open_attempt {
         return Ok(attempt.idempotency_key);
     }
-    if state.attempts == 0 && state.status() != InvoiceStatus::Review {
+    if state.attempts == 0 && state.api_status() != InvoiceStatus::Review {
         let id = quoted(invoice_id);
         return Err(Problem::refused(
             format!("no charge of invoice {invoice_id} was ever attempted"),
@@ -195,7 +195,7 @@ async fn newest_key(cluster: &Cluster, invoice_id: &str) -> Result<String, Probl
         ));
     }
     let ledger_id = cluster.status().await?.ledger_id;
-    Ok(billing_explain::invoice::newest_key(&state, &ledger_id).unwrap_or_default())
+    Ok(billing_explain::schedule::newest_key(&state, &ledger_id).unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use crate::{
         TestPayments, damage_check, examine, go_live, summary, table, unmatched_money,
     },
     failure::{Exit, Problem, io_message, one_line},
-    output::{InvoiceState, invoice::id, node::invoices_in},
+    output::{InvoiceFacts, node::invoices_in},
     survey::Survey,
 };
 
@@ -202,10 +202,10 @@ async fn test_payments(cluster: &Cluster, stale_ok: bool) -> TestPayments {
             let wanted = found.count.min(NAMED_MAX as u64) as usize;
             while count > 0 && found.named.len() < wanted {
                 let page = client.list_group(request.clone()).await?;
-                let states = page.invoices.into_iter().map(InvoiceState::from);
+                let states = page.invoices.into_iter().map(InvoiceFacts::from);
                 found.named.extend(states.filter_map(|state| {
                     let payment = state.receipts().find(|entry| entry.test)?;
-                    Some((id(&state), payment.entry_id.clone()))
+                    Some((state.invoice_id().to_owned(), payment.id.to_string()))
                 }));
                 if page.next_page_token.is_empty() {
                     break;
@@ -252,7 +252,7 @@ async fn invoices(
     cluster: &Cluster,
     survey: &Survey,
     status: InvoiceStatus,
-) -> BoxStream<'static, Result<InvoiceState, String>> {
+) -> BoxStream<'static, Result<InvoiceFacts, String>> {
     if survey
         .best()
         .is_none_or(|best| invoices_in(status, &best.status) == 0)

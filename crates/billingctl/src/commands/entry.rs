@@ -8,7 +8,7 @@ use billing_explain::{
     refusal::in_words,
     story::{open_at_provider, question},
 };
-use billing_proto::v1::{EntryKind, InvoiceStatus, SplitPaymentRequest};
+use billing_proto::v1::{EntryKind, GetInvoiceResponse, InvoiceStatus, SplitPaymentRequest};
 
 use super::{cancellation::has_open_payment, context::Context};
 use crate::{
@@ -16,8 +16,8 @@ use crate::{
     cluster::Cluster,
     failure::{Exit, Problem},
     output::{
-        InvoiceState,
-        invoice::{advice_for, id, payments, with_entry},
+        InvoiceFacts,
+        invoice::{advice_for, with_entry},
         story::next_step,
     },
     text::quoted,
@@ -38,13 +38,13 @@ pub async fn read_invoice(
     cluster: &Cluster,
     invoice_id: &str,
     even_if_unknown: bool,
-) -> Result<InvoiceState, Problem> {
+) -> Result<InvoiceFacts, Problem> {
     let client = cluster.client().await?;
     let mut state = match client.get_balance(invoice_id, false).await {
         Err(Failure::Rejected(Rejection::NotFound { .. })) if even_if_unknown => {
-            let mut state = InvoiceState::default();
-            state.response.invoice.get_or_insert_default().invoice_id = invoice_id.to_owned();
-            state
+            let mut unknown = GetInvoiceResponse::default();
+            unknown.invoice.get_or_insert_default().invoice_id = invoice_id.to_owned();
+            InvoiceFacts::from(unknown)
         }
         read => read.map_err(with_advice_for_unknown)?.into(),
     };
@@ -54,7 +54,7 @@ pub async fn read_invoice(
             let what = "--even-if-unknown works once the upgrade of the cluster is finished";
             return Err(Problem::failed(what, "nothing changed"));
         }
-        state.awaits_debt = true;
+        state.awaited.get_or_insert_default();
     }
     Ok(state)
 }
@@ -86,8 +86,8 @@ pub async fn split(mut context: Context<'_, '_>, split: Split) -> Result<Exit, P
     let from = &split.invoice_id;
     let to = &split.to;
     let before = context.cluster.invoice(from).await?;
-    let minor =
-        share_minor(&split.amount, before.currency()).map_err(|mistake| refused(&mistake, from))?;
+    let minor = share_minor(&split.amount, before.currency_code())
+        .map_err(|mistake| refused(&mistake, from))?;
     let request = SplitPaymentRequest::new(from, &split.payment, to, minor);
     let now = context
         .cluster
@@ -123,8 +123,8 @@ pub async fn refunded(context: Context<'_, '_>, refunded: Refunded) -> Result<Ex
     let invoice_id = &refunded.entry.invoice_id;
     let state = context.cluster.invoice(invoice_id).await?;
     let see = format!("billingctl invoice get {}", quoted(invoice_id));
-    let payment = match (&refunded.payment, payments(&state)) {
-        (Some(payment), _) | (None, [payment]) => payment,
+    let payment = match (refunded.payment.as_deref(), state.payment_ids().as_slice()) {
+        (Some(payment), _) | (None, &[payment]) => payment,
         (None, []) => {
             let what = format!("invoice {invoice_id} has no payment");
             return Err(Problem::refused(what, format!("see its balance: {see}")));
@@ -149,11 +149,11 @@ pub async fn refunded(context: Context<'_, '_>, refunded: Refunded) -> Result<Ex
 /// was just read.
 pub async fn record(
     mut context: Context<'_, '_>,
-    before: &InvoiceState,
+    before: &InvoiceFacts,
     typed: TypedEntry<'_>,
     zone: &Zone,
 ) -> Result<Exit, Problem> {
-    let invoice_id = id(before);
+    let invoice_id = before.invoice_id().to_owned();
     let request = typed
         .request(before, &context.now_for(zone, &[typed.date]))
         .map_err(|mistake| refused(&mistake, &invoice_id))?;
@@ -172,9 +172,9 @@ pub async fn record(
     let format = context.options.output;
     context.print(with_entry(invoice_id.clone(), now, after.as_ref(), format))?;
     let see = format!("billingctl invoice get {}", quoted(&invoice_id));
-    let may_race = has_open_payment(now) && !before.awaits_debt;
+    let may_race = has_open_payment(now) && !before.awaits_debt();
     let races = after.as_ref().map_or(may_race, |state| {
-        has_open_payment(state.status()) && (state.is_withdrawn() || state.attempt_outdated)
+        has_open_payment(state.api_status()) && (state.is_withdrawn() || state.attempt_outdated)
     });
     if races && typed.kind != EntryKind::Refund {
         return Err(Problem::unknown(
@@ -216,13 +216,13 @@ fn refused(mistake: &Mistake, invoice_id: &str) -> Problem {
 }
 
 /// Tells the operator what is left to do for an invoice. Says nothing if it is closed for good.
-pub fn say_next(context: &mut Context<'_, '_>, state: &InvoiceState) {
-    let next = match state.status() {
+pub fn say_next(context: &mut Context<'_, '_>, state: &InvoiceFacts) {
+    let next = match state.api_status() {
         InvoiceStatus::Review => {
             context.say(&format!("note: {}", question(state)));
             Some(advice_for(state))
         }
-        InvoiceStatus::Waiting | InvoiceStatus::Paid if state.next_step.is_some() => {
+        InvoiceStatus::Waiting | InvoiceStatus::Paid if state.named_step.is_some() => {
             Some(advice_for(state))
         }
         InvoiceStatus::Paid | InvoiceStatus::Cancelled => open_at_provider(state),

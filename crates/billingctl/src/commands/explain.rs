@@ -7,7 +7,7 @@ use crate::{
     args::Format,
     failure::{Exit, Problem},
     output::{
-        Card, InvoiceState, Row,
+        Card, InvoiceFacts, Row,
         json::{object, status},
         story,
     },
@@ -19,7 +19,7 @@ pub async fn run(
     stale_ok: bool,
 ) -> Result<Exit, Problem> {
     let client = context.cluster.client().await?;
-    let state = InvoiceState::from(client.get_balance(&invoice_id, stale_ok).await?);
+    let state = InvoiceFacts::from(client.get_balance(&invoice_id, stale_ok).await?);
     let mut summary = story::summary(&state);
     let records = match client.get_invoice_history(&invoice_id, stale_ok).await {
         Err(Failure::Rejected(Rejection::NotFound { .. })) => {
@@ -29,7 +29,7 @@ pub async fn run(
         records => records?,
     };
     let zone = &context.streams.local_time_zone;
-    let events = story::events(&records, state.currency(), zone);
+    let events = story::events(&records, state.currency_code(), zone);
     let next = story::next_step(&state, context.env.clock.wall_ms(), zone);
     let format = context.options.output;
     let mut printer = context.printer();
@@ -44,8 +44,8 @@ pub async fn run(
         Format::Csv => printer.rows("events", events, false, "")?,
         Format::Json | Format::Jsonl | Format::Name => {
             let events: Vec<_> = events.into_iter().map(Row::json).collect();
-            let balance = state.balance.clone();
-            let status = status(state.status);
+            let balance = state.message().balance.clone();
+            let status = status(state.invoice_message().status);
             let summary = summary.join(" ");
             printer.card(Card {
                 lines: Vec::new(),

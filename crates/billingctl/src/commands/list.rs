@@ -3,6 +3,7 @@
 use std::{future::ready, ops::Range};
 
 use billing_client::Client;
+use billing_proto::convert::timestamp;
 use billing_proto::v1::{self, InvoiceStatus};
 use billing_sheets::TimeArg;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
@@ -17,7 +18,7 @@ use crate::{
     args::{Filter, Format, List},
     cluster::invoices,
     failure::{Exit, Problem},
-    output::{InvoiceRow, InvoiceState, invoice::last_decline},
+    output::{InvoiceFacts, InvoiceRow, invoice::last_decline},
 };
 
 pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Problem> {
@@ -57,8 +58,8 @@ pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Probl
     let drops_rows = drops_rows || payment.awaiting || payment.gaps;
     let batch_rows = page_size(if drops_rows { 0 } else { limit });
     let batches = matching(&client, &filter, &now, batch_rows, read.stale)?
-        .try_filter(|state| ready(!payment.awaiting || state.awaits_debt))
-        .try_filter(|state| ready(!payment.gaps || state.sum(|balance| balance.gap_minor) > 0))
+        .try_filter(|state| ready(!payment.awaiting || state.awaits_debt()))
+        .try_filter(|state| ready(!payment.gaps || state.sums().gap > 0))
         .map_ok(|state| InvoiceRow::new(state, clock.wall_ms()))
         .try_ready_chunks(batch_rows as usize)
         .map_err(|error| error.1);
@@ -96,7 +97,7 @@ pub fn matching<'f>(
     now: &Zoned,
     rows_wanted: u32,
     stale_ok: bool,
-) -> Result<impl Stream<Item = Result<InvoiceState, Problem>> + use<'f>, Problem> {
+) -> Result<impl Stream<Item = Result<InvoiceFacts, Problem>> + use<'f>, Problem> {
     let Filter {
         status,
         unpaid,
@@ -122,14 +123,14 @@ pub fn matching<'f>(
     );
     Ok(invoices.err_into().try_filter(move |state| {
         let settled = matches!(
-            state.status(),
+            state.api_status(),
             InvoiceStatus::Paid | InvoiceStatus::Cancelled
         );
         ready(
-            (status.is_empty() || status.contains(&state.status()))
+            (status.is_empty() || status.contains(&state.api_status()))
                 && !(*unpaid && settled)
                 && (declined.is_none() || declined.as_deref() == last_decline(state))
-                && due.contains(state.invoice.as_ref().and_then(|invoice| invoice.due_at)),
+                && due.contains(state.bill.as_ref().map(|bill| timestamp(bill.due_at))),
         )
     }))
 }

@@ -201,7 +201,7 @@ async fn file(
             Ok(_) => cluster.invoice(&payment.invoice_id).await.ok(),
         };
         let is_part = state
-            .filter(|state| state.awaits_debt)
+            .filter(|state| state.awaits_debt())
             .map(|state| is_early_part(&state, &payment.reference));
         Ok::<_, Problem>((payment, marked, is_part))
     };

@@ -45,7 +45,7 @@ impl PaymentDates {
     pub async fn fill(&mut self, rows: &mut [InvoiceRow]) -> Result<(), Problem> {
         let paid: Vec<_> = rows
             .iter_mut()
-            .filter(|row| row.state.status() == InvoiceStatus::Paid)
+            .filter(|row| row.state.api_status() == InvoiceStatus::Paid)
             .filter(|row| self.for_all || row.payment_date().is_none())
             .collect();
         self.paid_rows += paid.len();

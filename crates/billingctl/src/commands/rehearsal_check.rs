@@ -4,8 +4,7 @@
 use std::pin::pin;
 
 use billing_core::{LedgerId, release::BALANCES};
-use billing_explain::invoice::terms;
-use billing_proto::v1::{self, EntryKind};
+use billing_proto::v1;
 use futures::TryStreamExt;
 
 use super::context::{Context, list_request};
@@ -13,7 +12,7 @@ use crate::{
     cluster,
     failure::{Exit, Problem},
     members::majority,
-    output::{InvoiceState, invoice::id},
+    output::InvoiceFacts,
     survey::Survey,
     text::quoted,
 };
@@ -59,22 +58,22 @@ fn quorum_has_left(survey: &Survey) -> Result<bool, Problem> {
 
 /// `ledger.live` misses transfers, other programs' payments, manual attempts, and all attempts of
 /// the releases before 3.
-fn check_invoice(invoice: &InvoiceState) -> Result<(), Problem> {
-    let id = quoted(&id(invoice));
-    if terms(invoice).is_some_and(|terms| terms.live) {
+fn check_invoice(invoice: &InvoiceFacts) -> Result<(), Problem> {
+    let id = quoted(invoice.invoice_id());
+    if invoice.newest_account().is_some_and(|account| account.live) {
         let what = format!("invoice {id} has an attempt with real money");
         return Err(Problem::refused(what, ""));
     }
     // A payment that the bank took back counts as struck, and was real all the same.
-    let is_disputed = invoice.sum(|balance| balance.disputed_minor) > 0;
-    let real = invoice.entries().iter().find(|entry| {
-        let is_receipt = matches!(entry.kind(), EntryKind::Payment | EntryKind::Transfer);
-        is_receipt && !entry.test && (is_disputed || !entry.struck)
-    });
+    let is_disputed = invoice.sums().disputed > 0;
+    let real = invoice
+        .entries
+        .iter()
+        .find(|entry| entry.is_receipt() && !entry.test && (is_disputed || !entry.struck));
     let Some(entry) = real else {
         return Ok(());
     };
-    let reference = quoted(&entry.entry_id);
+    let reference = quoted(entry.id.as_str());
     Err(Problem::refused(
         format!("invoice {id} has the payment {reference}, which may be real money"),
         format!(

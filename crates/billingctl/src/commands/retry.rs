@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use billing_client::{Client, Failure, Rejection};
 use billing_core::InvoiceId;
-use billing_explain::balance::{DEFAULT_METHOD, InvoiceState};
-use billing_explain::invoice::id;
+use billing_explain::balance::DEFAULT_METHOD;
+use billing_explain::facts::InvoiceFacts;
 use billing_proto::v1::InvoiceStatus;
 use futures::StreamExt;
 
@@ -145,7 +145,7 @@ async fn say_methods(
     let states = states.into_iter().flatten();
     let mut by_method = BTreeMap::<_, Vec<_>>::new();
     for state in states
-        .map(InvoiceState::from)
+        .map(InvoiceFacts::from)
         .filter(|state| state.open_minor() > 0)
     {
         let method = match state
@@ -156,7 +156,10 @@ async fn say_methods(
             Some(_) => state.retry_method() + "; --default-method uses the customer's default",
             None => state.retry_method(),
         };
-        by_method.entry(method).or_default().push(id(&state));
+        by_method
+            .entry(method)
+            .or_default()
+            .push(state.invoice_id().to_owned());
     }
     for (method, ids) in by_method {
         let invoices = match ids.as_slice() {
@@ -186,15 +189,14 @@ async fn find(
     request.customer_id = customer_id.to_owned();
     let mut invoices = Box::pin(invoices(client, request));
     while let Some(state) = invoices.next().await.transpose()? {
-        let invoice = state.invoice.clone().unwrap_or_default();
         let failed = status == InvoiceStatus::Failed;
-        if invoice.customer_id.is_empty() {
+        if !state.is_submitted() {
             // It was never submitted: a payment was reported for its id, and there is nothing to
             // charge.
         } else if failed && state.lost_a_payment() {
             found.struck += 1;
         } else if failed || state.next_attempt_in_ms > 0 {
-            found.invoice_ids.push(invoice.invoice_id);
+            found.invoice_ids.push(state.invoice_id().to_owned());
         }
     }
     Ok(())

@@ -23,7 +23,7 @@ use crate::{
     failure::{Exit, Problem, or_rejection},
     invoices::{Broken, InvoiceLines, Invoices, Line, LineOutcome, Plan},
     output::{
-        Card, InvoiceState, Json, Printer,
+        Card, InvoiceFacts, Json, Printer,
         json::{object, time},
     },
     progress::Progress,
@@ -529,13 +529,8 @@ impl<'a> Submission<'a> {
         let mut positions = Vec::new();
         let mut withheld = Vec::new();
         for ((position, invoice), known) in (0..).zip(invoices).zip(known) {
-            let known = InvoiceState::from(known.unwrap_or_default());
-            if known.awaits_debt
-                && known
-                    .entries()
-                    .iter()
-                    .any(|entry| !entry.own && !entry.struck)
-            {
+            let known = InvoiceFacts::from(known.unwrap_or_default());
+            if known.awaits_debt() && known.standing_entries().any(|entry| !entry.own) {
                 let invoice_id = invoice.invoice_id.clone();
                 let reason = format!(
                     "entries wait for invoice {invoice_id}, and this file may have deducted them \
@@ -550,7 +545,7 @@ impl<'a> Submission<'a> {
                 continue;
             }
             let mut statement = v1::DebtStatement::new(invoice.clone(), v1::Owner::Operator);
-            statement.correct_attempted = known.entries().is_empty();
+            statement.correct_attempted = known.entries.is_empty();
             request.statements.push(statement);
             positions.push(position);
         }

@@ -5,10 +5,7 @@ use billing_explain::invoice::is_by_bank;
 
 use super::{Check, check::listed};
 use crate::{
-    output::{
-        InvoiceState,
-        invoice::{id, last_decline},
-    },
+    output::{InvoiceFacts, invoice::last_decline},
     text::{counted, quoted},
 };
 
@@ -28,11 +25,11 @@ pub struct FailedInvoices {
 
 impl FailedInvoices {
     /// Counts one FAILED invoice.
-    pub fn add(&mut self, invoice: &InvoiceState) {
+    pub fn add(&mut self, invoice: &InvoiceFacts) {
         let cause = match last_decline(invoice) {
             // The newest decline may be older than that payment.
-            _ if invoice.sum(|balance| balance.disputed_minor) > 0 => "the bank took money back",
-            _ if !invoice.struck_references.is_empty() => "its payment was struck",
+            _ if invoice.sums().disputed > 0 => "the bank took money back",
+            _ if !invoice.struck_payments.is_empty() => "its payment was struck",
             Some(code) if !is_by_bank(code) => code,
             Some(_) => {
                 self.declined += 1;
@@ -42,7 +39,8 @@ impl FailedInvoices {
         };
         self.not_declined += 1;
         if self.named.len() < NAMED_MAX {
-            self.named.push((id(invoice).to_owned(), cause.to_owned()));
+            self.named
+                .push((invoice.invoice_id().to_owned(), cause.to_owned()));
         }
     }
 
@@ -85,8 +83,8 @@ mod tests {
     fn failed(notes: &[&str]) -> FailedInvoices {
         let mut failed = FailedInvoices::default();
         for note in notes {
-            let mut invoice = InvoiceState::default();
-            invoice.response.note = (*note).to_owned();
+            let mut invoice = InvoiceFacts::default();
+            invoice.note = (*note).to_owned();
             failed.add(&invoice);
         }
         failed

@@ -6,10 +6,7 @@ use billing_core::Money;
 use billing_proto::v1::{self, ReportGroup};
 
 use super::Check;
-use crate::{
-    output::{InvoiceState, invoice::id},
-    text::money,
-};
+use crate::{output::InvoiceFacts, text::money};
 
 /// The groups whose sum stays the same while a run charges.
 const PAID_OR_DUE: [ReportGroup; 4] = [
@@ -63,11 +60,14 @@ pub fn test_money(ledger: &v1::GetLedgerResponse, report: &v1::GetReportResponse
 }
 
 /// Passes if billingd has collected real money for this invoice.
-pub fn trial_of(invoice: &InvoiceState) -> Option<Check> {
+pub fn trial_of(invoice: &InvoiceFacts) -> Option<Check> {
     let payment = invoice.receipts().find(|entry| entry.own && !entry.test)?;
-    let amount = invoice.money(payment.amount_minor);
-    let reference = &payment.entry_id;
-    let said = format!("{} was charged {amount} as {reference}", id(invoice));
+    let amount = invoice.amount_text(payment.amount.cast_signed());
+    let reference = &payment.id;
+    let said = format!(
+        "{} was charged {amount} as {reference}",
+        invoice.invoice_id()
+    );
     Some(Check::ok("trial", said))
 }
 

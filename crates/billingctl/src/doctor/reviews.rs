@@ -5,11 +5,7 @@ use billing_proto::v1::{GetStatusResponse, InvoiceStatus};
 
 use super::{Check, Level, check::listed};
 use crate::{
-    output::{
-        InvoiceState,
-        invoice::{advice_for, id, payments},
-        node::invoices_in,
-    },
+    output::{InvoiceFacts, invoice::advice_for, node::invoices_in},
     text::counted,
 };
 
@@ -17,7 +13,7 @@ use crate::{
 const NAMED_MAX: usize = 3;
 
 /// The first invoices in REVIEW, or in one line why they could not be read.
-pub type Reviews = Result<Vec<InvoiceState>, String>;
+pub type Reviews = Result<Vec<InvoiceFacts>, String>;
 
 pub fn checks(status: &GetStatusResponse, reviews: &Reviews) -> [Check; 2] {
     let invoices = match reviews {
@@ -35,8 +31,7 @@ pub fn checks(status: &GetStatusResponse, reviews: &Reviews) -> [Check; 2] {
         }
     };
     let (paid, unanswered): (Vec<_>, Vec<_>) = invoices.iter().partition(|invoice| {
-        !payments(invoice).is_empty()
-            || invoice.step().is_some_and(|step| !step.entry_id.is_empty())
+        !invoice.payments.is_empty() || invoice.step().is_some_and(|step| step.entry.is_some())
     });
     let unread = invoices_in(InvoiceStatus::Review, status).saturating_sub(invoices.len() as u64);
     let alarms = match paid.as_slice() {
@@ -60,11 +55,12 @@ pub fn checks(status: &GetStatusResponse, reviews: &Reviews) -> [Check; 2] {
     [alarms, review]
 }
 
-fn waiting(check: &'static str, level: Level, invoices: &[&InvoiceState], why: &str) -> Check {
+fn waiting(check: &'static str, level: Level, invoices: &[&InvoiceFacts], why: &str) -> Check {
     let named = invoices.iter().take(NAMED_MAX);
-    let notes = (named.clone()).map(|invoice| format!("{} ({})", id(invoice), invoice.note));
+    let notes =
+        (named.clone()).map(|invoice| format!("{} ({})", invoice.invoice_id(), invoice.note));
     let mut next: Vec<String> = named
-        .map(|invoice| format!("{}: {}", id(invoice), advice_for(invoice)))
+        .map(|invoice| format!("{}: {}", invoice.invoice_id(), advice_for(invoice)))
         .collect();
     let count = invoices.len() as u64;
     let all = counted(count, "invoice");
@@ -96,8 +92,8 @@ mod tests {
         }
     }
 
-    fn charged_twice(id: &str) -> InvoiceState {
-        InvoiceState::from(v1::GetInvoiceResponse {
+    fn charged_twice(id: &str) -> InvoiceFacts {
+        InvoiceFacts::from(v1::GetInvoiceResponse {
             invoice: Some(v1::Invoice {
                 invoice_id: id.to_owned(),
                 customer_id: "cus-1".to_owned(),

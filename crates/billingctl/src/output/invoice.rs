@@ -1,7 +1,8 @@
 //! How invoices look.
 
 pub use billing_explain::advice_for;
-pub use billing_explain::invoice::{id, last_decline, payments};
+pub use billing_explain::decline::last_decline;
+pub use billing_explain::invoice::{id, payments};
 use billing_explain::{
     attempt::{account, attempt_state},
     fields::{self, Reader, amount, balance_cells, customer_lines},
@@ -11,13 +12,13 @@ use billing_explain::{
 use billing_proto::v1::{self, InvoiceStatus};
 
 use super::{
-    Card, InvoiceState, Json, Row,
+    Card, InvoiceFacts, Json, Row,
     json::{object, status},
 };
 use crate::args::Format;
 
 /// A row of `charge list`: the JSON of the invoice, with the columns of its open attempt.
-pub struct ChargeRow(pub InvoiceState);
+pub struct ChargeRow(pub InvoiceFacts);
 
 impl ChargeRow {
     /// `amounts` stand between the key and the provider.
@@ -25,17 +26,18 @@ impl ChargeRow {
         let ChargeRow(state) = self;
         let numbered =
             |attempt: &v1::ChargeAttempt| format!("{} {}", attempt.number, attempt_state(attempt));
-        let number = state.open_attempt.as_ref().map(numbered);
-        let attempt = state.open_attempt.clone().unwrap_or_default();
+        let sent = state.invoice_message();
+        let number = sent.open_attempt.as_ref().map(numbered);
+        let attempt = sent.open_attempt.clone().unwrap_or_default();
         let mut cells = vec![
-            id(state),
-            status(state.status),
+            state.invoice_id().to_owned(),
+            status(sent.status),
             number.unwrap_or_default(),
             attempt.idempotency_key,
         ];
         cells.extend(amounts);
         cells.extend([
-            terms(state).map(account).unwrap_or_default(),
+            terms(sent).map(account).unwrap_or_default(),
             attempt.provider_object,
             state.note.clone(),
             advice_for(state),
@@ -64,20 +66,24 @@ impl Row for ChargeRow {
     ];
     fn cells(&self) -> Vec<String> {
         let ChargeRow(state) = self;
-        self.cells_with([state.amount_minor(), state.open_minor()].map(|sum| state.money(sum)))
+        self.cells_with(
+            [state.amount_minor(), state.open_minor()].map(|sum| state.amount_text(sum)),
+        )
     }
     fn csv_cells(&self) -> Vec<String> {
         let ChargeRow(state) = self;
-        let mut cells = self.cells_with([state.invoice.as_ref().map(amount).unwrap_or_default()]);
-        let sums = [
-            state.open_minor(),
-            state.sum(|balance| balance.to_refund_minor),
-        ];
+        let mut cells = self.cells_with([state
+            .invoice_message()
+            .invoice
+            .as_ref()
+            .map(amount)
+            .unwrap_or_default()]);
+        let sums = [state.open_minor(), state.sums().to_refund.cast_signed()];
         cells.extend(sums.map(|sum| sum.to_string()));
         cells
     }
     fn name(&self) -> String {
-        id(&self.0)
+        self.0.invoice_id().to_owned()
     }
     fn json(self) -> Json {
         self.0.into()
@@ -93,7 +99,7 @@ fn reader(format: Format) -> Reader {
 
 /// The answer of `invoice get`. `now_ms` and `zone` are this machine's clock and time zone.
 pub fn invoice(
-    state: InvoiceState,
+    state: InvoiceFacts,
     now_ms: u64,
     zone: &jiff::tz::TimeZone,
     format: Format,
@@ -104,7 +110,7 @@ pub fn invoice(
     };
     Card {
         lines: fields::lines(&state, now_ms, zone, next, reader(format)),
-        name: id(&state),
+        name: state.invoice_id().to_owned(),
         json: state.into(),
     }
 }
@@ -141,10 +147,13 @@ pub fn changed(invoice_id: String, now: impl Into<i32>) -> Card {
 pub fn with_entry(
     invoice_id: String,
     now: InvoiceStatus,
-    state: Option<&InvoiceState>,
+    state: Option<&InvoiceFacts>,
     format: Format,
 ) -> Card {
-    let mut card = changed(invoice_id, state.map_or(now.into(), |state| state.status));
+    let mut card = changed(
+        invoice_id,
+        state.map_or(now.into(), |state| state.invoice_message().status),
+    );
     if let Some(state) = state {
         card.lines.extend(customer_lines(state, reader(format)));
         if format == Format::Csv {
@@ -153,8 +162,8 @@ pub fn with_entry(
         }
     }
     card.json = card.json.merge(object! {
-        invoice: state.and_then(|state| state.invoice.clone()),
-        balance: state.and_then(|state| state.balance.clone()),
+        invoice: state.and_then(|state| state.invoice_message().invoice.clone()),
+        balance: state.and_then(|state| state.message().balance.clone()),
         closing_object: state.map(|state| state.closing_object),
     });
     card
@@ -174,7 +183,7 @@ mod tests {
                 live,
                 ..Default::default()
             };
-            let state = InvoiceState::from(v1::GetInvoiceResponse {
+            let state = InvoiceFacts::from(v1::GetInvoiceResponse {
                 status: InvoiceStatus::Charging.into(),
                 open_attempt: Some(v1::ChargeAttempt {
                     terms: Some(terms),

@@ -1,8 +1,7 @@
 //! The table of `invoice list`. Its CSV and JSON are in [`billing_explain::fields`].
 
 use billing_explain::{
-    fields::InvoiceRow,
-    invoice::{due, id, last_decline, next_attempt_in_ms},
+    decline::last_decline, fields::InvoiceRow, invoice::due, schedule::next_attempt_in_ms,
 };
 
 use super::{
@@ -33,14 +32,15 @@ impl Row for InvoiceRow {
 
     fn cells(&self) -> Vec<String> {
         let state = &self.state;
-        let invoice = state.invoice.clone().unwrap_or_default();
-        let lease = state.lease.as_ref();
+        let sent = state.invoice_message();
+        let invoice = sent.invoice.clone().unwrap_or_default();
+        let lease = sent.lease.as_ref();
         vec![
-            id(state),
-            status(state.status),
+            state.invoice_id().to_owned(),
+            status(sent.status),
             self.mode(),
-            state.money(invoice.amount_minor),
-            state.money(state.open_minor()),
+            state.amount_text(invoice.amount_minor),
+            state.amount_text(state.open_minor()),
             customer_name(&invoice.customer_id),
             due(&invoice),
             self.payment_date()
@@ -61,7 +61,7 @@ impl Row for InvoiceRow {
     }
 
     fn name(&self) -> String {
-        id(&self.state)
+        self.state.invoice_id().to_owned()
     }
 
     fn json(self) -> Json {

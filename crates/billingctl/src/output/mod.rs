@@ -17,7 +17,7 @@ mod table;
 pub mod token;
 
 pub use billing_explain::{
-    balance::InvoiceState,
+    facts::InvoiceFacts,
     fields::InvoiceRow,
     json::{self, Json},
 };

@@ -6,8 +6,7 @@ use billing_proto::v1::InvoiceStatus;
 use jiff::tz::TimeZone;
 
 use super::{
-    InvoiceState, Json, Row,
-    invoice::id,
+    InvoiceFacts, Json, Row,
     json::{object, time},
 };
 use crate::text::quoted;
@@ -26,9 +25,9 @@ impl Row for Event {
 }
 
 /// What happens next, or what an operator can do.
-pub fn next_step(state: &InvoiceState, now_ms: u64, zone: &TimeZone) -> String {
-    let id = quoted(&id(state));
-    let command = match state.status() {
+pub fn next_step(state: &InvoiceFacts, now_ms: u64, zone: &TimeZone) -> String {
+    let id = quoted(state.invoice_id());
+    let command = match state.api_status() {
         InvoiceStatus::Failed => format!("billingctl invoice retry {id}"),
         _ => format!("billingctl invoice requeue {id} --reason TEXT"),
     };

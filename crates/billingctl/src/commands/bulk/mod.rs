@@ -250,11 +250,12 @@ async fn apply(
         let left = wait.saturating_sub(clock.monotonic().since(began));
         let state =
             cancellation::outcome(context.cluster, clock, &change.invoice.invoice_id, left).await?;
-        if change.outcome == ChangeOutcome::Withdrawn || state.status() == InvoiceStatus::Review {
-            change.accepted(action, state.status());
+        if change.outcome == ChangeOutcome::Withdrawn || state.api_status() == InvoiceStatus::Review
+        {
+            change.accepted(action, state.api_status());
         }
 
-        if state.sum(|balance| balance.to_refund_minor) > 0 && state.open_attempt.is_none() {
+        if state.sums().to_refund > 0 && state.open_attempt.is_none() {
             change.outcome =
                 ChangeOutcome::Refused(format!("{MOVED_FIRST}: {}", advice_for(&state)));
         } else if state.closing_object && !wait.is_zero() {

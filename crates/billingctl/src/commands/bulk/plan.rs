@@ -1,7 +1,7 @@
 //! Finds the invoices of a bulk change, and predicts from their state what happens to each. Changes
 //! nothing. The cluster checks each change again when it is made.
 
-use billing_proto::v1::{self, InvoiceStatus};
+use billing_proto::v1::InvoiceStatus;
 use futures::TryStreamExt;
 
 use super::{Action, Change, ChangeOutcome, INVOICES_MAX, PAYS_A_PART};
@@ -12,7 +12,7 @@ use crate::{
         list::matching,
     },
     failure::{Problem, or_rejection},
-    output::{InvoiceState, invoice::payments},
+    output::InvoiceFacts,
     refusal::explained,
     text::counted,
 };
@@ -62,7 +62,7 @@ pub async fn by_filter(
     let mut changes = Vec::new();
     let mut skipped = 0;
     while let Some(state) = invoices.try_next().await? {
-        if filter.status.is_empty() && !is_selected_by_default(action, state.status()) {
+        if filter.status.is_empty() && !is_selected_by_default(action, state.api_status()) {
             skipped += 1;
         } else if changes.len() < INVOICES_MAX {
             changes.push(change(action, state));
@@ -96,8 +96,8 @@ fn is_selected_by_default(action: Action<'_>, status: InvoiceStatus) -> bool {
 }
 
 /// Unlike a filter, an id lets a payment in full wait for its invoice.
-fn named_change(action: Action<'_>, state: InvoiceState) -> Change {
-    let outcome = match (action, state.awaits_debt) {
+fn named_change(action: Action<'_>, state: InvoiceFacts) -> Change {
+    let outcome = match (action, state.awaits_debt()) {
         (Action::MarkPaid(payment), true) if is_early_part(&state, payment) => {
             ChangeOutcome::Refused(PAYS_A_PART.to_owned())
         }
@@ -110,36 +110,44 @@ fn named_change(action: Action<'_>, state: InvoiceState) -> Change {
     }
 }
 
-fn change(action: Action<'_>, state: InvoiceState) -> Change {
+fn change(action: Action<'_>, state: InvoiceFacts) -> Change {
     Change {
         outcome: predict(action, &state),
         open_minor: state.uncancelled_minor(),
-        status: Some(state.status()),
-        invoice: state.response.invoice.unwrap_or_default(),
+        status: Some(state.api_status()),
+        invoice: state
+            .into_message()
+            .invoice
+            .and_then(|sent| sent.invoice)
+            .unwrap_or_default(),
     }
 }
 
-fn predict(action: Action<'_>, state: &InvoiceState) -> ChangeOutcome {
+fn predict(action: Action<'_>, state: &InvoiceFacts) -> ChangeOutcome {
     use InvoiceStatus::{Cancelled, Charging, InDoubt, Paid, Pending, Processing, Review, Waiting};
     let refused = |reason: &str| ChangeOutcome::Refused(reason.to_owned());
     if !state.is_submitted() {
         return refused("it was never submitted");
     }
-    let has = |references: &[String], reference| references.iter().any(|known| known == reference);
     let is_settled = state.uncancelled_minor() == 0;
-    match (action, state.status(), payments(state), &state.open_attempt) {
+    match (
+        action,
+        state.api_status(),
+        state.payments.as_slice(),
+        &state.open_attempt,
+    ) {
         (Action::Cancel(_), Cancelled, ..)
         | (Action::Requeue(_), Pending | Processing | Charging | InDoubt | Waiting, ..) => {
             ChangeOutcome::Unchanged
         }
-        (Action::MarkPaid(reference), status, recorded, _) if has(recorded, reference) => {
+        (Action::MarkPaid(reference), status, ..) if state.has_payment(reference) => {
             if status == Paid || is_settled {
                 ChangeOutcome::Unchanged
             } else {
                 refused(PAYS_A_PART)
             }
         }
-        (Action::MarkPaid(reference), ..) if has(&state.struck_references, reference) => {
+        (Action::MarkPaid(reference), ..) if state.has_struck_payment(reference) => {
             refused(&was_struck(reference))
         }
         (_, _, [recorded, ..], _) if is_settled => {
@@ -149,8 +157,7 @@ fn predict(action: Action<'_>, state: &InvoiceState) -> ChangeOutcome {
         (Action::MarkPaid(_), ..) if state.balance.is_some() => ChangeOutcome::Planned,
         (_, Review, [recorded, ..], _) => refused(&format!("payment {recorded} is in doubt")),
         (Action::Cancel(_), status, _, Some(attempt))
-            if status != Review
-                && (attempt.withdrawn || attempt.state() == v1::AttemptState::Open) =>
+            if status != Review && (attempt.withdrawn || attempt.is_open) =>
         {
             ChangeOutcome::Planned
         }
@@ -161,11 +168,11 @@ fn predict(action: Action<'_>, state: &InvoiceState) -> ChangeOutcome {
 }
 
 /// Whether this payment waits for its invoice with an amount, and not as a payment in full.
-pub fn is_early_part(state: &InvoiceState, reference: &str) -> bool {
+pub fn is_early_part(state: &InvoiceFacts, reference: &str) -> bool {
     state
-        .entries()
+        .entries
         .iter()
-        .any(|entry| entry.entry_id == reference && entry.amount_minor > 0)
+        .any(|entry| entry.id.as_str() == reference && entry.amount > 0)
 }
 
 pub fn was_struck(reference: &str) -> String {

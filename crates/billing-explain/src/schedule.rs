@@ -1,0 +1,56 @@
+//! The key of an invoice's newest charge attempt, and the time of its next one.
+
+use billing_core::{AttemptNumber, IdempotencyKey, InvoiceId, InvoiceStatus, LedgerId};
+
+use crate::facts::InvoiceFacts;
+use crate::text::{local, span};
+
+/// The key of the open attempt, or else of the last one. The ledger confirms an entry under any
+/// key of its invoice, so an invoice without an attempt gets that of the first.
+pub fn newest_key(state: &InvoiceFacts, ledger_id: &str) -> Option<String> {
+    if let Some(attempt) = &state.open_attempt {
+        return Some(attempt.idempotency_key.clone());
+    }
+    let key = IdempotencyKey {
+        ledger: LedgerId::new(ledger_id).ok()?,
+        number: AttemptNumber::new(state.attempts.max(1).into()).ok()?,
+        invoice: InvoiceId::new(state.invoice_id()).ok()?,
+    };
+    Some(key.to_string())
+}
+
+/// When the next attempt may begin: `in 2h 5m, 2026-12-01 10:00 CET`. Empty: nothing waits.
+pub fn next_attempt(state: &InvoiceFacts, now_ms: u64, zone: &jiff::tz::TimeZone) -> String {
+    match next_attempt_in_ms(state, now_ms) {
+        None => String::new(),
+        Some(0) => "as soon as a worker is free".to_owned(),
+        Some(ms) => format!(
+            "in {}, {}",
+            span(ms),
+            local(now_ms.saturating_add(ms), zone)
+        ),
+    }
+}
+
+/// The time until the next attempt may begin. None: the invoice waits for no attempt.
+pub fn next_attempt_in_ms(state: &InvoiceFacts, now_ms: u64) -> Option<u64> {
+    let due_in_ms = || {
+        // A date beyond jiff's calendar cannot be shown, and counts as no date.
+        let due_ms = state.bill.as_ref()?.due_at.0;
+        jiff::Timestamp::from_millisecond(due_ms.cast_signed()).ok()?;
+        Some(due_ms.saturating_sub(now_ms))
+    };
+    // When the time to send has passed, the next lease holder asks the provider about the attempt.
+    // The provider's answer counts only after `look_up_in_ms`.
+    let look_up_in_ms = || {
+        let attempt = state.open_attempt.as_ref()?;
+        let may_send = attempt.send_within_ms > 0 || attempt.withdrawn;
+        (!may_send).then_some(attempt.look_up_in_ms)
+    };
+    let at_least_ms = match state.status? {
+        InvoiceStatus::Pending => due_in_ms(),
+        InvoiceStatus::InDoubt => look_up_in_ms(),
+        _ => return None,
+    };
+    Some(state.next_attempt_in_ms.max(at_least_ms.unwrap_or(0)))
+}
