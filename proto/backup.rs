@@ -56,7 +56,7 @@ impl From<BackupError> for io::Error {
     }
 }
 
-/// The contents of a complete backup.
+/// The summary of a complete backup.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Whole {
     pub header: BackupHeader,
@@ -73,7 +73,7 @@ pub struct Composer {
 }
 
 impl Composer {
-    /// Returns the first message. Sets `header.format`.
+    /// Sets `header.format`, and returns the composer with the backup's first message, the header.
     pub fn begin(mut header: BackupHeader) -> (Composer, BackupResponse) {
         header.format = FORMAT;
         let mut hasher = blake3::Hasher::new();
@@ -81,7 +81,8 @@ impl Composer {
         (Composer { hasher, bytes: 0 }, part(Part::Header(header)))
     }
 
-    /// Returns the message for the next bytes of the ledger, at most [`CHUNK_BYTES_MAX`].
+    /// Returns the message for the next bytes of the ledger. Panics if they exceed
+    /// [`CHUNK_BYTES_MAX`].
     pub fn chunk(&mut self, bytes: Vec<u8>) -> BackupResponse {
         assert!(
             bytes.len() <= CHUNK_BYTES_MAX,
@@ -97,7 +98,7 @@ impl Composer {
         }))
     }
 
-    /// Returns the last message.
+    /// Returns the last message: the trailer, with the length and the hash.
     pub fn end(self) -> BackupResponse {
         part(Part::Trailer(BackupTrailer {
             bytes: self.bytes,
@@ -134,7 +135,7 @@ impl Checker {
         self.header.as_ref()
     }
 
-    /// Verifies the next message.
+    /// Verifies the next message against those before it, and adds it to the hash.
     pub fn take(&mut self, message: &BackupResponse) -> Result<(), BackupError> {
         let at = self.bytes;
         let damaged = |what| Err(BackupError::Damaged { at, what });
@@ -293,7 +294,7 @@ impl<R: Read> Read for Reader<R> {
 
 /// Verifies the file, then the ledger in it: its invariants, its audit chain, and its hash in the
 /// header. This reads the ledger twice. `progress` receives the number of bytes read so far, which
-/// ends at twice the size of the ledger.
+/// ends at twice the size of the ledger. Returns the file's summary and the ledger.
 pub fn verify(
     from: &mut (impl Read + Seek),
     progress: impl FnMut(u64),
@@ -345,8 +346,8 @@ pub struct ClockBehind {
     by_ms: u64,
 }
 
-/// Whether a verified backup can be restored at the time `now`. After a restore, fencing tokens
-/// start at the wall clock, so a clock behind the backup would start them too low.
+/// Fails if `now` is more than 30 seconds before the time of a verified backup. After a restore,
+/// fencing tokens start at the wall clock, so a clock behind the backup would start them too low.
 ///
 /// The earlier of two times counts: that of the header, and that of the last log entry. A node with
 /// a wrong clock may have written either, and then the other one has a majority's time.

@@ -19,8 +19,9 @@ use crate::{request::ITEMS_MAX, v1};
 pub const BALANCES_MAX: usize = 256;
 
 impl v1::RecordEntryRequest {
-    /// Creates the request to record a journal entry, such as a payment, over all that is due,
-    /// dated now. Set the other fields as needed.
+    /// Creates the request to record a journal entry, such as a payment. By default it is dated
+    /// now, and covers all that is due, or for a refund or dispute all that remains of the payment.
+    /// Set the other fields as needed.
     #[must_use]
     pub fn new(invoice_id: &str, entry_id: &str, kind: v1::EntryKind) -> Self {
         Self {
@@ -122,8 +123,9 @@ fn entry_kind(request: &v1::RecordEntryRequest) -> Result<EntryKind, OutOfBounds
     })
 }
 
-/// Reads each row, and returns it with its invoice id as the client sent it. A row that is out of
-/// bounds is refused by itself.
+/// Translates each row to its command, and returns it with its invoice id as the client sent it. A
+/// row that is out of bounds gets an error of its own. The whole request fails for an invalid
+/// source, and unless it has 1 to [`ITEMS_MAX`] rows.
 pub fn rows(
     request: v1::ReportRowsRequest,
 ) -> Result<impl Iterator<Item = (String, Result<ReportRow, OutOfBounds>)>, OutOfBounds> {
@@ -160,7 +162,12 @@ fn report_row(row: v1::Row, source: SourceId) -> Result<ReportRow, OutOfBounds> 
     })
 }
 
-/// The invoice's row as it was last reported, with a payment that its open amount counts already.
+/// Builds a report of the invoice's row which says that its open amount already has the payment
+/// `entry_id` deducted. The report repeats the last open amount, and the payments that were counted
+/// before.
+///
+/// Fails unless the invoice has an open row and is in REVIEW because of this payment. Refuses one
+/// of billingd's own payments, unless it is disputed.
 pub fn row_counting(found: &v1::InvoiceBalance, entry_id: &str) -> Result<v1::Row, OutOfBounds> {
     if found.source.is_empty() || found.row_closed || found.row_open_minor == 0 {
         let bound = "that of an open row, in an upgraded cluster";
@@ -256,7 +263,8 @@ pub fn check_whole_amount(payment: &BeginPayment, invoiced: u64) -> Result<(), R
     })
 }
 
-/// Reads the ids of a GetBalances.
+/// Reads the ids of a GetBalances. Fails for an invalid id, and unless there are 1 to
+/// [`BALANCES_MAX`].
 pub fn invoice_ids(request: &v1::GetBalancesRequest) -> Result<Vec<InvoiceId>, OutOfBounds> {
     if !(1..=BALANCES_MAX).contains(&request.invoice_ids.len()) {
         return Err(OutOfBounds::new("invoice_ids", "1..=256 ids"));

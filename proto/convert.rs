@@ -52,6 +52,7 @@ pub fn value_or_none<T>(
 
 /// An enum of the ledger whose variants have the same names on the wire.
 pub(crate) trait WireEnum: Sized {
+    /// Returns the variant's number on the wire.
     fn number(self) -> i32;
     /// `None` for `Unspecified`, and for a value that this build does not know.
     fn from_number(number: i32) -> Option<Self>;
@@ -122,7 +123,8 @@ pub fn status_from_wire(status: i32) -> Result<InvoiceStatus, OutOfBounds> {
     InvoiceStatus::from_number(status).ok_or(OutOfBounds::new("status", "one of InvoiceStatus"))
 }
 
-/// Reads why a decline is final. Unspecified means that it is not.
+/// Reads the proof that a decline is final: why no other request with its idempotency key can
+/// succeed. Unspecified means that there is no proof. An unknown value is refused.
 pub fn finality_from_wire(finality: i32) -> Result<Finality, OutOfBounds> {
     let unknown = OutOfBounds::new("declined.finality", "one of Finality");
     Ok(Finality::or_none(finality, unknown)?.unwrap_or(Finality::None))
@@ -270,7 +272,8 @@ fn claimed_to_wire(claimed: ClaimedInvoice) -> v1::claim_invoices_response::Clai
     }
 }
 
-/// Translates an invoice as it was after the log entry `applied_index`.
+/// Translates an invoice as it was after the log entry `applied_index`. Adds the note for
+/// operators. An invoice without a debt gets an `Invoice` with only its id.
 #[must_use]
 pub fn invoice_to_wire(view: InvoiceView, applied_index: u64) -> v1::GetInvoiceResponse {
     let note = note(&view);
@@ -309,6 +312,8 @@ fn amount_to_wire(amount: AmountMinor) -> i64 {
     amount.get() as i64
 }
 
+/// Reads an amount in minor units. Refuses zero, a negative amount and one above the ledger's
+/// limit.
 pub(crate) fn amount_from_wire(amount: i64) -> Result<AmountMinor, OutOfBounds> {
     // Zero stands for a negative amount here, because it is out of bounds as well.
     AmountMinor::new(u64::try_from(amount).unwrap_or(0))
@@ -486,7 +491,7 @@ pub(crate) fn terms_or_manual(terms: Option<v1::ChargeTerms>) -> Result<Arc<Term
         .map(Arc::new)
 }
 
-/// Gives an error the name that its field has in this request.
+/// Returns a function for `map_err` that replaces the field name in an error with `field`.
 pub(crate) fn in_field(field: &'static str) -> impl Fn(OutOfBounds) -> OutOfBounds {
     move |out| OutOfBounds {
         field: field.into(),

@@ -25,8 +25,9 @@ impl v1::DebtStatement {
 }
 
 impl v1::Awaited {
-    /// Describes the invoice that a payment waits for, by its owner and customer. `Unspecified`
-    /// stands for any owner, and an empty id for any customer.
+    /// Names the owner and the customer that an invoice is expected to have, for a payment that
+    /// arrives before the invoice is submitted. `Unspecified` stands for any owner, and an empty id
+    /// for any customer.
     #[must_use]
     pub fn new(owner: v1::Owner, customer_id: &str) -> Self {
         Self {
@@ -76,8 +77,9 @@ impl v1::NextStep {
     }
 }
 
-/// Reads each statement, and returns it with its invoice id as the client sent it. A statement that
-/// is out of bounds is refused by itself.
+/// Translates each statement to its command, and returns it with its invoice id as the client sent
+/// it. A statement that is out of bounds gets an error of its own. The whole request fails unless
+/// it has 1 to [`ITEMS_MAX`] statements.
 pub fn statements(
     request: v1::StateDebtsRequest,
 ) -> Result<impl Iterator<Item = (String, Result<Command, OutOfBounds>)>, OutOfBounds> {

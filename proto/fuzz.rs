@@ -48,7 +48,8 @@ where
     command(bytes, |request: &T| C::try_from(request));
 }
 
-/// Decodes the bytes as each kind of request.
+/// Decodes the bytes as many kinds of requests. Checks that each survives encoding, and that two
+/// translations to a command give the same result.
 pub fn requests(bytes: &[u8]) {
     const DRAWN: [u8; 16] = [7; 16];
     command(bytes, |asked| request::open_session(asked, DRAWN));
@@ -129,7 +130,7 @@ pub fn requests(bytes: &[u8]) {
     message::<raft::Payload>(bytes);
 }
 
-/// Decodes the bytes as each kind of response.
+/// Decodes the bytes as many kinds of responses, and checks that each survives encoding.
 pub fn answers(bytes: &[u8]) {
     message::<v1::PipelineResponse>(bytes);
     message::<v1::AcquireLeaseResponse>(bytes);
@@ -147,7 +148,8 @@ pub fn answers(bytes: &[u8]) {
     message::<v1::ListObjectsToCloseResponse>(bytes);
 }
 
-/// Translates values to the ledger's types and back, which must give the same value or an error.
+/// Decodes the bytes as a refusal, as terms, as an outcome and as a timestamp. Checks that each
+/// value that the ledger's types accept survives a translation to the wire and back.
 pub fn nouns(bytes: &[u8]) {
     if let Some(Ok(rejection)) = message::<v1::Rejection>(bytes).map(Rejection::try_from) {
         let back = Rejection::try_from(v1::Rejection::from(&rejection));
@@ -190,7 +192,8 @@ pub fn error_details(bytes: &[u8]) {
     }
 }
 
-/// Reads a backup, and returns its description and the encoded ledger.
+/// Reads a backup, and returns its description and the encoded ledger. None: the bytes are no
+/// complete backup.
 pub fn backup(bytes: &[u8]) -> Option<(Whole, Vec<u8>)> {
     let mut contents = Vec::new();
     let mut reader = Reader::open(bytes).ok()?;
@@ -200,7 +203,8 @@ pub fn backup(bytes: &[u8]) -> Option<(Whole, Vec<u8>)> {
     Some((reader.finish().ok()?, contents))
 }
 
-/// Verifies a backup and the ledger in it, and returns the ledger's hash.
+/// Verifies a backup and the ledger in it, and returns the ledger's hash. None: the verification
+/// has failed.
 pub fn backup_verified(bytes: &[u8]) -> Option<[u8; 32]> {
     let mut file = std::io::Cursor::new(bytes);
     let (_, ledger) = crate::backup::verify(&mut file, |_| ()).ok()?;

@@ -57,7 +57,8 @@ pub(crate) fn note(view: &InvoiceView) -> String {
     notes.join("; ")
 }
 
-/// The reason of a REVIEW in words that hold for a transfer as well as for a charge.
+/// Describes why an invoice is in REVIEW, in words that hold for a bank transfer as well as for a
+/// charge.
 #[must_use]
 pub fn review_reason(reason: ReviewReason) -> String {
     match reason {
@@ -98,13 +99,13 @@ fn about_balance(view: &InvoiceView) -> Vec<String> {
     notes
 }
 
-/// Whether a report of the invoice's row can end the doubt about this entry.
+/// Whether the entry keeps the invoice in REVIEW, and a report of the invoice's row can end that.
 fn is_for_table(view: &InvoiceView, entry: &EntryView) -> bool {
     let invoiced = view.bill.as_ref().map(|bill| bill.currency);
     entry.in_question && view.source.is_some() && entry.currency == invoiced
 }
 
-/// What is unclear about an entry. `billing-explain` says what to do about it.
+/// Describes an entry that keeps the invoice in REVIEW. `billing-explain` says what to do about it.
 fn question(view: &InvoiceView, entry: &EntryView) -> String {
     let id = &entry.id;
     match (is_for_table(view, entry), entry.kind.is_money_in()) {

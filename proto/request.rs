@@ -43,7 +43,8 @@ fn session_id(bytes: &[u8], drawn: [u8; 16]) -> Result<SessionId, OutOfBounds> {
 }
 
 /// Translates the request to its command. `drawn` returns a random id for a request with neither a
-/// `session_id` nor a `request_id`.
+/// `session_id` nor a `request_id`. Without a `session_id`, the command asks for an implicit
+/// session of its own.
 pub fn acquire_lease(
     request: &v1::AcquireLeaseRequest,
     drawn: impl FnOnce() -> [u8; 16],
@@ -270,7 +271,7 @@ impl TryFrom<v1::SettleChargeRequest> for SettleCharge {
     }
 }
 
-/// Reads the number of rows of a page. Zero means the default.
+/// Reads the number of items of a page. Zero means the default. Refuses more than `PAGE_MAX`.
 pub fn page_size(asked: u32) -> Result<usize, OutOfBounds> {
     match asked as usize {
         0 => Ok(PAGE_SIZE_DEFAULT),

@@ -39,7 +39,7 @@ pub const CLUSTER_OF: &str = "/cluster-of/";
 const REJECTION_TYPE: &str = "type.googleapis.com/billing.v1.Rejection";
 const ERROR_INFO_TYPE: &str = "type.googleapis.com/google.rpc.ErrorInfo";
 
-/// The error for a request that the cluster refused.
+/// Builds the gRPC error for a request that the cluster refused, with the refusal in its details.
 #[must_use]
 pub fn refused(rejection: &Rejection) -> Status {
     let facts = Any {
@@ -54,14 +54,15 @@ pub fn refused(rejection: &Rejection) -> Status {
     )
 }
 
-/// The error for a request that certainly never reached the log, for example because no leader is
-/// known.
+/// Builds the UNAVAILABLE error for a request that certainly never reached the log, for example
+/// because no leader is known.
 #[must_use]
 pub fn not_applied(message: impl Into<String>) -> Status {
     with_details(Code::Unavailable, message, NOT_APPLIED, None)
 }
 
-/// The error for a request that was not applied because `queue` already holds `max` requests.
+/// Builds the RESOURCE_EXHAUSTED error for a request that was not applied because `queue` already
+/// holds `max` requests.
 #[must_use]
 pub fn queue_full(queue: &str, max: usize) -> Status {
     with_details(
@@ -72,13 +73,14 @@ pub fn queue_full(queue: &str, max: usize) -> Status {
     )
 }
 
-/// The error for a request that was not applied because the nodes' disks have no room for it.
+/// Builds the RESOURCE_EXHAUSTED error for a request that was not applied because the nodes' disks
+/// have no room for it.
 #[must_use]
 pub fn disk_full(message: impl Into<String>) -> Status {
     with_details(Code::ResourceExhausted, message.into(), NOT_APPLIED, None)
 }
 
-/// The error for a request that reached Raft and whose result was lost.
+/// Builds the UNKNOWN error for a request that reached Raft and whose result was lost.
 #[must_use]
 pub fn outcome_unknown(message: impl Into<String>) -> Status {
     with_details(Code::Unknown, message, OUTCOME_UNKNOWN, None)
@@ -134,8 +136,8 @@ impl Failure {
         }
     }
 
-    /// The failure of a request that only reads. It changed nothing, even if its response was lost,
-    /// so it is never `Unknown`.
+    /// Turns `Unknown` into `NotApplied`, and keeps the other failures. For a request that only
+    /// reads: it changed nothing, even if its response was lost.
     #[must_use]
     pub fn of_read(self) -> Failure {
         match self {
@@ -150,7 +152,7 @@ impl Failure {
 }
 
 impl From<Failure> for Status {
-    /// Turns the status back into the same kind of failure when a later caller reads it.
+    /// Returns a status from which a later caller reads the same kind of failure.
     fn from(failure: Failure) -> Status {
         match failure {
             Failure::Rejected(rejection) => refused(&rejection),

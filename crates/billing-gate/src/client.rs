@@ -230,8 +230,8 @@ fn account(terms: &v1::ChargeTerms) -> Result<Account, OutOfBounds> {
     ))
 }
 
-/// Converts an invoice of the gRPC API into the bill that the gate charges. Fails if a field is out
-/// of bounds.
+/// Converts an invoice of the gRPC API into the bill that the gate charges. A missing due date
+/// becomes 1970-01-01. Fails if a field is out of bounds.
 pub fn bill_of(invoice: &v1::Invoice) -> Result<Bill, OutOfBounds> {
     let submitted = SubmitInvoice::try_from(invoice.clone())?;
     Ok(Bill {

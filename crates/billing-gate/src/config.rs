@@ -1,4 +1,6 @@
 //! The gate's configuration, its checks, and the terms of its charge attempts.
+//!
+//! A *profile* is the TOML table with a provider's guarantees and limits.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -75,8 +77,9 @@ pub enum GateError {
 }
 
 impl GateConfig {
-    /// Checks that the key and the URL fit the mode. A live key needs TLS and the operator's
-    /// `--live`, and `--live` refuses a test key.
+    /// Checks that the key and the URL fit the mode. A live key needs the operator's `--live`.
+    /// `--live` needs TLS, and refuses a test key. For a `keyed_http` profile, also runs
+    /// `check_test_url`.
     pub(crate) fn check_mode(&self) -> Result<(), GateError> {
         let mode = self.key.named_mode();
         match mode {
@@ -134,7 +137,9 @@ impl GateConfig {
         }
     }
 
-    /// Returns the rate limits that the gate keeps to, from `rate` or else from the profile.
+    /// Returns the rate limits that the gate keeps to. With `rate`, the profile's limit for each
+    /// operation is scaled in proportion. Without it, the profile's limits apply over TLS, and none
+    /// over plain HTTP.
     pub(crate) fn rates(&self) -> Rates {
         let same = |rate| Rates {
             all: rate,
@@ -154,7 +159,8 @@ impl GateConfig {
 }
 
 /// Returns the terms that all attempts of this gate have in common: the account, the mode and the
-/// profile's guarantees. `Gate::charge` replaces the fingerprint.
+/// profile's guarantees. The fingerprint (the hash of a charge's parameters) is a placeholder,
+/// which `Gate::charge` replaces.
 pub fn terms(config: &GateConfig) -> Result<Terms, OutOfBounds> {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let kind = if config.profile.single_use_object {

@@ -48,8 +48,9 @@ pub(crate) fn charge(provider: &dyn Provider, invoice: &str, currency: &str) -> 
     provider.params(&bill, &payer).expect("it can be made")
 }
 
-/// Interprets the bytes as the response to each call. Promise: `Charged` only for status 200 and
-/// the requested object and amount; every text fits the ledger's limit.
+/// Interprets the bytes as the response to each call. Promise: `Charged` only for status 200, and
+/// for the requested object only in the requested currency. `Refused` only for 200, 400 and 402.
+/// The text of `Unclear` can be shortened to the ledger's limit.
 pub fn answer(bytes: &[u8]) {
     let object = ObjectId::new("pi_1").expect("an id");
     let key = IdempotencyKey::parse("main.1.inv-1").expect("a key");
@@ -116,8 +117,8 @@ fn check_answer(answer: &ProviderAnswer, status: u16, currency: &str) {
     }
 }
 
-/// Reads the bytes as profiles. Promise: the times of an accepted profile do not contradict each
-/// other.
+/// Reads the bytes as a TOML file of provider profiles. Promise: if an accepted profile's provider
+/// keeps idempotency keys, it keeps them for longer than a request with one can arrive.
 pub fn profiles(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;

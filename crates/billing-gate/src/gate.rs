@@ -18,6 +18,10 @@
 //! - `orders.rs` carries out an application's charge requests, and `customer.rs` lets the customer
 //!   pay in a form.
 //! - `transactions.rs` lists the account's charges, refunds and disputes.
+//!
+//! A *bill* is an invoice with the amount that is due. A *payer* is a customer's id at the
+//! provider, with a payment method. The *profile* is the TOML table with the provider's guarantees
+//! and limits. An attempt is *taken over* if another lease holder may have used its key.
 
 mod account_list;
 mod closing;
@@ -214,7 +218,8 @@ enum Chargeable {
     Now(Payer, ChargeParams),
     /// The payment method or a setting is missing. Holds the reason and the wait.
     NotYet(String, Duration),
-    /// The gate could not ask the provider for the customer's payment method.
+    /// The gate could not ask the provider for the customer's payment method. The `Obstacle` says
+    /// why, such as a rate limit.
     Blocked(Obstacle),
     /// This provider can never charge the amount.
     Never(Refusal),
@@ -284,7 +289,7 @@ impl Gate {
         self.config.live
     }
 
-    /// Whether the provider has one of Stripe's APIs.
+    /// Whether the provider's API is Stripe's PaymentIntents or Stripe's Charges.
     pub fn is_stripe(&self) -> bool {
         matches!(self.config.profile.api, Api::PaymentIntents | Api::Charges)
     }
@@ -321,7 +326,8 @@ impl Gate {
         *self.payers.write() = payers;
     }
 
-    /// Whether the operator has said how this customer pays.
+    /// Whether the gate's [`Payers`] have a payer for this customer. Always true unless they are
+    /// `Payers::Listed`. Does not ask the provider.
     pub fn knows_payer(&self, customer: &CustomerId) -> bool {
         self.payer(customer).is_some()
     }
@@ -330,7 +336,8 @@ impl Gate {
         self.payers.read().of(customer)
     }
 
-    /// Checks with a harmless request that the provider answers and accepts the credential.
+    /// Checks with a harmless request that the provider answers and accepts the credential. A 429
+    /// counts as success. Succeeds without a request if the provider has no harmless one.
     pub async fn check_provider(&self) -> Result<(), ProviderProblem> {
         let context = CallContext::NO_CHARGE;
         if !self.provider_has(SafeCall::Ping) {
@@ -353,8 +360,12 @@ impl Gate {
         }
     }
 
-    /// Charges the bill, or continues `open_attempt`, the attempt that came with the lease. Reports
-    /// the outcome to the ledger, and returns it.
+    /// Charges the bill, or continues `open_attempt`, the attempt that came with the lease. First
+    /// records other payments of the invoice, which may make the charge unnecessary. Reports the
+    /// outcome to the ledger, and returns it.
+    ///
+    /// Postpones the invoice if the customer has no payment method. If the open attempt must not be
+    /// sent again, only looks it up, or cancels its payment if the attempt is withdrawn.
     ///
     /// The bill's amount must be what is due. If [`ChargeOutcome::ended_the_lease`] is false, the
     /// caller has to release the lease.

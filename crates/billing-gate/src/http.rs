@@ -21,8 +21,8 @@ use crate::https_proxy::HttpsProxy;
 use crate::tls::TlsHandshake;
 use crate::urgent::is_urgent;
 
-/// The most connections to the provider for ordinary requests, and as many for urgent ones. A
-/// further request waits up to `CONNECT_TIMEOUT` for a free one.
+/// The most connections to the provider for ordinary requests, and as many for urgent ones, for
+/// which an API caller waits. A further request waits up to `CONNECT_TIMEOUT` for a free one.
 pub const CONNECTIONS_MAX: usize = 64;
 /// The most bytes of a response body. The outcome of a request with a longer response is unknown.
 pub const ANSWER_BYTES_MAX: usize = 1024 * 1024;
@@ -52,7 +52,7 @@ impl HttpRequest {
     }
 }
 
-/// Escapes an id for use in a path or a query.
+/// Escapes an id for use in a path or a query, as a form does: a space becomes `+`.
 pub fn path_segment(id: &str) -> String {
     form_urlencoded::byte_serialize(id.as_bytes()).collect()
 }
@@ -96,8 +96,8 @@ impl HttpResponse {
             .map(Duration::from_secs)
     }
 
-    /// Names the likely cause of a response that is not in the provider's format. Never repeats the
-    /// body.
+    /// Names the likely cause of a response that is not in the provider's format. Knows a redirect
+    /// and a web page. The text has the status, and never the body.
     pub fn describe_unreadable(&self) -> String {
         let status = self.status.as_u16();
         let start = self.body.trim_ascii_start();
@@ -195,8 +195,9 @@ impl Connections {
         }
     }
 
-    /// Reuses or opens a connection. With TLS the handshake has proven the host's name. Sends no
-    /// byte of a request.
+    /// Reuses or opens a connection, and waits if `CONNECTIONS_MAX` are in use. Fails after
+    /// `CONNECT_TIMEOUT`. With TLS the handshake has proven the host's name. Sends no byte of a
+    /// request.
     pub async fn connect(&self) -> Result<ReadyConnection<'_>, NotConnected> {
         let connected = within(&*self.env.clock, CONNECT_TIMEOUT, self.connect_unbounded())
             .await
@@ -272,7 +273,8 @@ impl Connections {
 }
 
 impl ReadyConnection<'_> {
-    /// Sends the request once. After `NoResponse` the provider may or may not have carried it out.
+    /// Sends the request once, and reads the whole response within `timeout`. Then returns the
+    /// connection to the pool. After `NoResponse` the provider may or may not have carried it out.
     pub async fn send(
         mut self,
         request: HttpRequest,

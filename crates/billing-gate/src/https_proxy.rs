@@ -30,8 +30,9 @@ pub struct HttpsProxy {
 struct UnusableProxy;
 
 impl HttpsProxy {
-    /// Returns the proxy that this process's environment names for the provider. None: connect
-    /// directly.
+    /// Returns the proxy in `HTTPS_PROXY` or `https_proxy`. None: connect directly, because there
+    /// is no proxy, `NO_PROXY` lists the provider, or the provider uses plain HTTP or runs on this
+    /// machine. A malformed value gives a warning and None.
     pub fn from_environment(provider: &Endpoint) -> Option<HttpsProxy> {
         let variable = |names: [&str; 2]| {
             names

@@ -9,8 +9,9 @@ const LISTED_MAX: usize = 250;
 const PUNCTUATION: [char; 4] = [',', ';', '|', '\n'];
 const WORDS: [&str; 3] = [" and ", " + ", " & "];
 
-/// Returns the ids in a text such as `a,b`, `RE 1; RE 2`, `a b` or `["a","b"]`. The result is empty
-/// if the text has fewer than two.
+/// Returns the ids in a text such as `a,b`, `RE 1; RE 2`, `a b` or `["a","b"]`. Leaves out repeated
+/// and invalid ids. Spaces separate only in a text without punctuation. The result is empty if the
+/// text has fewer than two ids.
 pub fn listed_ids(text: &str) -> Vec<InvoiceId> {
     let text = WORDS
         .into_iter()

@@ -1,6 +1,7 @@
 //! The gate is billingd's adapter for payment providers. It sends the requests to the provider and
 //! decides what each response proves. It is the only component that holds the provider's secret
-//! key. The ledger decides whether an invoice may be charged.
+//! key. The ledger decides whether an invoice may be charged. A *profile* is the TOML table with a
+//! provider's guarantees and limits.
 //!
 //! docs/internals/providers.md explains how a request is sent and how to add a provider.
 //!

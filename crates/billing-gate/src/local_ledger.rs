@@ -24,7 +24,7 @@ pub trait LocalLedger: Send + Sync {
     /// Returns the invoice's current state. None: the ledger does not know the invoice.
     fn view(&self, invoice: &InvoiceId) -> Option<InvoiceView>;
 
-    /// Returns the invoice's audit records, the oldest first.
+    /// Returns the invoice's audit records, the oldest first. By default there are none.
     fn audit_records(&self, _invoice: &InvoiceId) -> Vec<AuditRecord> {
         Vec::new()
     }

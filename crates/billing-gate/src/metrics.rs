@@ -78,10 +78,12 @@ impl GateMetrics {
         }
     }
 
+    /// Adds the time for which a request has waited for the rate limit or for a pause.
     pub(crate) fn count_wait(&self, waited: Duration) {
         self.wait_seconds.inc_by(waited.as_secs_f64());
     }
 
+    /// Counts one answer under its label in `answers`, such as `charged` or `declined`.
     pub(crate) fn count_answer(&self, answer: &ProviderAnswer) {
         self.answers.count(match answer {
             ProviderAnswer::Charged(_) | ProviderAnswer::ChargedTwice { .. } => "charged",
@@ -103,7 +105,7 @@ impl GateMetrics {
         });
     }
 
-    /// Counts one delivery of an event.
+    /// Counts one delivery of a webhook event under its result.
     pub fn count_webhook(&self, received: &Result<Receipt, EventError>) {
         self.webhooks.count(match received {
             Ok(Receipt::Recorded) => "recorded",

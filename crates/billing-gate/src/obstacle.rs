@@ -1,10 +1,10 @@
-//! The reasons for which a charge is held up, although no bank has declined it.
+//! Obstacles: the reasons for which a charge is held up, although no bank has declined it.
 
 use std::time::Duration;
 
 use billing_core::{RefusalKind, refusal_kind};
 
-/// Why the provider did not carry out a request.
+/// Why a request was not sent or not carried out, and when to try again.
 #[derive(Debug)]
 pub(crate) struct Obstacle {
     pub kind: ObstacleKind,

@@ -19,8 +19,8 @@ pub enum ChargeOutcome {
         reason: Option<Detail>,
         status: InvoiceStatus,
     },
-    /// The invoice cannot be charged yet, because the customer has no payment method. No attempt
-    /// was used up.
+    /// The invoice cannot be charged yet, for example because the customer has no payment method.
+    /// No attempt was used up.
     Postponed { why: String },
     /// The provider did not carry out the request. `key_refused`: it refuses the secret key or the
     /// merchant's account, so other charges would fail too.

@@ -1,5 +1,8 @@
 //! Delays requests to the provider, so that they stay below its rate limits and stop while it asks
 //! for a pause. All charges of one gate share the limits. A request waits; it is never refused.
+//!
+//! An *operation* is a group of API calls with a rate limit of its own. A request is *urgent* if an
+//! API caller waits for it. The *allowance* is the fraction of the limits that this gate may use.
 
 mod allowance;
 mod limit;
@@ -121,9 +124,9 @@ impl RequestPace {
         }
     }
 
-    /// Waits until a request to this operation may be sent, and counts the request. It joins the
-    /// common queue only when its operation's limit allows it, so that it delays no other
-    /// operation.
+    /// Waits until any pause is over and a request to this operation may be sent, and counts the
+    /// request. An urgent request goes first. It joins the common queue only when its operation's
+    /// limit allows it, so that it delays no other operation.
     pub async fn wait(&self, operation: usize) -> PacedRequest {
         let (queues, head_start) = self.queues();
         self.sleep_until(|state, _| state.paused_until).await;
@@ -205,9 +208,10 @@ impl RequestPace {
         }
     }
 
-    /// Lowers the gate's rates, because the provider refused this request with 429. Returns false
-    /// if the gate has to pause instead: it knows no limit to lower, or the provider has accepted
-    /// no recent request.
+    /// Lowers the gate's rates, because the provider refused this request with 429. Stops counting
+    /// the request, and blocks its operation until the provider's one-second window has room.
+    /// Returns false if the gate has to pause instead: it knows no limit to lower, or the provider
+    /// has accepted no recent request.
     pub fn slow_down(&self, refused: &PacedRequest) -> bool {
         if self.rates.each_operation.is_infinite() {
             return false;
@@ -231,7 +235,8 @@ impl RequestPace {
     }
 
     /// Holds back all requests and returns for how long: for `retry_after` if the provider named a
-    /// time, else for a pause that doubles each time, up to `max`.
+    /// time, up to `RETRY_AFTER_MAX`. Otherwise the pause doubles each time, up to `max` or
+    /// `PAUSE_MAX`. Never shortens a running pause.
     pub fn pause(&self, retry_after: Option<Duration>, max: Duration, why: &str) -> Duration {
         let now = self.env.clock.monotonic();
         let mut state = self.state.lock();
@@ -253,7 +258,8 @@ impl RequestPace {
         self.state.lock().pauses = 0;
     }
 
-    /// Returns why requests are delayed at the moment. None: they are not.
+    /// Returns why requests are delayed: a pause is running, or within the last second a request
+    /// has left after a noticeable wait for the rate limit. None: neither.
     pub fn slowed(&self) -> Option<Slowed> {
         let now = self.env.clock.monotonic();
         let state = self.state.lock();

@@ -24,8 +24,9 @@ impl Payer {
         payment_method: String::new(),
     };
 
-    /// Returns the payer with this Stripe mandate, as Canadian bank debits require. Ignores a text
-    /// that does not begin with `mandate_`, such as an empty cell or a bank's own reference.
+    /// Returns the payer with this Stripe mandate in place of any earlier one. Canadian bank debits
+    /// require a mandate. Ignores a text that does not begin with `mandate_`, such as an empty cell
+    /// or a bank's own reference.
     #[must_use]
     pub fn with_mandate(mut self, mandate: &str) -> Payer {
         if mandate.starts_with(MANDATE_PREFIX) {

@@ -18,7 +18,8 @@ use crate::provider::ChargeKind;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attempt {
     pub key: IdempotencyKey,
-    /// The gate may look the attempt up, but must not send it again.
+    /// The provider has declined, but another request with the same key may still succeed. The gate
+    /// may look the attempt up, but must not send it again.
     pub closing: bool,
     /// An operator has cancelled the invoice, or the amount due has changed. The gate cancels the
     /// payment at the provider and charges nothing.
@@ -47,7 +48,8 @@ pub struct Account {
 }
 
 impl Account {
-    /// Creates the account of an attempt from the fields of its terms.
+    /// Creates the account of an attempt from the fields of its terms. The prefix of the
+    /// fingerprint (the hash of the charge's parameters) decides `by_key`.
     pub fn new(
         provider: ProviderId,
         account: AccountId,
@@ -167,7 +169,8 @@ pub trait LedgerPort: Send + Sync {
         async { Ok(Vec::new()) }
     }
 
-    /// Records a payment, a refund or a lost dispute.
+    /// Records a payment, a refund or a lost dispute. Returns the invoice's new status. By default,
+    /// reports a payment with a key through `settle`, and fails for any other entry.
     fn record(
         &self,
         entry: RecordEntry,
@@ -243,7 +246,7 @@ pub trait LedgerPort: Send + Sync {
 }
 
 /// Reads the invoice's balance. Returns an empty one if the ledger lacks the invoice, as after a
-/// restore.
+/// restore, or refuses its id.
 pub(crate) async fn read_or_empty(
     ledger: &(impl LedgerPort + ?Sized),
     invoice: &InvoiceId,

@@ -38,19 +38,24 @@ pub struct Profile {
     pub api_version: String,
     #[serde(deserialize_with = "duration")]
     pub key_retention: Duration,
+    /// The provider repeats a decline for the same idempotency key.
     pub sticky_declines: bool,
+    /// The provider repeats a status 500 for the same idempotency key.
     pub stored_errors: bool,
     pub single_use_object: bool,
     pub look_up: bool,
     #[serde(deserialize_with = "duration")]
     pub look_up_lag: Duration,
+    /// The longest time from a request until a look-up shows its effect.
     #[serde(deserialize_with = "duration")]
     pub in_flight_max: Duration,
+    /// How long the gate may send requests with one idempotency key.
     #[serde(deserialize_with = "duration")]
     pub valid_for: Duration,
     pub cancel: bool,
     #[serde(deserialize_with = "duration")]
     pub request_timeout: Duration,
+    /// How often the gate looks up a payment that the provider still processes.
     #[serde(deserialize_with = "duration")]
     pub pending_every: Duration,
     /// The largest amount that the operator allows, in the provider's own unit.
@@ -185,7 +190,8 @@ impl Default for Retries {
 }
 
 impl Retries {
-    /// Returns the waits between the retries after a decline with this code.
+    /// Returns the waits between the retries after a decline with this code. Falls back on the
+    /// profile's schedule `default`, and then on the built-in one.
     #[must_use]
     pub fn after(&self, code: &str) -> RetryWaits {
         let waits = self.0.get(code).or_else(|| self.0.get(ANY_CODE));
@@ -234,20 +240,21 @@ impl Profile {
         !self.key_retention.is_zero()
     }
 
-    /// Returns the largest amount that the operator allows, if there is one. The provider enforces
-    /// its own limits itself.
+    /// Returns the largest amount that the operator allows, if there is one. It is in the
+    /// provider's unit. Ignores `AMOUNT_MAX_ONCE_SHIPPED`, an old default.
     pub fn amount_max(&self) -> Option<u64> {
         self.amount_max
             .filter(|max| *max != AMOUNT_MAX_ONCE_SHIPPED)
     }
 
     /// Whether a look-up without a result proves that nothing was charged, provided that no request
-    /// can still be on its way.
+    /// can still be on its way. It does if the provider has a look-up, and never completes a charge
+    /// after a 5xx. See `late_completion`.
     pub fn nothing_found_proves(&self) -> bool {
         self.look_up && !self.late_completion.unwrap_or(!self.single_use_object)
     }
 
-    /// Returns the provider's rate limits in live or in test mode.
+    /// Returns the provider's rate limits in live or in test mode. A missing limit is infinite.
     pub fn rates(&self, live: bool) -> Rates {
         let rate = |limit: Option<u32>| limit.map_or(f64::INFINITY, f64::from);
         Rates {
@@ -256,8 +263,8 @@ impl Profile {
         }
     }
 
-    /// Fails if the profile's fields contradict each other. `name` is the profile's name, for the
-    /// error.
+    /// Fails if the profile's fields contradict each other, or if a time exceeds the ledger's
+    /// limit. `name` is the profile's name, for the error.
     pub(crate) fn check(&self, name: &str) -> Result<(), ProfileError> {
         let contradiction = |what: String| ProfileError::Contradiction {
             name: name.to_owned(),

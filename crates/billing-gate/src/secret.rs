@@ -39,7 +39,8 @@ pub enum SecretError {
 }
 
 impl SecretKey {
-    /// Reads a key of any form. Ignores white space around it.
+    /// Accepts a key with any prefix, and drops the white space around it. Refuses an empty key,
+    /// and one with a space or another character that is not printable ASCII.
     pub fn of_any_provider(text: &str) -> Result<SecretKey, SecretError> {
         let key = text.trim();
         if key.is_empty() {
@@ -51,7 +52,7 @@ impl SecretKey {
         Ok(SecretKey(key.to_owned()))
     }
 
-    /// Reads a key file without checking its content.
+    /// Returns the text of a key file, without checking it.
     pub fn read(path: &Path) -> Result<String, SecretError> {
         billing_env::read_small_text(path).map_err(|source| SecretError::Unreadable {
             path: path.display().to_string(),

@@ -45,7 +45,7 @@ impl ProviderCharge {
         true
     }
 
-    /// Returns the text of `invoice`, or the empty string.
+    /// Returns the invoice id or the list of ids in the charge's metadata, or the empty string.
     pub(crate) fn named(&self) -> &str {
         self.invoice.as_ref().map_or("", InvoiceId::as_str)
     }

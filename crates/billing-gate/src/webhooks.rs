@@ -116,10 +116,12 @@ impl EventError {
     }
 }
 
+/// Creates `EventError::TryLater` with this reason.
 pub(crate) fn try_later(why: impl ToString) -> EventError {
     EventError::TryLater(why.to_string())
 }
 
+/// Creates `EventError::Unusable` with this reason.
 pub(crate) fn unusable(why: impl ToString) -> EventError {
     EventError::Unusable(why.to_string())
 }

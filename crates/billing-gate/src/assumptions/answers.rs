@@ -1,4 +1,7 @@
 //! Experiments that test what the provider reports: charges, declines, look-ups and lists.
+//!
+//! The *probe* sends the test requests. The *profile* is the TOML table that says what the provider
+//! guarantees. An experiment is skipped if it does not apply to the provider.
 
 use std::time::Duration;
 
@@ -26,7 +29,8 @@ pub async fn charge(probe: &Probe) -> ExperimentResult {
     }
 }
 
-/// Checks that a look-up shows a charge within the profile's `look_up_lag`.
+/// Checks that a look-up shows a charge within the profile's `look_up_lag`. Skipped if that is
+/// longer than `LAG_MAX`.
 pub async fn look_up(probe: &Probe) -> ExperimentResult {
     let profile = probe.profile();
     needs(profile.look_up, "the profile has look_up = false")?;

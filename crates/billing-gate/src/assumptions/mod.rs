@@ -64,7 +64,8 @@ const ASSUMPTIONS: &[(&str, &str, Experiment)] = &[
 
 /// Tests the provider with test payments, and returns a report with one row for each assumption.
 /// Runs the experiments one after the other, then removes their objects at the provider. Begins no
-/// further experiment once `stopped` returns true.
+/// further experiment once `stopped` returns true. Refuses live mode and a live key before it sends
+/// anything.
 pub async fn check_assumptions(
     env: Env,
     config: GateConfig,

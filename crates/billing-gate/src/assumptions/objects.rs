@@ -1,5 +1,8 @@
 //! Experiments that test single-use payment objects (PaymentIntents). Each attempt has an
 //! idempotency key of its own, so that only the object can prevent a second charge.
+//!
+//! The *probe* sends the test requests. An experiment is skipped if the provider's profile does not
+//! promise what it tests.
 
 use std::time::Duration;
 

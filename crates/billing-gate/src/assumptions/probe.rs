@@ -1,5 +1,8 @@
 //! Sends the requests of the experiments, and removes their objects at the provider. A `Probe`
 //! charges without a lease, so it exists only for a provider in test mode.
+//!
+//! The *profile* is the TOML table that says what the provider guarantees. A `SafeCall` is a
+//! request that cannot move money.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -219,8 +222,9 @@ pub struct Probe {
 }
 
 impl Probe {
-    /// Creates a probe, and with PaymentIntents also the check's customer at Stripe. Refuses a live
-    /// key before it connects.
+    /// Creates a probe, and with PaymentIntents also the check's customer at Stripe. Refuses live
+    /// mode and a live key before it connects. Also refuses `options` that name a method or a
+    /// customer for Stripe, or no good method for another provider.
     pub async fn open(
         env: Env,
         config: GateConfig,
@@ -307,7 +311,8 @@ impl Probe {
         })
     }
 
-    /// Builds the attempt `number` that charges the bill to the card. Sends nothing.
+    /// Builds the attempt `number` that charges the bill to the card. Sends nothing. Skips the
+    /// experiment if it needs a declined method and the options name none.
     pub fn attempt(&self, bill: &Bill, number: u32, card: Card) -> ExperimentResult<TestAttempt> {
         let method = match card {
             _ if self.is_stripe() => Some(card.name(self.profile().api == Api::Charges)),
@@ -355,6 +360,7 @@ impl Probe {
     }
 
     /// Sends the attempt's next request: it creates the object, confirms it, or charges by key.
+    /// Repeats it after a 429, and notes what `clean_up` has to remove.
     pub async fn send(&self, attempt: &TestAttempt) -> ExperimentResult<ProbeReply> {
         self.call(attempt, self.next_call(attempt)).await
     }
@@ -375,7 +381,8 @@ impl Probe {
     }
 
     /// Returns how many charges of the attempt's object have moved money or still may. It lists the
-    /// charges, because the status of an object would not show a second one.
+    /// ten newest charges of the check's customer, because the status of an object would not show a
+    /// second one.
     pub async fn count_charges(&self, attempt: &TestAttempt) -> ExperimentResult<usize> {
         let query = TransactionsQuery::Page(PageQuery {
             // The newest ones, and more than an experiment makes.
@@ -402,7 +409,7 @@ impl Probe {
     }
 
     /// Cancels the open objects, refunds the payments and deletes the customer. Returns what it
-    /// could not remove, each with the reason.
+    /// could not remove, each with the reason. Only Stripe's payments can be refunded.
     pub async fn clean_up(&self) -> Vec<String> {
         let mut left = Vec::new();
         let open = std::mem::take(&mut self.created.lock().open);
@@ -521,8 +528,8 @@ impl Probe {
         }
     }
 
-    /// Sends the request once on this connection. Fails if the provider does not answer, refuses
-    /// the key, or has an internal error.
+    /// Sends the request once on this connection, with the secret key. Hides that key in the
+    /// response. Fails if the provider does not answer, refuses the key, or has an internal error.
     pub async fn send_once(
         &self,
         connection: ReadyConnection<'_>,

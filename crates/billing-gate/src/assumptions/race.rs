@@ -22,7 +22,9 @@ pub struct Race {
 
 impl Race {
     /// Sends the requests in their order, `gap` apart, and returns all replies. Opens all
-    /// connections first. Repeats no request, because a repeat would come too late.
+    /// connections first. Repeats no request, because a repeat would come too late. Notes each
+    /// reply for the probe's clean-up. Fails if a request gets no response, or one with 401, 403 or
+    /// 5xx.
     pub async fn run(
         probe: &Probe,
         calls: Vec<(&TestAttempt, ProviderCall<'_>)>,

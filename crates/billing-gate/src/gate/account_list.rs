@@ -73,8 +73,8 @@ impl AccountList {
 
 impl Gate {
     /// Whether the account may have a direct charge that is too new for the search. Returns false
-    /// only if a complete and recent reading shows none. Reads the account's new charges first if
-    /// that is due.
+    /// only if a complete and recent reading shows none. First reads the account's new charges,
+    /// unless the last reading began within `READ_EVERY` or another task is reading.
     pub(super) async fn may_have_new_direct_charges(&self) -> bool {
         let lists = &self.account_lists;
         let clock = &self.env.clock;
@@ -98,7 +98,9 @@ impl Gate {
     }
 
     /// Finds the invoice's payments by listing all payments of the account. Replaces a search that
-    /// is refused or has too many results. The result may include payments of other invoices.
+    /// is refused or has too many results. The result may include payments of other invoices. It
+    /// may miss billingd's own payments, those older than `LOOK_BACK_S`, and those beyond
+    /// `PAGES_FOR_SEARCH_MAX` pages.
     pub(super) async fn find_in_account(
         &self,
         kind: PaymentKind,

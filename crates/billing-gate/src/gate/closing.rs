@@ -3,6 +3,9 @@
 //! object (PaymentIntent) as one to close.
 //!
 //! The gate never edits an object's amount, because a late confirmation could then take either sum.
+//!
+//! A *job* is one charge under a lease. A *finding* is what the gate has learned about its attempt.
+//! An attempt is *outdated* if the ledger has withdrawn it because the amount due has changed.
 
 use billing_core::{
     AttemptOutcome, Charged, FencingToken, Finality, IdempotencyKey, InvoiceId, ObjectId,
@@ -37,8 +40,13 @@ impl Gate {
         v1::ProviderAccount::new(terms.provider.as_str(), terms.account.as_str(), terms.live)
     }
 
-    /// Cancels the object at the provider, and reports the result to the ledger. Needs no lease,
-    /// and is safe to repeat.
+    /// Cancels the object at the provider, and reports the cancellation to the ledger. If the
+    /// object was paid already, records that payment instead. Needs no lease, and is safe to
+    /// repeat.
+    ///
+    /// Leaves the object alone and returns `NotYet` if it belongs to another account, or if
+    /// something is still due and a bank transfer may be on its way. For an outdated attempt, first
+    /// records the missing refunds and disputes of the invoice's payments.
     pub async fn close_object(
         &self,
         ledger: &impl LedgerPort,
@@ -141,7 +149,7 @@ impl Gate {
     }
 
     /// Whether the ledger shows the attempt as still open and not withdrawn. False if the ledger
-    /// cannot be read.
+    /// cannot be read. True for a ledger without balances, which shows no attempt.
     pub(super) async fn may_send_again(&self, job: &ChargeJob<'_, impl LedgerPort>) -> bool {
         let read = self.read_balance(job).await;
         read.is_ok_and(|recorded| {
@@ -153,7 +161,9 @@ impl Gate {
     }
 
     /// Cancels or looks up the payment of an attempt that was withdrawn before this lease began,
-    /// and returns what became of it.
+    /// and returns what became of it. For an outdated attempt, first records the missing refunds
+    /// and disputes of the invoice's payments. If that fails, any finding but a charge becomes
+    /// `Unclear`.
     pub(super) async fn continue_withdrawn(&self, job: &ChargeJob<'_, impl LedgerPort>) -> Finding {
         let completed = self.complete_balance(job.ledger, &job.bill.invoice).await;
         let outdated = completed == Ok(true);
@@ -164,9 +174,8 @@ impl Gate {
         }
     }
 
-    /// Returns whether the open attempt is outdated, which means withdrawn because the amount due
-    /// has changed. If so, first records the missing refunds and disputes of the invoice's
-    /// payments.
+    /// Returns whether the open attempt is outdated. If so, first records the missing refunds and
+    /// disputes of the invoice's payments.
     ///
     /// This must succeed before an outdated attempt ends, because the ledger decides the invoice's
     /// status at that moment. The last lease holder may have recorded a payment and exited before
@@ -265,8 +274,9 @@ impl Gate {
         self.cancel(object, CallContext::NO_CHARGE).await
     }
 
-    /// Records the decline of a cancelled object, if the open attempt may lack it. This must
-    /// succeed before the gate reports the cancellation, because that report ends the attempt.
+    /// Reads a cancelled object from the provider, and records its last decline on the open
+    /// attempt. Does nothing unless such a decline would belong to that attempt. This must succeed
+    /// before the gate reports the cancellation, because that report ends the attempt.
     ///
     /// For example, a credit note of 10 withdraws a running debit of 80, and the bank then returns
     /// the debit as not authorized. Without that decline, a worker would present the remaining 70.

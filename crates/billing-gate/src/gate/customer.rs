@@ -36,7 +36,8 @@ pub fn is_customer_attempt(attempt: &v1::ChargeAttempt) -> bool {
 }
 
 impl Gate {
-    /// Returns the terms with which the ledger opens a customer attempt.
+    /// Returns the terms with which the ledger opens a customer attempt: the gate's own, with the
+    /// fingerprint that marks such an attempt.
     pub fn customer_terms(&self) -> Terms {
         Terms {
             fingerprint: Fingerprint::new(CUSTOMER_FINGERPRINT).expect("a short word"),
@@ -61,9 +62,11 @@ impl Gate {
         }
     }
 
-    /// Prepares the open customer attempt until only the customer's confirmation is missing, and
-    /// returns what the payment form needs. `customer` is the provider's id. `details` are those of
-    /// the application's charge request (the order).
+    /// Continues the open customer attempt: creates or reuses its payment object, checks for other
+    /// payments of the invoice, and returns the object with its client secret. If the customer
+    /// cannot pay now, reports the reason to the ledger and returns the outcome as `Err`.
+    /// `customer` is the provider's id. `details` are those of the application's charge request
+    /// (the order).
     ///
     /// After `Ok` the caller releases the lease. It handles an `Err` like the outcome of
     /// [`Gate::charge`].
@@ -147,7 +150,8 @@ impl Gate {
     }
 
     /// Ends a customer attempt whose time is over: records its payment, or else cancels its object.
-    /// A bank debit that has begun continues, and the gate waits a week for a bank transfer.
+    /// A bank debit that has begun continues, and the gate waits a week for a bank transfer. An
+    /// attempt of another provider account stays in doubt.
     pub async fn end_customer_attempt<L: LedgerPort, H: HeldLease>(
         &self,
         ledger: &L,

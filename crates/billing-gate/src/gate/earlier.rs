@@ -6,6 +6,9 @@
 //! both charge: each gate creates its object before it lists the payments, so the later one sees
 //! the earlier object and cancels it. With idempotency keys alone both can charge, see
 //! docs/guarantees.md.
+//!
+//! A *job* is one charge under a lease. A *finding* is what the gate has learned about its attempt.
+//! A *guest* pays without being a customer at the provider.
 
 use std::time::Duration;
 
@@ -43,8 +46,9 @@ pub enum PayerPayments {
 }
 
 impl Gate {
-    /// Searches for the bill's payments by this customer of the provider or by a guest, and records
-    /// those that the ledger lacks. Needs no lease.
+    /// Searches for the bill's payments by this customer of the provider, by a former payer or by a
+    /// guest, and records those that the ledger lacks. Needs no lease. Returns `Nothing` at once if
+    /// the gate does not check for earlier payments.
     ///
     /// Call it before the invoice gets another payer. For example, Ana has just paid 80 in the
     /// shop. A charge of Ben does not list her payment, and would take the 80 again.
@@ -161,7 +165,8 @@ impl Gate {
     }
 
     /// Searches for the invoice's other payments and records them. Fails if that changes what is
-    /// due, or if one of them may still succeed. The error is the finding to report.
+    /// due, if one of them may still succeed, or if the search fails. The error is the finding to
+    /// report. Does nothing if the check is off, or if the payer has no customer at the provider.
     ///
     /// `ours` is this attempt's object. If there is one, the gate also cancels the invoice's other
     /// unconfirmed objects that billingd has created.
@@ -225,7 +230,7 @@ impl Gate {
                 Ok(PayerPayments::Running(id)) => {
                     return Err(self.other_payment_processing(job, &id));
                 }
-                // The ledger withdraws this attempt if it asks an operator about a payment.
+                // The ledger withdraws this attempt if an operator must review a payment.
                 Ok(PayerPayments::Nothing | PayerPayments::Recorded) => {
                     self.check_still_due(job, None).await?
                 }
@@ -400,6 +405,8 @@ impl Gate {
         self.held_back(job, obstacle(why, waits::after_uncounted(job.attempt)))
     }
 
+    /// Returns the finding for a charge that the gate puts off. `obstacle` has the reason and the
+    /// wait.
     fn held_back<L>(&self, job: &ChargeJob<'_, L>, obstacle: Obstacle) -> Finding {
         Finding::NotHandled(obstacle, self.finality_held_back(job))
     }

@@ -55,7 +55,7 @@ pub(super) struct FoundPayment {
 }
 
 impl FoundPayment {
-    /// Whether the refunds or disputes of these kinds have given all of the money back.
+    /// Whether the final refunds or disputes of these kinds have given all of the money back.
     pub fn is_returned_by(&self, kinds: &[ReturnKind]) -> bool {
         let returned = (self.returns.iter())
             .filter(|back| back.state == ReturnState::Final && kinds.contains(&back.kind))
@@ -84,8 +84,8 @@ pub(super) struct OwnPayment<'a> {
 
 impl Gate {
     /// Looks one payment up at the provider, and records it as [`Gate::record_charge`] does, for
-    /// the invoice that [`Gate::invoice_of`] finds. Ignores a new payment that names another
-    /// customer.
+    /// the invoice that [`Gate::invoice_of`] finds. Ignores a payment that the provider does not
+    /// show or that names no invoice, and a new one that names another customer.
     pub async fn record_payment(
         &self,
         ledger: &impl LedgerPort,
@@ -161,7 +161,11 @@ impl Gate {
 
     /// Records the payment with its date, refunds and lost disputes, and strikes (voids) a recorded
     /// refund that has failed since. If the ledger lacks the invoice, it records only a payment
-    /// with its own idempotency key, and then waits for the invoice's amount to be submitted.
+    /// with one of this ledger's idempotency keys. That entry then waits for the invoice's amount
+    /// to be submitted.
+    ///
+    /// Ignores a payment that is pending or struck. A gate in test mode also ignores the payments
+    /// of an invoice that is charged in live mode.
     ///
     /// Needs no lease. After `TryLater` a part may be recorded, and a repeat completes it. After
     /// `Unusable` nothing has changed.
@@ -254,6 +258,9 @@ impl Gate {
 
     /// Records the payment of an attempt with its refunds and lost disputes, and returns the
     /// invoice's new status. Safe to repeat.
+    ///
+    /// If the ledger has the payment already under the id of its charge, reports the object as
+    /// cancelled instead, so that the payment does not count twice.
     pub(super) async fn record_own(
         &self,
         ledger: &impl LedgerPort,
@@ -295,7 +302,8 @@ impl Gate {
         Ok(changed.await?.unwrap_or(status))
     }
 
-    /// Reads the refunds and disputes of every recorded payment again, and records the new ones.
+    /// Reads the refunds and disputes of each recorded payment that is not struck. Records the new
+    /// ones, and strikes those that have failed or were won since.
     pub(super) async fn update_returns(
         &self,
         ledger: &impl LedgerPort,
@@ -327,7 +335,8 @@ impl Gate {
         Ok(Some(FoundPayment { charge, returns }))
     }
 
-    /// Whether this gate runs in test mode while the invoice is charged with real money.
+    /// Whether this gate runs in test mode while the invoice's last attempt was in live mode. False
+    /// for the opposite case.
     pub(super) fn is_other_mode(&self, read: &v1::GetInvoiceResponse) -> bool {
         let is_live = read.last_terms.as_ref().is_some_and(|terms| terms.live);
         ModeConflict::between(self.is_live(), is_live) == Some(ModeConflict::TestOnLive)
@@ -510,7 +519,7 @@ fn key_of(
 }
 
 /// Returns the id under which `references` has the payment: that of its object, or that of its
-/// charge.
+/// charge. None: it has neither.
 pub(super) fn id_among<'a>(references: &'a [String], charge: &ProviderCharge) -> Option<&'a str> {
     references
         .iter()

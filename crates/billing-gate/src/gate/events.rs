@@ -34,8 +34,13 @@ pub struct EventRecorder {
 }
 
 impl EventRecorder {
-    /// Verifies one webhook event, and records in the ledger what it proves. `signature` is the
-    /// value of the header that [`Gate::webhook_sender`] names. The future is safe to drop.
+    /// Verifies one webhook event, and records in the ledger what it proves: a payment, a refund, a
+    /// dispute, a failure or a cancellation. `signature` is the value of the header that
+    /// [`Gate::webhook_sender`] names. The future is safe to drop.
+    ///
+    /// Reads the payment's current state from the provider where the event may be out of date. For
+    /// a failure it does so under the invoice's lease. Refuses an event of the other mode, live or
+    /// test. Returns `TryLater` while the cluster does not allow charges.
     pub async fn receive(&self, signature: &str, body: &[u8]) -> Result<Receipt, EventError> {
         self.receive_with(signature, body, None).await
     }

@@ -1,6 +1,10 @@
 //! The only place that sends a request to the provider: wait for the rate limit, connect, check the
 //! lease, send. Recognizes requests that the provider turned away unprocessed. The provider's
 //! module interprets all other responses.
+//!
+//! A `MoneyCall` can lead to a charge, and a `SafeCall` cannot. An `Obstacle` is a request that
+//! failed for lack of a connection, at the rate limit, or because the provider refused the secret
+//! key.
 
 use std::time::Duration;
 
@@ -62,9 +66,9 @@ fn request_span(request: &HttpRequest) -> tracing::Span {
 }
 
 impl Gate {
-    /// Returns how many concurrent charges use up the rate limit at the moment. Further ones would
-    /// only wait, while their checks for earlier payments grow old. `usize::MAX`: there is no
-    /// limit.
+    /// Returns how many charges the worker should run at once: those that are needed to use up the
+    /// current rate limit, plus the requests that are on their way. Further ones would only wait,
+    /// while their checks for earlier payments grow old. `usize::MAX`: there is no limit.
     pub fn concurrency_wanted(&self) -> usize {
         self.pace
             .backlog_wanted()
@@ -73,7 +77,8 @@ impl Gate {
 
     /// Sends a request that can lead to a charge, and returns the provider's answer. Sends nothing
     /// unless the lease is valid and the attempt's send window is open, which it checks directly
-    /// before the send.
+    /// before the send. Waits for the rate limit, and repeats the request after a 429. A lost
+    /// response is the answer `Unclear`, not an error.
     pub(super) async fn send_under_lease(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -92,7 +97,8 @@ impl Gate {
     }
 
     /// Sends a request that only reads or that cancels a payment, and returns the provider's
-    /// answer. Such a request needs no lease.
+    /// answer. Such a request needs no lease. Waits for the rate limit, and repeats the request
+    /// after a 429. A lost response is the answer `Unclear`, not an error.
     pub(super) async fn send_without_lease(
         &self,
         call: SafeCall<'_>,

@@ -1,6 +1,6 @@
 //! Decides which invoice a payment is for, also if its metadata lists several or its amount covers
-//! several. The gate records the payment whole on one invoice, and the ledger asks an operator
-//! about the others. The gate never splits a payment.
+//! several. The gate records the payment whole on one invoice, and the ledger leaves the others to
+//! an operator's review. The gate never splits a payment.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +46,7 @@ pub(super) struct KnownInvoices(BTreeMap<InvoiceId, v1::InvoiceBalance>);
 
 impl KnownInvoices {
     /// Reads the named invoices from the ledger. Tries each text both as one id and as a list of
-    /// ids.
+    /// ids. Leaves out the ids that the ledger does not know.
     pub async fn read(ledger: &impl LedgerPort, named: &[&str]) -> Result<Self, Failure> {
         let mut ids = Vec::new();
         for text in named {
@@ -101,7 +101,7 @@ impl KnownInvoices {
     /// second id of it, has the payment already, or shows less as due than the payment has paid.
     ///
     /// For example, `shop|17` may be another program's id, so 80 for it must not pay the invoice 17
-    /// of 80. 130 are recorded, because the ledger then asks an operator.
+    /// of 80. 130 are recorded, because an operator then reviews the payment.
     fn proves_list(&self, target: &PaymentTarget, charge: &ProviderCharge) -> bool {
         let due = target
             .recorded
@@ -115,8 +115,8 @@ impl KnownInvoices {
 }
 
 /// Chooses the invoice of a payment that has different ids under the two metadata keys. Returns
-/// `second` if the ledger knows only that one, and a list of both if they are invoices of one
-/// customer. None: `first` counts.
+/// `second` if the ledger knows it and has no debt for `first`, and a list of both if they are
+/// invoices of one customer. None: `first` counts.
 ///
 /// For example, 80 with `invoice_id=in_9` and `order_id=17` pay the known invoice 17. If the
 /// customer owes `in_9` too, the two may be one debt or two, so an operator decides.
@@ -143,7 +143,8 @@ pub(super) async fn named_by_both(
 
 impl NamedCharge {
     /// If the charge names different ids under the two metadata keys, asks the ledger about both.
-    /// Then sets `invoice` to the one that the charge pays, or to a list of both.
+    /// Then sets `invoice` to the one that the charge pays, or to a list of both. Clears the second
+    /// id, so a repeated call does nothing.
     pub async fn choose_invoice(&mut self, ledger: &impl LedgerPort) -> Result<(), Failure> {
         if let Some(second) = self.second_invoice.take()
             && let Some(named) = named_by_both(ledger, self.named(), &second).await?

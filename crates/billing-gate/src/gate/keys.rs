@@ -1,6 +1,9 @@
 //! Charges at a provider without single-use payment objects. Every request charges again unless the
 //! provider remembers its idempotency key. If the provider keeps no keys, the gate sends one
 //! request at most.
+//!
+//! A *job* is one charge under a lease. A *finding* is what the gate has learned about its attempt.
+//! The *profile* says what the provider guarantees.
 
 use billing_core::{Finality, ObjectId};
 
@@ -142,7 +145,8 @@ impl Gate {
     }
 
     /// Searches the provider for charges that were made with the attempt's key. A decline counts
-    /// only if the provider stores declines. Otherwise the result is `NothingFound`.
+    /// only if the provider stores declines. Otherwise the result is `NothingFound`. `Unclear` if
+    /// the provider has no look-up, or if the attempt has a payment object.
     pub(super) async fn look_up_key(&self, attempt: &Attempt, context: CallContext<'_>) -> Finding {
         without_unproven_decline(self.find_by_key(attempt, context).await)
     }

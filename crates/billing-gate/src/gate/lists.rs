@@ -24,6 +24,7 @@ pub(super) type ListedPayments = Result<Vec<Payment>, NotListed>;
 pub(super) enum NotListed {
     #[error(transparent)]
     Ledger(#[from] Failure),
+    /// The provider did not carry out the request, as at a rate limit.
     #[error("{}", .0.why)]
     Blocked(Obstacle),
     #[error("the provider refuses to list payments: {}", .0.code)]
@@ -76,7 +77,8 @@ impl Gate {
     }
 
     /// Returns the payments of one page, and advances `query` to the next. After the last page,
-    /// `query.after` is None.
+    /// `query.after` is None. If a page is unreadable, lowers `query.size` and asks again. Fails if
+    /// the smallest size is unreadable too.
     pub(super) async fn next_page(
         &self,
         kind: PaymentKind,

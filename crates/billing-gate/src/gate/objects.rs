@@ -1,6 +1,9 @@
 //! Charges through single-use payment objects, such as Stripe's PaymentIntents: creates one,
 //! records it in the ledger, and confirms the recorded one. Never confirms an object that the
 //! ledger has not recorded.
+//!
+//! A *job* is one charge under a lease. A *finding* is what the gate has learned about its attempt.
+//! An attempt is *taken over* if another lease holder may have used its key.
 
 use billing_core::{AttemptNumber, Charged, Finality, ObjectId, Rejection, rule};
 use billing_proto::Failure;
@@ -27,7 +30,10 @@ impl Gate {
         self.confirm(job, &object, refused).await
     }
 
-    /// Creates or looks up the attempt's object, and checks for other payments of the invoice.
+    /// Creates the attempt's object and records it in the ledger, or looks up the recorded one.
+    /// Checks for other payments of the invoice, and that the amount is still due. Cancels a
+    /// recorded object that belongs to another customer than the payer.
+    ///
     /// Returns the object to confirm, and its decline if another gate has confirmed it in this
     /// attempt. The error is the finding to report instead.
     pub(super) async fn prepare_object(
@@ -95,7 +101,8 @@ impl Gate {
     }
 
     /// Cancels the attempt's object before the gate reports `other`, another payment that ends the
-    /// invoice. Returns the finding to report.
+    /// invoice. Returns the finding to report: `ChargedEarlier` if the object is cancelled or there
+    /// is none to cancel, and `ChargedTwice` if it was paid too.
     ///
     /// Otherwise the customer or a late confirmation could still pay the object, and no gate would
     /// look it up again.
@@ -418,8 +425,8 @@ impl Gate {
         }
     }
 
-    /// Cancels an object, and returns its state afterwards. If the cancellation fails, looks up
-    /// whether the object was charged.
+    /// Cancels an object, and returns its state afterwards. If the provider refuses or its answer
+    /// is unclear, looks the object up. Returns `Unclear` if it can still be confirmed then.
     pub(super) async fn cancel(&self, object: &ObjectId, context: CallContext<'_>) -> Finding {
         let call = SafeCall::CancelObject(object);
         let answer = match self.send_without_lease(call, context).await {

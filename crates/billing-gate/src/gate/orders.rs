@@ -25,8 +25,8 @@ pub enum NoDefaultMethod {
     KeyRefused(String),
 }
 
-/// Returns the fingerprint of an attempt for an order. Its prefix tells the ledger that the gate
-/// has read the order.
+/// Returns the fingerprint of an attempt for an order: the hash of its parameters, with a prefix.
+/// The prefix tells the ledger that the gate has read the order.
 pub(super) fn order_fingerprint(of_params: &Fingerprint) -> Fingerprint {
     Fingerprint::new(&[ORDER_FINGERPRINT_PREFIX, of_params.as_bytes()].concat())
         .expect("a prefix and a hash are within the bound of 64 bytes")
@@ -41,7 +41,8 @@ impl Gate {
     }
 
     /// Charges as [`Gate::charge`] does, with the payment method and the details of the invoice's
-    /// order. The caller must read the order while it holds the lease.
+    /// order. The caller must read the order while it holds the lease. If the provider takes no
+    /// orders or the details are invalid, postpones the invoice, or only looks up its open attempt.
     pub async fn charge_order<L: LedgerPort, H: HeldLease>(
         &self,
         ledger: &L,
@@ -92,7 +93,9 @@ impl Gate {
     }
 
     /// Sends a GET request to Stripe, and returns the answer without any client secret: with one, a
-    /// browser could pay outside of a customer attempt. The error says why there is no answer.
+    /// browser could pay outside of a customer attempt. Sets every `client_secret` and
+    /// `next_action` to null. An error status, such as 404, is an answer too. The error says why
+    /// there is no answer.
     pub async fn read(&self, query: &ReadQuery) -> Result<ProviderRead, String> {
         let mut read = self.read_with_secrets(query).await?;
         remove_secrets(&mut read.body);

@@ -1,6 +1,9 @@
 //! Searches the provider for earlier payments that may be for a bill, and changes nothing. It
 //! combines two sources. The lists of a customer's payments never lag. The provider's search by
 //! metadata lags, but also finds the payments of guests, who have no customer at the provider.
+//!
+//! A *direct charge* is one without a PaymentIntent. A *bill* is an invoice with the amount that is
+//! due.
 
 use std::collections::BTreeSet;
 use std::slice;
@@ -52,7 +55,8 @@ impl Gate {
             && self.provider_has(SafeCall::ListPayments(&first_page("", 0)))
     }
 
-    /// Returns the kinds of payments that the gate searches for.
+    /// Returns the kinds of payments that the gate searches for: its own kind, and direct charges
+    /// if the provider has both and `skip_charges_api` is off.
     pub(super) fn payment_kinds(&self) -> &'static [PaymentKind] {
         if !self.search_settings.skip_charges_api
             && self.provider_has(PaymentKind::Direct.search(&[], 1))
@@ -183,9 +187,9 @@ impl Gate {
         (self.env.clock.wall_ms().min(bill.due_at.0) / 1_000).saturating_sub(LOOK_BACK_S)
     }
 
-    /// Returns the customer's payments that name the bill, may list it among other invoices, or are
-    /// large enough to cover it too. Asks the provider only for the time that the cache does not
-    /// cover.
+    /// Returns the customer's payments that name the bill. Adds those of other programs that may
+    /// list it among other invoices, or are large enough to cover it too. Asks the provider only
+    /// for the time that the cache does not cover.
     pub(super) async fn payments_of(
         &self,
         kind: PaymentKind,

@@ -68,7 +68,8 @@ impl CustomerPayments {
 impl PaymentsCache {
     /// Returns the time from which the caller must list the customer's payments, so that the cache
     /// then holds the current state of all the bill's payments since `wanted`. Both times are Unix
-    /// seconds by the provider's clock.
+    /// seconds by the provider's clock. First drops the customer from the cache if they were added
+    /// `KEPT_FOR` ago.
     pub fn list_from(&self, customer: &str, bill: &Bill, wanted: u64, now: BootTime) -> u64 {
         let mut entries = self.0.lock();
         let outdated = |cached: &CustomerPayments| cached.kept_until <= now;
@@ -102,7 +103,7 @@ impl PaymentsCache {
     }
 
     /// Stores `listed`, which must hold every payment of the customer from the Unix second `from`
-    /// on.
+    /// on. First empties the whole cache if it is over one of its limits.
     pub fn add(&self, customer: &str, from: u64, listed: Vec<Payment>, now: BootTime) {
         let mut entries = self.0.lock();
         if entries.count > ENTRIES_MAX || entries.customers.len() > CUSTOMERS_MAX {

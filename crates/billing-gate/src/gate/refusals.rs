@@ -40,8 +40,13 @@ impl RecentRefusals {
         self.customers_in_a_row.lock().clear();
     }
 
-    /// Remembers a refusal, and returns whether the provider would refuse other customers' charges
-    /// too.
+    /// Notes a refusal, and returns whether the provider would refuse other customers' charges too.
+    /// That holds for an error of the account, and once `CUSTOMERS_IN_A_ROW_MAX` customers in a row
+    /// were rejected without an explanation. The count then starts again, as after a bank's
+    /// decline.
+    ///
+    /// Keeps the provider's error for `Gate::last_error` only if an application has asked for the
+    /// charge.
     pub fn add<L>(&self, job: &ChargeJob<'_, L>, refusal: &Refusal) -> bool {
         let number = job.attempt.key.number;
         if let Some(error) = refusal.error.clone().filter(|_| job.params.by_application) {

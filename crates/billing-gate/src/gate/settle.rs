@@ -1,5 +1,8 @@
 //! Reports the outcome of an attempt to the ledger. Repeats the report while its answer is lost, a
 //! limited number of times.
+//!
+//! A *job* is one charge under a lease. A *finding* is what the gate has learned about its attempt.
+//! An *obstacle* is a reason other than a decline for which a charge is put off.
 
 use std::time::Duration;
 
@@ -32,7 +35,8 @@ enum LedgerReport<'a> {
 
 impl Gate {
     /// Reports the finding to the ledger, and returns the outcome for the worker. If the payment
-    /// has waited too long for 3-D Secure or a bank transfer, cancels it first.
+    /// has waited too long for 3-D Secure or a bank transfer, cancels it first. Reports nothing if
+    /// the lease is lost, or if another payment has ended the attempt.
     pub(super) async fn settle(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,

@@ -80,9 +80,9 @@ impl SharedSearch {
 }
 
 impl Gate {
-    /// Joins a shared search, and returns all payments that name this invoice or another one of
-    /// that search. None: the caller must search alone, because no other charge has joined or the
-    /// answer is not complete.
+    /// Joins a shared search, which waits up to `JOIN_WAIT_MAX` for other charges. Returns all
+    /// payments that name this invoice or another one of that search. None: the caller must search
+    /// alone, because no other charge has joined or the answer is not complete.
     pub(super) async fn search_with_others(&self, invoice: &InvoiceId) -> Option<Vec<Payment>> {
         let keys = 1 + usize::from(self.search_settings.invoice_key.is_some());
         let search = self.searches.join(invoice, CLAUSES_MAX / keys);

@@ -1,6 +1,8 @@
 //! Reads the account's transactions from the provider: charges, refunds, disputes and unpaid
 //! payment objects (PaymentIntents). Repeats a failed read, and returns an error rather than an
 //! incomplete list. Moves no money.
+//!
+//! A *return* is a refund or a dispute.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -50,7 +52,8 @@ impl Gate {
     }
 
     /// Looks up the charge with this id, or the newest charge of the payment object with this id.
-    /// None: the provider has no such charge, or the charge has failed.
+    /// None: `reference` is no payment's id at this provider, the provider has no such charge, or
+    /// the charge has failed.
     pub async fn find_charge(&self, reference: &str) -> Result<Option<ProviderCharge>, BooksError> {
         Ok(self
             .find_named_charge(reference)
@@ -89,8 +92,8 @@ impl Gate {
         Ok(returns)
     }
 
-    /// Returns the refunds of a charge. Always asks the provider, because a charge does not show a
-    /// refund that has failed.
+    /// Returns the refunds of a charge. Leaves out the one that only releases an uncaptured rest.
+    /// Always asks the provider, because a charge does not show a refund that has failed.
     pub(super) async fn refunds_of(
         &self,
         charge: &ProviderCharge,
@@ -128,8 +131,9 @@ impl Gate {
         Ok(page?.objects.pop())
     }
 
-    /// Cancels a payment object that no ledger has recorded, and returns whether it has ended. It
-    /// may have succeeded instead, so the caller must look up its charge afterwards.
+    /// Asks the provider to cancel a payment object, then looks it up and returns whether it has
+    /// ended. The caller must know that no ledger has recorded the object. It may have succeeded
+    /// instead, so the caller must look up its charge afterwards.
     pub async fn cancel_stray_object(&self, id: &ObjectId) -> Result<bool, BooksError> {
         let call = SafeCall::CancelObject(id);
         let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
@@ -196,7 +200,8 @@ impl Gate {
     /// without showing in the provider's lists.
     ///
     /// With payment objects that can be cancelled, this is only the profile's `look_up_lag`: each
-    /// charge needs an object, and the lists show that object.
+    /// charge needs an object, and the lists show that object. Otherwise it is `valid_for` plus
+    /// `in_flight_max`: the time in which a key may be sent, and the time until a request shows.
     pub fn unseen_charge_possible_for(&self) -> Duration {
         let profile = &self.config.profile;
         if profile.single_use_object && profile.cancel {

@@ -31,13 +31,13 @@ const TRANSFER_AWAITED_S: u64 = 7 * 86_400;
 /// default retries after a bank's decline take as long.
 const PAYER_AWAITED: Duration = Duration::from_secs(14 * 86_400);
 
-/// Returns the wait after an attempt that does not count against the retry schedule. It doubles
-/// with each attempt of the invoice.
+/// Returns the wait after an attempt that does not count against the retry schedule. It begins at
+/// `WAIT_MIN` and doubles with each attempt of the invoice, up to `ATTEMPT_WAIT_MAX`.
 pub(super) fn after_uncounted(attempt: &Attempt) -> Duration {
     doubled(WAIT_MIN, attempt.key.number.get() - 1, ATTEMPT_WAIT_MAX)
 }
 
-/// Returns the nearest wait that the ledger accepts.
+/// Clamps the wait to the range from one second to the longest that the ledger accepts.
 pub(super) fn bounded(wait: Duration) -> RetryInMs {
     let ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
     RetryInMs::new(ms.max(1_000)).unwrap_or(RetryInMs::MAX)
@@ -74,7 +74,9 @@ fn refused_for(history: &[AuditRecord], refused: &DeclineCode) -> Duration {
 
 impl Gate {
     /// Whether the provider has refused the customer or the payment method with this code for
-    /// `PAYER_AWAITED`. The invoice then fails.
+    /// `PAYER_AWAITED` without a break, as the invoice's audit records show. The caller then fails
+    /// the invoice. False if the invoice has been due for less than that time, or if the records
+    /// cannot be read.
     pub(super) async fn has_waited_for_payer(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -96,7 +98,8 @@ impl Gate {
     }
 
     /// Returns the wait before the next look-up of a payment that the provider still processes. It
-    /// grows by the profile's `pending_every` with each day after the due date.
+    /// grows by the profile's `pending_every` with each day after the due date, up to
+    /// `PENDING_FACTOR_MAX` times that. It exceeds `WAIT_MAX` only if `pending_every` does.
     pub(super) fn pending_wait(&self, bill: &Bill) -> Duration {
         let every = self.config.profile.pending_every;
         let day = u32::try_from(self.overdue(bill).as_secs() / 86_400 + 1).unwrap_or(u32::MAX);

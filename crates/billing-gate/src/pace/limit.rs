@@ -54,7 +54,8 @@ impl RateLimit {
         })
     }
 
-    /// Counts a request that is sent now.
+    /// Counts a request that is sent now, and moves the next slot by one interval at this fraction
+    /// of the limit.
     pub fn count(&mut self, now: MonoTime, fraction: f64) {
         self.next = self.next.max(now) + self.time_for(1.0, fraction);
         self.sent.drain(..self.older_than(2 * WINDOW, now));

@@ -1,6 +1,10 @@
 //! The interface that each payment provider implements: it builds requests and interprets
 //! responses. It sends nothing, reads no clock and knows no lease. docs/internals/providers.md says
 //! how to add a provider.
+//!
+//! A *bill* is an invoice with the amount that is due. A *payer* is a customer's id at the
+//! provider, with a payment method. The *profile* is the TOML table with the provider's guarantees
+//! and limits.
 
 use std::fmt;
 use std::time::Duration;
@@ -286,7 +290,8 @@ pub enum ProviderAnswer {
 
 impl ProviderAnswer {
     /// Combines the states of all charges with one idempotency key into one answer. A success wins
-    /// over an undecided charge, and that wins over a decline.
+    /// over an undecided charge, and that wins over a decline. Several successes give
+    /// `ChargedTwice`, and no charge gives `NothingFound`.
     pub(super) fn of_all_charges(
         charges: impl IntoIterator<Item = ProviderAnswer>,
     ) -> ProviderAnswer {
@@ -344,8 +349,9 @@ pub struct ProviderError {
 }
 
 impl Refusal {
-    /// Returns the text that the ledger stores. It leaves out the message of a `ProviderError`,
-    /// because that may quote personal data, which the audit log could never forget.
+    /// Returns the text that the ledger stores. For a `ProviderError`, builds it from the code, the
+    /// parameter and the request id. The provider's message may quote personal data, which the
+    /// audit log could never forget. Any other refusal gives its own message.
     pub fn reason(&self) -> Option<Detail> {
         let Some(error) = &self.error else {
             return self.message.clone();
@@ -403,6 +409,7 @@ impl Refusal {
         }
     }
 
+    /// Sets the message, shortened as `bounded_detail` does.
     pub fn with_message(mut self, message: &str) -> Refusal {
         self.message = bounded_detail(message);
         self
@@ -488,8 +495,8 @@ pub enum PaymentState {
     Ended,
 }
 
-/// Shortens the text to the ledger's limit and replaces control characters. None: nothing is left
-/// of it.
+/// Keeps the first 200 characters, which fit the ledger's limit, replaces control characters with
+/// spaces, and trims the result. None: nothing is left of it.
 pub(crate) fn bounded_detail(text: &str) -> Option<Detail> {
     let text: String = text
         .chars()
@@ -499,7 +506,8 @@ pub(crate) fn bounded_detail(text: &str) -> Option<Detail> {
     Detail::new(text.trim()).ok()
 }
 
-/// Shortens a provider's code to the ledger's limit.
+/// Cleans a provider's code as `bounded_detail` does, and shortens it to the ledger's limit. An
+/// empty or unusable code becomes `refused`.
 pub(crate) fn decline_code(text: &str) -> DeclineCode {
     let detail = bounded_detail(text);
     let text = detail.as_ref().map_or("refused", Detail::as_str);

@@ -19,8 +19,9 @@ pub use stripe::{
     BadDetail, BadSecrets, ChargeDetails, MetadataKey, amount_from_stripe, test_mode,
 };
 
-/// Creates the provider for the profile's API. `name` is the profile's name, for errors.
-/// `key` is a second metadata key that names an invoice.
+/// Creates the provider for the profile's API. `name` is the profile's name, for errors. `key` is a
+/// second metadata key that names an invoice. Fails if the API is not Stripe's and the profile's
+/// table `http` is missing or invalid.
 pub fn for_profile(
     name: &str,
     profile: &Profile,

@@ -1,6 +1,6 @@
-//! The exact parameters of a charge and their fingerprint. Every gate that continues an
-//! attempt must send the same bytes, so nothing here may depend on the time, the token or the
-//! worker.
+//! The exact parameters of a charge and their fingerprint, a hash that the ledger stores. Every
+//! gate that continues an attempt must send the same bytes, so nothing here may depend on the time,
+//! the token or the worker.
 
 use billing_core::{Bill, Fingerprint};
 
@@ -94,8 +94,9 @@ impl ChargeParams {
         }
     }
 
-    /// Returns the fingerprint that the ledger stores with the attempt: a hash of both bodies and
-    /// their lengths. The lengths keep two different pairs of bodies from being the same input.
+    /// Returns the fingerprint that the ledger stores with the attempt: a hash of
+    /// `released_create`, `confirm` and their lengths. It has the prefix `key:` if the provider has
+    /// no objects. The lengths keep two different pairs of bodies from being the same input.
     pub fn fingerprint(&self) -> Fingerprint {
         let mut hasher = blake3::Hasher::new();
         for body in [&self.released_create, &self.confirm] {

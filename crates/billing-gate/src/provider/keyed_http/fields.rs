@@ -1,4 +1,5 @@
-//! Finds the fields in which a `keyed_http` provider repeats what it was asked to charge.
+//! Finds the fields in which a `keyed_http` provider repeats what it was asked to charge. Such a
+//! provider is a JSON API that its profile, a TOML table, describes.
 
 use serde_json::Value;
 

@@ -1,6 +1,7 @@
-//! Any JSON API that charges with one POST and an idempotency header. The profile's table `http`
-//! describes the API. A payment state or HTTP status that the table does not list proves nothing.
-//! Neither does a payment that names another invoice or key.
+//! Any JSON API that charges with one POST and an idempotency header. The table `http` in the
+//! provider's profile (its TOML settings) describes the API. A payment state or HTTP status that
+//! the table does not list proves nothing. Neither does a payment that names another invoice or
+//! key.
 
 mod fields;
 mod units;

@@ -10,11 +10,12 @@ use billing_core::Currency;
 const AMBIGUOUS_DECIMALS: &[&str] = &["CLF", "CLP", "CVE", "IDR", "ISK", "MGA", "UGX"];
 const DECIMALS_MAX: u32 = 4;
 
-/// The decimals that a profile states, by currency.
+/// The decimals that the provider's profile (its TOML table) states, by currency.
 pub struct ProviderUnits(BTreeMap<Currency, u32>);
 
 impl ProviderUnits {
-    /// Checks and stores the profile's `http.decimals`. The error names the wrong entry.
+    /// Checks and stores the profile's `http.decimals`. Refuses an invalid or repeated currency,
+    /// and more than `DECIMALS_MAX` decimals. The error names the wrong entry.
     pub fn new(decimals: &BTreeMap<String, u32>) -> Result<ProviderUnits, String> {
         let mut units = BTreeMap::new();
         for (code, &places) in decimals {

@@ -28,7 +28,8 @@ pub(super) struct RawList<T> {
     pub has_more: bool,
 }
 
-/// Returns the headers of every request to Stripe.
+/// Returns the headers of every request to Stripe: the secret key, and the API version unless that
+/// is empty.
 pub(super) fn headers(key: &SecretKey, api_version: &str) -> Result<HeaderMap, http::Error> {
     let authorization = key.authorization("Bearer {key}")?;
     let mut headers = HeaderMap::new();
@@ -98,7 +99,8 @@ pub(super) fn form(path: &str, body: &str, mut headers: HeaderMap) -> HttpReques
     }
 }
 
-/// Returns the path and query of one page of a customer's payments.
+/// Returns the path and query of one page of a customer's payments, or of the whole account's if
+/// the customer is empty.
 pub(super) fn payments_path(path: &str, payments: &PaymentsQuery) -> String {
     let mut query = Serializer::new(String::new());
     if !payments.customer.is_empty() {
@@ -138,7 +140,7 @@ pub(super) fn search_path(
     format!("{path}/search?limit={limit}&query={}", path_segment(&query))
 }
 
-/// Returns the answer for a search that Stripe has rejected.
+/// Returns the refusal `search_refused`, with a description of Stripe's error.
 pub(super) fn search_refused(response: &HttpResponse) -> ProviderAnswer {
     let refusal = Refusal::new("search_refused", RetryAdvice::Unexplained);
     ProviderAnswer::Refused(refusal.with_message(&error_text(response)))
@@ -173,7 +175,8 @@ pub(super) fn interpret_ping(response: &HttpResponse) -> Result<ProviderAnswer, 
 }
 
 /// Reads the default payment method from the response with a customer. A deleted customer has none,
-/// and an unknown one is a refusal.
+/// and an unknown one is a refusal. With `has_intents`, prefers the payment method of the invoice
+/// settings to the older default source. Without it, prefers the source.
 pub(super) fn default_method(
     response: &HttpResponse,
     customer: &str,
@@ -222,7 +225,8 @@ pub(super) fn id_of(value: &serde_json::Value) -> Option<String> {
 }
 
 /// Reads a page of payments. One unreadable payment makes the whole page unclear, because it could
-/// be the wanted one.
+/// be the wanted one. An error about the customer or the account is `Refused`. Any other error
+/// status fails.
 pub(super) fn interpret_payments<T: serde::de::DeserializeOwned>(
     response: &HttpResponse,
     payment: impl Fn(&T) -> Result<Payment, String>,
@@ -272,7 +276,8 @@ pub(super) fn error_text(response: &HttpResponse) -> String {
 }
 
 /// Builds the report of a successful payment, with the amount that Stripe received, even if that
-/// differs from the requested one. `currency` is in upper case.
+/// differs from the requested one. `currency` is in upper case. Converts `received` from Stripe's
+/// unit into minor units, and fails if that gives no valid amount.
 pub(super) fn charged(id: &str, received: u64, currency: &str) -> Result<Charged, String> {
     let unusable = |what: String| format!("{id} succeeded, but {what}");
     let reference = Reference::new(id).map_err(|error| unusable(error.to_string()))?;

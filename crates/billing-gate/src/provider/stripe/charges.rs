@@ -65,7 +65,8 @@ pub(super) fn params(bill: &Bill, payer: &Payer, amount: u64) -> ChargeParams {
     ChargeParams::without_object(charge.finish(), amount, currency)
 }
 
-/// Reads the response to a charge, or to its look-up.
+/// Reads the response to a charge, or to its look-up. Only a charge with `key` in its metadata
+/// counts. The error says why the response proves nothing.
 pub(super) fn interpret(
     call: ProviderCall<'_>,
     key: Option<&IdempotencyKey>,
@@ -131,7 +132,8 @@ impl RawCharge {
         unnamed.payment(&self.id, self.created, None, PaymentState::Ended)
     }
 
-    /// Converts a listed charge into a `Payment`. One that names no invoice counts as ended.
+    /// Converts a listed charge into a `Payment`. One that names no invoice counts as ended. Fails
+    /// for an unknown status.
     pub fn payment(&self, keys: &InvoiceKeys) -> Result<Payment, String> {
         let names = keys.names(&self.metadata, id_of(&self.customer).as_deref());
         let state = match self.state() {

@@ -1,5 +1,5 @@
 //! Decides from Stripe's error whether a charge may be tried again: by the advice in the error,
-//! else by its code. The profile has the schedule.
+//! else by its code. The provider's profile (its TOML table) has the retry schedule.
 
 use std::time::Duration;
 
@@ -148,7 +148,8 @@ impl RawError {
     }
 
     /// Builds the refusal for an error that is known to be a decline with this code, and decides
-    /// whether the charge may be tried again.
+    /// whether the charge may be tried again. A bank debit is repeated only if it lacked funds. An
+    /// error of the merchant's account becomes a refusal that is not the bank's.
     pub fn declined_with(&self, code: &str) -> Refusal {
         if let Some(advice) = self.merchant_advice() {
             return self.refusal(code, false, advice);
@@ -166,8 +167,8 @@ impl RawError {
         self.refusal(code, true, retry)
     }
 
-    /// Returns the advice for an error whose cause is in the merchant's account. None: the cause is
-    /// elsewhere.
+    /// Returns the advice for an error whose cause is in the merchant's account: it cannot charge
+    /// at all, or not with this payment method. None: the cause is elsewhere.
     pub fn merchant_advice(&self) -> Option<RetryAdvice> {
         self.code
             .iter()
@@ -196,7 +197,9 @@ impl RawError {
     }
 
     /// Reads the error as a request that Stripe has rejected without moving money. None: this is
-    /// another kind of error.
+    /// another kind of error. The advice depends on the rejected parameter and the code. A rejected
+    /// amount or currency is final, and a rejected customer or payment method waits for an
+    /// operator.
     pub fn refused_request(&self) -> Option<Refusal> {
         if self.kind != "invalid_request_error" {
             return None;

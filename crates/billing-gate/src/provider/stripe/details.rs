@@ -42,6 +42,10 @@ impl ChargeDetails {
     /// Adds `description`, `receipt_email`, `statement_descriptor`, `statement_descriptor_suffix`,
     /// `transfer_group`, `shipping[FIELD]`, `level3[FIELD]`, `metadata[KEY]` or a list of payment
     /// method types. An empty value adds nothing, as at Stripe.
+    ///
+    /// Refuses any other name, a metadata key that billingd reserves, and a value beyond Stripe's
+    /// limits. Also fails if the details exceed `DETAILS_BYTES_MAX` in all, but keeps the value
+    /// then.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), BadDetail> {
         let bad = |why: &str| BadDetail {
             name: name.to_owned(),
@@ -125,7 +129,10 @@ impl ChargeDetails {
     }
 
     /// Adds the details to the request that creates the PaymentIntent, and so to the attempt's
-    /// fingerprint.
+    /// fingerprint (the hash of its parameters). Sets `by_application`.
+    ///
+    /// A detail replaces the gate's parameter of the same name, but the gate's `customer_id` moves
+    /// to `OWN_CUSTOMER`. A list of payment method types turns the automatic choice off.
     pub(crate) fn add_to(&self, params: &mut ChargeParams) {
         let has_types = self.0.keys().any(|name| name.starts_with(METHOD_TYPES));
         let mut create = Serializer::new(String::new());

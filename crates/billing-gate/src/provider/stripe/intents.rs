@@ -118,7 +118,8 @@ impl RawIntent {
         }
     }
 
-    /// Converts a listed PaymentIntent into a `Payment`. Fails for an unknown status.
+    /// Converts a listed PaymentIntent into a `Payment`. A successful one that names no invoice
+    /// counts as ended. Fails for an unknown status.
     pub fn payment(&self, keys: &InvoiceKeys) -> Result<Payment, String> {
         let names = keys.names(&self.metadata, self.customer.as_deref());
         let state = match self.status.as_str() {
@@ -156,7 +157,8 @@ pub(super) fn key_has_other_parameters(response: &HttpResponse) -> bool {
 }
 
 /// Returns what a response with a PaymentIntent or an error proves. Fails if it describes another
-/// PaymentIntent than `object`, or another sum than `charge`.
+/// PaymentIntent than `object`, or another sum than `charge`. Compares no sum if `charge.amount` is
+/// 0.
 pub(super) fn interpret(
     response: &HttpResponse,
     object: Option<&ObjectId>,

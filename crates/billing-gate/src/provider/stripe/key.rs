@@ -3,7 +3,8 @@
 use crate::secret::{KeyMode, SecretError, SecretKey};
 
 impl SecretKey {
-    /// Reads a Stripe key. Ignores white space around it.
+    /// Accepts a live or a test key of Stripe, and refuses any other. Drops the white space around
+    /// it.
     pub fn new(text: &str) -> Result<SecretKey, SecretError> {
         let key = SecretKey::of_any_provider(text)?;
         if key.mode().is_none() {

@@ -38,7 +38,8 @@ impl fmt::Display for BadSignature {
 }
 
 impl WebhookSecrets {
-    /// Reads Stripe's signing secrets, separated by white space or commas.
+    /// Reads Stripe's signing secrets, separated by white space or commas. Fails if there is none,
+    /// or if one does not begin with `whsec_`.
     pub fn new(text: &str) -> Result<WebhookSecrets, BadSecrets> {
         let keys = text
             .split(|letter: char| letter.is_whitespace() || letter == ',')
@@ -55,8 +56,8 @@ impl WebhookSecrets {
         Ok(WebhookSecrets(keys))
     }
 
-    /// Checks that one of the secrets has signed `body` near `now_s` (Unix seconds). Compares
-    /// signatures in constant time, and ignores all schemes but `v1`.
+    /// Checks that one of the secrets has signed `body` within `TOLERANCE_S` of `now_s` (Unix
+    /// seconds). Compares signatures in constant time, and ignores all schemes but `v1`.
     pub fn verify(&self, header: &str, body: &[u8], now_s: u64) -> Result<(), BadSignature> {
         let values = |name| {
             header

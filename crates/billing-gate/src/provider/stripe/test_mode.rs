@@ -39,11 +39,13 @@ impl Card {
     }
 }
 
+/// Builds the request that creates the check's own customer.
 pub fn create_customer() -> HttpRequest {
     let body = "description=billing-worker+check-provider";
     form("/v1/customers", body, HeaderMap::new())
 }
 
+/// Builds the request that deletes the customer.
 pub fn delete_customer(id: &str) -> HttpRequest {
     HttpRequest {
         method: Method::DELETE,

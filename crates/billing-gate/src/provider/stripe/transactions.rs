@@ -124,7 +124,9 @@ pub(super) fn request(query: &TransactionsQuery) -> Option<HttpRequest> {
     }))
 }
 
-/// Parses the response to a query. The error says why the response proves nothing.
+/// Parses the response to a query. The error says why the response proves nothing. Stripe's own 404
+/// for a charge, a PaymentIntent or the list of disputes gives an empty page. A 400 gives
+/// `Rejected`.
 pub(super) fn interpret(
     query: &TransactionsQuery,
     response: &HttpResponse,
