@@ -47,9 +47,9 @@ impl AccountHealth {
         }
     }
 
-    /// Keeps checking a refused account. A successful check clears the error if an earlier check
-    /// found the key refused, or if no charge has repeated the error for `ERROR_STANDS_FOR`. Never
-    /// returns.
+    /// While the account is marked as refused, checks the key at the provider every `CHECK_EVERY`.
+    /// A successful check clears the error if an earlier check found the key refused, or if no
+    /// charge has repeated the error for `ERROR_STANDS_FOR`. Never returns.
     pub async fn watch(&self, gate: &Gate, clock: &dyn Clock) -> Infallible {
         let mut errors = 0;
         let mut since = clock.monotonic();

@@ -43,8 +43,10 @@ impl fmt::Display for Barred {
 
 impl std::error::Error for Barred {}
 
-/// Asks the cluster whether the worker may change anything, and returns why not. `None`: it may.
-/// `live`: the worker charges real money.
+/// Asks the cluster whether the worker must leave invoices and rows as they are, and returns the
+/// reason. `None`: the worker may change them. `live`: it charges real money.
+///
+/// Does not check the ledger's id. [`other_ledger`] does that.
 pub async fn barred(client: &Client, live: bool) -> Result<Option<Barred>, Failure> {
     let ledger = client.ledger(false).await?;
     let waits = rule!(WorkerWaitsForAllowCharges);
@@ -64,7 +66,8 @@ pub async fn other_ledger(client: &Client, expected: &LedgerId) -> Result<Option
         .then(|| format!("the cluster has the ledger `{found}`, and --ledger-id is `{expected}`")))
 }
 
-/// Waits until the cluster has the ledger `expected`, at most for `patience`.
+/// Waits until the cluster has the ledger `expected`. Fails after `patience`, if one is given, and
+/// at once if the cluster denies access.
 pub async fn wait_for_ledger(
     client: &Client,
     expected: &LedgerId,
@@ -91,8 +94,12 @@ pub async fn wait_for_ledger(
     }
 }
 
-/// Waits until the cluster answers, is upgraded and allows charges. With a `patience` it waits only
-/// that long, and not for an operator. Returns what still bars the worker.
+/// Waits until the cluster answers, is upgraded and allows charges. Returns what still bars the
+/// worker. It does not wait after [`Barred::TestOnLiveLedger`], and fails at once if the cluster
+/// denies access.
+///
+/// With a `patience` it waits only that long, but at least `NEW_CLUSTER_WAIT` if the cluster
+/// answers. For a restored ledger, which needs an operator, it then waits only `NEW_CLUSTER_WAIT`.
 pub async fn wait(
     client: &Client,
     live: bool,

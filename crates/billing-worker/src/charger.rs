@@ -48,9 +48,12 @@ impl Charger {
     /// caller ends the lease, with `end_lease`.
     ///
     /// `invoice` has the amount that is due. `order` is an application's request for the charge,
-    /// and must have been read under this lease. With an order the gate charges its payment method,
-    /// and otherwise the payer of the row or the configuration. An attempt in which the customer
-    /// was to pay is only brought to its end.
+    /// and must have been read under this lease. With an order the gate charges its payment method.
+    /// Otherwise the source checks the row first, and may forbid the charge. The gate then charges
+    /// the payer of the row or the configuration. An attempt in which the customer was to pay is
+    /// only brought to its end.
+    ///
+    /// Also adds the invoice to `without_payer` or removes it, as the outcome says.
     pub async fn charge(
         &self,
         guard: &LeaseGuard,
@@ -101,6 +104,9 @@ impl Charger {
 
     /// Returns whom the gate should charge, after the source has checked the invoice's row. `None`:
     /// the source does not allow a charge.
+    ///
+    /// The check may write the row's fencing token, or postpone, correct or cancel the invoice. A
+    /// worker without a source always returns [`PayerChoice::Configured`].
     pub async fn payer(&self, bill: &Bill, guard: &LeaseGuard) -> Option<PayerChoice> {
         match &self.check {
             Some(check) => check.check(bill, guard).await,
@@ -121,7 +127,8 @@ impl Charger {
     }
 }
 
-/// Releases the lease, unless the outcome has ended it.
+/// Releases the lease, unless the outcome has ended it or it is no longer valid. Only logs a
+/// failure.
 pub async fn end_lease(guard: LeaseGuard, outcome: &ChargeOutcome) {
     let invoice = guard.invoice_id().to_owned();
     if outcome.ended_the_lease() || !guard.is_valid() {

@@ -12,7 +12,8 @@ pub trait ChargeCheck: Send + Sync {
     fn source_name(&self) -> &str;
 
     /// Returns whom the gate should charge for the leased invoice. `None`: the run sends nothing
-    /// and releases the lease.
+    /// and releases the lease. The check may wait for the database, and may postpone, correct or
+    /// cancel the invoice.
     fn check<'a>(
         &'a self,
         bill: &'a Bill,

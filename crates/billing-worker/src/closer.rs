@@ -65,13 +65,16 @@ impl Closer {
         }
     }
 
-    /// Whether each listed object was tried, and none was closed since the last call. The invoice
-    /// of a closed object may be due.
+    /// Cancels the objects that are due for a try, and then returns whether nothing has happened
+    /// since the last call: no object was closed, and none had its first try. Otherwise a run must
+    /// not end yet, because the invoice of a closed object may be due.
     pub async fn is_done(&self) -> Result<bool, Failure> {
         self.round().await?;
         Ok(!self.has_worked.swap(false, Ordering::Relaxed))
     }
 
+    /// Tries to cancel up to `OBJECTS_PER_LEASE` objects, under the lease on `LEASE_ID`. Does
+    /// nothing while the cluster is not upgraded or does not allow charges.
     async fn round(&self) -> Result<(), Failure> {
         let client = &self.client;
         let clock = &self.client.env().clock;

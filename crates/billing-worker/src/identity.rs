@@ -1,5 +1,5 @@
-//! Refuses at a worker's start a flag whose corrections need a token, if the worker has none.
-//! Checks no role. The first correction may come days later.
+//! Some flags make the worker correct invoices, for which the nodes may require a token. The first
+//! correction may come days later, so the worker checks at its start that it has one.
 
 use std::time::Duration;
 
@@ -10,7 +10,9 @@ use billing_env::within;
 /// A worker must also start while the cluster is down. The nodes check each later call anyway.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-/// Fails if the nodes let this worker charge, but refuse the corrections that `flag` makes.
+/// Fails if the nodes check roles and treat this worker as an anonymous caller, who may charge but
+/// not correct invoices. `flag` is only for the message. Checks no role of a token, and succeeds if
+/// the cluster does not answer within `ANSWER_WITHIN`.
 pub async fn require_for(flag: &str, client: &Client) -> anyhow::Result<()> {
     let Some(Ok(caller)) = within(&*client.env().clock, ANSWER_WITHIN, client.identity()).await
     else {

@@ -50,7 +50,7 @@ fn version(path: &Path) -> Option<Version> {
 }
 
 impl PayersFile {
-    /// Notes the file's present version, and does not read it yet.
+    /// Notes the file's modification time and length, and does not read it yet.
     pub fn new(path: impl Into<PathBuf>, options: Options) -> PayersFile {
         let path = path.into();
         let first_version = version(&path);
@@ -69,8 +69,9 @@ impl PayersFile {
         parse(file, &shown, &self.options)
     }
 
-    /// Reads the file again whenever it changes, and lets the ledger offer the invoices whose
-    /// customers can pay now. A file with an error is ignored. Never returns.
+    /// Watches the file, and gives the gate the new payers after each change. Then ends the wait of
+    /// the invoices whose customers can pay now, if the cluster lets this worker change invoices. A
+    /// file with an error is logged and ignored. Never returns.
     pub async fn follow(self, charger: Charger) {
         let client = &charger.client;
         let gate = &charger.gate;

@@ -55,7 +55,7 @@ pub struct Recovery {
     pub charges_allowed: bool,
     /// Why the ledger is not ready.
     pub obstacles: Vec<String>,
-    /// One for each obstacle.
+    /// One for each reason in `obstacles`.
     pub next_steps: Vec<OperatorStep>,
     /// Set while a request of an old worker can still charge unseen: run it again after this time.
     pub again_in_s: Option<u64>,
@@ -64,8 +64,12 @@ pub struct Recovery {
     pub report: Report,
 }
 
-/// Records all that the provider shows since the backup. Safe to repeat and to cancel. The old
-/// cluster must have stopped before the restore.
+/// Runs `reconcile --fix` for the time since the backup, and returns whether the ledger is ready
+/// for charges. If it is, and `options` asks for that, allows charges.
+///
+/// Fails if the audit log shows no recent restore, if the cluster is not upgraded, or if a test key
+/// meets a live ledger. Safe to repeat and to cancel. The old cluster must have stopped before the
+/// restore.
 pub async fn recover(
     client: &Client,
     gate: &Gate,

@@ -186,8 +186,12 @@ impl Run {
         &*self.charger.client.env().clock
     }
 
-    /// Runs until the work, the limit or a stop signal ends it. Fails if the cluster could not be
-    /// reached or refused to open a session.
+    /// Checks the provider's key, waits for the cluster, and then claims and charges due invoices
+    /// until the work, the limit, a refusal or a stop signal ends the run. Meanwhile it cancels the
+    /// provider objects that are no longer needed, and replaces a lost session. At the end, the
+    /// charges that have begun get `grace` to finish.
+    ///
+    /// Fails if the cluster could not be reached or refused to open a session.
     pub async fn run(&self, mut stop: StopSignal) -> Result<Ending, Failure> {
         self.tally.enter(RunPhase::CheckingProvider);
         let refused = tokio::select! {

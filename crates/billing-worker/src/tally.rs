@@ -55,7 +55,8 @@ pub struct Totals {
 }
 
 impl Tally {
-    /// Counts the outcome of a charge, and notes what it shows about the provider account.
+    /// Counts the outcome of a charge. A refused key also marks the provider account as refused,
+    /// and a new payment clears that mark.
     pub fn count(&self, outcome: &ChargeOutcome) {
         match outcome {
             ChargeOutcome::NotHandled { why, key_refused } if *key_refused => {
@@ -95,7 +96,7 @@ impl Tally {
         self.totals.lock().sessions_lost += 1;
     }
 
-    /// Counts an invoice that this version cannot read.
+    /// Counts an invoice that this version cannot read, as `refused`.
     pub fn count_unreadable(&self) {
         self.totals.lock().refused += 1;
     }

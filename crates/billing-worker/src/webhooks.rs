@@ -50,7 +50,8 @@ struct WebhookServer {
 }
 
 /// Receives the provider's events and records them in the ledger, until `stop`. Then answers the
-/// requests that have arrived, and returns. `rows`: those of the worker's table.
+/// requests that have arrived, and returns. `rows` finds the provider's customer id in an invoice's
+/// row, if the worker has a source.
 pub async fn serve_webhooks(
     listener: Box<dyn Listener>,
     recorder: EventRecorder,

@@ -95,7 +95,7 @@ pub async fn start(config: Config, env: Env, mut shutdown: StopSignal) -> Result
     worker.run(shutdown).await
 }
 
-/// The parts of a worker that its owner may use meanwhile, from any thread. Cheap to clone.
+/// The parts of a worker that any thread may use while it runs. Cheap to clone.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Handle {
@@ -168,9 +168,12 @@ impl Worker {
         self.handle.clone()
     }
 
-    /// Waits for the ledger that the configuration names, opens the database, has a new mapping of
-    /// the table's columns confirmed, and binds the port for webhooks. Submits and charges nothing,
-    /// so it is safe to cancel. With a new mapping it reads all due rows.
+    /// Waits for the ledger that the configuration names, opens the database, and binds the port
+    /// for webhooks. If the mapping from rows to invoices is new, it reads all due rows, and asks
+    /// the operator to confirm their totals.
+    ///
+    /// Fails if the source, the API or the webhooks need a token that the worker lacks. Submits and
+    /// charges nothing, so it is safe to cancel.
     pub async fn open(mut self) -> Result<OpenWorker> {
         let Handle { client, gate, .. } = &self.handle;
         if let Some(expected) = &self.ledger_id {
@@ -218,8 +221,9 @@ impl OpenWorker {
         self.webhooks.as_ref().map(|webhooks| webhooks.address)
     }
 
-    /// Charges until the work, the limit or `shutdown` ends the run. Then answers the webhooks and
-    /// calls that have arrived.
+    /// Charges until the work, the limit or `shutdown` ends the run. Meanwhile it serves webhooks
+    /// and API calls, watches the payers file, and keeps the source in step with the ledger, as far
+    /// as they are configured. At the end it answers the webhooks and calls that have arrived.
     pub async fn run(self, shutdown: StopSignal) -> Result<Ending> {
         let worker = self.worker;
         let charger = Charger {

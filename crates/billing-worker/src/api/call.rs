@@ -33,7 +33,8 @@ const TIME_FOR_CHARGE: Duration = Duration::from_secs(15);
 const QUEUED_ANSWER_WITHIN: Duration = Duration::from_secs(45);
 
 /// The time at which the caller gets an answer, whether or not the call has ended. After it the
-/// call sends no new request. It still makes an attempt that the ledger has just granted.
+/// call asks the ledger for no new attempt. It still makes an attempt that the ledger has just
+/// granted.
 pub struct Deadline {
     arrived: MonoTime,
     at: Mutex<MonoTime>,
@@ -102,7 +103,7 @@ impl RunningCall {
         Ok(())
     }
 
-    /// Sleeps, twice as long each time up to `POLL_MAX`. Then fails if the call's time is over.
+    /// Sleeps, twice as long each time up to `POLL_MAX`. Then fails as [`Self::check_time`] does.
     pub async fn pause(&mut self) -> Result<(), ApiError> {
         self.clock()
             .sleep(doubled(POLL_FIRST, self.pauses, POLL_MAX))
@@ -138,7 +139,8 @@ impl RunningCall {
     }
 
     /// Takes a slot among the worker's concurrent charges. Returns it, and whether the call had to
-    /// wait. While the calls ahead get their slots, this call's deadline is extended.
+    /// wait. While the calls ahead get their slots, this call's deadline is extended. Fails if its
+    /// time ends first, or the worker shuts down.
     pub async fn wait_for_slot(&self) -> Result<(ChargeSlot, bool), ApiError> {
         let ApiWorker { slots, charger, .. } = &*self.worker;
         let mut waiting = pin!(slots.acquire(&charger.gate, self.clock()));
@@ -236,7 +238,8 @@ impl RunningCall {
     }
 
     /// Reads the customer's default payment method at the provider. Returns `None` if they have
-    /// none. Fails if the provider does not know the customer, or does not answer.
+    /// none. Fails if the provider does not know the customer, does not answer, or refuses the key.
+    /// A refused key also marks the worker's account as refused.
     pub async fn default_method(
         &self,
         customer: &CustomerId,
@@ -256,8 +259,9 @@ impl RunningCall {
     }
 }
 
-/// Returns the invoice as a claim would give it to the charger: with the amount that is still due.
-/// `None`: the invoice has no debt, or the node keeps no balances.
+/// Returns the invoice as a claim would give it to the charger: with the amount that is still due,
+/// or with its total if nothing is due. `None`: the invoice has no debt, or the node keeps no
+/// balances.
 pub fn due_invoice(invoice: &InvoiceFacts) -> Option<v1::Invoice> {
     let due = invoice.balance?.due;
     let mut claimed = v1::Invoice::from(invoice.bill.clone()?);

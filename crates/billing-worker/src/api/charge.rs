@@ -16,8 +16,12 @@ use super::exact;
 use crate::charger::{Handled, end_lease};
 
 impl RunningCall {
-    /// Charges the invoice, unless it is paid or being charged already. Succeeds when the invoice
-    /// is paid or its bank debit is running.
+    /// Charges the invoice, or waits for the attempt that is running. States the debt if the ledger
+    /// lacks it. Succeeds when the invoice is paid, now or before, or its bank debit is running.
+    /// Fails after a decline, if the ledger has another debt, or if the call's time ends.
+    ///
+    /// A call for an exact amount may first record the customer's deposits. It fails if the invoice
+    /// is paid, but by no payment of that amount.
     pub async fn charge(mut self, call: ChargeCall) -> Result<Charged, ApiError> {
         self.check_metadata_names_no_other_invoice(&call)?;
         let id = &call.debt.invoice;

@@ -106,13 +106,15 @@ impl ChargeCall {
         }
     }
 
-    /// Whether scheduled retries take the default payment method of their day.
+    /// Whether each scheduled retry reads the customer's default payment method anew. It does if
+    /// the call names neither a method nor a mandate.
     pub(super) fn follows_default(&self) -> bool {
         self.method.is_none() && self.mandate.is_none()
     }
 
-    /// Adds metadata for the provider. It ignores an `invoice_id` or `customer_id` with the call's
-    /// own value, because the gate adds those itself.
+    /// Adds metadata for the provider. Fails for a key or value that `ChargeDetails` refuses. It
+    /// ignores an `invoice_id` or `customer_id` with the call's own value, because the gate adds
+    /// those itself.
     pub fn set_metadata(&mut self, key: &str, value: &str) -> Result<(), BadDetail> {
         let own = [
             ("invoice_id", self.debt.invoice.as_str()),

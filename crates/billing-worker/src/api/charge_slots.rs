@@ -29,7 +29,8 @@ pub struct ChargeSlot {
 }
 
 impl ChargeSlots {
-    /// Waits until all earlier callers have a slot, and the gate wants one more charge.
+    /// Waits until all earlier callers have a slot, and fewer charges run than
+    /// [`Gate::concurrency_wanted`]. Returns a slot.
     pub async fn acquire(&self, gate: &Gate, clock: &dyn Clock) -> ChargeSlot {
         let _first = self.queue.lock().await;
         while Arc::strong_count(&self.running) > gate.concurrency_wanted() {

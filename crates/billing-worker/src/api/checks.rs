@@ -54,8 +54,8 @@ pub fn check_mode(invoice: &InvoiceFacts, account: &v1::ProviderAccount) -> Resu
     Ok(())
 }
 
-/// Fails if the ledger has another amount, currency or customer for the invoice than `debt`. The
-/// error advises a correction only where one is safe.
+/// Fails if the ledger has another amount, currency or customer for the invoice than `debt`.
+/// Succeeds if it has no debt yet. The error advises a correction only where one is safe.
 pub fn check_same_debt(invoice: &InvoiceFacts, debt: &Debt) -> Result<(), ApiError> {
     let Some(known) = &invoice.bill else {
         return Ok(());

@@ -40,6 +40,10 @@ impl RunningCall {
     /// States or corrects the debt, and returns the invoice after that. While a worker has the
     /// invoice, it pauses and tries again. Before it changes the customer, it records the former
     /// customer's payments.
+    ///
+    /// `replaces_revision` is the revision that a correction replaces, or 0. Fails if the invoice
+    /// comes from a table, if the provider does not know a new customer, or if the worker's test or
+    /// live mode does not fit.
     pub async fn state_debt(
         &mut self,
         debt: &Debt,
@@ -96,8 +100,10 @@ impl RunningCall {
         }
     }
 
-    /// Searches the provider for the customer's payments of the invoice and records them, if they
-    /// may explain why a call asks for less than is due. Returns whether it has searched.
+    /// Searches the provider for the customer's payments of the invoice, and records them. Does so
+    /// only if the call asks for less than is due, and the invoice is PENDING or FAILED and was
+    /// stated through the API. Returns whether it has searched. Fails if such a payment is still
+    /// running.
     ///
     /// For example, the debt is 80, a job asks for 50, and only Stripe knows of a deposit of 30.
     pub async fn record_deposits(
@@ -154,6 +160,9 @@ impl RunningCall {
     /// Cancels the invoice in the ledger, and returns it once it is CANCELLED. Returns it in
     /// another status if its payment cannot be stopped now, or was not stopped within
     /// `CANCEL_WAIT`.
+    ///
+    /// Fails if the invoice is paid or in review. An unknown id fails too, unless `even_if_unknown`
+    /// is set, which cancels that id.
     pub async fn cancel(
         mut self,
         id: InvoiceId,

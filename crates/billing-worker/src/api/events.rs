@@ -73,6 +73,9 @@ pub fn time(unix_ms: u64) -> String {
 impl RunningCall {
     /// Returns at most `limit` events after the cursor `after`, or from the oldest event if `after`
     /// is empty. `limit` is 1 or more. Fails if the audit log no longer has the cursor's record.
+    ///
+    /// Reads at most `RECORDS_MAX` audit records, so a page can be empty although more events
+    /// follow.
     pub async fn events(self, after: String, limit: usize) -> Result<Events, ApiError> {
         let from = match after.split_once('-') {
             None if after.is_empty() => Some(0),

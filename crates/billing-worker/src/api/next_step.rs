@@ -60,7 +60,8 @@ pub struct CallProgress {
 }
 
 impl CallProgress {
-    /// Returns the decline of the last attempt with the call's payment method.
+    /// Returns the decline that the invoice's order has stored for the call's payment method.
+    /// `None`: it has none, or the call does not know its method yet.
     pub fn decline<'a>(&self, invoice: &'a InvoiceFacts) -> Option<&'a DeclineFacts> {
         let method = self.method.as_ref()?;
         invoice

@@ -36,6 +36,10 @@ enum FormPayer {
 impl RunningCall {
     /// Opens or continues the customer's attempt, and returns its payment form with the invoice.
     /// While a worker has the invoice, it pauses and tries again.
+    ///
+    /// If the amount has changed since the customer's last form, it first cancels that
+    /// PaymentIntent. Fails if the invoice is paid, cancelled or in review, or if a bank debit is
+    /// running.
     pub async fn pay_now(mut self, id: InvoiceId) -> Result<(PaymentForm, InvoiceFacts), ApiError> {
         let _lock = self.lock_invoice(&id).await?;
         loop {

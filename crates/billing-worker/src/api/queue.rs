@@ -26,8 +26,9 @@ use crate::tally::Tally;
 /// at once.
 pub const CALLS_MAX: usize = 256;
 
-/// What a call may wait for. Each kind has its own limit, so that calls which wait for the provider
-/// keep no others out.
+/// The kinds of call: those that need the provider, cancellations, and those that need only the
+/// ledger. Each kind has its own limit, so that calls which wait for the provider keep no others
+/// out.
 #[derive(Clone, Copy)]
 enum CallKind {
     Provider,
@@ -82,7 +83,9 @@ impl Api {
         KIND_NAMES.into_iter().zip(in_use)
     }
 
-    /// Charges the invoice once, however often and wherever it is called.
+    /// Charges the invoice once, however often and wherever it is called. States the debt if the
+    /// ledger lacks it. Succeeds when the invoice is paid, now or before, or its bank debit is
+    /// running. After [`Reason::Unresolved`] money may have moved, and the caller repeats the call.
     pub async fn charge(&self, charge: ChargeCall) -> Result<Charged, ApiError> {
         self.run(CallKind::Provider, |call| call.charge(charge))
             .await
@@ -139,7 +142,8 @@ impl Api {
             .map(InvoiceFacts::into_message)
     }
 
-    /// Reads the invoice with its balance.
+    /// Reads the invoice with its balance. Fails for an unknown id, and at a live worker for an
+    /// invoice that was charged in test mode.
     pub async fn invoice(&self, id: InvoiceId) -> Result<v1::InvoiceBalance, ApiError> {
         self.run(CallKind::Ledger, async move |call| {
             call.read_existing(&id).await
@@ -208,8 +212,8 @@ impl Api {
 }
 
 impl CallQueue {
-    /// Runs the queued calls until `until` ends. Then waits for the calls that have begun, at most
-    /// for `options.grace`.
+    /// Runs each queued call as a task, until `until` ends. Then refuses new calls, tells the
+    /// running ones to stop waiting, and gives them `options.grace` to finish.
     pub async fn serve(
         mut self,
         charger: Charger,

@@ -256,7 +256,8 @@ impl ClientVariables for Variables {
 }
 
 impl Args {
-    /// Reads the files and the secrets that the flags name.
+    /// Builds the worker's configuration from the flags. Reads the files and the secrets that they
+    /// name.
     pub fn config(&self) -> anyhow::Result<Config> {
         let source = self.source.options()?;
         let of_source = source.as_ref().and_then(|source| source.config.payers());
@@ -284,7 +285,7 @@ impl Args {
         Ok(builder.credentials(self.credentials.load()?))
     }
 
-    /// The worker's name in leases and traces.
+    /// The worker's name in leases and traces: `--holder`, or else `worker-<pid>`.
     pub fn holder(&self) -> String {
         self.holder
             .clone()

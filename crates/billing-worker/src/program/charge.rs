@@ -18,7 +18,8 @@ use crate::stop::Stopper;
 use crate::tally::Totals;
 use crate::worker::Worker;
 
-/// Runs a worker with its HTTP ports until it ends. Returns the exit code.
+/// Runs a worker with its HTTP ports until it ends or gets a signal. Shows its progress, reports to
+/// systemd, and prints its totals. Returns the exit code.
 pub async fn run(args: &Args) -> Result<u8> {
     let worker = Worker::new(args.config()?, Env::real())?;
     let handle = worker.handle();
@@ -34,7 +35,8 @@ pub async fn run(args: &Args) -> Result<u8> {
     work(worker, api.into_iter().chain(http).collect()).await
 }
 
-/// Charges one invoice. Returns the exit code.
+/// Runs a worker without ports, as with `--limit 1 --until-empty`: it charges at most one due
+/// invoice. Returns the exit code.
 pub async fn run_one(args: &Args) -> Result<u8> {
     let mut config = args.config()?;
     config.api = false;

@@ -47,6 +47,9 @@ pub struct CheckProviderArgs {
 
 impl CheckProviderArgs {
     /// Checks the provider that `worker` names, and prints the report. Returns the exit code.
+    ///
+    /// The check makes test payments. After a first signal it cleans up, and at a second it fails
+    /// at once.
     pub fn run(self, worker: &Args) -> Result<u8> {
         let config = worker.provider.reading_gate()?;
         let mut options = CheckOptions::new(self.currency);

@@ -104,7 +104,8 @@ pub enum Command {
     Statement(StatementCommand),
 }
 
-/// The declaration of [`Cli`], with the shared flags. The help of a subcommand only names those.
+/// Returns the clap command of [`Cli`], with the flags in `SHARED_FLAGS` made global and the help
+/// sorted under headings. The help of a subcommand only names the global flags.
 pub fn command() -> clap::Command {
     let command = Cli::command().mut_args(|flag| {
         let is_in = |flags: &[&str]| flags.contains(&flag.get_id().as_str());

@@ -28,7 +28,8 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    /// Builds the client and the gate from the flags. Connects to nothing yet.
+    /// Builds the client and the gate from the flags. Connects to nothing yet. Fails if the
+    /// provider has no list of charges.
     pub fn new(worker: &Args, source: Option<&Config>) -> Result<Comparison> {
         let env = Env::real();
         let provider = &worker.provider;
@@ -43,7 +44,9 @@ impl Comparison {
         })
     }
 
-    /// Prints the result of `work`, and returns the exit code. Fails at the first signal.
+    /// Runs `work` on a new runtime with a progress line, and prints its result. Returns the exit
+    /// code: 0 if `is_done` accepts the result, and otherwise 1. Fails at the first signal, or if
+    /// the cluster has another ledger than `--ledger-id`.
     pub fn run<T: Display + Serialize>(
         &self,
         work: impl Future<Output = Result<T>>,

@@ -53,8 +53,8 @@ impl From<ConfigError> for ArgsError {
     }
 }
 
-/// Parses the command line together with the file of `--config`. `words` begin with the program's
-/// name.
+/// Parses the command line together with the file of `--config`. Flags and variables win over the
+/// file. `words` begin with the program's name. Also returns the file's values that are in force.
 pub fn parse(command: Command, mut words: Vec<OsString>) -> Result<(Cli, FromFile), ArgsError> {
     // A flag may require another one, which the file sets.
     let lenient = command

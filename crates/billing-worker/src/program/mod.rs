@@ -34,7 +34,8 @@ const DONE: u8 = 0;
 const REFUSED_OR_UNFINISHED: u8 = 1;
 const FAILED: u8 = 2;
 
-/// Runs the command of this process's arguments.
+/// Parses this process's arguments and the file of `--config`, runs the command, and returns the
+/// exit code. Prints an error to stderr.
 pub fn main() -> ExitCode {
     let words = std::env::args_os().collect();
     let result = match config_file::parse(commands::command(), words) {

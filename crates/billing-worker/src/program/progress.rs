@@ -52,7 +52,8 @@ impl Progress {
         }
     }
 
-    /// Keeps redrawing or logging the progress line. Never returns.
+    /// Keeps redrawing the progress line on a terminal, or else logs it and reports it to systemd.
+    /// Asks the cluster for the number of pending invoices every `MEASURE_EVERY`. Never returns.
     pub async fn show(mut self) {
         let every = if BAR.is_some() {
             REDRAW_EVERY

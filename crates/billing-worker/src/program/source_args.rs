@@ -34,7 +34,8 @@ pub struct SourceArgs {
 }
 
 impl SourceArgs {
-    /// Reads the file of `--source`. `None`: the worker has no source.
+    /// Reads the file of `--source`, and returns the source's options. Their `confirm` prints the
+    /// totals, and asks on the terminal unless `--yes` is set. `None`: the worker has no source.
     pub fn options(&self) -> Result<Option<SourceOptions>> {
         let Some(file) = &self.source else {
             return Ok(None);

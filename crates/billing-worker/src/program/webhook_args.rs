@@ -28,8 +28,8 @@ pub struct WebhookArgs {
 }
 
 impl WebhookArgs {
-    /// Checks the address, and reads the signing secrets. Returns `None` without
-    /// `--webhook-listen`.
+    /// Reads the signing secrets, and checks the address: without `insecure` it must be a loopback
+    /// address. Returns `None` without `--webhook-listen`.
     pub fn options(&self, insecure: bool) -> anyhow::Result<Option<WebhookOptions>> {
         let Some(address) = &self.webhook_listen else {
             return Ok(None);

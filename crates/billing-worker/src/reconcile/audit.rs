@@ -37,7 +37,8 @@ pub struct Restore {
 }
 
 impl Restore {
-    /// Searches the audit log backwards for the last restore. `None`: its newest records have none.
+    /// Searches the audit log backwards for the last restore, and for the end of its backup.
+    /// `None`: the newest `RESTORE_SEARCH_RECORDS` records have no restore.
     pub async fn newest(client: &Client) -> anyhow::Result<Option<Restore>> {
         let oldest = record_from(client, 0)
             .await?
@@ -92,7 +93,7 @@ impl Restore {
 }
 
 /// Returns the earliest Unix second at which a period may begin. The cluster has dropped the audit
-/// records before it.
+/// records before it. 0: it has dropped none.
 pub async fn earliest_since(client: &Client) -> anyhow::Result<i64> {
     Ok(record_from(client, 0)
         .await?
@@ -108,7 +109,7 @@ pub struct AuditAnchor {
 }
 
 impl AuditAnchor {
-    /// Reads the newest record.
+    /// Reads the index and the hash of the newest audit record. Fails if the log is empty.
     pub async fn newest(client: &Client) -> anyhow::Result<AuditAnchor> {
         let record = last_record_where(client, |_| true).await?;
         Ok(AuditAnchor {
@@ -137,8 +138,9 @@ pub struct RecordedPayment {
 pub struct RecordedPayments(Vec<RecordedPayment>);
 
 impl RecordedPayments {
-    /// Reads the payments from the audit log. Fails if the log no longer reaches back to the start
-    /// of the period.
+    /// Reads from the audit log the payments that were recorded until now, and not struck since. It
+    /// begins a day before the period. Fails if the log no longer reaches back to the start of the
+    /// period.
     pub async fn read(client: &Client, period: Period, steps: &Steps) -> anyhow::Result<Self> {
         let since = period.since.as_second();
         let first = last_record_where(client, |second| second < since - CLOCK_STEP_S_MAX).await?;

@@ -32,8 +32,13 @@ pub struct ProviderLists {
 }
 
 impl ProviderLists {
-    /// Reads what was created in the period and its look-back, and the older charges of which money
-    /// went back in that time. `to_the_present`: also reads all that is newer than the period.
+    /// Reads the unpaid objects, charges, refunds and disputes of the period and of the
+    /// `--look-back` before it. Also reads the older charges of which money went back in that time,
+    /// and finds the invoice of each charge. `to_the_present`: also reads all that is newer than
+    /// the period.
+    ///
+    /// Leaves out the objects of other ledgers. Keeps a charge without an invoice only if it is of
+    /// the period, and `--ignore-unnamed` is off.
     pub async fn read(
         (client, gate): (&Client, &Gate),
         scope: &Scope,
@@ -209,8 +214,9 @@ impl ProviderLists {
     }
 }
 
-/// Returns the invoice to which a charge belongs. If the charge lists several, the gate chooses one
-/// of them.
+/// Returns the invoice to which a charge belongs: the one in its metadata, or else one that has
+/// recorded it. If the metadata lists several, the gate chooses one of them. If two metadata keys
+/// name different ids, first sets `charge.invoice` as `NamedCharge::choose_invoice` does.
 pub async fn invoice_of(
     (client, gate): (&Client, &Gate),
     charge: &mut NamedCharge,

@@ -109,7 +109,8 @@ impl Unmatched {
 }
 
 impl InvoiceCase {
-    /// Whether a charge succeeded that a worker is going to record without an operator.
+    /// Whether the open attempt's charge has succeeded while the invoice is CHARGING or WAITING. A
+    /// worker then records it without an operator.
     pub fn is_in_flight(&self) -> bool {
         matches!(
             self.ledger.status,
@@ -131,14 +132,15 @@ impl InvoiceCase {
         }
     }
 
-    /// Whether the ledger knows the attempt or the object that has made this charge.
+    /// Whether the charge is of the invoice's open attempt, or of the object that the ledger has
+    /// recorded.
     pub fn is_expected(&self, charge: &ProviderCharge) -> bool {
         let object = self.ledger.recorded_object();
         self.is_of_open_attempt(charge)
             || object.is_some_and(|id| charge.has_reference(id.as_str()))
     }
 
-    /// Whether a charge with this id has succeeded or is being processed.
+    /// Whether `charges` has a charge with this id or object, even a pending or a refunded one.
     pub fn has_charge(&self, reference: &str) -> bool {
         self.charges
             .iter()
@@ -158,8 +160,8 @@ impl InvoiceCase {
         })
     }
 
-    /// Returns the entries for refunds and disputes of a charge by which no money has gone back
-    /// after all: the refund has failed, or the merchant has won the dispute.
+    /// Returns the ledger's entries that should be struck: the refunds of this charge that have
+    /// failed, and its disputes that the merchant has won.
     pub fn void_returns(&self, known: &ChargeWithReturns) -> impl Iterator<Item = &EntryFacts> {
         self.ledger.entries.iter().filter(|entry| {
             let mut returns = known.returns.iter();
@@ -178,6 +180,9 @@ impl InvoiceCase {
 
     /// Returns the payments in the invoice's currency, each with the part that remains for this
     /// invoice. For example, a refund of 10 and a share of 50 for another invoice leave 70 of 130.
+    ///
+    /// Includes running debits, and recorded payments that were made by hand or through another
+    /// account. Leaves out a payment of which nothing remains.
     pub fn kept_payments(&self) -> Vec<(&str, u64)> {
         let ledger = &self.ledger;
         let mut payments = Vec::new();
@@ -204,9 +209,11 @@ impl InvoiceCase {
         self.charges.iter().all(is_equal) && !self.unmatched.iter().any(|(_, why)| why.is_missing())
     }
 
-    /// Returns the newest payment from outside if it may be no overpayment, because the table lists
-    /// it. For example, a file has stated 80, we have charged them, and the table lists 10 more.
-    /// Those 10 may be a fee that only the shop knows.
+    /// Returns the id of the newest payment that billingd has not made, if the user's table lists
+    /// it and the debt is not cancelled. It may then be no overpayment.
+    ///
+    /// For example, a file has stated 80, we have charged them, and the table lists 10 more. Those
+    /// 10 may be a fee that only the shop knows.
     pub fn possible_fee(&self) -> Option<&str> {
         let ledger = &self.ledger;
         let id = ledger.receipts().rfind(|payment| !payment.own)?.id.as_str();
@@ -219,7 +226,8 @@ impl InvoiceCase {
         (is_booked && is_whole && ledger.owed() > 0).then_some(id)
     }
 
-    /// Returns what the customer has paid too much, once all running debits have arrived.
+    /// Returns what the customer has paid too much, once all running debits have arrived. `None`:
+    /// nothing, or the invoice's currency is unknown.
     ///
     /// The provider's charges give only an upper bound. For example, 30 and 50 for a row of 50 look
     /// like 30 too much, but the row may have had the 30 subtracted. The ledger knows that, so its
@@ -249,7 +257,8 @@ impl InvoiceCase {
         finding
     }
 
-    /// Returns a finding about this invoice, without a next step.
+    /// Returns a finding about this invoice, without a next step. It keeps the first
+    /// `REFERENCES_MAX` references.
     pub fn finding(&self, kind: FindingKind, references: &[&str], detail: String) -> Finding {
         let references = references
             .iter()

@@ -33,7 +33,7 @@ const CHECKS_MAX: u32 = 10;
 /// Rounds of repairs for one invoice: by the lists, by a fresh read, and for what happened
 /// meanwhile.
 const REPAIR_ROUNDS: u32 = 3;
-/// The built-in profiles that share one list of charges.
+/// The built-in values of `--provider` that share one list of charges.
 const STRIPE_PROFILES: [&str; 2] = ["stripe", "stripe-charges"];
 
 /// How to compare. These are also flags of `billing-worker reconcile`.
@@ -75,6 +75,9 @@ impl Default for CompareOptions {
 /// Compares the provider with the ledger, and repairs the ledger with `--fix`. Passes each result
 /// to `compared`: first those of the charges without an invoice, then those of the invoices in
 /// order of id.
+///
+/// After a restore, `--fix` also submits the rows that have failed since the backup. Fails if the
+/// ledger has charged only through other accounts, unless `--allow-idle-account` is set.
 pub async fn compare(
     client: &Client,
     gate: &Gate,

@@ -1,5 +1,9 @@
 //! Decides where the ledger and the provider differ about one invoice, and what an operator does
 //! about it. Does no I/O. `repairs` decides what `--fix` changes, and `tests` is a table of cases.
+//!
+//! The *lost log* is the part of the ledger's history that a restore has lost. A *hold* postpones
+//! an invoice while a payment from that time is running. The ledger *awaits* a debt if the id has
+//! entries or a hold, but no stated debt.
 
 mod repairs;
 #[cfg(test)]
@@ -44,7 +48,8 @@ impl InvoiceJudge {
         id.min_release() <= self.ledger.release.max(1)
     }
 
-    /// Whether this ledger has made the charge, before or after a restore.
+    /// Whether the charge has an idempotency key of this ledger, even if a restore has lost its
+    /// attempt.
     pub fn is_ours(&self, known: &ChargeWithReturns) -> bool {
         known.is_of_ledger(&self.ledger.ledger_id)
     }
@@ -83,7 +88,8 @@ impl InvoiceJudge {
         Some(case.advise(notice, ledger.advice()?))
     }
 
-    /// Whether a worker could charge the invoice although this ledger has charged it before.
+    /// Whether the invoice is open although this ledger has charged it: the provider has our
+    /// payment, its money has not all gone back, and the ledger has no record of it.
     pub fn would_charge_again(&self, case: &InvoiceCase) -> bool {
         let is_open = case.ledger.bill.is_some() && !case.ledger.is_closed();
         is_open
@@ -92,8 +98,9 @@ impl InvoiceJudge {
                 .any(|known| !known.is_pending() && known.kept() > 0)
     }
 
-    /// Whether to report an invoice of an earlier period. A payment can succeed or go back after
-    /// its period was compared.
+    /// Whether to report an invoice of an earlier period: it has an unrecorded payment, an open
+    /// dispute, a repair or a notice. A payment can succeed or go back after its period was
+    /// compared.
     pub fn needs_attention(&self, case: &InvoiceCase) -> bool {
         let concerns_us =
             |known: &&ChargeWithReturns| case.ledger.bill.is_some() || self.is_ours(known);

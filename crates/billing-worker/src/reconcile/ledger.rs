@@ -22,10 +22,12 @@ pub trait ComparedInvoice {
     /// object an open invoice has.
     fn shows_object(&self) -> bool;
 
-    /// Whether the ledger asks for no more money.
+    /// Whether the ledger asks for no more money: the invoice is PAID, CANCELLED or in REVIEW, and
+    /// has no open attempt.
     fn is_closed(&self) -> bool;
 
-    /// Whether only an operator starts another charge. The ledger would refuse a hold.
+    /// Whether only an operator starts another charge: the invoice is FAILED, or in REVIEW without
+    /// an open attempt. The ledger would refuse to postpone it.
     fn waits_for_operator(&self) -> bool;
 
     /// Whether a worker may charge the invoice, now or once its debt is stated.

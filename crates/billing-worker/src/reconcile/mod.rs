@@ -48,7 +48,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Compares ledger and provider, and changes nothing.
+    /// Returns options that compare only the ledger and the provider, and change nothing.
     pub fn new(period: Period) -> Options {
         Options {
             period,
@@ -70,7 +70,7 @@ pub struct StatementOptions {
 }
 
 impl StatementOptions {
-    /// A statement that continues no other.
+    /// Returns the options of a statement that continues no other.
     pub fn new(file: PathBuf, key: SigningKey) -> StatementOptions {
         StatementOptions {
             file,
@@ -81,7 +81,8 @@ impl StatementOptions {
 }
 
 /// Compares the ledger with the provider, and with the database if `options` names one. Repairs and
-/// signs as `options` says, and returns the report.
+/// signs as `options` says, and returns the report. First waits until the period is over. Refuses
+/// to repair if the ledger knows the source's name for another database or query.
 ///
 /// Reports its progress to `steps`, and takes the time from the client's [`Env`]. Dropping the
 /// future removes an unfinished statement.

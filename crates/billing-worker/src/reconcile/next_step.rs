@@ -1,5 +1,5 @@
-//! What an operator does about a finding of `reconcile`, or about an obstacle that `recover` has
-//! met. Every sentence of advice is made here.
+//! What an operator does about a finding of `reconcile`, or about a reason why `recover` cannot
+//! allow charges yet. Every sentence of advice is made here.
 
 use std::time::Duration;
 
@@ -42,7 +42,8 @@ pub enum OperatorStep {
     CorrectRow,
     /// Find out whether a closed row is the debt that a file has submitted under its id.
     IdentifyRow,
-    /// Find out whether this is the database of the workers, which have another fingerprint.
+    /// Find out whether this is the database of the workers, who have registered another database
+    /// or query under its name.
     IdentifySource,
     /// Let a worker write the result to the row.
     RunWorker,
@@ -63,7 +64,7 @@ pub enum OperatorStep {
 }
 
 impl OperatorStep {
-    /// Returns the step in words. The steps for the obstacles of `recover` ignore `invoice_id`.
+    /// Returns the step in words. `invoice_id` is for the commands that some steps name.
     pub fn advice(&self, invoice_id: &str) -> String {
         let id = quoted(invoice_id);
         match self {

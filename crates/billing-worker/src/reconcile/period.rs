@@ -17,7 +17,8 @@ pub struct Period {
 
 impl Period {
     /// Parses the values of `--since` and `--until`. Reads days and months in the time zone of
-    /// `now`. The period ends with the current second at the latest.
+    /// `now`. The period ends with the current second at the latest. Fails if the period is empty
+    /// or in the future.
     pub fn parse(since: &str, until: Option<&str>, now: &Zoned) -> anyhow::Result<Period> {
         let start = TimeArg::from_str(since).and_then(|since| since.start(now));
         let since = start.context("--since")?;

@@ -134,7 +134,8 @@ impl Repairer<'_> {
         Ok(())
     }
 
-    /// Tells the ledger what the row asks for, and which of the new payments it counts.
+    /// Brings the invoice in step with its row: tells the ledger what the row asks for, and which
+    /// payments it has subtracted. Does nothing without a source, or before release 3.
     pub async fn report_row(&self) -> anyhow::Result<()> {
         let Some(source) = self.source.filter(|_| self.judge.has_balances()) else {
             return Ok(());
@@ -226,8 +227,8 @@ impl Repairer<'_> {
     }
 
     /// Keeps workers from charging beside a running payment. Gives the payment to the open attempt,
-    /// whose next lease holder looks it up. Without an open attempt, holds the invoice, even if its
-    /// debt is not stated.
+    /// whose next lease holder looks it up. Without an open attempt, postpones the invoice, even if
+    /// its debt is not stated.
     async fn hold(&self, known: &ChargeWithReturns) -> Result<(), RepairError> {
         let client = self.client;
         let id = self.id.as_str();

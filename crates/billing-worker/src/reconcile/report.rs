@@ -409,7 +409,7 @@ pub struct Report {
     #[serde(flatten)]
     pub summary: Summary,
     pub findings: Vec<Finding>,
-    /// Awaited debts and gaps. They are no differences.
+    /// Gaps, and debts that are not stated yet. They are no differences.
     pub notices: Vec<Finding>,
     /// What `--fix` has changed, each with the kind of difference that it has removed.
     pub fixes: Vec<Finding>,
@@ -418,7 +418,7 @@ pub struct Report {
     totals: BTreeMap<TotalKind, Totals>,
     #[serde(skip)]
     sums: BTreeMap<SumKind, Totals>,
-    /// Invoices for which `--fix` has something left to do.
+    /// Invoices for which `--fix` has something left to do, or that a worker could charge again.
     #[serde(skip)]
     pub(crate) unrepaired: u64,
 }

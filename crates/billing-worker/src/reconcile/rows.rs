@@ -24,7 +24,8 @@ use crate::source::rows::{RowPlan, RowPlanner, submit};
 /// How often a row that lacks its result is read during `--wait`.
 const POLL_EVERY: Duration = Duration::from_millis(500);
 
-/// Compares the invoices in `paid`, the unpaid ones, all due rows, and all rows that a worker has
+/// Returns the differences between the ledger and the database, and changes neither. Compares the
+/// invoices in `paid`, the PENDING and FAILED ones, all due rows, and all rows that a worker has
 /// marked as paid. Workers get `wait` to write the results that are missing.
 pub async fn compare_rows(
     (client, gate, source): (&Client, &Gate, &Source),
@@ -80,8 +81,9 @@ pub async fn compare_rows(
     }
 }
 
-/// Tells the ledger about rows that are gone, or were closed without their payment. No worker looks
-/// at those of paid invoices again, and a restore of the database may have undone the booking.
+/// Brings the ledger in step with the rows of the findings `NotBooked` and `RowLost`: those that
+/// are gone, or lack their payment. No worker looks at the closed rows of paid invoices again, and
+/// a restore of the database may have undone the booking.
 pub async fn fix_rows(
     (client, gate, source): (&Client, &Gate, &Source),
     findings: &[Finding],
@@ -99,8 +101,9 @@ pub async fn fix_rows(
     Ok(())
 }
 
-/// Submits the due rows whose attempts were used up in the lost log. A worker would take them for
-/// the failures of another ledger, and leave them alone.
+/// Submits the due rows that were marked as failed after the backup, and that the restored ledger
+/// lacks. A worker would take them for the failures of another ledger, and leave them alone.
+/// Returns a finding for each submitted row.
 pub async fn submit_lost_failures(
     client: &Client,
     source: &Source,

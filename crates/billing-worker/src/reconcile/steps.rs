@@ -25,7 +25,8 @@ impl Steps {
         self.done.set(self.done.get() + 1);
     }
 
-    /// Returns a progress line for people.
+    /// Returns a progress line for people. It also says how long the gate still pauses its
+    /// requests.
     pub fn line(&self, gate: &Gate) -> String {
         let mut line = format!("{}: {}", self.name.get(), self.done.get());
         if let Some(total) = self.total.get() {

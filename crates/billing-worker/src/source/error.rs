@@ -19,7 +19,7 @@ pub enum SourceError {
     /// The worker tries again.
     #[error(transparent)]
     Database(#[from] billing_source::Error),
-    /// Any other cause, such as a state file that cannot be written. Only people read it.
+    /// Any other cause, such as a state file that cannot be written. The worker tries again.
     #[error(transparent)]
     Other(#[from] anyhow::Error),
 }

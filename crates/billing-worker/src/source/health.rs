@@ -50,7 +50,7 @@ struct HealthState {
 }
 
 impl Health {
-    /// Fails while the last try of a job has failed.
+    /// Fails with a message if the last scan or the last write-back has failed.
     pub fn check(&self) -> Result<(), &'static str> {
         self.0
             .lock()
@@ -59,14 +59,15 @@ impl Health {
             .map_or(Ok(()), |job| Err(job.failure()))
     }
 
-    /// Returns how many problems with rows the worker met from the end of one scan to the end of
-    /// the next.
+    /// Returns how many problems with rows the worker met between the ends of its last two
+    /// successful scans. A repeated problem counts each time.
     pub fn problems(&self) -> u64 {
         self.0.lock().reports_in_last_scan
     }
 
-    /// Records whether a try of the job has succeeded. A successful scan ends the count of its
-    /// problems, and a successful write-back empties the backlog.
+    /// Records whether a try of the job has succeeded. A successful scan sets the number that
+    /// [`Health::problems`] returns, and makes room in a full list of logged problems. A successful
+    /// write-back resets the backlog of charges to 0.
     pub(super) fn record(&self, job: SourceJob, succeeded: bool) {
         let mut state = self.0.lock();
         if !succeeded {
@@ -85,7 +86,7 @@ impl Health {
         }
     }
 
-    /// Logs once why a job is left undone.
+    /// Logs why the job is left undone, once until the job runs again. `None`: it has run.
     pub(super) fn record_barred(&self, job: SourceJob, barred: Option<&Barred>) {
         let jobs = &mut self.0.lock().barred;
         match (barred, job) {
@@ -96,7 +97,8 @@ impl Health {
         }
     }
 
-    /// Counts a charge and returns true, unless the write-back is too far behind.
+    /// Adds a charge to the backlog and returns true, unless `BACKLOG_MAX` charges wait for the
+    /// write-back.
     pub(super) fn try_add_charge(&self) -> bool {
         let mut state = self.0.lock();
         if state.backlog >= BACKLOG_MAX {
@@ -106,13 +108,13 @@ impl Health {
         true
     }
 
-    /// Allows as many further charges as the write-back has handled results.
+    /// Subtracts the results that the write-back has handled from the backlog of charges.
     pub(super) fn count_results(&self, results: usize) {
         let mut state = self.0.lock();
         state.backlog = state.backlog.saturating_sub(results);
     }
 
-    /// Logs a problem with one row, once.
+    /// Counts a problem with the row `id`, and logs it unless it was logged before.
     pub(super) fn report(&self, id: &str, problem: impl Display) {
         let mut state = self.0.lock();
         let line = format!("row {id:?}: {problem}");
@@ -126,7 +128,7 @@ impl Health {
         }
     }
 
-    /// Logs a question about one row with its advice, once.
+    /// As [`Health::report`], for a problem that an operator must decide. Adds the advice.
     pub(super) fn ask(&self, id: &str, question: &RowQuestion) {
         self.report(id, question.with_advice());
     }

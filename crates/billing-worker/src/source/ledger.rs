@@ -11,7 +11,8 @@ use billing_source::{Debt, Dispute, InvoiceResult, MadeBy, Payment, Row, RowStat
 pub enum InLedger {
     /// No debt, or one that this version cannot read.
     Nothing,
-    /// Entries or a hold that wait for the first statement of their debt, as after a restore.
+    /// The debt is not stated yet, but the id has entries, or is postponed for a running payment,
+    /// as after a restore.
     Awaiting(Awaited, Vec<EntryFacts>),
     Stated(Box<StatedInvoice>),
 }
@@ -35,7 +36,8 @@ pub struct StatedInvoice {
 }
 
 impl InLedger {
-    /// Sorts an invoice by whether its debt is stated, awaited, or neither.
+    /// Classifies an invoice by whether its debt is stated, is still to be stated, or is missing or
+    /// unreadable. Drops the list of payments of a node of the first release, which is incomplete.
     pub fn new(mut facts: InvoiceFacts) -> InLedger {
         if let Some(awaited) = facts.awaited {
             return InLedger::Awaiting(awaited, facts.entries);
@@ -85,12 +87,12 @@ impl StatedInvoice {
         self.facts.has_due_date.is_none()
     }
 
-    /// Returns the ids of the payments and transfers that count, in the form that a row has.
+    /// Returns the ids of the payments and transfers that are not struck, as strings.
     pub fn payment_ids(&self) -> Vec<String> {
         strings(&self.facts.payments)
     }
 
-    /// Whether the row's reference is one of the payments that count.
+    /// Whether the row's reference is the id of a payment or transfer that is not struck.
     pub fn is_payment_named_in(&self, row: &Row) -> bool {
         row.names_any(&self.payment_ids())
     }
@@ -104,8 +106,8 @@ impl StatedInvoice {
         )
     }
 
-    /// Returns the sum of the chosen payments and transfers, less what banks have taken back of
-    /// them. Refunds are not subtracted.
+    /// Returns the sum of the chosen payments and transfers that are not struck, less their
+    /// disputes and the shares of other invoices. Refunds are not subtracted.
     pub fn received(&self, is_chosen: impl Fn(&EntryFacts) -> bool) -> i64 {
         self.facts
             .receipts()
@@ -121,7 +123,7 @@ impl StatedInvoice {
         (self.facts.sums().owed.cast_signed() - counted).max(0)
     }
 
-    /// Whether a bank has taken back a part of a payment that still counts.
+    /// Whether a payment that is not struck has a dispute that is not struck. Compares no amounts.
     pub fn is_partly_disputed(&self) -> bool {
         self.facts
             .receipts()
@@ -142,8 +144,9 @@ impl StatedInvoice {
             && (is_disputed || row.names_any(&strings(&self.facts.struck_payments)))
     }
 
-    /// Whether the row of this paid invoice should name a payment that it does not. Payments of an
-    /// earlier release do not count, because another mapping may have booked them.
+    /// Whether the invoice is paid, and the row's reference is not the payment that a worker would
+    /// write there. False if that payment has no date: an earlier version has recorded it, and may
+    /// have booked it under another `billing.toml`.
     pub fn has_newer_payment_than(&self, row: &Row) -> bool {
         let result = self.result(0);
         let to_name = result.as_ref().and_then(InvoiceResult::payment);
@@ -191,8 +194,9 @@ impl StatedInvoice {
         self.facts.receipts().map(booking).collect()
     }
 
-    /// Returns what a worker writes to the database about this invoice. `None`: this version does
-    /// not know the status.
+    /// Returns what a worker writes to the database about this invoice. `now_ms` is the Unix time,
+    /// which turns the wait for the next attempt into a date. `None`: this version does not know
+    /// the status.
     pub fn result(&self, now_ms: u64) -> Option<InvoiceResult> {
         let facts = &self.facts;
         let (stage, headline) = match facts.status? {
@@ -247,7 +251,8 @@ pub fn total<'a>(entries: impl IntoIterator<Item = &'a EntryFacts>) -> i64 {
         .sum()
 }
 
-/// Returns when the entry's money moved. `None`: a version before 0.3 has recorded it.
+/// Returns the Unix second in which the entry's money moved. `None`: a version before 0.3 has
+/// recorded it.
 pub fn unix_second(entry: &EntryFacts) -> Option<i64> {
     entry.at.map(|at| (at.0 / 1_000).cast_signed())
 }

@@ -1,5 +1,6 @@
 //! Notices that the database has lost paid rows, in a restore or a failover. The application may
-//! then create their debts again under new ids, and the customer would pay twice.
+//! then create their debts again under new ids, and the customer would pay twice. A *lost payment*
+//! is one that the ledger has, and whose row is gone or is another debt now.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -56,11 +57,13 @@ impl<'a> LostPayments<'a> {
         })
     }
 
-    /// Cancels the invoice of a new row if it has the customer and the amount of a lost payment.
-    /// Returns whether the row must not be charged now.
+    /// Cancels the invoice of a row without attempts if `debt` has the customer, amount and
+    /// currency of a lost payment. Submits the row first if needed, logs the problem, and removes
+    /// the lost payment from the state file. Returns whether the row must not be charged now.
     ///
     /// For example, row 4 was paid with 80 and is lost, so a new row 34 for 80 may be the same
-    /// debt. Each lost payment stops one row, and an operator's requeue of that row stands.
+    /// debt. Each lost payment stops one row. The worker does not cancel that row again after an
+    /// operator has requeued it.
     pub async fn stop_repeat(
         &mut self,
         planned: &RowPlan,
@@ -126,6 +129,9 @@ impl<'a> LostPayments<'a> {
 
 /// Checks that the database still has the last payment that this worker wrote. If not, searches for
 /// all lost payments, logs them, and records them in the state file.
+///
+/// If the table has no paid row left, it assumes instead that the application archives paid rows.
+/// Fails if more than `LOST_MAX` payments are lost.
 ///
 /// Call it before each write of results, because that write replaces the payment to check.
 pub async fn notice_restore(

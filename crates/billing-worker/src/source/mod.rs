@@ -3,6 +3,11 @@
 //! `plan` decides what an invoice and its row need, and `rows.rs` reads its facts and tells the
 //! ledger. It is called by `scan.rs` for all rows, by `row_check.rs` before a charge, and by
 //! `write_back.rs` before a result is written. `lost.rs` notices a restore of the database.
+//!
+//! A *scan* reads the due rows and submits them. The *write-back* writes each invoice's *result*,
+//! such as its payment, to the database. The *mapping* is the database's identity and the part of
+//! `billing.toml` that decides what is charged and written. The worker is *barred* while the
+//! cluster lets it change nothing, as after a restore.
 
 pub(crate) mod error;
 mod health;
@@ -67,7 +72,7 @@ pub struct SourceOptions {
 }
 
 impl SourceOptions {
-    /// With the defaults of the flags.
+    /// Returns options with the defaults of the flags.
     pub fn new(config: Config, state_file: PathBuf, confirm: Confirm) -> SourceOptions {
         SourceOptions {
             config,
@@ -85,7 +90,7 @@ pub(crate) struct Source {
     client: Client,
     gate: Arc<Gate>,
     options: RunOptions,
-    /// The only ledger that may hear of the rows. `None`: any.
+    /// The only ledger to which the worker may report rows. `None`: any.
     ledger_id: Option<LedgerId>,
     poll: Duration,
     /// A row without a payment method must wait. It must not be charged to the default test card.
@@ -99,7 +104,8 @@ pub(crate) struct Source {
 
 impl Source {
     /// Opens the database, and asks the operator to confirm a new mapping from rows to invoices.
-    /// Submits nothing.
+    /// Submits nothing. Fails if `billing.toml` still lists `questions`, if the worker lacks a
+    /// token that it needs, or if it cannot write to the database.
     ///
     /// `has_payers`: the gate knows each customer's own payment method.
     pub async fn open(
@@ -180,7 +186,13 @@ impl Source {
         state.write(&self.state_file)
     }
 
-    /// Runs the charges beside the scans and the write-back, and then writes the last results.
+    /// Waits for the cluster, creates billingd's tables if they are missing, and scans all rows
+    /// once. Then runs the charges beside further scans and the write-back, and writes the last
+    /// results.
+    ///
+    /// Ends with [`Ending::Refused`] if the worker stays barred, if another source has its name, if
+    /// results stay unwritten, or if rows need an operator. A worker in test mode on a live ledger
+    /// neither scans nor writes results.
     pub async fn run(self: &Arc<Self>, run: Run, mut stop: StopSignal) -> anyhow::Result<Ending> {
         let barred = tokio::select! {
             barred = run.wait_for_cluster() => barred?,
@@ -368,7 +380,8 @@ impl Source {
         }
     }
 
-    /// As [`RowPlanner::follow`], and notes whether the ledger has changed.
+    /// As [`RowPlanner::follow`]: brings the ledger in step with these rows. Also sets
+    /// `has_changed`.
     async fn follow(&self, ids: &[&str]) -> Result<(Vec<RowPlan>, bool), SourceError> {
         let (plans, has_changed) = self.rows().follow(ids).await?;
         self.has_changed.fetch_or(has_changed, Ordering::Relaxed);

@@ -1,5 +1,8 @@
 //! Keeps two sources from sharing a name. Otherwise each would take the other's invoices for closed
 //! rows, or book the other's payment of 80 on its own row with that id.
+//!
+//! The ledger *registers* each source's name with a *fingerprint*: a hash of the database's address
+//! and of the query that selects the rows.
 
 use std::path::Path;
 use std::pin::pin;
@@ -14,7 +17,8 @@ use super::error::{NameTaken, SourceError};
 use super::ledger::StatedInvoice;
 use super::rows::{RowPlan, RowPlanner, UNFINISHED, fingerprint};
 
-/// What a worker remembers of its registration, so that an edited query keeps the name.
+/// The fingerprint that a worker has last registered, and from where. With it, the worker may keep
+/// the source's name after an edit of its query.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Registration {
     identity: String,
@@ -38,7 +42,8 @@ pub fn check_name(source: &Source, known: &[v1::RegisteredSource]) -> Result<(),
 }
 
 /// Binds the source's name to its fingerprint in the ledger, or fails with [`NameTaken`]. Returns
-/// what the worker must remember, and pass as `before` the next time.
+/// what the worker must remember, and pass as `before` the next time. Also registers the
+/// `former_name` of billing.toml. Does nothing in a cluster before release 4.
 ///
 /// The worker that has made the present registration may replace it after an edit of its query,
 /// unless the new query hides an unfinished invoice.

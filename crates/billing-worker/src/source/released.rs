@@ -11,7 +11,8 @@ use super::ledger::{StatedInvoice, history};
 /// 0.4 recognize the cancellation by these words.
 pub const REPEAT_REASON: &str = "it may repeat a paid invoice that the database has lost";
 
-/// Derives the due date and the row's last open amount where the ledger has not stored them.
+/// Sets `due_s` and `row_open` where the ledger has not stored them: for an invoice from before
+/// 0.4, and for one whose row no source has reported.
 pub fn complete(invoice: &mut StatedInvoice) {
     if invoice.predates_0_4() {
         // Those versions stored the time of the submission in place of a missing date. Only a date
@@ -29,8 +30,8 @@ pub fn complete(invoice: &mut StatedInvoice) {
 /// Reads from the audit log why a CANCELLED invoice was cancelled, and whether it had failed
 /// before. Sets `stop_reason`, `reason` and `had_failed`.
 ///
-/// Only two kinds of invoice need that: those from before 0.4, and those that may repeat a lost
-/// one. For these, only the words of the reason name the lost invoice.
+/// Does so only for an invoice from before 0.4, and for one that may repeat a paid invoice whose
+/// row the database has lost. Only the words of the reason name that paid invoice.
 pub async fn read_cancellation(
     client: &Client,
     id: &str,
@@ -68,7 +69,7 @@ pub async fn read_cancellation(
     Ok(())
 }
 
-/// Whether a worker has ever cancelled the invoice as a possible repeat of a lost one.
+/// Whether the audit log shows that a worker has cancelled the invoice with [`REPEAT_REASON`].
 pub async fn was_stopped_as_repeat(client: &Client, id: &str) -> Result<bool, Failure> {
     let records = history(client, id).await?;
     Ok(records

@@ -1,5 +1,6 @@
-//! Reads an invoice's row again under the lease, just before the charge. The worker charges only
-//! if the plan says so, and only while it can write results.
+//! Reads an invoice's row again under the lease, just before the charge. The worker charges only if
+//! the plan says so, and only while it can write results. Otherwise it postpones the invoice, and
+//! reports a changed row to the ledger. `plan/mod.rs` explains *fence*, *report* and *question*.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -104,8 +105,8 @@ impl RowCheck {
             RowStep::Nothing | RowStep::Book | RowStep::Requeue => {
                 return self.hold(lease, &RowQuestion::AsksLess(bill.into())).await;
             }
-            // The debt stands, so an open attempt is not cancelled. If its charge of 80 won against
-            // the cancellation, the ledger would ask for a refund of 80.
+            // The debt is still owed, so an open attempt is not cancelled. If its charge of 80 won
+            // against the cancellation, the ledger would ask for a refund of 80.
             RowStep::Wait if attempt.is_some() => return withheld,
             RowStep::Wait => planned.step = RowStep::Cancel,
             RowStep::Report(_) | RowStep::Cancel => {}

@@ -1,5 +1,5 @@
 //! Reads invoices and their rows for [`plan`], and takes the steps that change the ledger. Writes
-//! no row.
+//! no row. `plan/mod.rs` explains *report* and *question*.
 
 use std::collections::BTreeMap;
 
@@ -39,7 +39,7 @@ pub struct RowPlanner<'a> {
     database: &'a Source,
     pub setup: PlanSetup<'a>,
     /// The caller is a worker, and not `reconcile`. Only a worker requeues invoices, and only a
-    /// worker changes nothing while it is barred, as after a restore.
+    /// worker changes nothing while the cluster forbids charges, as after a restore.
     pub is_worker: bool,
 }
 
@@ -69,8 +69,8 @@ pub(super) fn fingerprint(source: &Source) -> String {
     hex::encode(&digest(&SHA256, text.as_bytes()).as_ref()[..16])
 }
 
-/// Submits rows that are owed, also while charges are not allowed. Returns the ids that the ledger
-/// has taken.
+/// Submits the rows that are owed, also while charges are not allowed. Skips a row that is invalid
+/// or that the database holds back. Returns the ids that the ledger has accepted.
 pub async fn submit(
     client: &Client,
     database: &Source,
@@ -98,8 +98,8 @@ pub async fn submit(
     Ok(ids)
 }
 
-/// Brings these invoices in step with their rows, also while charges are not allowed. `live`: the
-/// provider account has real money.
+/// Reads the rows with these ids, and submits, corrects, closes or cancels their invoices to match,
+/// also while charges are not allowed. Writes no row. `live`: the provider account has real money.
 pub async fn report(
     client: &Client,
     database: &Source,
@@ -159,7 +159,7 @@ impl<'a> RowPlanner<'a> {
     }
 
     /// Reads the invoices of these rows, and returns one plan for each row. Rows with an id that
-    /// the cluster does not accept come last.
+    /// the cluster does not accept are marked as invalid, and come last.
     pub async fn plan_rows(&self, rows: Vec<Row>) -> Result<Vec<RowPlan>, SourceError> {
         let needs = |row: &Row| InvoiceId::new(&row.id).map_or(u32::MAX, |id| id.min_release());
         let mut release = BALANCES;
@@ -188,7 +188,8 @@ impl<'a> RowPlanner<'a> {
         Ok(plans)
     }
 
-    /// Reads the invoices with these ids and then their rows, and returns the plans in order of id.
+    /// Reads the invoices with these ids and then their rows, and returns one plan for each id, in
+    /// order of id. An id that the database lacks gets [`Row::missing`].
     pub async fn plan_ids(&self, ids: &[impl AsRef<str>]) -> Result<Vec<RowPlan>, SourceError> {
         let ids: Vec<_> = ids.iter().map(AsRef::as_ref).collect();
         let invoices = self.read_ledger(&ids).await?;
@@ -288,7 +289,8 @@ impl<'a> RowPlanner<'a> {
         Ok(RowPlan { ledger, row, step })
     }
 
-    /// Changes the ledger until it is in step with these rows. Returns what remains to be done, and
+    /// Brings the ledger in step with the rows of these ids: plans each row and takes its step, at
+    /// most `STEPS_MAX` times. Returns the last plans, none of which changes the ledger, and
     /// whether the ledger has changed.
     pub async fn follow(mut self, ids: &[&str]) -> Result<(Vec<RowPlan>, bool), SourceError> {
         let mut ids: Vec<_> = ids.iter().map(|id| (*id).to_owned()).collect();
@@ -306,8 +308,12 @@ impl<'a> RowPlanner<'a> {
         Ok((done, has_changed))
     }
 
-    /// Takes each plan's step if it changes the ledger, and returns whether the ledger has changed.
-    /// If the ledger refuses a report, that plan's step becomes a question.
+    /// Sends the plans' reports and cancellations to the ledger, and in a worker also their
+    /// requeues. Returns whether the ledger has changed. A worker fails first if the cluster lets
+    /// it change nothing.
+    ///
+    /// Ignores a refused cancellation or requeue. After a refused report, that plan's step becomes
+    /// [`RowStep::Ask`], or [`RowStep::Nothing`] if the invoice is leased.
     pub async fn carry_out(&self, plans: &mut [RowPlan]) -> Result<bool, SourceError> {
         let client = self.client;
         let must_ask_cluster =

@@ -72,8 +72,18 @@ impl ScanBreaks<'_, '_> {
 }
 
 impl Source {
-    /// Tells the ledger about changed rows of unfinished invoices, and then submits the new due
-    /// rows. Returns the shortest pause before the next scan.
+    /// Scans the database once, and returns the shortest pause before the next scan. Fails at once
+    /// if the cluster lets this worker change nothing. The steps are:
+    ///
+    /// 1. Registers the source's name in the ledger again, and creates billingd's own tables again
+    ///    if a restore of the database has removed them.
+    /// 2. Tells the ledger about the changed rows of unfinished invoices.
+    /// 3. Submits the new due rows. It cancels a row that may repeat a paid one which the database
+    ///    has lost, and checks each due row whose invoice is PAID or CANCELLED.
+    /// 4. Lets the write-back try its unwritten rows again.
+    ///
+    /// It logs the rows that need an operator, and passes those that lack their result to the
+    /// write-back. The first scan also writes results between its batches.
     ///
     /// With `--limit` it ends after that many chargeable rows, so that a trial with a wrong mapping
     /// does not fill the ledger.
@@ -186,8 +196,8 @@ impl Source {
         Ok(PAUSE_MAX.min(took.saturating_sub(breaks.rested) * PAUSE_FACTOR))
     }
 
-    /// Takes the steps for invoices that the ledger has: changes the ledger, logs the questions,
-    /// and passes unbooked rows to the write-back. Returns the plans that remain.
+    /// Takes the steps for invoices that the ledger has: changes the ledger, logs the due rows that
+    /// need an operator, and passes unbooked rows to the write-back. Returns the plans that remain.
     async fn act(
         &self,
         plans: Vec<RowPlan>,

@@ -19,7 +19,8 @@ const BYTES_MAX: u64 = 16 << 20;
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub struct SourceState {
     version: u32,
-    /// The confirmation and the position hold only for this mapping.
+    /// The mode, the database, and the settings that turn rows into invoices. The confirmation and
+    /// the position hold only for this mapping.
     mapping: String,
     /// The operator has confirmed the totals of this mapping.
     pub confirmed: bool,
@@ -39,7 +40,7 @@ pub struct SourceState {
     /// Paid invoices whose rows the database has lost.
     #[serde(default)]
     pub lost: BTreeSet<String>,
-    /// What this worker has last registered under the source's name.
+    /// The fingerprint that this worker has last bound to the source's name in the ledger.
     #[serde(default)]
     pub registered: Option<Registration>,
     /// How far the worker had read the audit log under earlier mappings.
@@ -56,8 +57,11 @@ pub struct SourceState {
 }
 
 impl SourceState {
-    /// Reads the file. If it is missing or empty, returns a new state. If it is about another
-    /// mapping, keeps only the source's registration and what is needed to notice lost payments.
+    /// Reads the file, and fails if it is not a worker's state. If it is missing or empty, returns
+    /// a new state.
+    ///
+    /// If it has another mapping or version, also returns a new state. That keeps only
+    /// `registered`, and what is needed to notice that the database has lost paid rows.
     pub fn read(path: &Path, mapping: String, now_ms: u64) -> Result<SourceState> {
         let mut bytes = Vec::new();
         match File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_end(&mut bytes)) {

@@ -3,7 +3,8 @@
 //!
 //! Many results come without a lease on their invoice. So the worker reads each batch from the
 //! ledger under a lease on [`LEASE_ID`], and writes it with that fencing token. Leases do not
-//! overlap, so a higher token always stands for a later state of the ledger.
+//! overlap, so a higher token always stands for a later state of the ledger. The token that a row
+//! has stored is its *fence*.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -100,7 +101,8 @@ impl<'a> WriteBack<'a> {
         self.state.borrow().unwritten.len()
     }
 
-    /// Whether the database seems to refuse all payments.
+    /// Whether the database seems to refuse all payments: it has refused `REFUSED_IN_A_ROW_MAX` in
+    /// a row, and a result is still unwritten.
     pub fn is_refused(&self) -> bool {
         self.state.borrow().refused_in_a_row >= REFUSED_IN_A_ROW_MAX && self.unwritten() > 0
     }
@@ -110,7 +112,13 @@ impl<'a> WriteBack<'a> {
         self.retry_due.set(true);
     }
 
-    /// Writes all results up to the end of the audit log. Safe to cancel and to repeat.
+    /// Writes all results up to the end of the audit log, and saves that position in the state
+    /// file. Then tries the unwritten rows again if [`Self::retry_unwritten`] was called, and
+    /// writes the rows that were passed to [`Self::suspect`]. On the way it checks for a restore of
+    /// the database, and reports rows that differ to the ledger.
+    ///
+    /// Fails if `UNWRITTEN_MAX` rows are unwritten, or if the database seems to refuse all
+    /// payments. Safe to cancel and to repeat.
     pub async fn catch_up(&self) -> Result<(), SourceError> {
         // The log already has the results that these rows lacked.
         let suspects = self.suspects.borrow().clone();

@@ -98,7 +98,8 @@ impl StatementWriter {
         Ok(())
     }
 
-    /// Signs the statement, gives its file its name, and returns its hash.
+    /// Writes the summary and the signature, makes the file appear under its final name, and
+    /// returns the statement's hash.
     pub fn finish(
         mut self,
         summary: &Summary,
@@ -172,7 +173,8 @@ pub enum VerifyError {
     Appended,
 }
 
-/// Checks every byte of the file, in constant memory.
+/// Checks the statement's chain of hashes and its signature by `key`, and returns its hash, header
+/// and summary. Reads every byte, in constant memory.
 pub fn verify_file(path: &Path, key: &PublicKey) -> Result<Verified, VerifyError> {
     verify(BufReader::new(File::open(path)?), key)
 }

@@ -34,7 +34,8 @@ impl NewFile {
             .with_context(|| cannot_write(&self.path))
     }
 
-    /// Makes the finished file appear under its final name.
+    /// Syncs the finished file to disk, and makes it appear under its final name. Fails if a file
+    /// has that name by now.
     pub fn publish(self) -> anyhow::Result<()> {
         let NewFile { path, temporary } = self;
         let publish = || {

@@ -50,7 +50,8 @@ pub enum Caller {
 
 impl Caller {
     /// Identifies the caller by its token, or fails with status 401. Without `access`, it accepts
-    /// only a program on this machine, and fails with 403.
+    /// only a program that calls the worker as localhost. A web page or a live Stripe key then gets
+    /// 403.
     pub fn identify(access: Option<&Access>, headers: &HeaderMap) -> Result<Caller, Problem> {
         let Some(access) = access else {
             check_local_program(headers)?;
@@ -66,7 +67,7 @@ impl Caller {
             })
     }
 
-    /// Fails with status 403 if the caller's token lacks the role.
+    /// Fails with status 403 if the caller's token lacks the role. A local caller has every role.
     pub fn check_role(&self, needed: RouteRole) -> Result<(), Problem> {
         let Caller::Token(principal) = self else {
             return Ok(());
@@ -92,13 +93,13 @@ impl GuardedRouter {
         GuardedRouter(OpenApiRouter::new())
     }
 
-    /// Adds a route, and its description to the OpenAPI file.
+    /// Adds a route that needs `role`, and adds its description to the OpenAPI file.
     pub fn route(self, role: RouteRole, route: UtoipaMethodRouter<Api>) -> GuardedRouter {
         let (schemas, paths, handler) = route;
         GuardedRouter(self.0.routes((schemas, paths, guarded(role, handler))))
     }
 
-    /// Adds a route that the OpenAPI file does not list.
+    /// Adds a route that needs `role`, and that the OpenAPI file does not list.
     pub fn unlisted_route(
         self,
         role: RouteRole,
@@ -113,7 +114,8 @@ impl GuardedRouter {
         self.0.get_openapi()
     }
 
-    /// Returns the router, which answers an unknown path with 404 and an unknown method with 405.
+    /// Returns the router, which answers an unknown path with 404 and an unknown method with 405. A
+    /// caller who lacks the role of similar routes gets 403 instead.
     pub fn finish(self, api: Api) -> Router {
         let unknown_path = async |Extension(caller): Extension<Caller>, request: Request| {
             let why = "/openapi.json lists the routes. A slash within an id is %2F";

@@ -74,7 +74,11 @@ impl ApiArgs {
         self.api_listen.is_some()
     }
 
-    /// Starts the API's server, with the probes. Returns `None` without `--api-listen`.
+    /// Starts the API's server with `/livez` and `/readyz`, and a task that reads the token file
+    /// again when it changes. Returns `None` without `--api-listen`.
+    ///
+    /// Fails if the flags would allow live or remote calls without a token, or would let tokens
+    /// cross the network in plain text without `insecure`.
     pub async fn start(
         &self,
         worker: Handle,

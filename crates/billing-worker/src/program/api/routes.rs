@@ -42,7 +42,7 @@ struct InvoicePath {
     id: String,
 }
 
-/// Returns the routes of the JSON API, each with the role that it needs.
+/// Returns the routes of the JSON API, each with the role that it needs, and `/openapi.json`.
 pub fn router(api: Api) -> serde_json::Result<Router> {
     let routes = GuardedRouter::new()
         .route(RouteRole::Application, routes!(charge))

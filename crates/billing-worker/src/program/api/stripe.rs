@@ -31,7 +31,8 @@ const READ_WITHIN: Duration = Duration::from_secs(10);
 const REPLAYED: &str = "idempotent-replayed";
 
 /// Whether the request is one of Stripe's API, and not of the JSON API. Both have `/v1/invoices`
-/// and `/v1/events`, so for those paths the header of Stripe's libraries decides.
+/// and `/v1/events`, so for those paths the header of Stripe's libraries decides. That header, or
+/// any other path under `/v1/`, means Stripe's API.
 pub fn is_for_stripe(request: &Request) -> bool {
     let resource = request
         .uri()
@@ -44,6 +45,9 @@ pub fn is_for_stripe(request: &Request) -> bool {
 
 /// Checks the caller's role, and answers a request of Stripe's API. Every error has Stripe's
 /// format, also the one in `caller`. `invoice_key` is the value of `--invoice-metadata-key`.
+///
+/// It charges for `POST /v1/payment_intents`, and forwards reads of the resources in `FORWARDED`.
+/// It refuses all other requests, and any that would act for another account.
 pub async fn answer(
     api: &Api,
     invoice_key: Option<&MetadataKey>,

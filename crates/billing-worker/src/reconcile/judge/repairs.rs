@@ -1,4 +1,7 @@
 //! Decides what `--fix` changes about one invoice. Does no I/O, and derives no debt from a payment.
+//!
+//! A *hold* postpones an invoice while a *lost debit* runs: a bank debit of this ledger whose
+//! attempt a restore has lost.
 
 use std::time::Duration;
 
@@ -14,7 +17,8 @@ use crate::reconcile::report::{Finding, FindingKind};
 
 /// Begins the reason of a hold. Release 3 has stored these words and no [`StopReason`].
 pub const HOLD_REASON: &str = "a payment from before the restore is still running";
-/// The longest wait that the ledger accepts. A run in its second half renews it.
+/// The longest wait that the ledger accepts. `--fix` renews a hold when half of this time has
+/// passed.
 pub const HOLD_FOR: Duration = Duration::from_millis(billing_core::limits::RETRY_IN_MS_MAX);
 
 /// One step of `--fix`.
@@ -38,7 +42,8 @@ pub struct Repair<'a> {
 }
 
 impl InvoiceJudge {
-    /// Returns all that `--fix` has to do, in order.
+    /// Returns all that `--fix` has to do, in order: record payments, cancel objects that must not
+    /// be paid, and begin, renew or end a hold.
     pub fn repairs<'a>(&self, case: &'a InvoiceCase) -> Vec<Repair<'a>> {
         use FindingKind::{Payable, Running};
         let mut repairs = self.payments_to_record(case);
@@ -197,7 +202,9 @@ impl InvoiceJudge {
         changes
     }
 
-    /// Returns the recorded object if it is unpaid and must not be paid any more.
+    /// Returns the recorded object if it is unpaid and must not be paid any more: the ledger wants
+    /// it cancelled, the invoice is closed, or a lost debit has replaced it. `None` also for an
+    /// object of the other mode, test or live.
     pub(super) fn outdated_object<'a>(&self, case: &'a InvoiceCase) -> Option<&'a str> {
         let ledger = &case.ledger;
         let id = ledger.recorded_object()?.as_str();
@@ -214,7 +221,8 @@ impl InvoiceJudge {
     }
 
     /// Returns the unpaid objects with this ledger's idempotency key that the ledger has not
-    /// recorded.
+    /// recorded. Returns none while a worker may be about to record one, or if the node does not
+    /// show the recorded object.
     pub(super) fn stray_objects<'a>(
         &self,
         case: &'a InvoiceCase,

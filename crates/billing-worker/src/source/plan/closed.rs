@@ -12,8 +12,12 @@ use crate::source::ledger::{total, unix_second};
 impl InvoiceAndRow<'_> {
     /// Returns the step for a closed row. It is never a charge.
     ///
-    /// The worker first books what has gone back, and then tells the ledger that the row is closed.
-    /// An operator hears of any difference about money that remains after that.
+    /// The worker first books what has gone back. Then it tells the ledger that the row is closed,
+    /// or cancels an invoice that has no attempt and no entry. Any difference about money that
+    /// remains after that becomes a question for an operator.
+    ///
+    /// A hidden row only waits, with two exceptions: the worker books a payment, and cancels the
+    /// invoice if the customer could still complete its provider object.
     pub(super) fn plan_closed(self) -> RowStep {
         let InvoiceAndRow {
             setup,

@@ -11,6 +11,9 @@
 //! - To *book* is to write a payment, or its return, into the database.
 //! - A row's *fence* is the fencing token of its last result. A worker writes the first fence just
 //!   before the charge, so a fence shows that billingd has worked on this very row.
+//! - A *question* is a problem with a row that only an operator can decide.
+//! - The ledger *awaits* a debt if the id has entries or a running payment, but no stated debt.
+//! - A *return* is a payment's dispute, or its strike.
 
 mod closed;
 mod open;
@@ -68,7 +71,7 @@ pub enum RowStep {
     NotOurs,
     /// The row allows a charge of this amount, in minor units.
     Charge(u64),
-    /// The debt stands, but the row does not ask for it now.
+    /// The debt is still owed, but the row does not ask for it now.
     Wait,
     /// Tell the ledger what the row shows.
     Report(v1::Row),
@@ -93,6 +96,7 @@ impl RowStep {
 
 /// Returns the next step for a row and for what the ledger has under its id. A step that changes
 /// the ledger may lead to another, so the caller reads both sides again and repeats the call.
+/// Without `may_change_ledger`, it never returns such a step.
 pub fn plan(setup: &PlanSetup, ledger: &InLedger, row: &Row) -> RowStep {
     let step = match ledger {
         InLedger::Nothing => plan_new(row),

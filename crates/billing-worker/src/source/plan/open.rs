@@ -9,7 +9,8 @@ use super::{InvoiceAndRow, RowQuestion, RowStep, has_id, is_listed, open_row_rep
 use crate::source::ledger::total;
 
 impl InvoiceAndRow<'_> {
-    /// Returns the step for an open row, or the question that an operator must answer first.
+    /// Returns the step for an open row: report its change, book a result, requeue, wait, charge,
+    /// or nothing. The error is the problem that an operator must decide first.
     ///
     /// It allows a charge only if the ledger has heard of each change of the row, and the row is
     /// due and asks for at least what the ledger would charge.
@@ -74,7 +75,7 @@ impl InvoiceAndRow<'_> {
                 Err(RowQuestion::ClosedAfterFailure)
             }
             Some(StopReason::RowClosed) => Ok(RowStep::Requeue),
-            // An operator's cancellation stands.
+            // The worker never undoes an operator's cancellation.
             Some(StopReason::PaymentRunning) | None => Ok(RowStep::Nothing),
         }
     }
