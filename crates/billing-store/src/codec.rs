@@ -2,8 +2,9 @@
 //!
 //! A record is `checksum (CRC32C) | version | kind | body`. The checksum also covers the folder's
 //! seed and the record's key, so a record from another folder or under another key fails like a
-//! damaged one. Each pack of entries also holds a checksum over all entries before it. That shows
-//! when the log has gone back to an earlier state.
+//! damaged one. A *pack* is a record of consecutive log entries. It also holds the *chain
+//! checksum*, which covers all entries before it. That shows when the log has gone back to an
+//! earlier state.
 //!
 //! Numbers are little endian, except in keys: sled orders keys by their bytes.
 
@@ -21,6 +22,7 @@ pub(crate) const PACK_BYTES_MAX: usize = 60 * 1024;
 /// No network message is as large as this, so a larger entry is a bug of the caller.
 pub const ENTRY_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub const VOTE_BYTES_MAX: usize = 256;
+/// The largest [`crate::Purged::marker`], and the largest committed position.
 pub const MARKER_BYTES_MAX: usize = 4 * 1024;
 
 pub(crate) const KIND_PACK: u8 = 1;
@@ -42,6 +44,7 @@ pub(crate) const KEY_PURGED: &[u8] = b"p";
 pub(crate) const KEY_COMMITTED: &[u8] = b"c";
 pub(crate) const KEY_LOG: u8 = b'l';
 
+/// Checksum, version and kind: the bytes before a record's body.
 pub(crate) const ENVELOPE_BYTES: usize = 6;
 /// First index, two chain checksums, count.
 const PACK_HEAD_BYTES: usize = ENVELOPE_BYTES + 8 + 4 + 4 + 4;
@@ -65,6 +68,7 @@ impl FolderSeed {
     }
 
     /// Returns the chain checksum after an installed snapshot, whose entries this log never had.
+    /// `index` and `marker` are those of the snapshot's last entry, as in [`crate::Purged`].
     pub(crate) fn restart(self, index: u64, marker: &[u8]) -> ChainCrc {
         let crc = crc32c::crc32c_append(self.0, b"restart");
         ChainCrc(crc32c::crc32c_append(
@@ -242,6 +246,8 @@ pub(crate) struct PackBuilder {
 }
 
 impl PackBuilder {
+    /// Begins an empty pack whose first entry will be `first`. `before` is the chain checksum
+    /// before that entry.
     pub(crate) fn new(first: u64, before: ChainCrc) -> Self {
         let mut record = begin(KIND_PACK);
         record.resize(PACK_HEAD_BYTES, 0);
@@ -263,6 +269,7 @@ impl PackBuilder {
         self.record.len() + ENTRY_HEAD_BYTES + bytes <= PACK_BYTES_MAX
     }
 
+    /// Adds the next entry. The caller must check [`PackBuilder::fits`] first.
     pub(crate) fn push(&mut self, entry: &Entry) {
         self.record
             .extend_from_slice(&(entry.bytes.len() as u32).to_le_bytes());
@@ -311,7 +318,8 @@ pub(crate) fn is_large(bytes: usize) -> bool {
     PACK_HEAD_BYTES + ENTRY_HEAD_BYTES + bytes > PACK_BYTES_MAX
 }
 
-/// Splits a large entry into records.
+/// Splits a large entry into parts of about 60 KiB. Returns its description, and the key and the
+/// record of each part.
 pub(crate) fn split(seed: FolderSeed, before: ChainCrc, entry: &Entry) -> (PackRef, Vec<Record>) {
     split_by(PART_BYTES, seed, before, entry)
 }
@@ -361,7 +369,7 @@ pub(crate) struct DecodedPack {
     pub entries: Vec<Entry>,
 }
 
-/// Decodes the pack under `key`. Fetches the other parts of a large entry with `get`.
+/// Verifies and decodes the pack under `key`. Fetches the other parts of a large entry with `get`.
 pub(crate) fn unpack(
     seed: FolderSeed,
     key: &[u8],

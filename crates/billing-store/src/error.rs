@@ -135,7 +135,7 @@ pub enum StoreError {
 }
 
 impl StoreError {
-    /// Reports a full disk as an error of its own, because its advice differs.
+    /// Returns [`StoreError::Io`], or [`StoreError::DiskFull`] if the disk or a quota is full.
     pub(crate) fn io(doing: &'static str, path: &Path, source: io::Error) -> Self {
         if source.kind() == io::ErrorKind::StorageFull
             || source.kind() == io::ErrorKind::QuotaExceeded
@@ -164,8 +164,8 @@ impl StoreError {
         Self::Misuse { why: why.into() }
     }
 
-    /// Returns the error for a call after the store's `first` failure. Wraps that failure only
-    /// once.
+    /// Returns the error for a call after the store's `first` failure: [`StoreError::Failed`]
+    /// around it. Returns `Failed` and `Closed` unchanged.
     pub(crate) fn failed(first: &Self) -> Self {
         match first {
             Self::Failed { .. } | Self::Closed => first.clone(),
@@ -175,7 +175,8 @@ impl StoreError {
         }
     }
 
-    /// Whether the process must end.
+    /// Whether the process must exit: true for damage to acknowledged data, a full disk, an I/O
+    /// error, and each call after one of these. False for a damaged snapshot or archive.
     pub fn is_fatal(&self) -> bool {
         match self {
             Self::Damaged { .. }

@@ -82,7 +82,7 @@ pub struct Log {
 }
 
 /// Loads a log, and asserts that it is either refused or read completely and without a gap. `bytes`
-/// as in [`log_from`].
+/// as in [`log_from`]. Returns its contents, or `None` if it is refused.
 pub fn log(bytes: &[u8], sealed: Checksums) -> Option<Log> {
     let (records, high) = log_from(bytes, sealed);
     let records = LogRecords {
@@ -169,8 +169,8 @@ pub fn journal_batch(bytes: &[u8]) {
     assert_eq!(again, Some(batch));
 }
 
-/// Reads the newer slot of the `high` file, and asserts that it survives a round trip. `bytes` are
-/// both slots, one after the other.
+/// Reads the newer slot of the `high` file, which holds the log's high-water mark, and asserts that
+/// it survives a round trip. `bytes` are both slots, one after the other.
 pub(crate) fn high(
     bytes: &[u8],
     sealed: Checksums,

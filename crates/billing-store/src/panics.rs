@@ -76,7 +76,8 @@ pub(crate) fn reading<T>(
     calling(EngineCall::Read(name.clone()), read)
 }
 
-/// Like [`reading`], for a call of redb.
+/// Like [`reading`], for a call of redb. [`take_recovery`] tells the panic hook that this panic
+/// need not end the process.
 pub(crate) fn reading_archive<T>(
     name: &Arc<str>,
     read: impl FnOnce() -> Result<T, StoreError>,

@@ -253,8 +253,8 @@ impl SimDisk {
         self.open(identity.node, Some(&identity.cluster))
     }
 
-    /// Like [`crate::open`], and cuts off an earlier process. Call it on the tokio runtime of the
-    /// simulated process.
+    /// Like [`crate::open`]. First crashes an earlier process: its unsynced data is lost, and its
+    /// later calls fail. Call it on the tokio runtime of the simulated process.
     pub fn open(&self, node: u64, cluster: Option<&[u8]>) -> Result<Disk, StoreError> {
         let (identity, number) = {
             let mut contents = self.device.contents.lock();
@@ -344,7 +344,8 @@ impl SimDisk {
         self.device.contents.lock().fault = fault;
     }
 
-    /// Flips one bit of durable data. Returns false if there is no data at `target`.
+    /// Flips one bit of durable data. Returns false if there is no data at `target`. `bit` wraps
+    /// around at the end of that data.
     pub fn flip(&self, target: FlipTarget, bit: usize) -> bool {
         let mut contents = self.device.contents.lock();
         let flip = |bytes: &mut Vec<u8>| {
@@ -426,8 +427,9 @@ impl SimDisk {
         }
     }
 
-    /// Replaces only the log by that of an earlier image or another disk, as if the disk had lost
-    /// its latest writes.
+    /// Replaces the log's records, with the vote, by those of an earlier image or another disk, as
+    /// if the disk had lost its latest writes. The high-water mark stays. Ends the process that has
+    /// the disk open.
     pub fn put_back_log(&self, image: &Image) {
         let mut contents = self.device.contents.lock();
         contents.process += 1;
@@ -435,7 +437,7 @@ impl SimDisk {
         contents.records_durable = image.records.clone();
     }
 
-    /// Replaces everything by an earlier image.
+    /// Replaces everything by an earlier image. Ends the process that has the disk open.
     pub fn put_back(&self, image: &Image) {
         let mut contents = self.device.contents.lock();
         let file = |bytes: &Vec<u8>| {

@@ -43,6 +43,8 @@ fn checksum_offset(offset: u64) -> u64 {
 }
 
 impl CheckedBlocks {
+    /// Wraps redb's file `blocks` and the checksum file `sums`. The header's checksum is kept up to
+    /// date only after [`CheckedBlocks::trust`].
     pub fn new(
         blocks: Box<dyn StorageBackend>,
         sums: Box<dyn StorageBackend>,
@@ -118,8 +120,8 @@ impl CheckedBlocks {
         Ok(())
     }
 
-    /// Marks the checksums as those of an intact file. From now on [`CheckedBlocks::has_sums`] is
-    /// true at each start.
+    /// Marks the checksums as those of an intact file, by storing the checksum of its header. From
+    /// now on [`CheckedBlocks::has_sums`] is true at each start.
     pub fn trust(&self) -> io::Result<()> {
         self.0.is_trusted.store(true, Ordering::Relaxed);
         self.0.sums.write(0, &self.header_sum()?.repeat(2))

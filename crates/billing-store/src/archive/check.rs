@@ -21,9 +21,9 @@ pub struct ArchiveCheckCursor {
 }
 
 impl Archive {
-    /// Empties the caches, so that the next check reads from the disk. Does nothing while the disk
-    /// is nearly full. Call it before a check, unless the archive was just opened. The node must
-    /// exit after an error.
+    /// Closes and reopens the archive to empty its caches, so that the next check reads from the
+    /// disk. Begins a repair if that meets damage. Does nothing while the disk is nearly full. Call
+    /// it before a check, unless the archive was just opened. The node must exit after an error.
     pub fn drop_caches(&self) -> Result<(), StoreError> {
         // Closing the file writes to it.
         if self.has_space_to_index() {
@@ -33,8 +33,9 @@ impl Archive {
         }
     }
 
-    /// Reads the next entries, and begins a repair if any is damaged. Returns where to continue, or
-    /// `None` when the check is complete.
+    /// Reads about 256 KiB of rows or index entries from `cursor` on. Returns where to continue, or
+    /// `None` when the check is complete. On damage it begins a repair, and fails with
+    /// [`StoreError::ArchiveDamaged`].
     pub fn check(
         &self,
         cursor: &ArchiveCheckCursor,

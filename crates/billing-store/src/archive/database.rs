@@ -38,8 +38,9 @@ struct OpenDatabase {
 }
 
 impl ArchiveDatabase {
-    /// Opens the archive, and creates it if the folder has none. Damage is no error: it begins a
-    /// repair.
+    /// Opens the archive, and creates it if the folder has none. A damaged or lost file is no
+    /// error: an empty one replaces it, and a repair begins. A repair that the last process did not
+    /// finish begins again.
     pub fn open(
         files: Box<dyn ArchiveFiles>,
         location: Arc<str>,
@@ -170,8 +171,9 @@ impl ArchiveDatabase {
         Err(StoreError::damaged(&*self.location, what))
     }
 
-    /// Replaces the damaged file by an empty one and begins a repair, unless one has begun since
-    /// the caller read `found` from the health. Returns the error for the call that met the damage.
+    /// Renames the damaged file, opens an empty one and begins a repair. Skips all that if another
+    /// repair has begun since the caller read `found`, which is [`ArchiveHealth::found`]. Returns
+    /// the error for the call that met the damage.
     pub fn quarantine(&self, found: u64, what: &str) -> StoreError {
         let mut opened = self.opened.write();
         if opened.is_ok() && self.health.borrow().found == found {
@@ -184,7 +186,7 @@ impl ArchiveDatabase {
         }
     }
 
-    /// The error for a call that needs a later stage of the repair.
+    /// Returns [`StoreError::ArchiveDamaged`], for a call that needs a later stage of the repair.
     pub fn incomplete(&self) -> StoreError {
         let health = self.health.borrow();
         StoreError::ArchiveDamaged {
@@ -204,7 +206,7 @@ impl ArchiveDatabase {
         self.run(self.opened.read(), doing, work)
     }
 
-    /// Runs `work` while no other call has the database.
+    /// Like [`ArchiveDatabase::shared`], while no other call uses the database.
     pub fn exclusive<T>(
         &self,
         doing: &'static str,
@@ -231,7 +233,8 @@ impl ArchiveDatabase {
     }
 
     /// Closes and opens the file. That checks what redb reads only at a start, and empties the
-    /// caches, which would hide damage on the disk.
+    /// caches, which would hide damage on the disk. Damage begins a repair. After an error, all
+    /// later calls fail too.
     pub fn reopen(&self) -> Result<(), StoreError> {
         let mut opened = self.opened.write();
         let before = std::mem::replace(&mut *opened, Err(StoreError::Closed));

@@ -14,14 +14,16 @@ pub(crate) const ARCHIVE: &str = "archive";
 pub(crate) const ARCHIVE_SUMS: &str = "archive.sums";
 pub(crate) const ARCHIVE_TEMPORARY: &str = "archive.tmp";
 /// Damaged archives until their records are copied. There are several if the new archive is damaged
-/// too before it is complete.
+/// too before it is complete. A file with the first name tells the next start that a repair is
+/// under way.
 pub(crate) const ARCHIVES_DAMAGED: [&str; 4] = [
     "archive.damaged",
     "archive.damaged.2",
     "archive.damaged.3",
     "archive.damaged.4",
 ];
-/// With a number after it: a damaged archive that is left to the operator. It marks no repair.
+/// With a number after it: a damaged archive that is left to the operator. Such a file does not
+/// make the next start begin a repair.
 pub(crate) const ARCHIVE_KEPT: &str = "archive.kept";
 
 /// The file operations that the archive needs. A renamed or removed name is durable when the call

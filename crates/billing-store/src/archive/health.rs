@@ -32,10 +32,11 @@ pub enum RepairObstacle {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ArchiveHealth {
     pub stage: ArchiveStage,
-    /// How often this process has found damage.
+    /// How often this process has found damage. It also serves as the number of the current repair.
     pub found: u64,
     /// The newest damage. Empty if there was none.
     pub damage: String,
+    /// Why the repair cannot proceed. `None` if it can.
     pub obstacle: Option<RepairObstacle>,
 }
 

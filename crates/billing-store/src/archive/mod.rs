@@ -2,8 +2,9 @@
 //! written once, never changed, and read seldom. redb stores them in one file, together with an
 //! index that is derived from them.
 //!
-//! This file reads and writes rows. The others deal with damage: `blocks` and `check` find it,
-//! `database` replaces the damaged file, and `salvage` and `repair` fill the new one.
+//! This file reads and writes rows. A *row* here is one archived record. The other files deal with
+//! damage: `blocks` and `check` find it, `database` replaces the damaged file, `salvage` finds its
+//! intact rows, and `repair` fills the new one.
 //!
 //! Every call may block. A call that meets damage begins a repair (`archive/repair.rs`), and fails
 //! with [`StoreError::ArchiveDamaged`] if it needs what the new file does not have yet.
@@ -111,7 +112,7 @@ pub struct ArchiveRow {
     pub number: u64,
     /// Only for invoices: the name by which they are sorted. Contains no zero byte.
     pub name: Vec<u8>,
-    /// Only for invoices: selects names in [`Archive::names`].
+    /// Only for invoices: a byte of the caller's choice, by which [`Archive::names`] can filter.
     pub tag: u8,
     pub value: Vec<u8>,
 }
@@ -260,15 +261,18 @@ impl Archive {
         }
     }
 
-    /// Stores the rows durably, and raises the archive's position to `position`. A row that exists
-    /// already is replaced by the same one: after a restart, a node archives again what its newest
-    /// snapshot does not cover.
+    /// Stores the rows durably, and raises the archive's position to `position`. Does not extend
+    /// the index. If it meets damage, it begins a repair and writes to the new file.
+    ///
+    /// A row that exists already is replaced by the same one: after a restart, a node archives
+    /// again what its newest snapshot does not cover.
     pub fn append(&self, rows: &[ArchiveRow], position: ArchivePosition) -> Result<(), StoreError> {
         self.append_after(ArchivePosition::default(), rows, position)
     }
 
-    /// Like [`Archive::append`], for rows that follow `after`. If the archive does not reach that far
-    /// any more because a repair has begun, its position stays.
+    /// Like [`Archive::append`], for rows that follow `after`. Always stores the rows, but raises
+    /// the position only if the archive is complete up to `after`. It may not be once a repair has
+    /// begun.
     pub fn append_after(
         &self,
         after: ArchivePosition,
@@ -288,10 +292,13 @@ impl Archive {
     }
 
     /// Stores the rows like [`Archive::append`], and extends the index in the same transaction: by
-    /// as many rows, and by some more if it lags. Returns true if the index still lags; the caller
-    /// should then call again, with or without rows.
+    /// as many rows, and by some more if it lags. Also removes some audit rows beyond the newest
+    /// [`AUDIT_KEPT_MAX`] records. Returns true if the index still lags; the caller should then
+    /// call again, with or without rows.
     ///
     /// The index stays behind while the disk is nearly full, and stops before an unreadable row.
+    /// While a repair has not restored all rows, this only stores `rows`, and remembers `position`
+    /// for [`Archive::finish_fetching`].
     pub fn append_and_index(
         &self,
         rows: &[ArchiveRow],
@@ -509,14 +516,15 @@ impl Archive {
         retry_after_damage(|| self.read(ArchiveStage::Salvaging, read))
     }
 
-    /// Returns the numbers up to which the index has all rows.
+    /// Returns the numbers up to which the index has all rows. Fails during a repair.
     pub fn indexed(&self) -> Result<ArchivePosition, StoreError> {
         self.read(ArchiveStage::Whole, |transaction| {
             position_in(transaction, INDEXED)
         })
     }
 
-    /// Returns the index's sum of amounts for each name.
+    /// Returns the count and the total for each name in [`IndexFields::amounts`], and the last
+    /// invoice that they include. Fails during a repair.
     pub fn sums(&self) -> Result<ArchiveSums, StoreError> {
         self.read(ArchiveStage::Whole, |transaction| {
             let last = position_in(transaction, INDEXED)?.invoices;
@@ -532,14 +540,15 @@ impl Archive {
         })
     }
 
-    /// Returns the value of one row, or `None` if there is no such row.
+    /// Returns the value of one row, or `None` if there is no such row. Fails until a repair has
+    /// restored all rows.
     pub fn get(&self, table: ArchiveTable, number: u64) -> Result<Option<Vec<u8>>, StoreError> {
         let found = self.scan(table, number, number, 0)?;
         Ok(found.into_iter().next().map(|(_, value)| value))
     }
 
     /// Returns the numbers and values of the rows `first..=last`. Stops after the row with which
-    /// they exceed `bytes_max`.
+    /// they exceed `bytes_max`. Fails until a repair has restored all rows.
     pub fn scan(
         &self,
         table: ArchiveTable,
@@ -568,7 +577,7 @@ impl Archive {
 
     /// Searches `range` from the highest number down, and returns the numbers of up to `max` rows
     /// whose value `matches`. Also returns the number below which to continue, or `None` if there
-    /// are no further rows.
+    /// are no further rows. One call reads at most 10,000 rows.
     pub fn search_back(
         &self,
         table: ArchiveTable,
@@ -599,7 +608,7 @@ impl Archive {
     }
 
     /// The numbers of up to `max` indexed audit rows below `before` that have this key, from the
-    /// highest down.
+    /// highest down. Fails during a repair.
     pub fn audit_with(&self, key: &[u8], before: u64, max: usize) -> Result<Vec<u64>, StoreError> {
         self.read(ArchiveStage::Whole, |transaction| {
             let tables = open(transaction, NAMES_BY_KEY)?.zip(open(transaction, AUDIT)?);
@@ -618,7 +627,8 @@ impl Archive {
         })
     }
 
-    /// Up to `max` keys of indexed rows that begin with `prefix`, in order.
+    /// Returns up to `max` distinct index keys ([`IndexFields::keys`]) that begin with `prefix`, in
+    /// order. Fails during a repair.
     pub fn keys(&self, prefix: &[u8], max: usize) -> Result<Vec<Vec<u8>>, StoreError> {
         self.read(ArchiveStage::Whole, |transaction| {
             let Some(stored) = open(transaction, NAMES_BY_KEY)? else {
@@ -638,8 +648,11 @@ impl Archive {
         })
     }
 
-    /// Names and numbers of up to `max` archived invoices, sorted by name, from the first one above
-    /// `after`. With `key`, only the indexed ones that have it. With `tag`, only those that have it.
+    /// Returns a page of archived invoices whose names come after `after`, sorted by name. With
+    /// `key`, only the indexed ones that have it. With `tag`, only those that have it.
+    ///
+    /// The page ends after `max` records, or after 100,000 were read, so it may be short or empty.
+    /// All records of one name stay on one page, even beyond `max`.
     pub fn names(
         &self,
         key: Option<&[u8]>,
@@ -683,7 +696,8 @@ impl Archive {
         })
     }
 
-    /// Returns the error for a record that must exist and is missing.
+    /// Returns a [`StoreError::Damaged`] that says that record `number` is missing. Checks nothing,
+    /// and begins no repair.
     pub fn lacks(&self, number: u64) -> StoreError {
         self.damaged(&format!("record {number} is missing"))
     }

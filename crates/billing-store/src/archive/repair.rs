@@ -77,7 +77,10 @@ impl Archive {
         });
     }
 
-    /// Begins a repair if the archive does not reach `position`. A repair does not end before it does.
+    /// Records that the archive must be complete up to `position`, as an installed snapshot
+    /// demands. If it is not, the file counts as damaged: an empty one replaces it and a repair
+    /// begins, which is no error. No repair ends before it reaches `position`. An archive without
+    /// any audit record needs only the invoices.
     pub fn require(&self, position: ArchivePosition) -> Result<(), StoreError> {
         {
             let mut repair = self.repair.lock();
@@ -107,7 +110,8 @@ impl Archive {
             && space.is_none_or(|space| space.free >= space.new_work_reserve() + FREE_BYTES_MIN)
     }
 
-    /// Copies the intact rows of the next part of the damaged files.
+    /// Copies the intact rows in the next 4 MiB of the damaged files into the new archive. When no
+    /// file is left to read, moves the repair to the stage [`ArchiveStage::Fetching`].
     pub fn salvage(&self, derive: DeriveIndexFields) -> Result<(), StoreError> {
         let files = &self.database.files;
         self.database.shared("salvaging", |database| {
@@ -187,7 +191,8 @@ impl Archive {
         })
     }
 
-    /// Stores rows that another node has sent.
+    /// Stores rows that another node has sent for a repair. Skips an invoice that `derive` cannot
+    /// read. Does not raise the archive's position.
     pub fn put(
         &self,
         table: ArchiveTable,
@@ -200,7 +205,8 @@ impl Archive {
         self.write(|transaction| self.insert(transaction, &rows.collect::<Vec<_>>()))
     }
 
-    /// Ends the stage [`ArchiveStage::Fetching`] and removes the damaged files. With
+    /// Moves the repair from [`ArchiveStage::Fetching`] to [`ArchiveStage::Indexing`], raises the
+    /// archive's position to at least `checked`, and removes the damaged files. With
     /// `keep_damaged`, each file gets the first free name `archive.kept.N` instead.
     ///
     /// The caller has verified that all rows up to `checked` exist, during the repair with the
@@ -254,7 +260,9 @@ impl Archive {
         })
     }
 
-    /// Ends the repair if the index is complete. A list that began before the damage relies on that.
+    /// Ends the repair if it is in the stage [`ArchiveStage::Indexing`] and the index has all rows.
+    /// Otherwise does nothing. It must not end earlier: a client that began to page through a list
+    /// before the damage would miss rows.
     pub fn finish_indexing(&self) -> Result<(), StoreError> {
         let found = self.database.health.borrow().found;
         if !self.index_lags()? {

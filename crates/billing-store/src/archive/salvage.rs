@@ -15,7 +15,9 @@ use crate::error::is_lost;
 
 const LEAF: u8 = 1;
 
-/// The keys and stored values of the leaf that may begin at `offset`.
+/// Reads the block at `offset` as a redb leaf, and returns the key and the record of each value
+/// that looks like an archived row. Returns none if the block is unreadable or no leaf. Verifies no
+/// checksum.
 pub(crate) fn rows_at(file: &dyn StorageBackend, offset: u64) -> io::Result<Vec<(u64, Vec<u8>)>> {
     let read = |from: usize, length: usize| {
         let mut bytes = vec![0; length];

@@ -28,7 +28,7 @@ pub struct DiskSpace {
 }
 
 impl DiskSpace {
-    /// The space that is reserved for the log.
+    /// Returns the bytes that are reserved for the log: 12 MiB, or a tenth of a smaller disk.
     pub fn log_reserve(&self) -> u64 {
         LOG_RESERVE_MAX.min(self.size / LOG_RESERVE_PART)
     }
@@ -76,7 +76,8 @@ impl SpaceMeter {
     }
 
     /// Measures the free space now, and keeps it as a sample for [`SpaceMeter::full_in`].
-    /// `entry_bytes` is the size of all entries in the log.
+    /// `entry_bytes` is the size of all entries in the log. `for_log` in the result also counts the
+    /// part of sled's file that these entries do not need.
     pub(crate) fn space(&self, entry_bytes: u64) -> Option<DiskSpace> {
         let space = DiskSpace::of(&self.folder)?;
         self.samples.lock().note(Instant::now(), space.free);

@@ -57,7 +57,8 @@ pub(crate) fn encode(identity: &Identity) -> Vec<u8> {
     file
 }
 
-/// Reads the file's contents: the identity and the folder's format.
+/// Reads the file's contents: the identity and the folder's format. Fails if the file is damaged or
+/// of a newer format.
 pub(crate) fn decode(path: &Path, file: &[u8]) -> Result<(Identity, u32), StoreError> {
     let location = path.display().to_string();
     let damaged = |what: &str| StoreError::damaged(location.clone(), what);

@@ -1,5 +1,5 @@
-//! Creates and opens a node's folder. Opening never creates anything, and creating never overwrites
-//! anything. Opening upgrades a folder of an older format.
+//! Creates and opens a node's folder. Opening never creates a node, and creating never overwrites
+//! one. Opening upgrades a folder of an older format.
 //!
 //! ```text
 //! lock         locked (flock) by the process that has the folder open
@@ -101,8 +101,8 @@ pub fn create_with_journal(
     open_locked(folder, identity.clone(), lock)
 }
 
-/// Moves the node that [`create`] made in `made` into the folder that contains `made`. No process
-/// may have `made` open.
+/// Moves the files of a new node from the folder `made` into its parent folder, and removes `made`.
+/// [`create`] must have created `made`. No process may have `made` open.
 ///
 /// A restore needs this: it fills a new node before that node may be opened, and the node's folder
 /// may be a mounted volume, which cannot be renamed. Fails like [`create`]. After a crash there is
@@ -244,8 +244,12 @@ fn upgrade(folder: &Path, identity: &Identity, format: u32) -> Result<(), StoreE
     Ok(())
 }
 
-/// Opens the folder of node `node`. `cluster` is compared if it is known. Blocks while it reads and
-/// verifies the whole log.
+/// Locks and opens the folder of node `node`. `cluster` is compared if it is known. Blocks while it
+/// replays the journal and verifies the whole log.
+///
+/// It also removes the rights of other users, upgrades an older format, and removes unfinished
+/// snapshots. A damaged snapshot is renamed, and a damaged archive begins its repair. Fails if the
+/// folder holds no node or another node, is locked, or has a damaged log.
 pub fn open(folder: &Path, node: u64, cluster: Option<&[u8]>) -> Result<Disk, StoreError> {
     if !folder.is_dir() {
         return Err(StoreError::Empty {

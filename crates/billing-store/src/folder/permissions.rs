@@ -15,7 +15,7 @@ const FILE_MODE: u32 = 0o600;
 
 /// Removes the rights of other users from the folder and everything in it.
 ///
-/// This fails if another user owns the folder, as with some mounted volumes. Then the log has a
+/// This fails if another user owns the folder, as with some mounted volumes. Then it logs a
 /// warning, and the node starts nevertheless.
 pub(crate) fn restrict_to_owner(folder: &Path) {
     // Follows a link to the folder itself, but no links inside it.

@@ -67,8 +67,8 @@ impl LogCheck {
     }
 
     /// Verifies the next segment of sled's file on the disk, newest first. The first step also
-    /// verifies all small files. Returns where to continue, or `None` when the check is complete.
-    /// Damage is no error: see [`Self::health`].
+    /// verifies all small files, such as the journal, and repairs them from memory. Returns where
+    /// to continue, or `None` when the check is complete. Damage is no error: see [`Self::health`].
     pub async fn step(
         self: Arc<Self>,
         cursor: LogCheckCursor,

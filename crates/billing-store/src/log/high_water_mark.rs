@@ -1,5 +1,6 @@
 //! The log's high-water mark: how far the log was durable, and the last vote. sled opens a damaged
-//! log without an error, only shorter, so the log is compared with this file at each start.
+//! log without an error, only shorter, so each start compares the log with this mark. It is in the
+//! file `high`.
 //!
 //! The file has two slots, written in turn. The slot that was synced last stays untouched until the
 //! other one is synced, so a torn write destroys at most one.

@@ -1,4 +1,5 @@
-//! The format of the journal file, which holds all changes since the last checkpoint of sled.
+//! The format of the journal, a write-ahead log. It holds all changes since the last checkpoint, at
+//! which sled's file was synced.
 //!
 //! ```text
 //! 0      slot 0   journal version, epoch, length of the file
@@ -327,7 +328,8 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    /// Opens the journal and returns the batches of its newest epoch. Changes nothing.
+    /// Opens the journal and returns the batches of its newest epoch. Changes nothing. Fails if the
+    /// file is damaged, but accepts a torn last record.
     pub(crate) fn open(
         path: &Path,
         seed: FolderSeed,

@@ -80,8 +80,8 @@ fn read_vote(records: &LogRecords) -> Result<(u64, Option<Bytes>), StoreError> {
     parsed.ok_or_else(|| records.damaged("the vote has an invalid format"))
 }
 
-/// Reads and verifies the whole log, and compares it with the high-water mark. `high` are the slots
-/// of the `high` file.
+/// Reads and verifies the whole log. Fails if it is damaged, or if its end or its vote is behind
+/// the high-water mark. `high` are the slots of the `high` file, which holds that mark.
 pub(crate) fn load(records: &LogRecords, high: &[Vec<u8>; SLOTS]) -> Result<LoadedLog, StoreError> {
     let high_name = format!("{}, high file", records.name);
     let (high, high_slot) = high_water_mark::newest_slot(records.seed, high, &high_name)?;

@@ -1,5 +1,5 @@
-//! What the log's writer needs from a storage medium: atomic batches, a sync, and the `high` file.
-//! The real disk is `sled_disk/`, the simulated one `sim.rs`.
+//! What the log's writer needs from a storage medium: atomic batches, a sync, and the `high` file
+//! with the high-water mark. The real disk is `sled_disk/`, the simulated one `sim.rs`.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -12,9 +12,10 @@ pub(crate) type RecordBatch = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
 /// The storage that the log's writer owns.
 ///
-/// Small appends are written twice, in two forms. The journal gets one pack for each commit, as a
-/// *journal pack*, and a start after a crash replays these. Readers get the same entries later, in
-/// fewer and larger *merged packs*, because each record in sled costs about 0.1 ms of CPU time.
+/// Small appends are written twice, in two forms. The journal, a write-ahead log, gets one pack (a
+/// record of consecutive entries) for each sync, as a *journal pack*, and a start after a crash
+/// replays these. Readers get the same entries later, in fewer and larger *merged packs*, because
+/// each record in sled costs about 0.1 ms of CPU time.
 pub(crate) trait LogMedium: Send + 'static {
     /// Writes a batch that readers will find in the same form. May empty the journal: if
     /// [`LogMedium::journal_has_space`] returned false, the writer must merge all journal packs

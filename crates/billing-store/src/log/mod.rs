@@ -42,7 +42,8 @@ pub struct Entry {
     pub bytes: Bytes,
 }
 
-/// The last purged entry. `marker` is the caller's own description of it.
+/// The last purged entry, also called the purge point. `marker` is the caller's own description of
+/// it: Raft stores its log id there.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Purged {
     pub index: u64,
@@ -82,7 +83,7 @@ pub trait LogDisk: Send + Sync + 'static {
     /// `done` is never called.
     fn append(&self, entries: Vec<Entry>, done: DurableCallback) -> StoreFuture<'_, ()>;
 
-    /// Saves Raft's vote. Resolves when it is durable in the log and in the `high` file.
+    /// Saves Raft's vote. Resolves when it is durable in the log and in the high-water mark.
     fn save_vote(&self, vote: Bytes) -> StoreFuture<'_, ()>;
 
     /// Saves the committed position as a hint, without a sync. After a crash the hint may be

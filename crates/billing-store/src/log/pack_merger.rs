@@ -1,5 +1,5 @@
-//! Merges the packs of many small commits into fewer and larger ones for sled, where a record with
-//! one entry costs nearly as much as one with a hundred.
+//! Merges many small packs (records of consecutive log entries) into fewer and larger ones for
+//! sled, where a record with one entry costs nearly as much as one with a hundred.
 
 use crate::codec::{self, FolderSeed, PackBuilder, PackRef};
 use crate::log::medium::RecordBatch;
@@ -20,8 +20,8 @@ impl PackMerger {
         }
     }
 
-    /// Adds the next pack to the open merged pack. If it does not fit, finishes that one first and
-    /// returns it.
+    /// Adds the next pack to the merged pack that is being filled. If it does not fit, finishes
+    /// that one first and returns its description.
     pub(crate) fn add(&mut self, pack: &PackRef, record: &[u8]) -> Option<PackRef> {
         let is_full = |open: &PackBuilder| !open.fits_pack(record);
         let finished = match &self.open {
@@ -35,6 +35,7 @@ impl PackMerger {
     }
 
     /// Finishes the merged pack that is being filled, if there is one, and returns its description.
+    /// Its record waits for [`PackMerger::take_finished`].
     pub(crate) fn finish_open_pack(&mut self) -> Option<PackRef> {
         let (pack, record) = self.open.take()?.finish(self.seed);
         self.finished

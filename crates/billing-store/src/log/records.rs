@@ -1,4 +1,5 @@
-//! Reads a log's records from any medium, and checks them.
+//! Reads a log's records from any medium, and checks them. A *pack* is a record of consecutive log
+//! entries.
 
 use std::sync::Arc;
 
@@ -91,7 +92,8 @@ impl LogRecords {
         })
     }
 
-    /// The pack that contains entry `index`, if any: the last one that begins at or before it.
+    /// Returns the last pack that begins at or before entry `index`. If the log lacks that entry,
+    /// the pack may end before it.
     pub(crate) fn pack_with(&self, index: u64) -> Result<Option<DecodedPack>, StoreError> {
         let mut to = codec::log_key(index, 0);
         loop {

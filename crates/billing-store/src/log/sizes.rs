@@ -1,5 +1,5 @@
-//! Counts the bytes of the log's entries, so that the size of any end of the log is known without
-//! reading it.
+//! Counts the bytes of the log's entries, so that the size of the entries after any index is known
+//! without reading it.
 
 use std::collections::VecDeque;
 
@@ -51,7 +51,8 @@ impl LogSizes {
         self.steps.retain(|&(step, _)| step > index);
     }
 
-    /// Bytes of the entries after `index`.
+    /// Returns the bytes of the entries after `index`. The result may be too high by about
+    /// [`STEP_BYTES`].
     pub(crate) fn after(&self, index: u64) -> u64 {
         self.appended - self.upto(index)
     }
@@ -61,7 +62,8 @@ impl LogSizes {
         self.appended - self.purged
     }
 
-    /// The newest known index with at least `bytes` after it.
+    /// Returns the newest index in `steps` that has at least `bytes` of entries after it, or `None`
+    /// if there is none.
     pub(crate) fn index_before_newest(&self, bytes: u64) -> Option<u64> {
         let enough = |&&(_, upto): &&(u64, u64)| self.appended - upto >= bytes;
         self.steps

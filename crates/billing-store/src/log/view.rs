@@ -112,7 +112,8 @@ impl SharedLog {
     }
 
     /// Records that readers find the entries up to `last` on the medium, so that these may leave
-    /// the memory. `truncations` is the number of truncations that the writer has executed.
+    /// the memory. `truncations` is the number of truncations that the writer has executed. The
+    /// call does nothing while a further truncation is queued.
     pub(crate) fn mark_readable(&self, last: Option<u64>, truncations: u64) {
         let mut view = self.view_unchecked();
         // While another truncation is queued, `last` may name an entry that was appended after it
@@ -206,7 +207,9 @@ impl LogView {
         Ok(())
     }
 
-    /// Moves the view's purge point forward, and removes the entries up to it.
+    /// Moves the view's purge point forward, and removes the entries up to it. Does nothing for an
+    /// index at or below the purge point. Refuses one that would leave a gap before the first
+    /// entry.
     pub(crate) fn purge_through(&mut self, purged: &Purged) -> Result<(), StoreError> {
         if Some(purged.index) <= self.purged() {
             return Ok(());

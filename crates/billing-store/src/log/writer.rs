@@ -1,5 +1,9 @@
 //! Executes all changes of a log, one after the other: packs queued entries into records, syncs
 //! once for all of them, then acknowledges. The first error stops the writer for good.
+//!
+//! A *pack* is a record of consecutive entries. A *commit* here is one write and sync, not Raft's
+//! commit. The *committed hint* is Raft's committed position, which may be lost. The `high` file
+//! holds the high-water mark: how far the log is durable, and the last vote.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -171,8 +175,9 @@ impl<M: LogMedium> LogWriter<M> {
         Some(due.saturating_sub(self.medium.now()))
     }
 
-    /// Executes queued requests and answers their callers. Returns true after a request to close.
-    /// After an error all callers have been answered, and the writer must not be used again.
+    /// Executes queued requests, syncs them, and answers their callers. Returns true after a
+    /// request to close. After an error the log is marked as failed, all callers have been
+    /// answered, and the writer must not be used again.
     pub(crate) async fn execute(
         &mut self,
         requests: Vec<WriteRequest>,
@@ -529,7 +534,8 @@ impl<M: LogMedium> LogWriter<M> {
         }
     }
 
-    /// Writes or syncs the `high` file, as [`LogWriter::high_due_in`] asked for.
+    /// Calls [`LogWriter::flush`] if a sync of the `high` file is due. Otherwise writes that file
+    /// without a sync, if it is outdated.
     pub(crate) async fn update_high(&mut self) -> Result<(), StoreError> {
         if self.high.is_sync_due(self.medium.now()) {
             return self.flush().await;
@@ -540,7 +546,8 @@ impl<M: LogMedium> LogWriter<M> {
         Ok(())
     }
 
-    /// Writes the committed hint, and syncs the `high` file.
+    /// Writes the committed hint. Then writes and syncs the `high` file, unless it is current on
+    /// the disk.
     pub(crate) async fn flush(&mut self) -> Result<(), StoreError> {
         self.add_committed_hint();
         self.write()?;

@@ -97,7 +97,8 @@ fn serve<M: LogMedium>(
     }
 }
 
-/// Runs a future of a medium that blocks the thread instead of waiting for a waker.
+/// Polls the future once, and returns its result. Panics if it is pending: it is for a medium that
+/// blocks the thread instead of waiting for a waker.
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     let mut future = std::pin::pin!(future);
     match future

@@ -14,7 +14,7 @@ use crate::{StoreError, StoreFuture};
 
 /// The size of a chunk in the file and in memory.
 pub const SNAPSHOT_CHUNK_BYTES: usize = 64 * 1024;
-/// The newest two: one may still be in transfer while the next one is installed.
+/// The newest two: one may still be on its way to a follower while the next one is installed.
 pub const SNAPSHOTS_KEPT: usize = 2;
 pub const SNAPSHOT_META_BYTES_MAX: usize = 1024 * 1024;
 

@@ -364,8 +364,8 @@ fn temporary_name(id: SnapshotId) -> String {
 }
 
 impl<F: SnapshotFiles> FileSnapshotStore<F> {
-    /// Opens the folder of snapshots. Lists complete snapshots, renames damaged ones, and removes
-    /// unfinished ones.
+    /// Opens the folder of snapshots, and lists the newest [`SNAPSHOTS_KEPT`]. Removes older and
+    /// unfinished ones, and renames those whose head or end is damaged. Does not read the chunks.
     pub(crate) fn open(files: F, seed: FolderSeed) -> Result<Self, StoreError> {
         let shared = Arc::new(SharedSnapshots {
             files: Arc::new(files),

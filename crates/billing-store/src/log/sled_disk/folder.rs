@@ -22,7 +22,8 @@ const UNFINISHED: &str = ".generating";
 /// A snapshot ends with its length and checksum.
 const TRAILER_BYTES: usize = 8 + 4;
 
-/// Makes sled's folder ready to be opened, if it exists. The caller must hold the node's lock.
+/// Waits until sled's own lock is free, and removes sled's incomplete snapshots. Does nothing if
+/// sled's file does not exist. The caller must hold the node's lock.
 pub(crate) fn prepare(folder: &Path) -> Result<(), StoreError> {
     let path = folder.join("db");
     if !path.exists() {

@@ -466,7 +466,9 @@ fn recover(
     Ok(loaded)
 }
 
-/// Opens and verifies the log, and starts its writer. Also returns its files, for later checks.
+/// Opens the log, replays the journal into sled, verifies the log, and empties the journal. Then
+/// starts the writer's thread. Also returns the log's files, for later checks. After an I/O error
+/// in the replay, the folder stays locked until the process exits.
 pub(crate) fn open(
     folder: &Path,
     seed: FolderSeed,
