@@ -1,4 +1,5 @@
-//! Looks at the columns that `billing.toml` does not mention, for signs that a row is not owed.
+//! Looks at the columns that `billing.toml` does not mention, for signs that a row is not owed. A
+//! *doubt* is such a sign, for example a set `deleted_at`.
 
 use std::collections::BTreeMap;
 
@@ -47,8 +48,8 @@ impl DoubtColumns {
         })
     }
 
-    /// Sets [`Row::hold`] on each row that a column shows as deleted or partly paid, so that the
-    /// worker does not charge it.
+    /// Reads these columns for the rows. Sets [`Row::hold`], the reason not to charge, on each row
+    /// that a column shows as deleted or partly paid.
     pub async fn hold(&self, database: &Database, rows: &mut [Row]) -> Result<(), Error> {
         if !self.columns.iter().any(|(_, sign)| is_about_debt(*sign)) {
             return Ok(());
@@ -154,7 +155,7 @@ impl<'a> DoubtFinder<'a> {
     }
 
     /// Returns why rows may not be owed, by id: a column shows them as deleted or partly paid, or
-    /// their tenant, type or status is not that of the first row.
+    /// their tenant, type or status differs from that of the first row that this finder has seen.
     pub async fn doubts(&mut self, rows: &[Row]) -> Result<BTreeMap<String, String>, Error> {
         let values = self.columns.read(self.database, rows).await?;
         let mut doubts = BTreeMap::new();

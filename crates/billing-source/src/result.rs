@@ -14,7 +14,7 @@ pub struct InvoiceResult {
     /// What remains to be charged.
     pub due: u64,
     pub stage: Stage,
-    /// The payments that stand, the oldest first.
+    /// The payments that are not struck, the oldest first.
     pub payments: Vec<Payment>,
     /// What banks have taken back, also from struck payments.
     pub disputes: Vec<Dispute>,
@@ -36,7 +36,7 @@ pub struct Payment {
     /// When it was paid, according to the provider or the bank. `None`: not known.
     pub paid_at_s: Option<i64>,
     pub made_by: MadeBy,
-    /// The table has told the ledger that its amount counts this payment.
+    /// The user's table has told the ledger that the row's amount takes this payment into account.
     pub is_counted: bool,
 }
 
@@ -46,7 +46,7 @@ pub enum MadeBy {
     Billingd,
     /// Another program has charged the customer at the provider.
     OtherProgram,
-    /// An operator has recorded a transfer.
+    /// An operator has recorded a bank transfer.
     Operator,
 }
 
@@ -70,14 +70,15 @@ pub enum Stage {
 }
 
 impl InvoiceResult {
-    /// The payment that the row of a paid invoice names: billingd's newest, or else the newest.
+    /// Returns the payment that the row should name: billingd's newest, or else the newest. One
+    /// with an amount of zero comes last. Returns `None` unless the invoice is paid.
     pub fn payment(&self) -> Option<&Payment> {
         let rank = |payment: &&Payment| (payment.amount > 0, payment.made_by == MadeBy::Billingd);
         let best = self.payments.iter().max_by_key(rank);
         best.filter(|_| self.stage == Stage::Paid)
     }
 
-    /// Returns the references of the payments that stand.
+    /// Returns the references of the payments that are not struck.
     pub(crate) fn references(&self) -> Vec<String> {
         self.payments
             .iter()
@@ -92,15 +93,19 @@ impl InvoiceResult {
             .filter(move |dispute| dispute.payment == payment)
     }
 
-    /// Whether a bank has taken back a part of a payment that still stands.
+    /// Whether a bank has taken back a part of a payment that is not struck.
     pub(crate) fn is_partly_disputed(&self) -> bool {
         self.payments
             .iter()
             .any(|payment| self.disputes_of(&payment.reference).next().is_some())
     }
 
-    /// Whether the row asks for exactly these payments and for what is still due. A table without
-    /// part payments asks for the whole debt again after a dispute.
+    /// Whether the row has the invoice's customer and currency, and its amount is the `unbooked`
+    /// payments, less their disputes, plus what is still due. For example, with an unbooked payment
+    /// of 30 and 50 due, the row must ask for 80.
+    ///
+    /// After a dispute the whole debt fits too, because a table without part payments asks for all
+    /// of it again.
     pub(crate) fn is_asked_by(&self, row: &Row, unbooked: &[&Payment]) -> bool {
         let kept = |payment: &&Payment| {
             let disputed = self

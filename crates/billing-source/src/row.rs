@@ -42,7 +42,8 @@ pub struct Row {
     pub fence: Option<FencingToken>,
     /// The source that has written the fence. `None`: the table does not say.
     pub written_by: Option<String>,
-    /// An earlier write has found this row to be the ledger's invoice.
+    /// An earlier write has accepted this row as the ledger's invoice. False without a result, and
+    /// in version 2 while the application has not booked the payment.
     pub is_recognised: bool,
     /// The row is open. If a worker has closed it, the application has opened it again.
     pub reopened: bool,
@@ -162,7 +163,8 @@ pub(crate) fn filled(cell: String) -> Option<String> {
 }
 
 impl Row {
-    /// Takes the cells of [`InvoiceColumns::select`]. The row is open, and has no result.
+    /// Builds an open row without a result from the cells of [`InvoiceColumns::select`]. An invalid
+    /// id, due date, currency, customer or amount becomes the error in `debt`.
     pub(crate) fn read(cells: &mut impl Iterator<Item = Option<String>>, unit: Unit) -> Row {
         let [id, due, due_s, customer, amount, currency] = take(cells);
         let [provider_customer, payment_method] = take(cells).map(filled);
@@ -240,14 +242,15 @@ impl Row {
         self.state == RowState::Missing && self.fence.is_none()
     }
 
-    /// Whether the debt may still stand although the row does not ask for it, as after `on_failed`
-    /// or with a broken join.
+    /// Whether the row is not owed, although its status is open or failed. The customer may then
+    /// still have the debt, as after `on_failed` or with a broken join in `owed`.
     pub fn is_hidden(&self) -> bool {
         let is_open = matches!(self.status.as_deref(), Some("open" | "failed"));
         !self.owed && (is_open || self.state == RowState::Failed)
     }
 
-    /// Whether the application has closed or deleted the row, and does not call it paid.
+    /// Whether the application has closed or deleted the row, and does not call it paid. In version
+    /// 2, a closed row counts only if the query `state` has given its status.
     pub fn is_void(&self) -> bool {
         let has_word = self.status.is_some() || self.debt.is_ok();
         self.state == RowState::Missing || (!self.owed && self.state == RowState::Other && has_word)

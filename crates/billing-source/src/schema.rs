@@ -131,12 +131,12 @@ impl TableSchema {
         Ok(tables)
     }
 
-    /// The name for statements.
+    /// Returns the quoted name with its schema, for statements.
     pub fn quoted(&self) -> String {
         self.dialect.table(self.schema.as_deref(), &self.name)
     }
 
-    /// The name for `--table`.
+    /// Returns `SCHEMA.NAME` or `NAME` without quotes, as `--table` takes it.
     pub fn full_name(&self) -> String {
         match &self.schema {
             Some(schema) => format!("{schema}.{}", self.name),

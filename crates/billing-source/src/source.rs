@@ -51,8 +51,8 @@ impl Source {
         })
     }
 
-    /// Like [`Source::open`]. The database refuses a query of the file that writes, for example
-    /// through a function.
+    /// Like [`Source::open`], but each later query runs in a read-only transaction. So the database
+    /// refuses a query of the file that writes, for example through a function.
     pub async fn open_for_reading(config: Config) -> Result<Source, Error> {
         // Opening prepares the file's queries, and runs none.
         let source = Source::open(config).await?;
@@ -64,7 +64,8 @@ impl Source {
         &self.config
     }
 
-    /// The table with the invoices, as far as it is known.
+    /// Returns the name of the table that has the invoices' ids, or `owed` if the query computes
+    /// them.
     pub fn name(&self) -> String {
         self.layout.name()
     }
@@ -84,8 +85,9 @@ impl Source {
         }
     }
 
-    /// Returns a text that differs between two files which get different rows from one
-    /// [`Source::place`].
+    /// Returns a text that says which rows the file selects: the query `owed`, or the table and its
+    /// open statuses. It ends with facts that tell apart two databases at one [`Source::place`].
+    /// The worker hashes both texts into the source's fingerprint.
     pub fn selection(&self) -> String {
         let asked = match &self.config {
             Config::Columns(config) => json(&(&config.schema, &config.table, &config.status.open)),
@@ -94,7 +96,8 @@ impl Source {
         asked + &self.instance
     }
 
-    /// A text that changes with the database, and with all that decides what is charged or written.
+    /// Returns the database's address and all settings that decide what is charged or written, as
+    /// one text. The worker discards its state file when this text changes.
     pub fn mapping(&self) -> String {
         self.layout.mapping() + self.config.time_zone().unwrap_or_default()
     }
@@ -114,38 +117,46 @@ impl Source {
         Ok(self.has_due_dates().then_some(zone))
     }
 
-    /// Whether a row stops being open after its last attempt.
+    /// Whether the worker marks a row as failed after its last attempt. False only for a version 1
+    /// file without a status for that.
     pub fn marks_failures(&self) -> bool {
         self.layout.marks_failures()
     }
 
-    /// What the user should know before the first charge.
+    /// Returns what the user should know before the first charge, such as a missing `on_paid`.
+    /// Includes [`Source::warnings`].
     pub async fn notes(&self) -> Result<Vec<String>, Error> {
         Ok([self.layout.notes().await?, self.warnings().await?].concat())
     }
 
-    /// The notes that a worker repeats at each start.
+    /// Returns a warning for each of billingd's own tables that is open to public roles of
+    /// PostgreSQL. A worker repeats these at each start.
     pub async fn warnings(&self) -> Result<Vec<String>, Error> {
         self.layout.warnings().await
     }
 
-    /// Creates billingd's own tables if they are needed and missing.
+    /// Creates billingd's tables of results and events if they are missing. If they exist, tries to
+    /// add the column `billingd_source` that older ones lack. Does nothing for a version 1 file.
     pub async fn create_tables(&self) -> Result<(), Error> {
         self.layout.create_tables().await
     }
 
-    /// Creates billingd's own tables again after a restore of the database has lost them.
+    /// Creates billingd's tables of results and events again if they are gone, as after a restore
+    /// of the database from an older backup. Does nothing for a version 1 file.
     pub async fn replace_lost_tables(&self) -> Result<(), Error> {
         self.layout.replace_lost_tables().await
     }
 
-    /// Fails if the database would refuse results. Changes nothing.
+    /// Fails if the database would refuse results: it is read-only, a statement is invalid, or the
+    /// role lacks a privilege. Also refuses a MySQL table without transactions. Changes nothing.
     pub async fn check_writable(&self) -> Result<(), Error> {
         self.check_server().await?;
         self.layout.check_statements().await
     }
 
-    /// Reads a row just before its charge. Fails if the database accepts no writes.
+    /// Reads a row just before its charge. Sets [`Row::hold`] if writing its result would miss the
+    /// row or change other rows. Returns `None` if the database has no trace of the id. Fails if
+    /// the database accepts no writes.
     pub async fn row_to_charge(&self, id: &str) -> Result<Option<Row>, Error> {
         self.check_server().await?;
         let mut row = self.rows(&[id]).await?.pop();
@@ -173,13 +184,15 @@ impl Source {
         }
     }
 
-    /// Fills [`Row::counted`] and the fields that go with it, which cost further queries.
+    /// Fills [`Row::counted`], [`Row::booked`], [`Row::returns`] and [`Row::is_remainder`], which
+    /// cost further queries. Also sets the state to failed if `on_failed` may be what has closed
+    /// the row.
     pub async fn add_counted(&self, row: &mut Row) -> Result<(), Error> {
         self.layout.add_counted(row).await
     }
 
-    /// Marks a row before its first charge, by giving it the fence 0 if it has no result. That
-    /// later proves that it is the row that was charged.
+    /// Marks a row before its first charge, by storing the fencing token 0 if it has no result.
+    /// That later proves that it is the row that was charged.
     pub async fn announce_charge(&self, row: &Row) -> Result<(), Error> {
         self.layout.announce_charge(row).await
     }
@@ -194,7 +207,8 @@ impl Source {
         self.batches(&self.layout.owed_query(false), folder).await
     }
 
-    /// All rows that a worker has marked as paid.
+    /// All rows that a worker has marked as paid. In version 2, also those with a returned payment
+    /// that no statement has undone.
     pub async fn paid_rows(&self, folder: &Path) -> Result<Batches<'_>, Error> {
         let mut batches = self.batches(&self.layout.paid_query(), folder).await?;
         batches.only_ids = true;
@@ -214,7 +228,10 @@ impl Source {
         self.layout.rows(ids).await
     }
 
-    /// Writes results that were read under the lease with this token. Answers in their order.
+    /// Writes each result into its row's result columns, or in version 2 into billingd's tables
+    /// together with the user's statements. The results must have been read under the lease with
+    /// `token`. A row that has this token or a higher one stays as it is. Returns what became of
+    /// each result, in their order.
     pub async fn write(
         &self,
         token: FencingToken,

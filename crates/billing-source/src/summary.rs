@@ -26,7 +26,7 @@ pub struct Charge {
     pub doubt: Option<String>,
 }
 
-/// A number of rows of one kind, of which the first few are named.
+/// Counts the rows of one kind, and lists the first few.
 #[derive(Debug, Default)]
 pub struct Named {
     pub count: u64,

@@ -1,5 +1,5 @@
 //! Version 1 of `billing.toml`: one table in PostgreSQL or SQLite, with columns for the results and
-//! the fencing token.
+//! the fencing token. The *fence* is the column with the token of the last write.
 
 mod change;
 mod setup;
@@ -45,7 +45,8 @@ pub(crate) struct ResultColumns {
 }
 
 impl ResultColumns {
-    /// Connects, and checks the table's columns and the role's right to read them.
+    /// Connects, and checks the file, the table's columns and the role's right to read them.
+    /// Refuses MySQL.
     pub async fn open(config: &ColumnConfig) -> Result<ResultColumns, Error> {
         config.check()?;
         let database = Database::at(config.database.address()?, config.time_zone.as_deref())?;

@@ -1,5 +1,6 @@
 //! Builds the statements that read and write the table. Names and status values are quoted. Data
-//! travels in one parameter, as JSON where it is a list.
+//! travels in one parameter, as JSON where it is a list. The *fence* is the column with the fencing
+//! token of the last write.
 
 use crate::config::ColumnConfig;
 use crate::database::{Dialect, IdType};
@@ -20,7 +21,7 @@ pub struct Statements {
     pub paid_ids: String,
     /// `$1`: an id. Returns a row if row-level security forbids its update. `None` for SQLite.
     pub policies_refuse: Option<String>,
-    /// `$1`: an id. Sets the fence of a row that has none to 0.
+    /// `$1`: an id. Sets the fence of a row that has none to 0, before the row's first charge.
     pub announce: String,
     /// `$1`: a list of `RowChange`. Returns the ids of the changed rows.
     pub update: String,
@@ -49,6 +50,8 @@ impl IdType {
 }
 
 impl Statements {
+    /// Builds all statements for the table. Fails if the id column is not unique or has an
+    /// unsupported type, or if the column for the amount or for a time is missing.
     pub fn new(config: &ColumnConfig, table: &TableSchema) -> Result<Statements, Error> {
         let id_type = IdType::of(table, &config.columns.id)?;
         let sql = Builder {

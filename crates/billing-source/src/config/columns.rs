@@ -18,7 +18,8 @@ pub struct ColumnConfig {
     pub name: Option<String>,
     /// The source adopts the invoices that its rows have under this name.
     pub former_name: Option<String>,
-    /// With these databases and queries, the user has confirmed that the source keeps its name.
+    /// The user has confirmed that the source keeps its name with these fingerprints. Each is a
+    /// hash of a database's address and of the settings that select its rows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fingerprints: Vec<String>,
     /// `None`: the table is on PostgreSQL's search path, or in SQLite.
@@ -31,7 +32,7 @@ pub struct ColumnConfig {
     pub currency: Option<String>,
     /// As the worker's `--payers`. It applies to rows that name no payment method.
     pub payers: Option<PathBuf>,
-    /// Columns that hold no row back, although they may show it as deleted or partly paid.
+    /// Columns that never stop a charge, although they may show the row as deleted or partly paid.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ignore: Vec<String>,
     pub database: Location,
@@ -71,6 +72,7 @@ pub struct StatusValues {
 pub struct Results {
     pub reference: String,
     pub paid_at: String,
+    /// The column for the fencing token of the last write.
     pub fence: String,
     pub reason: Option<String>,
     pub next_attempt: Option<String>,

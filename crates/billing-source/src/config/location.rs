@@ -23,8 +23,9 @@ pub enum Location {
 }
 
 impl Location {
-    /// Chooses how a file names the database at `url`. It names a server by `variable` if that has
-    /// the URL, or if the URL has a password. A relative path stays relative.
+    /// Chooses how a file names the database at `url`. It names a server by the environment
+    /// variable `variable` if that has the URL, or if the URL has a password. Otherwise it stores
+    /// the URL, or the path of an SQLite file. A relative path stays relative.
     pub fn of(url: &str, variable: &str) -> Result<Location, Error> {
         check_variable(variable)?;
         let in_variable = std::env::var(variable).is_ok_and(|value| value == url);
@@ -35,7 +36,8 @@ impl Location {
         })
     }
 
-    /// Returns the database's URL, from the environment if necessary. It may contain a password.
+    /// Returns the database's URL. One from the environment may contain a password. Fails if the
+    /// variable is not set, or if a URL in the file itself has a password.
     pub fn url(&self) -> Result<String, Error> {
         match self {
             Location::UrlEnv(variable) => {

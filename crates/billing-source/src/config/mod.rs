@@ -73,8 +73,8 @@ impl Config {
         }
     }
 
-    /// Returns the fingerprints of the databases and queries with which the user has confirmed that
-    /// the source keeps its name.
+    /// Returns the fingerprints with which the user has confirmed that the source keeps its name.
+    /// Each is a hash of a database's address and of the settings that select its rows.
     pub fn fingerprints(&self) -> &[String] {
         match self {
             Config::Columns(config) => &config.fingerprints,
@@ -103,7 +103,8 @@ impl Config {
     }
 
     /// Makes an SQLite database repeatable. Its statements run on the caller's thread and wait for
-    /// no lock. `unixepoch()` and `current_timestamp` read the clock of `env`.
+    /// no lock. `unixepoch()` and `current_timestamp` read the clock of `env`. Fails for any other
+    /// database.
     pub fn in_simulation(mut self, env: Env) -> Result<Config, Error> {
         let (location, _) = self.paths_mut();
         let Location::Sqlite(path) = location else {

@@ -16,7 +16,8 @@ pub struct QueryConfig {
     pub name: Option<String>,
     /// The source adopts the invoices that its rows have under this name.
     pub former_name: Option<String>,
-    /// With these databases and queries, the user has confirmed that the source keeps its name.
+    /// The user has confirmed that the source keeps its name with these fingerprints. Each is a
+    /// hash of a database's address and of the query `owed`.
     #[serde(default)]
     pub fingerprints: Vec<String>,
     pub amounts: Unit,

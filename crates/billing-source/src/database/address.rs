@@ -14,6 +14,8 @@ pub enum Address {
 }
 
 impl Address {
+    /// Parses the URL of a PostgreSQL or MySQL server or of an SQLite file. A text without `:` and
+    /// `=` is the path of an SQLite file. Does not connect.
     pub fn parse(url: &str) -> Result<Address, Error> {
         // Symfony may put the name of its driver before the scheme, and SQLAlchemy after it.
         let parts = url
@@ -52,7 +54,8 @@ impl Address {
         }
     }
 
-    /// Returns the driver for this address. Does not connect yet.
+    /// Returns the driver for this address. Does not connect yet. Fails if the SQLite file does not
+    /// exist, or PostgreSQL's CA file is unusable.
     pub(super) fn driver(self) -> Result<Box<dyn Driver>, Error> {
         Ok(match self {
             Address::Postgres(server) => Box::new(postgres::Postgres::new(*server)?),

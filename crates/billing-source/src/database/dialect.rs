@@ -1,4 +1,5 @@
-//! The pieces of SQL that differ between the databases.
+//! The pieces of SQL that differ between the databases. A function that converts a value takes an
+//! SQL expression and returns one.
 
 /// The kind of SQL that a database reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +48,8 @@ impl Dialect {
         }
     }
 
-    /// Converts an amount to a decimal number in text.
+    /// Converts an amount to a decimal number in text. For SQLite it returns `amount` unchanged,
+    /// and the driver converts the value.
     pub fn amount_text(self, amount: &str, sql_type: &str) -> String {
         match (self, sql_type) {
             (Dialect::Postgres, "money") => format!("{amount}::numeric::text"),
@@ -57,8 +59,8 @@ impl Dialect {
         }
     }
 
-    /// Returns the SQL for whether the due date `due` has come. It is NULL if the date is
-    /// unreadable.
+    /// Returns the SQL for whether the due date `due` has come. It is true for NULL, and NULL if
+    /// the date is unreadable.
     pub fn is_due(self, due: &str) -> String {
         match self {
             Dialect::Postgres | Dialect::MySql => format!("({due} IS NULL OR {due} <= now())"),
@@ -68,8 +70,8 @@ impl Dialect {
         }
     }
 
-    /// A due date in unix seconds, as text. NULL if it is the present time, as in
-    /// `coalesce(due, now())`, because that identifies no invoice.
+    /// Returns the SQL for a due date in unix seconds, as text. It gives NULL for the present time,
+    /// as in `coalesce(due, now())`, because such a date differs with each read.
     pub fn due_seconds(self, due: &str) -> String {
         self.text(&match self {
             Dialect::Postgres => format!("extract(epoch FROM nullif({due}::timestamptz, now()))"),
@@ -106,7 +108,7 @@ impl Dialect {
     }
 
     /// Returns the SQL that begins a transaction which waits only briefly for a lock. PostgreSQL
-    /// looks for deadlocks after a second, so this transaction gives way before the application's.
+    /// looks for deadlocks after a second, so this transaction fails before the application's does.
     pub fn begin(self) -> &'static str {
         match self {
             Dialect::Postgres => {
@@ -189,8 +191,8 @@ impl IdType {
         }
     }
 
-    /// Converts an id to text. 16 bytes become 32 hex digits, unless they are readable ASCII: the
-    /// ledger may have charged such a row under that text.
+    /// Returns the SQL that converts an id to text. 16 bytes become 32 hex digits, unless they are
+    /// readable ASCII: the ledger may have charged such a row under that text.
     pub fn text(self, dialect: Dialect, id: &str) -> String {
         let text = dialect.text(id);
         match self {
@@ -201,7 +203,8 @@ impl IdType {
         }
     }
 
-    /// Returns the SQL that converts the expression `text` to this type.
+    /// Returns the SQL that converts the expression `text` to this type. Text and bytes stay as
+    /// they are.
     pub fn convert(self, text: &str) -> String {
         match self {
             IdType::Integer { .. } => format!("({text})::bigint"),

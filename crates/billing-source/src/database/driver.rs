@@ -37,7 +37,8 @@ impl Sql {
         }
     }
 
-    /// Like [`Sql::bind`], for the text of an [`IdType::Bytes`].
+    /// Like [`Sql::bind`], for the text of an [`IdType::Bytes`] in MySQL. For 32 hex digits it
+    /// returns `unhex(?)`.
     pub fn bind_bytes(&mut self, text: &str) -> String {
         let placeholder = self.bind(Dialect::MySql, Some(text));
         if text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
@@ -47,7 +48,9 @@ impl Sql {
         }
     }
 
-    /// Adds ids, and returns their list for `IN`. `None`: no row can have one of them.
+    /// Adds the ids that `id_type` accepts, and returns their placeholders as a list for `IN`.
+    /// Returns `None` if it accepts none. For SQLite, it lists a numeric id both as text and as a
+    /// number.
     pub fn bind_ids<'a>(
         &mut self,
         dialect: Dialect,

@@ -108,8 +108,8 @@ impl Database {
         self.is_read_only.store(true, Ordering::Relaxed);
     }
 
-    /// Runs one statement as a transaction. Its placeholders are `$1`, `$2`, or `?` in MySQL. In
-    /// PostgreSQL its result columns must be text.
+    /// Runs one statement as a transaction, and returns its rows. Its placeholders are `$1`, `$2`,
+    /// or `?` in MySQL. In PostgreSQL its result columns must be text.
     pub async fn query(&self, sql: &str, parameters: &[&str]) -> Result<Vec<Cells>, Error> {
         let parameters = parameters.iter().map(|text| Some((*text).to_owned()));
         let sql = Sql {
@@ -158,9 +158,13 @@ impl Database {
         self.driver.identity()
     }
 
-    /// Returns a text that tells apart what one address can mean: `localhost` on two machines, or
-    /// two roles that each see their own tables or rows. A fail-over does not change it, except
-    /// behind a local proxy of MySQL.
+    /// Returns a text that tells apart two databases with the same address: `localhost` on two
+    /// machines, or two roles that each see their own tables or rows. A fail-over does not change
+    /// it, except behind a local proxy of MySQL.
+    ///
+    /// It has PostgreSQL's system identifier and search path, with the role if row-level security
+    /// applies. For a local MySQL it is the host name, for a remote one empty, and for SQLite the
+    /// machine's id.
     pub(crate) async fn instance(&self) -> Result<String, Error> {
         let address = self.identity();
         let host = address.split(' ').next().unwrap_or_default();
@@ -293,7 +297,8 @@ impl Session<'_> {
         self.script(&script).await
     }
 
-    /// Commits if `result` is a success, and rolls back otherwise.
+    /// Commits if `result` is a success, and rolls back otherwise. Returns `result`, or the error
+    /// of a failed commit.
     pub async fn end<T>(&mut self, result: Result<T, Error>) -> Result<T, Error> {
         let ending = if result.is_ok() { "COMMIT" } else { "ROLLBACK" };
         let ended = self.script(ending).await;

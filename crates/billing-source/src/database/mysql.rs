@@ -24,7 +24,8 @@ const BINARY: u16 = 63;
 pub struct Server(Opts);
 
 impl Server {
-    /// Parses a URL without its scheme. Refuses an unknown option.
+    /// Parses a URL without its scheme, decides whether to use TLS, and reads the CA's file.
+    /// Refuses an unknown option, and a URL without a database.
     pub fn parse(text: &str) -> Result<Server, Error> {
         let mut url = Url::split(text)?;
         url.take("connect_timeout");

@@ -40,8 +40,11 @@ pub struct Server {
 }
 
 impl Server {
-    /// Parses a URL without its scheme. Reads `sslmode` and `sslrootcert` itself: tokio-postgres
-    /// knows neither `verify-full` nor certificate files.
+    /// Parses a URL without its scheme, and decides whether to use TLS. Refuses a URL without a
+    /// host. The option `schema` sets the search path.
+    ///
+    /// Reads `sslmode` and `sslrootcert` itself, or else `PGSSLMODE` and `PGSSLROOTCERT`:
+    /// tokio-postgres knows neither `verify-full` nor certificate files.
     pub fn parse(text: &str) -> Result<Server, Error> {
         let mut url = Url::split(text)?;
         let variable = |name| std::env::var(name).ok();
@@ -125,7 +128,8 @@ pub struct Postgres {
 }
 
 impl Postgres {
-    /// Prepares the driver, without connecting. Takes a missing password from `PGPASSWORD`.
+    /// Prepares the driver, without connecting. Takes a missing password from `PGPASSWORD`. Reads
+    /// the CA's file, and names the application `billingd` unless the URL has a name.
     pub fn new(mut server: Server) -> Result<Postgres, Error> {
         if !server.has_password()
             && let Ok(password) = std::env::var("PGPASSWORD")

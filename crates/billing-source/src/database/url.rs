@@ -22,6 +22,7 @@ pub struct Url<'a> {
 
 impl<'a> Url<'a> {
     /// Splits a URL without its scheme into address and options. Drops the [`IGNORED_OPTIONS`].
+    /// Refuses an `@` that does not end the user and password.
     pub fn split(text: &'a str) -> Result<Url<'a>, Error> {
         // A password may contain a question mark.
         let (user, rest) = text.split_at(text.find('@').map_or(0, |at| at + 1));
@@ -74,7 +75,9 @@ impl<'a> Url<'a> {
     }
 }
 
-/// Whether to use TLS. With TLS, the drivers always verify the certificate and the host name.
+/// Whether to use TLS with this `sslmode`. The default, `prefer`, uses it if a CA is named or the
+/// server is not local. Fails for an unknown mode. With TLS, the drivers always verify the
+/// certificate and the host name.
 pub fn needs_tls(mode: Option<&str>, has_authority: bool, is_local: bool) -> Result<bool, Error> {
     match &*mode.unwrap_or("prefer").to_lowercase().replace('_', "-") {
         "disable" | "disabled" | "false" => Ok(false),

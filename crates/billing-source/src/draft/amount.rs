@@ -19,7 +19,9 @@ const ROUNDED_PLACES: u32 = 4;
 
 impl<'a> Drafter<'a> {
     /// Finds the SQL for what a row still owes, the amount's unit, and how a payment changes the
-    /// row's amounts. Asks where the data leaves a doubt.
+    /// row's amounts. Applies `--deduct` and `--payments`. Without an amount column, it drafts the
+    /// sum of the invoice's items. Adds a question for the operator where the data leaves a doubt.
+    /// For a version 1 file it finds only the column and the unit.
     pub(super) async fn find_amount(&mut self) -> Result<(), Error> {
         let signed = |sign| -> Vec<_> {
             self.unexamined()
@@ -354,7 +356,8 @@ impl<'a> Drafter<'a> {
 
     /// Asks about the unit if some rows have a currency that does not have two decimal places. Some
     /// applications store hundredths of every currency. Read as minor units, that would charge yen
-    /// a hundred times.
+    /// a hundred times. Asks nothing for a version 1 file, for decimal amounts, or for a column
+    /// that is confirmed or whose name ends with `minor`.
     pub(super) async fn compare_decimals(&mut self) -> Result<(), Error> {
         let (Some(amount), Some(currency)) = (
             self.findings.columns.get("amount"),

@@ -9,7 +9,9 @@ const HEADING: &str =
     "# Tells billing-worker where the invoices are. Test it with `billingctl source check`.";
 
 impl Drafter<'_> {
-    /// Writes the findings as a version 1 file. The draft has no text while a question is left.
+    /// Turns the findings into a version 1 file, with the statements that add its result columns
+    /// and grant privileges. The draft has neither text nor statements while a question for the
+    /// operator is left.
     pub(super) fn columns_file(mut self, location: Location) -> Result<ConfigDraft, Error> {
         let table = self.inspector.table;
         let results = Results {

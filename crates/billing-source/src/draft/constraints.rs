@@ -45,7 +45,7 @@ pub struct ForeignKey {
 }
 
 impl ForeignKey {
-    /// Reads all foreign keys of one column from the catalogue.
+    /// Reads all single-column foreign keys of the database from the catalogue.
     pub async fn list(database: &Database) -> Result<Vec<ForeignKey>, Error> {
         let sql = match database.dialect() {
             Dialect::Postgres => POSTGRES_KEYS,

@@ -19,8 +19,9 @@ use crate::schema::Column;
 use crate::signs::ColumnSign;
 
 impl<'a> Drafter<'a> {
-    /// Compares open and paid invoices, and adds a question for each unused column or table that
-    /// may change what is owed. Also drafts the statements for the application's table of payments.
+    /// Compares open and paid invoices, and adds a question for the operator about each unused
+    /// column or table that may change what is owed. Also asks about a missing status or due date,
+    /// drafts the statements for the application's table of payments, and adds notes and warnings.
     pub(super) async fn examine_data(&mut self) -> Result<(), Error> {
         let reading = self.reading().await?;
         let evidence = Evidence::read(&self.inspector, &self.findings.references, reading).await?;

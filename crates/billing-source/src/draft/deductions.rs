@@ -36,8 +36,10 @@ impl<'a> Drafter<'a> {
         Ok(None)
     }
 
-    /// Applies `--deduct` and `--payments`. Returns the SQL terms that follow the amount, such as
-    /// ` - coalesce(credit, 0)`, each with its column.
+    /// Applies `--deduct` and `--payments`: adds each sum over another table to the findings.
+    /// Returns the SQL terms to append to the amount, such as ` - coalesce(credit, 0)`, each with
+    /// its column. A column whose numbers are all negative is added. Fails for a column that is
+    /// unknown or no number.
     pub(super) async fn deductions(&mut self) -> Result<Vec<(String, &'a Column)>, Error> {
         let choices = self.choices;
         let table = self.inspector.table;
@@ -198,7 +200,9 @@ impl<'a> Drafter<'a> {
         Ok(())
     }
 
-    /// Asks about the tables of `--deduct` and `--payments`, and drafts the booking of a payment.
+    /// Adds questions and notes about the tables of `--deduct` and `--payments`. Returns the
+    /// statements that book a payment in the first of these tables that holds payments, if one
+    /// does.
     pub(super) async fn examine_sums(
         &self,
         evidence: &Evidence<'_, 'a>,

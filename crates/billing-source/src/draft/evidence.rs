@@ -1,5 +1,6 @@
 //! Collects statistics about the columns of the invoice table, and of each table that refers to it.
-//! The questions about unused columns and tables are based on these.
+//! The questions about unused columns and tables are based on these. The statistics of one column
+//! are its *profile*.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +53,8 @@ pub struct ReferringRows<'a> {
 }
 
 impl<'s, 'a> Evidence<'s, 'a> {
-    /// Scans the invoice table once, and builds the profile of each column.
+    /// Scans the invoice table once, and builds the profile of each column. Keeps the open invoices
+    /// and the newest paid ones, for [`Evidence::follow`].
     pub async fn read(
         inspector: &'s TableInspector<'a>,
         references: &'s [Reference<'a>],
@@ -107,8 +109,9 @@ impl<'s, 'a> Evidence<'s, 'a> {
         Ok(evidence)
     }
 
-    /// Scans the rows that refer to invoices by `reference` and satisfy `condition`, and returns
-    /// their statistics. `reference` is one of `self.references`.
+    /// Scans the rows that refer to invoices by `reference` and satisfy `condition`. Returns which
+    /// invoices have such rows, the sums of their amounts per invoice, and a profile of each
+    /// column. `reference` is one of `self.references`.
     pub async fn follow(
         &self,
         reference: Reference<'a>,

@@ -1,4 +1,5 @@
-//! Finds the table, and its columns by their usual names.
+//! Finds the table, and its columns by their usual names. To *ask* is to add a question for the
+//! operator to the draft.
 
 use super::inspector::{SAMPLE_MAX, cell};
 use super::question::guess_column;
@@ -76,7 +77,8 @@ pub fn check_names<'a>(mut chosen: impl Iterator<Item = &'a String>) -> Result<(
 }
 
 /// Returns the table of invoices: the `chosen` one, the only one, or the one with a usual name.
-/// Otherwise it fails at once with its question, because all other questions depend on the table.
+/// Otherwise it fails with an error that asks for `--table`, because all other steps need the
+/// table.
 pub fn find_table<'a>(
     tables: &'a [TableSchema],
     chosen: Option<&str>,
@@ -133,7 +135,8 @@ pub fn usual_columns<'a>(table: &'a TableSchema, field: &str) -> Vec<&'a Column>
 
 impl<'a> Drafter<'a> {
     /// Returns the columns that may hold `field`: the one that the operator has chosen, or else
-    /// those with a usual name.
+    /// those with a usual name. That leaves out the columns of `--ignore`. Fails if the chosen
+    /// column does not exist.
     pub(super) fn candidates(&self, field: &str) -> Result<Vec<&'a Column>, Error> {
         let table = self.inspector.table;
         match self.choices.columns.get(field).map(String::as_str) {
@@ -152,7 +155,8 @@ impl<'a> Drafter<'a> {
         self.choices.columns.contains_key(field)
     }
 
-    /// Takes the only one of `found` for `field`. Asks if there are several.
+    /// If `found` has exactly one column, records it as the column for `field` and returns it. With
+    /// several, asks which one it is and returns `None`.
     pub(super) fn take(&mut self, field: &'static str, found: &[&'a Column]) -> Option<&'a Column> {
         match found {
             [] => None,
@@ -170,7 +174,7 @@ impl<'a> Drafter<'a> {
         }
     }
 
-    /// Uses the only candidate for `field`, and returns it. Asks if there are several.
+    /// Passes the [`Drafter::candidates`] for `field` to [`Drafter::take`].
     pub(super) fn find(&mut self, field: &'static str) -> Result<Option<&'a Column>, Error> {
         let found = self.candidates(field)?;
         Ok(self.take(field, &found))
@@ -187,7 +191,9 @@ impl<'a> Drafter<'a> {
         );
     }
 
-    /// Finds the columns for the id, the customer and the due date.
+    /// Finds the columns for the id, the customer and the due date. Asks if one is unclear, or if
+    /// the id is not unique. Adds a note about the due date's time zone, or that there is no due
+    /// date.
     pub(super) async fn find_fields(&mut self) -> Result<(), Error> {
         self.find_id()?;
         if self.candidates("customer")?.is_empty() {
@@ -256,7 +262,7 @@ impl<'a> Drafter<'a> {
         Ok(())
     }
 
-    /// Follows `--columns due=DATE+DAYS`.
+    /// Applies `--columns due=DATE+DAYS`.
     fn add_days(&mut self, start: &'a Column, days: &'a str) -> Result<(), Error> {
         let table = self.inspector.table;
         if self.version == FileVersion::Columns {

@@ -105,7 +105,9 @@ impl<'a> TableInspector<'a> {
         Ok(inspector)
     }
 
-    /// Asks the database which names need quotes, because each version reserves other words.
+    /// Asks the database whether the names of `table`, its schema and `columns` need quotes, and
+    /// remembers that for [`TableInspector::name`]. Each version of a database reserves other
+    /// words.
     pub async fn learn_names(
         &mut self,
         table: &'a TableSchema,
@@ -147,7 +149,8 @@ impl<'a> TableInspector<'a> {
         }
     }
 
-    /// With its schema, unless that is `public`: the worker's role may have another search path.
+    /// Returns the table's name in SQL. It includes the schema unless that is `public` and on the
+    /// search path, because the worker's role may have another search path.
     pub fn table_name(&self, table: &TableSchema) -> String {
         match &table.schema {
             Some(schema) if schema != "public" || !table.on_search_path => {
@@ -157,7 +160,8 @@ impl<'a> TableInspector<'a> {
         }
     }
 
-    /// A value of `column` in SQL.
+    /// Returns `value` as an SQL literal for `column`: a whole number or a boolean without quotes,
+    /// hex digits as bytes, and anything else as a string.
     pub fn literal(&self, column: &Column, value: &str) -> String {
         let dialect = self.table.dialect;
         let is_bare = match value {
@@ -184,7 +188,7 @@ impl<'a> TableInspector<'a> {
         }
     }
 
-    /// SQL: `column` has one of `values`.
+    /// Returns the SQL condition that `column` has one of `values`.
     pub fn is_one_of(&self, column: &Column, values: &[String]) -> String {
         let literals: Vec<_> = values
             .iter()
@@ -196,7 +200,9 @@ impl<'a> TableInspector<'a> {
         }
     }
 
-    /// SQL: the flag or time in `column` is not set. `None` if `values` follow no known convention.
+    /// Returns the SQL condition that the flag or time in `column` is not set. Returns `None` if
+    /// `values` do not show how to test that, as with a text flag or with 1970-01-01 in place of
+    /// NULL.
     pub fn is_unset(&self, column: &Column, values: &DistinctValues) -> Option<String> {
         let name = self.name(&column.name);
         let is_number = |value: &String| value.parse::<f64>().is_ok();
@@ -236,7 +242,8 @@ impl<'a> TableInspector<'a> {
         self.values_where(self.table, column, "1 = 1").await
     }
 
-    /// The rows' values with each value of an enum or a CHECK, and whether such a list exists.
+    /// Returns the column's most frequent values, and after them the other values that an enum or a
+    /// CHECK allows. Also returns whether the column has such an enum or CHECK.
     pub async fn possible_values(&self, column: &Column) -> Result<(DistinctValues, bool), Error> {
         let mut values = self.values(column).await?;
         let allowed = allowed_values(self.database, self.table, column).await?;
@@ -266,7 +273,12 @@ impl<'a> TableInspector<'a> {
         Ok(DistinctValues(rows.into_iter().flatten().collect()))
     }
 
-    /// Passes on the newest rows that satisfy `condition`, with a cell for each column.
+    /// Passes up to `limit` rows that satisfy `condition` to `visit`, in descending order of a
+    /// unique column. Each cell is cut to [`CELL_CHARS_MAX`] characters, and an unreadable column
+    /// is NULL.
+    ///
+    /// Records a table that it could not read in full, for [`TableInspector::skipped`]. A refused
+    /// query is an error only for the table of invoices.
     pub async fn scan(
         &self,
         table: &TableSchema,
@@ -344,7 +356,8 @@ impl<'a> TableInspector<'a> {
         self.table.dialect == Dialect::Postgres
     }
 
-    /// `column` in SQL, as an exact number that can be added to `:amount`.
+    /// Returns the SQL for `column` as an exact number that can be added to `:amount`. A float of
+    /// 32 bits is rounded to two decimal places.
     pub fn number(&self, column: &Column) -> String {
         let name = self.name(&column.name);
         let is_short = self.is_short_float(column);
@@ -384,8 +397,9 @@ impl<'a> TableInspector<'a> {
         self.tables.iter().filter(is_other).collect()
     }
 
-    /// Returns the row of another table to which the invoice's column `from` refers. Follows a
-    /// foreign key, or else a name such as `currency_id` to `currencies.id`.
+    /// Returns the table and the key to which the invoice's column `from` refers. Uses a foreign
+    /// key, or else a name such as `currency_id` for `currencies.id`. The key must be unique and
+    /// readable.
     pub fn link(&self, from: &'a Column) -> Option<Link<'a>> {
         let declared = self.foreign_key(self.table, from);
         let name = folded(&from.name);
@@ -421,8 +435,9 @@ impl<'a> TableInspector<'a> {
             .find(|column| column.name.eq_ignore_ascii_case(&key.target_column))
     }
 
-    /// A subquery over the rows of `table` whose `key` equals the invoice's column `own`. Unlike a
-    /// join, it drops no invoice and leaves the names in `--where` unambiguous.
+    /// Returns a subquery that selects `value` from the rows of `table` whose `key` equals the
+    /// invoice's column `own`, and that satisfy `condition`. Unlike a join, it drops no invoice and
+    /// leaves the names in `--where` unambiguous.
     pub fn subquery(
         &self,
         value: &str,
@@ -452,7 +467,7 @@ impl<'a> TableInspector<'a> {
     }
 }
 
-/// SQL: the value of `column` as text. Bytes become hex digits.
+/// Returns the SQL for the value of `column` as text. Bytes become hex digits.
 pub fn cell(dialect: Dialect, column: &Column) -> String {
     let name = dialect.quoted(&column.name);
     match dialect {
@@ -466,7 +481,7 @@ pub fn cell(dialect: Dialect, column: &Column) -> String {
     }
 }
 
-/// SQL that adds `condition` to a WHERE.
+/// Returns ` AND condition`, or an empty string for `None`.
 pub fn and(condition: Option<&str>) -> String {
     condition.map_or_else(String::new, |sql| format!(" AND {sql}"))
 }

@@ -1,5 +1,5 @@
 //! Goes through the remaining columns with a known name, and the rows to which an invoice refers.
-//! Each that may change what is owed becomes a condition or a question.
+//! Each that may change what is owed becomes a condition, or a question for the operator.
 
 use super::inspector::{DistinctValues, names_a_time};
 use super::question::{Question, guess, option};
@@ -23,7 +23,9 @@ const SURCHARGES: &str = "tax taxes tax_amount tax_cents tax_amount_cents tax_to
 
 impl<'a> Drafter<'a> {
     /// Turns each remaining column with a known name, such as `deleted_at`, into a condition of
-    /// `owed` or into a question.
+    /// `owed` or into a question. Makes `on_paid` set a paid flag, a time of payment or a second
+    /// status. A version 1 file gets only questions and notes. Also records whether the table lacks
+    /// a status.
     pub(super) async fn examine_columns(&mut self) -> Result<(), Error> {
         for column in self.unexamined() {
             let Some(sign) = self.sign(column) else {
@@ -50,7 +52,8 @@ impl<'a> Drafter<'a> {
         Ok(())
     }
 
-    /// [`ColumnSign::of`], and the weaker signs that are worth a question but would not hold a row.
+    /// [`ColumnSign::of`], and the weaker signs that are worth a question but would not stop a
+    /// charge.
     fn sign(&self, column: &Column) -> Option<ColumnSign> {
         let name = folded(&column.name);
         let used = |field| {

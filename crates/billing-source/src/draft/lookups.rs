@@ -134,7 +134,8 @@ impl<'a> Drafter<'a> {
         Ok(None)
     }
 
-    /// Finds the provider's ids in the invoice, or else in the customer's row.
+    /// Finds the columns for the provider's customer id and for the payment method: in the invoice,
+    /// or else in the customer's row. Adds a note if it finds neither and `--payers` is not given.
     pub(super) async fn find_payers(&mut self) -> Result<(), Error> {
         let mut has_payers = self.choices.payers.is_some();
         for (field, prefixes) in [
@@ -201,7 +202,7 @@ impl<'a> Drafter<'a> {
         self.inspector.link(self.findings.columns.get("customer")?)
     }
 
-    /// Follows `--columns FIELD=TABLE.COLUMN`. Returns false if the option has another form.
+    /// Applies `--columns FIELD=TABLE.COLUMN`. Returns false if the option has another form.
     async fn take_chosen_lookup(&mut self, field: &'static str) -> Result<bool, Error> {
         let own = self.inspector.table;
         let Some((table, column)) = self

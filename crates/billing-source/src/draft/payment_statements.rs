@@ -30,8 +30,9 @@ pub struct PaymentStatements<'a> {
 }
 
 impl<'a> Drafter<'a> {
-    /// Drafts the statements that record a payment in the table of `sum`, by the example of its
-    /// existing `rows`. Adds to `notes` what it cannot complete.
+    /// Drafts the statements that list, record and undo a payment in the table of `sum`, by the
+    /// example of its existing `rows`. They are incomplete if the table has a trigger, or if the
+    /// value for a column is unknown. Adds to `notes` what it cannot complete.
     pub(super) async fn booking(
         &self,
         sum: &TableSum<'a>,

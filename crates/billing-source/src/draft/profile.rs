@@ -1,5 +1,6 @@
-//! Counts how the values of a column are spread over open and paid invoices. Pure, and of constant
-//! size. Its floating-point sums only illustrate questions: no charge uses them.
+//! Builds a column's *profile*: counts of how its values are spread over open and paid invoices.
+//! Pure, and of constant size. Its floating-point sums only illustrate questions: no charge uses
+//! them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -26,7 +27,8 @@ pub struct SampledInvoice {
     pub category: InvoiceCategory,
     pub owed: f64,
     pub total: f64,
-    /// With the minor units in an amount of 1. `None` while the currency or the unit is unknown.
+    /// The currency, and the minor units in a stored amount of 1: 100 for decimal EUR. `None` while
+    /// the currency or the unit is unknown.
     pub currency: Option<(Currency, u32)>,
 }
 
@@ -120,7 +122,7 @@ pub struct AmountComparison {
     below_owed: InvoiceGroup,
     /// The number turns the total into the amount that the file charges.
     converts: InvoiceGroup,
-    /// Its sums are those that the file charges.
+    /// The number is not 1. Its sums are those that the file charges.
     pub not_one: InvoiceGroup,
 }
 
@@ -175,8 +177,10 @@ impl AmountComparison {
             && self.nonzero.open < self.all.open
     }
 
-    /// Whether the number shows that the file charges more than remains, even if the file uses the
-    /// column. For example, the condition `paid < total` still charges 200 where 150 is paid.
+    /// Whether the number shows that the file charges more than remains. Either it is a paid amount
+    /// that the file does not deduct, or it is the unpaid rest and below what the file charges. For
+    /// example, the condition `paid < total` uses the column, and still charges 200 where 150 is
+    /// paid.
     pub fn shows_overcharge(&self) -> bool {
         self.looks_paid() && self.uncounted.open > 0
             || self.looks_open() && self.equals_total.open > 0 && self.below_owed.open > 0
@@ -305,7 +309,8 @@ impl ColumnProfile {
             && !self.texts().any(|text| text.contains('@'))
     }
 
-    /// Whether the application seems to change the column when it books a payment.
+    /// Whether the application seems to change the column when it books a payment: it looks like
+    /// the paid amount, or all paid rows share a value or its absence that most open rows do not.
     pub fn follows_payment(&self) -> bool {
         let is_only_paid = |group: &InvoiceGroup| {
             group.paid > 0 && group.paid == self.all.paid && 2 * group.open < self.all.open
@@ -338,7 +343,8 @@ pub fn number(text: &str) -> Option<f64> {
         .filter(|number: &f64| number.is_finite())
 }
 
-/// The day of an ISO 8601 time, or of unix seconds or milliseconds between 2001 and 2128.
+/// Returns the day, as `2026-12-31`, of an ISO 8601 time, or of unix seconds or milliseconds
+/// between 2001 and 2128.
 pub fn day(text: &str) -> Option<String> {
     let seconds = match (text.parse::<i64>(), text.as_bytes()) {
         (Ok(seconds @ 1_000_000_000..5_000_000_000), _) => seconds,

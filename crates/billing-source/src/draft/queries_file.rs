@@ -27,8 +27,10 @@ const ON_FAILED: &str = "# Runs once after the last attempt has failed.";
 const ON_RETURNED: &str = "# Runs once if a booked payment is returned. It undoes on_paid.";
 
 impl<'a> Drafter<'a> {
-    /// Writes the findings as a version 2 file, with the statements that prepare the database for
-    /// it.
+    /// Turns the findings into a version 2 file, with the statements that create billingd's tables
+    /// and grant privileges. Unanswered questions go into the file, so that the worker refuses it.
+    /// Also finds the columns for a payment's reference and a failure's reason, and warns if
+    /// billingd's tables are open to other roles.
     pub(super) async fn queries_file(mut self, location: &Location) -> Result<ConfigDraft, Error> {
         if let Some(reference) = self.find("reference")? {
             self.change(reference, ":reference", "NULL");
@@ -171,7 +173,8 @@ impl<'a> Drafter<'a> {
         })
     }
 
-    /// The SQL for a result column of `owed`.
+    /// Returns the SQL for `field` in `owed`: the drafted expression, or else the column's name.
+    /// Returns `None` if the draft has neither.
     pub(super) fn expression(&self, field: &str) -> Option<String> {
         let column = self.findings.columns.get(field);
         let name = column.map(|column| self.inspector.name(&column.name));
@@ -221,12 +224,14 @@ impl<'a> Drafter<'a> {
         )
     }
 
-    /// SQL: the row is the invoice `:id`.
+    /// Returns the SQL condition that the row is the invoice `:id`, or `None` while the id column
+    /// is unknown.
     pub(super) fn has_id(&self) -> Option<String> {
         Some(format!("{} = :id", self.expression("id")?))
     }
 
-    /// SQL: the row's status is the paid one. `None` if the draft knows no such status.
+    /// Returns the SQL condition that the row has the paid status, or `None` if the draft knows no
+    /// such status.
     pub(super) fn has_paid_status(&self) -> Option<String> {
         let status = self.findings.status.as_ref()?;
         Some(

@@ -58,7 +58,8 @@ impl TableSum<'_> {
         condition.is_some_and(|sql| mentions(sql, &column.name))
     }
 
-    /// Whether the sum already covers the rows behind the reference `other`.
+    /// Whether the sum already covers the rows of `other`: both have the same table, and `other`
+    /// has the same column or is weak.
     pub fn follows(&self, other: &Reference<'_>) -> bool {
         self.reference.table.name == other.table.name
             && (other.is_weak || self.reference.column.name == other.column.name)
@@ -66,8 +67,9 @@ impl TableSum<'_> {
 }
 
 impl<'a> TableInspector<'a> {
-    /// Finds the columns of all tables that refer to invoices, whose id column is `id`. The weak
-    /// references come last.
+    /// Finds the columns of all tables that refer to invoices, by a foreign key, their names or
+    /// their values. `id` is the invoices' id column. Those that are [`Reference::is_weak`] come
+    /// last.
     pub async fn references(&self, id: &'a Column) -> Result<Vec<Reference<'a>>, Error> {
         let invoices = self.newest(self.table).await?;
         let mut keys = Vec::new();

@@ -118,7 +118,8 @@ impl<'a> Drafter<'a> {
     }
 
     /// Completes the status values once the amount is known, asks about the unclear ones, and makes
-    /// `on_paid` and `on_returned` set the status.
+    /// `on_paid` and `on_returned` set the status. A partly paid status counts as open if the
+    /// amount is what remains after payments.
     pub(super) fn finish_status(&mut self) {
         let Some(mut status) = self.findings.status.take() else {
             return;

@@ -34,7 +34,8 @@ pub struct Unread {
 
 impl Unread {
     /// Adds up the open rows, and searches for columns and tables that the file does not use and
-    /// that may change what is owed. `folder` is for a temporary file.
+    /// that may change what is owed. `folder` is for a temporary file. A failed search is no error,
+    /// and becomes a warning in `notes`.
     pub async fn find(source: &Source, folder: &Path) -> Result<Unread, Error> {
         let (unit, sql, lock) = match source.config() {
             Config::Queries(config) => {

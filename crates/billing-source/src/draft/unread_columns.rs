@@ -1,4 +1,5 @@
-//! Decides from its values whether a column that the file does not read may change what is owed.
+//! Decides from its values whether a column that the file does not read may change what is owed. If
+//! so, it builds a question for the operator. A column's *profile* is the statistics of its values.
 
 use super::evidence::Evidence;
 use super::profile::{AmountComparison, CODE_MAX, ColumnProfile, InvoiceGroup, is_set};
@@ -11,7 +12,7 @@ const SHOWN_VALUES_MAX: usize = 6;
 
 impl Evidence<'_, '_> {
     /// Returns the question about an unused column, or `None` if its values give no reason to ask.
-    /// A column whose name has a `sign` always gets a question.
+    /// `sign` is what the column's name suggests. A column with one always gets a question.
     pub fn column_question(
         &self,
         column: &Column,
@@ -302,7 +303,8 @@ impl Evidence<'_, '_> {
         }
     }
 
-    /// SQL: the time in the column is not in the future.
+    /// Returns the SQL condition that the time in the column is NULL or not in the future. Reads a
+    /// number as unix seconds or milliseconds.
     pub fn is_not_in_future(&self, column: &Column, profile: &ColumnProfile) -> String {
         let name = self.inspector.name(&column.name);
         let dialect = self.inspector.table.dialect;

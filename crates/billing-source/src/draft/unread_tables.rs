@@ -1,4 +1,5 @@
-//! Decides from its rows whether a table that refers to the invoices may change what is owed.
+//! Decides from its rows whether a table that refers to the invoices may change what is owed. If
+//! so, it builds a question for the operator.
 
 use super::evidence::{Evidence, ReferringRows};
 use super::inspector::DistinctValues;
@@ -16,9 +17,9 @@ const REFERENCES_MAX: usize = 100;
 impl<'a> Evidence<'_, 'a> {
     /// Returns a question for each table that refers to the invoices and may change what is owed.
     ///
-    /// `is_unread` selects the references to examine. `is_in_condition` says that the operator has
-    /// already dealt with one in a condition. `is_open` says that the file's amount is what remains
-    /// after payments.
+    /// `is_unread` selects the references to examine, of which it scans the first
+    /// [`REFERENCES_MAX`]. `is_in_condition` says that the operator has already dealt with one in a
+    /// condition. `is_open` says that the file's amount is what remains after payments.
     pub async fn table_questions(
         &self,
         is_unread: impl Fn(&Reference<'a>) -> bool,
@@ -260,7 +261,7 @@ impl<'a> Evidence<'_, 'a> {
         rows.columns.iter().filter(is_state_column).collect()
     }
 
-    /// SQL: no row that satisfies `condition` refers to the invoice.
+    /// Returns the SQL condition that no row which satisfies `condition` refers to the invoice.
     pub fn not_exists(&self, reference: Reference<'a>, condition: Option<&str>) -> String {
         let rows = reference.subquery(self.inspector, "1", condition);
         format!("NOT EXISTS {rows}")

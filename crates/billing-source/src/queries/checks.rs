@@ -29,7 +29,7 @@ const DEFINITIONS: &str = "
 /// Statements with their names for messages.
 pub type NamedStatements = Vec<(String, Sql)>;
 
-/// Returns the user's queries that only read.
+/// Returns the user's queries `owed`, `state` and `payments`, for [`validate`].
 pub fn reads(statements: &Statements) -> NamedStatements {
     let mut named = vec![("owed".to_owned(), statements.all_owed(true))];
     for (name, query) in [
@@ -45,7 +45,7 @@ pub fn reads(statements: &Statements) -> NamedStatements {
     named
 }
 
-/// The user's statements that write or lock.
+/// Returns the user's statements that write or lock, for [`validate`]. All parameters are NULL.
 pub fn writes(statements: &Statements, unit: Unit) -> NamedStatements {
     let lock = statements.lock(None, LOCK_CLAUSE);
     let name = "the statement that locks an invoice's row (`lock` in billing.toml)";

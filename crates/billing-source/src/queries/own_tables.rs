@@ -1,5 +1,9 @@
 //! billingd's two tables in the user's database: the newest result of each invoice with its fencing
-//! token, and each event that was handled. Users keep these tables, so their columns only grow.
+//! token, and each event that was handled. Users keep these tables, so a release may only add
+//! columns.
+//!
+//! An *event* is a payment, a returned payment or the failure of the last attempt. The *fence* is
+//! the fencing token of the last write.
 
 use std::collections::BTreeMap;
 
@@ -83,7 +87,8 @@ impl OwnTables {
         [&self.results, &self.events]
     }
 
-    /// The statements that create them, each on one line.
+    /// Returns the statements that create both tables if they are missing, each on one line. In
+    /// PostgreSQL they also revoke the privileges of PUBLIC and [`API_ROLES`] on a new table.
     pub fn create(&self) -> Vec<String> {
         let (id, time, options) = match self.dialect {
             Dialect::Postgres => ("text", "timestamptz", ""),
@@ -137,8 +142,8 @@ impl OwnTables {
         )
     }
 
-    /// Names each existing table that PUBLIC or a role of [`API_ROLES`] may use, unless row-level
-    /// security protects it.
+    /// Returns a warning for each of the two tables that PUBLIC or a role of [`API_ROLES`] may use,
+    /// unless row-level security protects it. Only PostgreSQL has any.
     pub async fn warnings(&self, database: &Database) -> Result<Vec<String>, Error> {
         let mut warnings = Vec::new();
         if self.dialect != Dialect::Postgres {
@@ -266,8 +271,8 @@ impl OwnTables {
         self.bind(&text, &[("id", Value::Text(Some(id)))])
     }
 
-    /// Returns the query for the ids of the paid invoices. It includes the invoices whose returned
-    /// payment may still stand in the application.
+    /// Returns the query for the ids of the paid invoices. It includes the invoices with a returned
+    /// payment that no statement has undone in the application.
     pub fn paid_ids(&self) -> Sql {
         let [results, events] = self.quoted();
         Sql::plain(format!(
@@ -276,8 +281,10 @@ impl OwnTables {
         ))
     }
 
-    /// Two statements that lock the invoice's result and raise its fence. The second one matches no
-    /// row if the fence has this token or a higher one.
+    /// Returns two statements. The INSERT adds an open result with the fence 0 if the invoice has
+    /// none. The UPDATE raises the fence to `token`, which locks the result. It matches no row if
+    /// the fence has this token or a higher one. Both store the source's name if the table has that
+    /// column.
     pub fn raise_fence(&self, id: &str, token: FencingToken) -> [Sql; 2] {
         let results = &self.results;
         let token = token.0.to_string();

@@ -1,4 +1,5 @@
-//! Puts a row together from `owed`, `state` and billingd's table of results.
+//! Puts a row together from `owed`, `state` and billingd's table of results. `owed`, `state` and
+//! `payments` are the user's queries in `billing.toml`.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,8 @@ pub struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// The rows in a result of `owed`, one for each id.
+    /// Turns a result of `owed` into one row for each id. A row whose id occurs several times gets
+    /// an error in place of its debt.
     pub fn owed_rows(&self, rows: Vec<Cells>) -> Vec<Row> {
         let mut rows: Vec<_> = rows
             .into_iter()
@@ -38,7 +40,8 @@ impl Reader<'_> {
         rows
     }
 
-    /// A row for each id, whether or not it is owed. None has a result or a status yet.
+    /// Runs `owed` for these ids, and returns a row for each, in their order. An id that `owed`
+    /// does not return gets [`Row::not_owed`]. No row has a result or a status yet.
     pub async fn rows(&self, session: &mut Session<'_>, ids: &[&str]) -> Result<Vec<Row>, Error> {
         let cells = match self.statements.owed_by_ids(ids) {
             Some(sql) => session.rows(&sql).await.map_err(|error| error.of("owed"))?,
@@ -57,7 +60,8 @@ impl Reader<'_> {
         Ok(ids.iter().map(row).collect())
     }
 
-    /// The references that the query `payments` lists.
+    /// Returns the references that the query `payments` lists for one invoice. Empty if the file
+    /// has no such query.
     pub async fn payments(
         &self,
         session: &mut Session<'_>,
@@ -78,7 +82,8 @@ impl Reader<'_> {
         Ok(rows.into_iter().flatten().flatten().collect())
     }
 
-    /// Runs `payments` for each of these owed rows, with few round trips.
+    /// Runs `payments` for each of these owed rows, with few round trips. Stores the references in
+    /// each row's `raw.payments`.
     pub async fn prefetch_payments(
         &self,
         session: &mut Session<'_>,
@@ -115,7 +120,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// One row with its status.
+    /// Reads one row from `owed`, and adds its status as [`Reader::add_status`] does.
     pub async fn row(&self, session: &mut Session<'_>, id: &str) -> Result<Row, Error> {
         let mut row = self
             .rows(session, &[id])
@@ -126,8 +131,9 @@ impl Reader<'_> {
         Ok(row)
     }
 
-    /// Asks the application for the row's status and reference. For a row that is not owed, the
-    /// answer also decides its state: paid, missing or other.
+    /// Runs the query `state`, and sets the row's status and reference. For a row that is not owed,
+    /// the answer also decides its state: paid, missing or other. Without `state`, it only checks
+    /// whether such a row exists.
     pub async fn add_status(&self, session: &mut Session<'_>, row: &mut Row) -> Result<(), Error> {
         let Statements {
             state,
@@ -166,13 +172,15 @@ impl Reader<'_> {
     }
 }
 
-/// Whether the application expects no further attempt.
+/// Whether the application expects no further attempt: the row is not owed, or its status is
+/// `failed`.
 pub fn is_closed(row: &Row) -> bool {
     !row.owed || row.status.as_deref() == Some("failed")
 }
 
-/// Merges billingd's stored result into the row: its fence, its payment, and whether it is paid,
-/// failed or reopened.
+/// Merges billingd's stored result into the row: its fencing token, its payment, and whether it is
+/// paid, failed or reopened. If the application has not booked the payment, the row keeps its
+/// state, and the stored reason becomes its [`Row::hold`].
 pub fn add_result(row: &mut Row, stored: StoredResult) {
     let is_unbooked = stored.state == RowState::Paid && !stored.booked;
     row.fence = Some(stored.fence);

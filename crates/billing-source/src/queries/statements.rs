@@ -66,7 +66,9 @@ pub struct Statements {
 
 impl Statements {
     /// Parses the file's statements, and asks the database for the columns of its queries. Refuses
-    /// a statement that would change every row.
+    /// an unknown verb, parameter or result column, a missing result column, and a statement that
+    /// would change every row. Also fails if the statements need a lock and the row to lock is
+    /// unknown.
     pub async fn new(config: &QueryConfig, session: &mut Session<'_>) -> Result<Statements, Error> {
         let dialect = session.dialect();
         let owed = parse("owed", &config.owed, dialect, QUERY_VERBS, &[])?;

@@ -33,7 +33,8 @@ pub struct Template {
 }
 
 impl Template {
-    /// Splits one statement at its parameters. The error says what is wrong with the statement.
+    /// Splits one statement at its parameters, drops its comments, and collects its words. Refuses
+    /// an open quote or comment, a second statement, and a placeholder such as `$1` or `?`.
     pub fn parse(text: &str, dialect: Dialect) -> Result<Template, String> {
         let mut template = Template {
             dialect,

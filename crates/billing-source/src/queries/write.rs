@@ -1,5 +1,7 @@
 //! Writes one invoice's result and runs the user's statements for its new events, all in one
-//! transaction. The fence keeps a late worker out, and the table of events makes a repeat harmless.
+//! transaction. An *event* is a payment, a returned payment or the failure of the last attempt. The
+//! *fence*, the stored fencing token, keeps a late worker out. The table of events makes a repeat
+//! harmless.
 
 mod plan;
 #[cfg(test)]
@@ -34,9 +36,10 @@ pub struct ResultTransaction<'a, 'b> {
 }
 
 impl ResultTransaction<'_, '_> {
-    /// Raises the fence to `token`, runs the user's statements for each new event, and stores the
-    /// result. Returns [`Written::Later`] if the fence is already that high. The caller has begun
-    /// the transaction, and commits it after a success.
+    /// Raises the fence to `token`, runs the user's statements for each new event, records these
+    /// events, and stores the result. Returns [`Written::Later`] if the fence is already that high,
+    /// and [`Written::Mismatch`] if an operator must look at the row. The caller has begun the
+    /// transaction, and commits it after a success.
     pub async fn write(&mut self, token: FencingToken) -> Result<Written, Error> {
         let id = self.id;
         let result = self.result;

@@ -1,5 +1,8 @@
 //! Decides which events a result adds, and for which of them the user's statements run. Pure: the
 //! transaction reads the row under its lock. `cases.txt` is the table of its cases.
+//!
+//! An *event* is a payment, a returned payment or the failure of the last attempt. A payment
+//! *stands* if it has a `paid` event and no `returned` event.
 
 use crate::queries::own_tables::{Event, StoredResult};
 use crate::queries::statements::EventKind::{self, Failed, Paid, Returned};
@@ -10,9 +13,14 @@ use crate::row::{Row, RowState, Unit, amount_text, exact_amount};
 /// row that the next one sees.
 #[derive(Clone, Copy)]
 pub enum BookingPhase {
+    /// Undoes the booked payments that the ledger has struck.
     Returns,
+    /// Undoes the newly disputed parts of earlier payments, and checks that the application has
+    /// those payments.
     OldPayments,
+    /// Books the payments that have no event yet.
     NewPayments,
+    /// Records that the last attempt has failed.
     Failure,
 }
 
@@ -74,7 +82,8 @@ impl<'a> EventPlanner<'a> {
     }
 
     /// Returns the phase's new events in order, each with the rule for the user's statements.
-    /// `row.counted` has the payments that the application lists.
+    /// `row.counted` has the payments that the application lists. Sets `self.unbooked` if the row
+    /// cannot take a payment.
     pub fn plan(&mut self, phase: BookingPhase, row: &Row) -> Vec<(Event, StatementRule)> {
         match phase {
             BookingPhase::Returns => self.plan_returns(row),
@@ -393,7 +402,7 @@ fn has(events: &[Event], kind: EventKind, reference: &str) -> bool {
         .any(|event| event.kind == kind && event.reference == reference)
 }
 
-/// The payments that were not returned.
+/// Returns the `paid` events that have no `returned` event with the same reference.
 pub fn standing_payments(events: &[Event]) -> impl Iterator<Item = &Event> {
     let paid = events.iter().filter(|event| event.kind == Paid);
     paid.filter(|paid| !has(events, Returned, &paid.reference))
