@@ -1,4 +1,4 @@
-//! Identifies the caller of a request by its token or its connection, and follows the token file.
+//! Identifies the caller of a request by its token or its connection, and reloads the token file.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -47,8 +47,8 @@ impl Access {
         access
     }
 
-    /// Creates the access rules under which callers without the operator token have the roles
-    /// worker and gate.
+    /// Creates the access rules under which only an operator needs a token. A caller without a
+    /// token has the roles reader, worker and gate.
     #[must_use]
     pub fn operator_only(token: &OperatorToken) -> Access {
         Access {
@@ -57,7 +57,9 @@ impl Access {
         }
     }
 
-    /// Identifies a caller by its `authorization` header. Without one, by its connection.
+    /// Identifies a caller by its `authorization` header, and fails if that is not a known bearer
+    /// token. Without the header, uses the identity that the connection has proved. A caller with
+    /// neither is anonymous, and has no role except under [`Access::operator_only`].
     pub fn identify(
         &self,
         origin: Option<&Origin>,
@@ -117,8 +119,9 @@ impl Access {
             .for_each(CancellationToken::cancel);
     }
 
-    /// Reloads the token file whenever it changes. While the file is missing or invalid, no token
-    /// of it counts: the change may have been meant to revoke one.
+    /// Polls the token file for ever, and reloads it once two reads show the same change. While the
+    /// file is missing or invalid, all its tokens are revoked: the change may have been meant to
+    /// revoke one.
     pub async fn follow(self: Arc<Self>, path: PathBuf, clock: Arc<dyn Clock>) {
         let mut previous = None;
         let mut in_use = None;

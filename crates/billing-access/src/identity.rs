@@ -25,7 +25,8 @@ pub enum Role {
     Node,
     /// Charges and cancels through a worker's HTTP API. A node accepts no call from it.
     Application,
-    /// Records transfers and credit notes through a worker's HTTP API. A node accepts no call from it.
+    /// Records bank transfers and credit notes through a worker's HTTP API. A node accepts no call
+    /// from it.
     Accounting,
     /// Makes backups.
     Backup,

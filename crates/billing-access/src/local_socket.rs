@@ -29,7 +29,8 @@ pub(crate) fn bind(purpose: &str, port: SocketAddr) -> io::Result<UnixListener> 
     UnixListener::bind(name(purpose, port))
 }
 
-/// Connects to the socket that stands in for `address`. Also returns the resolved address.
+/// Connects to the socket that stands in for `address`. Also returns the resolved address. Fails
+/// unless `address` is a loopback IP address or `localhost`, with a port.
 pub(crate) async fn connect(purpose: &str, address: &str) -> io::Result<(UnixStream, SocketAddr)> {
     let ports: Vec<SocketAddr> = match address.strip_prefix("localhost:").map(str::parse::<u16>) {
         Some(Ok(port)) => vec![

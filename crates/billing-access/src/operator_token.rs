@@ -33,6 +33,7 @@ pub struct OperatorToken {
 
 impl OperatorToken {
     /// Reads the token in a node's folder, or creates it. The caller must hold the folder's lock.
+    /// Refuses a file that is a symbolic link, belongs to another user, or holds no token.
     pub fn open(folder: &Path, random: &dyn RandomSource) -> io::Result<OperatorToken> {
         let folder = std::path::absolute(folder)?;
         if !folder.join(FILE).try_exists()? {
@@ -42,8 +43,10 @@ impl OperatorToken {
         Ok(OperatorToken { folder, hash })
     }
 
-    /// The node's side of the handshake, for a connection that an [`OperatorListener`] accepted.
-    /// With a wrong token the origin has no identity.
+    /// Does the node's side of the handshake on a connection that an [`OperatorListener`] accepted:
+    /// sends the folder's path, and reads the token. With the right token, the returned origin has
+    /// the role operator and the name of the caller's Unix user. With a wrong token it has no
+    /// identity.
     pub async fn check(&self, stream: &mut UnixStream, port: SocketAddr) -> io::Result<Origin> {
         send(stream, self.folder.as_os_str().as_bytes()).await?;
         let token = receive(stream).await?;
@@ -115,12 +118,13 @@ impl OperatorListener {
     }
 }
 
-/// A network that presents a node's operator token if this process can read it. Otherwise it
-/// connects as usual.
+/// A network for an operator's programs. It connects to a local node's Unix socket and presents the
+/// operator token, if this process can read it. Otherwise it connects as usual.
 pub struct OperatorNet(Arc<dyn Net>);
 
 impl OperatorNet {
-    /// Returns `env` with its network wrapped in an `OperatorNet`.
+    /// Returns `env` with a network that first tries a local node's Unix socket, and presents that
+    /// node's operator token there. If that fails, it connects as `env` does.
     #[must_use]
     pub fn around(env: &Env) -> Env {
         Env {

@@ -9,9 +9,9 @@ use tokio_util::sync::CancellationToken;
 use crate::token_file::sha256;
 use crate::{Identity, Role};
 
-/// The last bytes of a session's id in the ledger are a hash of its owner's name. So every node
-/// knows the owner, and the ledger stores nothing else. Only an operator chooses names, and two of
-/// 10,000 names share a tag with a probability of 2e-7.
+/// The last bytes of a session's id in the ledger are a hash of its owner's name, the *tag*. So
+/// every node knows the owner, and the ledger stores nothing else. Only an operator chooses names,
+/// and two of 10,000 names share a tag with a probability of 2e-7.
 const TAG_BYTES: usize = 6;
 const TAG_AT: usize = 16 - TAG_BYTES;
 
@@ -76,13 +76,13 @@ impl Principal {
     }
 
     /// Returns the signal that is cancelled when the caller's token is revoked or changed. `None`:
-    /// the caller has no token of the token file.
+    /// the caller did not present a token from the token file.
     #[must_use]
     pub fn revoked(&self) -> Option<&CancellationToken> {
         self.revoked.as_ref()
     }
 
-    /// The sessions that the caller owns.
+    /// Returns a value with which another node can check whether a session is this caller's.
     #[must_use]
     pub fn owner(&self) -> Owner {
         Owner {
@@ -97,9 +97,9 @@ impl Principal {
         self.owner().owns(session)
     }
 
-    /// The ledger's id of the session that the caller names `id`. The caller always owns the
-    /// result, so no id leads it to another caller's session. An id that it owns stays the same, so
-    /// it may also use the ids in responses.
+    /// Maps a session id from a request to the id in the ledger. An id that the caller owns stays
+    /// the same, so the caller may also use the ids in responses. Any other id is hashed into one
+    /// that the caller owns. So no id reaches another caller's session.
     ///
     /// Nodes of all releases must compute the same result.
     #[must_use]

@@ -111,7 +111,8 @@ impl TokenFile {
     }
 
     /// Applies `change` to the file, which need not exist yet. Readers see the old or the new
-    /// content, and other editors wait.
+    /// content, and other editors wait. Writes nothing if the content stays the same, and fails if
+    /// it would become invalid or too large.
     pub fn edit<T>(
         path: &Path,
         change: impl FnOnce(&mut TokenFile) -> T,
@@ -154,6 +155,7 @@ impl TokenFile {
     }
 }
 
+/// Reads a token file as text. Refuses one that is not a regular file, or is too large.
 pub(crate) fn read_text(path: &Path) -> io::Result<String> {
     files::read(files::open(path, OFlags::empty())?, FILE_BYTES_MAX)
 }

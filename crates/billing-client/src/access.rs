@@ -23,7 +23,8 @@ pub(crate) fn denies(code: Code) -> bool {
     matches!(code, Code::Unauthenticated | Code::PermissionDenied)
 }
 
-/// A connection to one node that adds the cluster, the token and the trace to each call.
+/// A connection to one node that adds the token and the `traceparent` header to each call. It also
+/// checks that the node is of the endpoints' cluster: see `same_cluster.rs`.
 #[derive(Clone)]
 pub(crate) struct Channel {
     pub connection: transport::Channel,

@@ -31,8 +31,8 @@ impl LeaseGuard {
     /// little: requests may be sent for an hour, and an unknown outcome goes to an operator. A
     /// later holder must present the same provider, account, mode and fingerprint.
     ///
-    /// After a failure send nothing to the provider. After `NotApplied` or `Unknown` call this
-    /// again: an attempt that was recorded is continued.
+    /// Fails without a call if the lease is lost. After a failure send nothing to the provider.
+    /// After `NotApplied` or `Unknown` call this again: an attempt that was recorded is continued.
     ///
     /// The attempt is for the invoice's whole amount, and is refused if only a part of it is due.
     pub async fn begin_charge(&self, terms: Terms) -> Result<ChargeAttempt<'_>, Failure> {

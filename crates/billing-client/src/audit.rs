@@ -28,8 +28,9 @@ struct AuditLogReader {
 }
 
 impl Client {
-    /// The audit records from `from_index` on (0: from the oldest), up to the newest one. `limit`:
-    /// how many at most; 0: all.
+    /// Streams the audit records from `from_index` on (0: from the oldest), up to the newest one.
+    /// `limit`: how many at most; 0: all. A stream that breaks is reopened after its last record,
+    /// up to three times in a row.
     pub fn read_audit_log(
         &self,
         from_index: u64,

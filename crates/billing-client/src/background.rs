@@ -12,12 +12,12 @@ pub(crate) struct Background(Arc<watch::Sender<Count>>);
 #[derive(Clone, Copy, Debug, Default)]
 struct Count {
     running: usize,
-    /// These tasks gave up: their leases may stand until the TTL ends.
+    /// These tasks gave up: their leases may stay held until the TTL ends.
     failed: usize,
 }
 
 impl Background {
-    /// Runs `task`, which returns whether the lease is given back.
+    /// Spawns `task` and counts it. The task returns whether the lease is given back.
     pub fn spawn(&self, runtime: &Handle, task: impl Future<Output = bool> + Send + 'static) {
         self.0.send_modify(|count| count.running += 1);
         let count = self.0.clone();
@@ -30,7 +30,8 @@ impl Background {
         });
     }
 
-    /// Waits until no task runs, for `limit` at most. False: one still runs, or one gave up.
+    /// Waits until no task runs, for `limit` at most. False: one still runs, or any task so far has
+    /// given up.
     pub async fn finished(&self, clock: &dyn Clock, limit: Duration) -> bool {
         let mut count = self.0.subscribe();
         let idle = count.wait_for(|count| count.running == 0);

@@ -68,7 +68,8 @@ fn without_balance(invoice: v1::GetInvoiceResponse) -> v1::InvoiceBalance {
 }
 
 /// Fills in the owner (who may change the debt) and the revision of a submitted invoice that lacks
-/// them. A node older than 0.4 sends neither.
+/// them. A node older than 0.4 sends neither. The revision becomes 1. The owner is the table if the
+/// invoice has a source, the application if it has an order, and otherwise the operator.
 pub(crate) fn derive_owner(shown: &mut v1::InvoiceBalance) {
     let bill = shown
         .invoice
@@ -143,7 +144,9 @@ impl Client {
         self.send_in_parts(rows, request_of).await
     }
 
-    /// Sends the items in as many requests as their number and size need, and adds the responses.
+    /// Sends the items in as many requests as their number and size need, and sums up the
+    /// responses. The positions of refused items count over all requests. Stops at the first
+    /// failure, and earlier requests stay applied.
     pub(crate) async fn send_in_parts<
         T: Message,
         R: Unary<Response = v1::SubmitInvoicesResponse>,
@@ -215,15 +218,16 @@ impl Client {
         self.begin_charge(invoice_id, token, terms).await
     }
 
-    /// Submits the invoice if it is new, and asks for one attempt with this payment method. False:
-    /// the invoice has the answer already, or an attempt that will bring one. Safe to repeat.
+    /// Submits the invoice if it is new, and asks for one attempt with this payment method. Returns
+    /// whether an attempt follows because of this call. None follows if the invoice is closed, is
+    /// being charged, or still waits after a decline of this method. Safe to repeat.
     pub async fn request_charge(&self, request: v1::RequestChargeRequest) -> Result<bool, Failure> {
         let reply = self.call_upgraded(Repeat::Freely, request).await?;
         Ok(reply.value.requested)
     }
 
-    /// Opens an attempt in which the customer confirms the payment, or gives the open one more time.
-    /// Safe to repeat.
+    /// Opens an attempt in which the customer confirms the payment, or gives the open one more
+    /// time. Safe to repeat.
     pub async fn open_customer_attempt(
         &self,
         invoice_id: &str,

@@ -1,4 +1,5 @@
-//! Sends a call until it is answered, and decides what its end proves.
+//! Retries a call until it is answered, and decides whether a failed call may have been applied. An
+//! *attempt* in this file is one try of a call at one node, not a payment attempt.
 //!
 //! After an attempt without a response the request may have been applied. A later attempt that
 //! fails or is refused does not change that, so the call then ends with [`Failure::Unknown`],
@@ -96,7 +97,7 @@ impl TimeLimits {
     }
 }
 
-/// A call in a box. An `async fn` would be compiled again in each crate that awaits it.
+/// The boxed future of a call. An `async fn` would be compiled again in each crate that awaits it.
 pub(crate) type BoxedCall<'a, T> = BoxFuture<'a, Result<Reply<T>, Failure>>;
 
 /// A response, and when its request was sent. Both instants were read before sending.
@@ -177,15 +178,17 @@ impl Client {
         self.send(request).await.map_err(Failure::of_read)
     }
 
-    /// Sends a change as a unary gRPC call, and repeats it if the response is lost. A refusal of
-    /// such a repeat proves nothing.
+    /// Sends a change as a unary gRPC call, and repeats it if the response is lost. If such a
+    /// repeat is refused, the call fails as `Unknown`, because the first copy may have been
+    /// applied.
     pub(crate) async fn change<R: Unary>(&self, request: R) -> Result<R::Response, Failure> {
         let reply = self.call(Repeat::DoubtingRefusals, self.time_limits(), request);
         Ok(reply.await?.value)
     }
 
-    /// Sends `request` as a unary gRPC call until it is answered, may not be repeated, or time is
-    /// up.
+    /// Sends `request` as a unary gRPC call to the leader, or to an endpoint if no leader is known.
+    /// While nodes are down or busy, it retries with back-off until `limits.call` is over. After a
+    /// lost response it retries only if `repeat` allows that.
     pub(crate) async fn call<R: Unary>(
         &self,
         repeat: Repeat,
@@ -231,7 +234,9 @@ impl Client {
             .await
     }
 
-    /// As [`Client::call`], over the node's Pipeline if it has one.
+    /// As [`Client::call`], over the node's Pipeline if it has one. A `Repeat::Freely` request that
+    /// does not wait for a lease also moves to a new leader as soon as one is known, without
+    /// waiting for the old leader's time-out.
     pub(crate) async fn call_pipelined<R: Pipelined>(
         &self,
         repeat: Repeat,
@@ -240,7 +245,8 @@ impl Client {
     ) -> Result<Reply<R::Response>, Failure> {
         let nodes = &self.inner.nodes;
         let request = &request;
-        // Leaving a node makes the attempt's outcome unknown, and a waiter is always overdue.
+        // Leaving a node makes the attempt's outcome unknown. A request that waits for a lease is
+        // slow even at a healthy leader.
         let may_leave = repeat == Repeat::Freely && !request.delivery().may_wait;
         let attempt = |node: Arc<Node>, timeout| async move {
             tokio::select! {
@@ -259,8 +265,8 @@ impl Client {
         .await
     }
 
-    /// Sends a change that gets the same response each time, over the node's Pipeline if it has
-    /// one.
+    /// As [`Client::call_pipelined`] with the default time limits, for a request that is safe to
+    /// repeat because it gets the same response each time.
     pub(crate) async fn send<R: Pipelined>(&self, request: R) -> Result<R::Response, Failure> {
         let reply = self.call_pipelined(Repeat::Freely, self.time_limits(), request);
         Ok(reply.await?.value)

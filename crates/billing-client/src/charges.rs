@@ -21,7 +21,7 @@ crate::unary::unary! {
     }
 }
 
-/// A charge attempt, and when its send window began.
+/// A charge attempt, and the instant from which its time limit for sending counts.
 #[derive(Clone, Debug)]
 pub struct Begun {
     /// The attempt as the ledger recorded it.
@@ -32,8 +32,8 @@ pub struct Begun {
 }
 
 impl Client {
-    /// Opens the next charge attempt of an invoice, or continues the open one. Without `terms`
-    /// those of a manual charge apply.
+    /// Opens the next charge attempt of an invoice, or continues the open one. Without `terms`, the
+    /// ledger uses the default [`Terms`](crate::Terms).
     ///
     /// After `Unknown` the attempt may be open. A further call then returns it as *taken over*: a
     /// decline no longer proves by itself that no other request with its key succeeded.

@@ -46,12 +46,12 @@ pub(crate) struct Inner {
     /// For one attempt of a call.
     pub attempt: Duration,
     pub background: Background,
-    /// Held by the overdue attempt that asks other nodes who leads.
+    /// Lets only one call at a time ask the other nodes who leads: see `overdue.rs`.
     pub asking_who_leads: tokio::sync::Mutex<()>,
 }
 
 impl Client {
-    /// Sets time-outs and other settings before the client is made.
+    /// Returns a builder with the default settings and no endpoints.
     #[must_use]
     pub fn builder() -> ClientBuilder {
         ClientBuilder::default()
@@ -155,16 +155,17 @@ impl ClientBuilder {
         self
     }
 
-    /// The share by which a clock may run too fast or too slow; default 0.01, at most 0.25. Each
-    /// lease counts as lost earlier by twice this share: for this machine's clock and for the
-    /// cluster's.
+    /// The fraction by which a clock may run too fast or too slow; default 0.01, at most 0.25. Each
+    /// lease counts as lost earlier by twice this fraction of its TTL: for this machine's clock and
+    /// for the cluster's.
     #[must_use]
     pub fn drift(mut self, drift: f64) -> Self {
         self.drift = drift;
         self
     }
 
-    /// A fixed time by which a lease counts as lost earlier still; default 100 ms.
+    /// A fixed time that the client takes off each TTL, in addition to [`Self::drift`]; default 100
+    /// ms.
     #[must_use]
     pub fn margin(mut self, margin: Duration) -> Self {
         self.margin = margin;
@@ -220,7 +221,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Makes the client. It connects with its first call.
+    /// Checks the settings and creates the client. The client connects with its first call.
     pub fn build(self) -> Result<Client, BuildError> {
         if !(0.0..=DRIFT_MAX).contains(&self.drift) {
             return Err(BuildError::Drift { drift: self.drift });

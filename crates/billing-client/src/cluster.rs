@@ -40,7 +40,8 @@ impl Client {
         Ok(client)
     }
 
-    /// The cluster as one node sees it: the leader, if it is known.
+    /// Returns the cluster's status as one node sees it. The client asks the leader if it knows
+    /// one, and otherwise an endpoint.
     pub async fn status(&self) -> Result<v1::GetStatusResponse, Failure> {
         self.read(v1::GetStatusRequest {}).await
     }
@@ -50,8 +51,9 @@ impl Client {
         self.read(v1::GetIdentityRequest {}).await
     }
 
-    /// The cluster as the node at `address` (`host:port`) sees it. Asks once, for one attempt's
-    /// time. Fails if the address is no endpoint, and its node knows that it is of another cluster.
+    /// Returns the cluster's status as the node at `address` (`host:port`) sees it. Tries no other
+    /// node, and waits no longer than for one attempt of a call. Fails if `address` is not an
+    /// endpoint and its node turns out to be of another cluster.
     pub async fn status_of(&self, address: &str) -> Result<v1::GetStatusResponse, Failure> {
         let (status, target) = self
             .call_target(address, self.inner.attempt, v1::GetStatusRequest {})
@@ -79,7 +81,9 @@ impl Client {
             .await
     }
 
-    /// Sends a request to one node, once.
+    /// Sends a request to the node at `address`, and never to another node. If `address` is not an
+    /// endpoint and the node answers UNIMPLEMENTED, sends it a second time without the check that
+    /// the node is of this cluster. `timeout` covers both requests.
     pub(crate) async fn call_node<R: Unary>(
         &self,
         address: &str,
@@ -89,8 +93,8 @@ impl Client {
         Ok(self.call_target(address, timeout, request).await?.0)
     }
 
-    /// Sends a request to one node. Repeats it only if the node does not serve it as a checked
-    /// member. Also returns the `Target` under which the node answered.
+    /// As [`Client::call_node`]. Also returns the [`Target`], which is `UncheckedMember` if the
+    /// second request was needed.
     async fn call_target<R: Unary>(
         &self,
         address: &str,
@@ -100,7 +104,8 @@ impl Client {
         let mut channel = self.inner.nodes.at(address);
         let sent = async {
             match unary::call(channel.clone(), &request).await {
-                // The node joins, or is older than version 0.4. An operator must still see it.
+                // The node is still joining, or is older than version 0.4. An operator must still
+                // see it.
                 Err(status)
                     if status.code() == Code::Unimplemented && channel.target == Target::Member =>
                 {
@@ -191,8 +196,8 @@ impl Client {
     }
 
     /// Gives a learner a vote, and returns the members. `replaces` names a voter that leaves the
-    /// cluster for good in the same change. After `Unknown`, read the members: a repeat is refused
-    /// if the first copy was applied.
+    /// cluster for good in the same change. `allow_even` permits an even number of voters. After
+    /// `Unknown`, read the members: a repeat is refused if the first copy was applied.
     pub async fn promote_member(
         &self,
         node_id: u64,
@@ -207,8 +212,9 @@ impl Client {
         Ok(self.change_members(request).await?.members)
     }
 
-    /// Removes a node from the cluster for good, and returns the remaining members. After
-    /// `Unknown`, read the members: a repeat is refused if the first copy was applied.
+    /// Removes a node from the cluster for good, and returns the remaining members. `allow_even`
+    /// permits an even number of voters. After `Unknown`, read the members: a repeat is refused if
+    /// the first copy was applied.
     pub async fn remove_member(
         &self,
         node_id: u64,

@@ -34,8 +34,9 @@ pub enum Loss {
 }
 
 impl Loss {
-    /// The error of a call that was not made because the session or lease is lost. A repeat would
-    /// fail too, and the message says so.
+    /// Returns the error for a call that was not made because the session or lease is lost:
+    /// `Rejected` if the cluster ended it, and otherwise `NotApplied`. `what` is `session` or
+    /// `lease`.
     pub(crate) fn failure(self, what: &str) -> Failure {
         match self {
             Loss::Ended(rejection) => Failure::Rejected(rejection),
@@ -56,7 +57,8 @@ pub(crate) struct SafetyMargin {
 
 impl SafetyMargin {
     /// How long a lease with this TTL may be used, counted from before the request was sent. Both
-    /// this machine's clock and the cluster's may be wrong by `drift`.
+    /// this machine's clock and the cluster's may be wrong by `drift`. So this is the TTL, less
+    /// twice `drift` of it, less `fixed`.
     pub fn usable(self, ttl: Duration) -> Duration {
         ttl.mul_f64(1.0 - 2.0 * self.drift)
             .saturating_sub(self.fixed)

@@ -41,8 +41,8 @@ impl Client {
         check_accepted(self.state_debts(request).await?)
     }
 
-    /// As [`Client::withdraw_invoice`], with a typed reason. Until the cluster is upgraded, the
-    /// ledger keeps only the reason in words, and refuses an unknown id.
+    /// As [`Client::withdraw_invoice`], with a reason code beside the text. Until the cluster is
+    /// upgraded, the ledger keeps only the text, and refuses an unknown id.
     pub async fn cancel_debt(
         &self,
         request: v1::CancelDebtRequest,
@@ -56,8 +56,8 @@ impl Client {
         }
     }
 
-    /// As [`Client::postpone_invoice`], with a typed reason. Until the cluster is upgraded, the
-    /// ledger keeps only the reason in words, and refuses an id without a debt.
+    /// As [`Client::postpone_invoice`], with a reason code beside the text. Until the cluster is
+    /// upgraded, the ledger keeps only the text, and refuses an id without a debt.
     pub async fn hold_invoice(
         &self,
         request: v1::HoldInvoiceRequest,
@@ -98,7 +98,7 @@ impl Client {
     }
 
     /// Binds the name of a source to one table. Refused with [`Rejection::InvalidArgument`] if the
-    /// name has another identity. Safe to repeat.
+    /// name is already bound to another table. Safe to repeat.
     pub async fn register_source(&self, request: v1::RegisterSourceRequest) -> Result<(), Failure> {
         let reply = self.call_upgraded(Repeat::DoubtingRefusals, request);
         reply.await.map(drop)

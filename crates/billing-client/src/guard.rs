@@ -72,7 +72,7 @@ pub(crate) enum Owner {
 ///
 /// Dropping the guard gives the lease back in the background. An open charge attempt stays open,
 /// and the next holder continues it. Before the process exits, await
-/// [`release`](LeaseGuard::release) instead, or the lease stands until its TTL ends.
+/// [`release`](LeaseGuard::release) instead, or the lease stays held until its TTL ends.
 #[must_use = "the lease is given back when this is dropped"]
 pub struct LeaseGuard {
     owner: Owner,
@@ -92,11 +92,13 @@ pub struct LeaseGuard {
 
 impl Client {
     /// Acquires a lease without a session, for a script or a single job. It lasts for `options.ttl`
-    /// (by default 300 s) unless you renew it. A process with many leases opens a session, which
-    /// keeps all of them.
+    /// (by default 300 s) unless you renew it. If the lease ends before the response arrives, the
+    /// client asks again, up to three times. A process with many leases opens a session, which
+    /// keeps all of them alive.
     ///
-    /// After `Unknown`, or when this future is dropped, the request is withdrawn in the background.
-    /// Await [`Client::given_back`] before the process exits.
+    /// After `Unknown`, or when this future is dropped, the client takes the request back in the
+    /// background, which ends its lease or its place in the queue. Await [`Client::given_back`]
+    /// before the process exits.
     pub async fn acquire(
         &self,
         invoice_id: &str,
@@ -161,7 +163,7 @@ impl Client {
 
     /// Waits until the background has given back all leases without a session: those whose guards
     /// were dropped, and those whose acquire got no response. For a process that is about to exit.
-    /// False: after `limit` one was not given back, and stands until its TTL ends.
+    /// False: after `limit` one was not given back, and stays held until its TTL ends.
     pub async fn given_back(&self, limit: Duration) -> bool {
         let inner = &self.inner;
         inner.background.finished(&*inner.env.clock, limit).await
@@ -235,9 +237,9 @@ impl LeaseGuard {
         })
     }
 
-    /// Renews a lease with a TTL of its own that was granted after a long wait. The client does not
-    /// know the instant of the grant and counts from the request, so that most of the TTL seems to
-    /// be over.
+    /// Renews a new lease if it has a `ttl` of its own and less than half of it is left. Otherwise
+    /// returns the guard unchanged. This happens after a long wait in the queue: the client does
+    /// not know the instant of the grant, and counts the TTL from the request.
     pub(crate) async fn renewed_after_wait(
         mut self,
         ttl: Option<Duration>,
@@ -320,8 +322,8 @@ impl LeaseGuard {
             .or_else(|| self.session_deadline().and_then(Deadline::loss))
     }
 
-    /// Completes when the lease is lost. Needs no network to notice an expiry, and counts the time of
-    /// a suspended machine.
+    /// Completes when the lease is lost. Needs no network to notice an expiry, and counts the time
+    /// of a suspended machine.
     ///
     /// From the first call on, the client also reads the lease four times in each TTL. So after a
     /// forced release this returns [`Loss::Ended`] within a third of the TTL, and
@@ -359,10 +361,12 @@ impl LeaseGuard {
     }
 
     /// Extends the lease to `ttl` from now, and returns its new local deadline. Needed only for a
-    /// lease with a TTL of its own or without a session; any other lease is given a TTL by this.
+    /// lease with a TTL of its own or without a session; any other lease gets a TTL of its own from
+    /// this call.
     ///
     /// After `Unknown` the lease may have been extended, but the old deadline holds here. A shorter
-    /// TTL holds from the moment it is sent. A lost lease is not renewed.
+    /// TTL holds from the moment it is sent. A lost lease is not renewed. If the cluster refuses
+    /// the renewal, the lease counts as lost.
     pub async fn renew(&self, ttl: Duration) -> Result<BootTime, Failure> {
         if let Some(loss) = self.loss() {
             return Err(loss.failure("lease"));
@@ -392,7 +396,7 @@ impl LeaseGuard {
 
     /// Gives the lease back and waits until the cluster has confirmed it. False: the lease had
     /// ended before, or a first copy of this call ended it and its response was lost. After a
-    /// failure, or when this future is dropped, the background tries on.
+    /// failure, or when this future is dropped, the client keeps trying in the background.
     pub async fn release(mut self) -> Result<bool, Failure> {
         self.end(Loss::GivenUp);
         let released = self

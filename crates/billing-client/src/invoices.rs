@@ -31,7 +31,8 @@ crate::unary::unary! {
     }
 }
 
-/// Invoices of one SubmitInvoices call. If its response is lost, so many are sent again.
+/// Invoices of one SubmitInvoices call. If its response is lost, the client sends all of them
+/// again.
 const SUBMIT_CHUNK: usize = 1_000;
 
 /// How many invoices the cluster has acknowledged so far.
@@ -83,8 +84,8 @@ impl Client {
         Ok(sum)
     }
 
-    /// As [`Client::submit_invoices`]. The response also names the invoices that replaced an
-    /// earlier version.
+    /// As [`Client::submit_invoices`]. It reports no progress, and its response also names the
+    /// corrected invoices, which replaced an earlier version.
     pub async fn submit_or_correct_invoices(
         &self,
         invoices: impl IntoIterator<Item = v1::Invoice, IntoIter: Send>,
@@ -270,7 +271,8 @@ impl Client {
     }
 
     /// Records that the customer paid another way, such as by bank transfer: the invoice is PAID
-    /// and not charged. `reference` names the payment. Safe to repeat with the same reference.
+    /// and not charged. `reference` names the payment. Refused while a charge attempt is open. Safe
+    /// to repeat with the same reference.
     pub async fn mark_invoice_paid(
         &self,
         invoice_id: &str,

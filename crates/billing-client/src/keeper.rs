@@ -26,8 +26,8 @@ use crate::{
     seqs::Seqs,
 };
 
-/// Room for every lease of a session and every unanswered request at once. What does not fit ends
-/// with the session.
+/// Room for every lease of a session and every unanswered request at once. A lease that does not
+/// fit stays held until the session ends.
 const GIVE_BACKS_QUEUED_MAX: usize = LEASES_PER_SESSION_MAX + ANSWERS_KEPT_MAX;
 /// Items of one ReleaseLeases call. Far fewer than a message may hold, so that a repeat is cheap.
 const GIVE_BACKS_BATCHED_MAX: usize = 256;
@@ -73,6 +73,8 @@ pub(crate) struct SessionState {
 
 impl SessionHandle {
     /// Starts the background tasks of a session that was opened by a request sent at `opened_at`.
+    /// One sends keep-alives. The other gives leases back, and closes the session when the last
+    /// handle is dropped.
     pub fn start(state: SessionState, opened_at: BootTime) -> Arc<SessionHandle> {
         let (give_backs, inbox) = mpsc::channel(GIVE_BACKS_QUEUED_MAX);
         let state = Arc::new(state);
@@ -82,7 +84,7 @@ impl SessionHandle {
     }
 
     /// Queues the item for the background task that gives leases back. If the queue is full, the
-    /// lease is held until its session ends.
+    /// lease is held until its session ends. Does nothing if the session is lost.
     pub fn give_back(&self, item: GiveBack) {
         if self.state.deadline.loss().is_some() {
             return; // Its leases end with the session.

@@ -1,4 +1,4 @@
-//! Asks the cluster whether a lease still stands. A keep-alive does not tell: the session goes on
+//! Asks the cluster whether a lease is still held. A keep-alive does not tell: the session goes on
 //! when an operator ends one of its leases.
 
 use std::{sync::Arc, time::Duration};

@@ -87,7 +87,8 @@ impl Client {
 
     /// Takes back an acquire whose response was lost, by its session and sequence number: ends its
     /// lease or its place in the queue. A copy of the acquire that arrives later is refused. Safe
-    /// to repeat.
+    /// to repeat. Returns whether it ended a lease. Unlike [`Client::withdraw_invoice`], this
+    /// cancels no invoice.
     pub async fn withdraw(&self, session: SessionId, seq: u64) -> Result<bool, Failure> {
         Ok(self.send(by_seq(session, seq)).await?.was_current)
     }
@@ -233,7 +234,8 @@ pub(crate) fn by_token(invoice_id: &str, token: FencingToken) -> v1::ReleaseLeas
     }
 }
 
-/// Builds the request that withdraws the session's request with the sequence number `seq`.
+/// Builds the request that takes back the session's acquire or claim with the sequence number
+/// `seq`.
 pub(crate) fn by_seq(session: SessionId, seq: u64) -> v1::ReleaseLeaseRequest {
     v1::ReleaseLeaseRequest {
         session_id: session.as_bytes().to_vec(),

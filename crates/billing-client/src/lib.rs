@@ -103,8 +103,8 @@ pub use invoices::Submitted;
 pub use session::{Claimed, ClaimedInvoice, Session, SessionOptions, WorkerSession};
 pub use watch::{WatchOptions, Watched};
 
-/// The types inside [`Terms`], [`AttemptOutcome`], [`Rejection`], [`Failure`] and the messages of [`v1`],
-/// and those that a few functions return.
+/// The types inside [`Terms`], [`AttemptOutcome`], [`Rejection`], [`Failure`] and the messages of
+/// [`v1`], and those that a few functions return.
 ///
 /// A text or a number with bounds is made with `new` or `parse`, which fail with
 /// [`OutOfBounds`](types::OutOfBounds).

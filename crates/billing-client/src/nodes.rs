@@ -25,8 +25,8 @@ use crate::{
 /// Nodes whose connections are kept. Beyond that, addresses learned from responses are forgotten;
 /// configured endpoints never are.
 const ADDRESSES_MAX: usize = 64;
-/// A node that failed is avoided for this long while other nodes are left, and responses that name
-/// it as the leader are not followed. The time doubles when the node fails again soon. A client
+/// A node that failed is avoided for this long while other nodes are left, and the client ignores
+/// responses that name it as the leader. The time doubles when the node fails again soon. A client
 /// that cannot reach the leader loses little: the other nodes forward its calls.
 const AVOIDED_FOR: Duration = Duration::from_secs(1);
 const AVOIDED_FOR_MAX: Duration = Duration::from_secs(16);
@@ -38,6 +38,7 @@ const PING_TIMEOUT: Duration = Duration::from_millis(1_000);
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 
+/// The known leader, the connections, and the nodes that are avoided after a failure.
 pub(crate) struct Nodes {
     env: Env,
     pub credentials: Credentials,
@@ -163,6 +164,8 @@ impl Node {
 }
 
 impl Nodes {
+    /// Connects to no node yet. The first endpoint to try is chosen at random. Panics if
+    /// `configured` is empty.
     pub fn new(
         env: &Env,
         credentials: Credentials,
@@ -212,12 +215,14 @@ impl Nodes {
         state.leader.as_ref().map(|leader| *leader == node.address)
     }
 
-    /// The node for the next attempt, without its Pipeline.
+    /// Returns the node for the next attempt, without its Pipeline: the known leader, or else the
+    /// next endpoint that has not failed recently.
     pub fn next(&self) -> Arc<Node> {
         self.choose(false)
     }
 
-    /// The node for the next attempt, with its Pipeline if it has one.
+    /// As [`Nodes::next`], with the connection's Pipeline, which is opened if needed. Returns no
+    /// Pipeline if the node has none, the client uses none, or the call is traced.
     pub fn next_pipelined(&self) -> Arc<Node> {
         // A request on a Pipeline has no headers, so it cannot continue a trace.
         self.choose(self.options.pipelined && (self.options.trace_parent)().is_none())
@@ -238,7 +243,8 @@ impl Nodes {
         self.connection(&mut state, address, pipelined)
     }
 
-    /// The connection to the node at this address, whether it leads or not.
+    /// Returns a channel to the node at this address, whether it leads or not. Unless the address
+    /// is an endpoint, its calls check that the node is of this cluster.
     pub fn at(&self, address: &str) -> Channel {
         let node = self.connection(&mut self.state.lock(), Arc::from(address), false);
         let mut channel = node.channel.clone();
@@ -345,8 +351,10 @@ impl Nodes {
         }
     }
 
-    /// Follows the leader that a response names in its metadata, unless that node has just failed
-    /// or its cluster cannot be checked. Returns whether calls now go to another leader.
+    /// Sends later calls to the leader that a response names in its metadata. Returns whether that
+    /// changed the leader. Ignores an address that is invalid, has just failed, or would get the
+    /// token in plain text. Also ignores one that is not an endpoint, as long as no response has
+    /// identified the cluster.
     pub fn learn_leader(&self, metadata: &MetadataMap) -> bool {
         let address = metadata
             .get(LEADER_ADDRESS)
@@ -383,8 +391,8 @@ impl Nodes {
         true
     }
 
-    /// Records that the node did not respond. The next attempts go to other nodes, and later ones
-    /// use a new connection.
+    /// Records that the node did not respond: forgets it as the leader, drops its connections, and
+    /// avoids it for 1 s. That time doubles with repeated failures, up to 16 s.
     pub fn failed(&self, node: &Node) {
         let now = self.env.clock.monotonic();
         let mut state = self.state.lock();
@@ -403,8 +411,8 @@ impl Nodes {
         }
     }
 
-    /// Records that the node cannot serve now: it knows no leader, or its queue is full. The next
-    /// attempt goes to another node.
+    /// Records that the node cannot serve now: it knows no leader, or its queue is full. The client
+    /// forgets it as the leader, and tries the next endpoint. The connections stay open.
     pub fn cannot_serve(&self, node: &Node) {
         self.state.lock().pass_over(&node.address);
     }

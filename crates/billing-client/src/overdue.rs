@@ -11,12 +11,14 @@ use crate::{client::Client, nodes::Node, unary};
 /// After this long without a response the client asks who leads. With default settings no other
 /// node leads earlier.
 const OVERDUE_AFTER: Duration = Duration::from_millis(300);
-/// The pause between two rounds of questions is this fraction of the time waited, so that a slow
-/// cluster gets few of them.
+/// The pause between two rounds of asking who leads is this fraction of the time waited, so that a
+/// slow cluster is asked seldom.
 const PAUSES_PER_WAIT: u32 = 10;
 
 impl Client {
-    /// Resolves when an attempt at the leader is overdue, and another node is known to lead.
+    /// Completes once another node is known to lead instead of `node`. After `OVERDUE_AFTER` it
+    /// asks the other endpoints again and again who leads, and sends later calls to that leader.
+    /// Never completes if `node` is not the known leader at the start.
     pub(crate) async fn replaced(&self, node: &Node) {
         if self.inner.nodes.leads(node) != Some(true) {
             return std::future::pending().await;

@@ -58,8 +58,8 @@ pub(crate) enum PipeResult {
         /// The leader's address. Empty when the node leads itself or knows no leader.
         leader_address: String,
     },
-    /// The node is older than the Pipeline, or than this request's place in it. Nothing was
-    /// applied.
+    /// The node's release has no Pipeline, or does not accept this kind of request on it. Nothing
+    /// was applied.
     Unsupported,
     TimedOut {
         /// False: the connection never took the request, so it was not applied.
@@ -135,9 +135,10 @@ impl Pipe {
         self.shared.state.lock().end.is_some()
     }
 
-    /// Sends the request and waits for its response, for `timeout` at most. After a time-out, or
-    /// when this future is dropped, a request that is still queued is never sent, and one that may
-    /// wait for a lease is cancelled at the node.
+    /// Sends the request and waits for its response, for `timeout` at most. Fails at once if the
+    /// request is too large, the queue is full, or the stream has ended. After a time-out, or when
+    /// this future is dropped, a request that is still queued is never sent, and one that may wait
+    /// for a lease is cancelled at the node.
     pub async fn call(
         &self,
         clock: &dyn Clock,

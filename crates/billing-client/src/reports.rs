@@ -15,7 +15,8 @@ crate::unary::unary! {
 }
 
 impl Client {
-    /// The damage that the node at `address` (`host:port`) has found on its disk.
+    /// Lets the node at `address` (`host:port`) check its small files, and returns all damage that
+    /// it has found on its disk.
     pub async fn damage_of(&self, address: &str) -> Result<v1::GetDamageResponse, Failure> {
         let damage = self.call_node(address, self.inner.attempt, v1::GetDamageRequest::default());
         damage.await.map_err(Failure::of_read)

@@ -1,8 +1,9 @@
-//! Keeps a client with the cluster of its endpoints. The addresses under which a cluster names its
-//! nodes may lead elsewhere from here, for example when the endpoint is a tunnel.
+//! Stops a client from calling another cluster than that of its endpoints. The addresses under
+//! which a cluster names its nodes may lead elsewhere from here, for example when the endpoint is a
+//! tunnel.
 //!
-//! Each response names its node's data folder. A call to any address but an endpoint names that
-//! folder in its path, and only the cluster that has the folder serves it.
+//! Each response has the id of its node's data folder. A call to any address but an endpoint has
+//! that id in its path, and only the cluster that has the folder serves it.
 
 use std::sync::Arc;
 
@@ -36,13 +37,14 @@ impl ClusterFolder {
         self.0.lock().is_some()
     }
 
-    /// The node that has this folder.
+    /// Returns the id of the node that has this folder, which is the first part of the folder's id.
     pub fn node_id(&self) -> Option<u64> {
         let id = self.0.lock();
         id.as_ref()?.to_str().ok()?.split_once('-')?.0.parse().ok()
     }
 
-    /// Adds the folder to the path of a call, where the target needs that.
+    /// Prefixes the path of a call with the folder id, so that a node of another cluster refuses
+    /// the call. Does so only for `Leader` and `Member`, and only if the id is known.
     pub fn address_call(&self, target: Target, uri: &mut Uri) -> Result<(), Status> {
         if matches!(target, Target::Leader | Target::Member)
             && rule!(ClientStaysWithCluster)
@@ -55,8 +57,8 @@ impl ClusterFolder {
         Ok(())
     }
 
-    /// Notes the folder in the headers of a response. Fails if the node at the leader's address has
-    /// turned the call away without showing that it is of this cluster.
+    /// Stores the folder id from a response of an endpoint or the leader. Fails if the node at the
+    /// leader's address sent no folder id, and refused the call because of its path or credentials.
     pub fn check_response(&self, target: Target, headers: &HeaderMap) -> Result<(), Status> {
         match (target, headers.get(FOLDER_ID)) {
             (Target::Endpoint | Target::Leader, Some(id)) => *self.0.lock() = Some(id.clone()),

@@ -1,5 +1,6 @@
 //! Numbers the requests of a session, so that the cluster recognises a repeat. A number stays open
-//! until its response has arrived or the request is withdrawn. No number is used twice.
+//! until its response has arrived or the client has taken the request back. No number is used
+//! twice.
 
 use std::collections::BTreeSet;
 

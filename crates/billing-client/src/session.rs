@@ -26,7 +26,7 @@ use crate::{
     unary::missing,
 };
 
-/// The TTL of [`Client::session`]. A worker that stops responding holds up its invoices for so
+/// The TTL of [`Client::session`]. A worker that stops responding blocks its invoices for this
 /// long, and a cluster that is unavailable for longer ends the session.
 const TTL_DEFAULT: Duration = Duration::from_secs(10);
 
@@ -72,7 +72,7 @@ pub struct ClaimedInvoice {
 ///
 /// Clones are the same session. It is closed in the background when the last clone and the last
 /// lease are dropped. Before the process exits, await [`Session::close`] instead, or the leases
-/// stand until the TTL ends.
+/// stay held until the TTL ends.
 #[derive(Clone)]
 pub struct Session {
     handle: Arc<SessionHandle>,
@@ -128,7 +128,7 @@ impl Client {
 }
 
 impl Session {
-    /// The session's id, drawn at random.
+    /// The session's id in the ledger.
     #[must_use]
     pub fn id(&self) -> SessionId {
         self.state().id
@@ -167,8 +167,9 @@ impl Session {
 
     /// Acquires the lease on an invoice, and holds it until it is released, dropped or lost.
     ///
-    /// After `Unknown`, or when this future is dropped, the request is withdrawn in the background,
-    /// so that no lease stays held without a guard.
+    /// After `Unknown`, or when this future is dropped, the client takes the request back in the
+    /// background, so that no lease stays held without a guard. If the lease ends before the
+    /// response arrives, the client asks again, up to three times.
     pub async fn acquire(
         &self,
         invoice_id: &str,
@@ -210,8 +211,8 @@ impl Session {
     /// in order. The response comes when all results are known, also of the requests that wait.
     ///
     /// After `Unknown`, for an item or for the whole call, or when this future is dropped, the
-    /// requests are withdrawn in the background. Unlike [`Session::acquire`] this does not ask
-    /// again when a request ended before its response arrived ([`Rejection::LeaseEnded`]).
+    /// client takes the requests back in the background. Unlike [`Session::acquire`] this does not
+    /// ask again when a request ended before its response arrived ([`Rejection::LeaseEnded`]).
     pub async fn acquire_each<I: AsRef<str>>(
         &self,
         invoice_ids: &[I],
@@ -265,15 +266,16 @@ impl Session {
     /// come first, then the others by due time. After `Unknown`, or when this future is dropped,
     /// the leases are given back in the background.
     ///
-    /// This returns no invoice of a table, and none of which only a part is due:
-    /// [`Session::claim_work`] does.
+    /// Skips invoices that come from a source (the user's database table), and those of which only
+    /// a part is due. [`Session::claim_work`] returns them.
     pub async fn claim(&self, max: u32) -> Result<Claimed, Failure> {
         self.claim_for(max, None).await
     }
 
-    /// As [`Session::claim`], with only the invoices that this worker can charge: those of no table
-    /// or of the table `source`, and no open attempt of another account. The `amount_minor` of each
-    /// is the amount that is due. Begin its charge with [`LeaseGuard::begin_payment`].
+    /// As [`Session::claim`], for the invoices that this worker can charge: those that come from no
+    /// table, or from the table `source`. Skips an invoice whose open attempt uses another provider
+    /// account than `account`. The `amount_minor` of each invoice is the amount that is due. Begin
+    /// its charge with [`LeaseGuard::begin_payment`].
     ///
     /// Fails until the `release` of [`Client::ledger`] is at least 3 and charges are allowed.
     pub async fn claim_work(
@@ -434,7 +436,8 @@ impl WorkerSession {
     /// Acquires the lease on an invoice, and holds it until it is released, dropped or lost. Fails
     /// at once with [`Rejection::HeldByOther`] while another session holds it.
     ///
-    /// After `Unknown`, or when this future is dropped, the request is withdrawn in the background.
+    /// After `Unknown`, or when this future is dropped, the client takes the request back in the
+    /// background.
     pub async fn acquire(&self, invoice_id: &str) -> Result<LeaseGuard, Failure> {
         self.0.acquire(invoice_id, AcquireOptions::default()).await
     }

@@ -11,7 +11,8 @@ const BACK_OFF_FIRST: Duration = Duration::from_millis(25);
 /// Short enough that a client finds a new leader soon after its election.
 const BACK_OFF_MAX: Duration = Duration::from_millis(500);
 
-/// As [`within`], for a response or a part of one. The error after a time-out begins with `missed`.
+/// As [`within`], for a response or a part of one. A time-out becomes DEADLINE_EXCEEDED, with a
+/// message that begins with `missed`.
 pub(crate) async fn received_within<T>(
     clock: &dyn Clock,
     limit: Duration,

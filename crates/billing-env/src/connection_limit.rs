@@ -1,8 +1,9 @@
 //! Bounds the connections of a listener, so that idle or slow clients cannot keep others out.
 //!
 //! At the bound, the listener closes the connection that has waited longest for its client: in a
-//! TLS handshake, in a request's head or body, between two requests, or unread. It never closes a
-//! connection whose handler is working. A streamed response is safe only while it keeps writing.
+//! TLS handshake, in a request's head or body, between two requests, or unread. That connection is
+//! *replaced*. The listener never closes a connection whose handler is working. A streamed response
+//! is safe only while it keeps writing.
 
 use std::io;
 use std::net::SocketAddr;
@@ -97,7 +98,8 @@ impl ConnectionLimit {
         })
     }
 
-    /// The state of the newest connection from `client`.
+    /// The state of the newest connection from `client`. If there is none, returns a state that
+    /// belongs to no connection.
     #[must_use]
     pub fn state_of(&self, client: SocketAddr) -> ConnectionState {
         let open = self.0.open.lock();
@@ -145,7 +147,8 @@ fn replace_one(open: &[ConnectionState], now: MonoTime) {
 struct LimitedListener {
     listener: Box<dyn Listener>,
     limit: Arc<OpenConnections>,
-    /// The connection that waits for a free slot. It is kept here, so that `accept` is safe to cancel.
+    /// The connection that waits for a free slot. It is kept here, so that `accept` is safe to
+    /// cancel.
     next: Option<(BoxIo, SocketAddr)>,
 }
 

@@ -26,7 +26,8 @@ pub fn read_small_text(path: &Path) -> io::Result<String> {
     io::read_to_string(&read_small_file(path)?[..])
 }
 
-/// Opens a file that the caller reads more than once. Does not wait for the writer of a pipe.
+/// Opens a file that the caller reads more than once. Refuses anything but a regular file, so it
+/// never waits for the writer of a pipe.
 pub fn open_regular_file(path: &Path) -> io::Result<File> {
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other("not a regular file"));

@@ -15,7 +15,7 @@ pub struct MissingPrograms {
 }
 
 /// The paths of these programs. One beside the running program wins over one on `PATH`, because it
-/// is of the same version.
+/// is of the same version. The error names all missing programs, and says how to install them.
 pub fn find_programs<const N: usize>(names: [&str; N]) -> Result<[PathBuf; N], MissingPrograms> {
     let own = env::current_exe().unwrap_or_default();
     let beside = own.parent().unwrap_or(&own);
@@ -65,8 +65,8 @@ fn is_program(file: &Path) -> bool {
     metadata.is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
 }
 
-/// The repository and the commit from which `cargo install` took billingd's programs, by its list of
-/// lines such as `"billingctl 0.1.0 (git+URL?branch=main#COMMIT)" = ["billingctl"]`.
+/// The repository and the commit from which `cargo install` took billingd's programs, by its list
+/// of lines such as `"billingctl 0.1.0 (git+URL?branch=main#COMMIT)" = ["billingctl"]`.
 fn git_source(installed: &str) -> Option<(&str, &str)> {
     let line = installed
         .lines()

@@ -45,7 +45,7 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 /// Accepted connections, each with its client.
 pub type Connections = BoxStream<'static, (BoxIo, Origin)>;
 
-/// The connections of `listener`, without TLS.
+/// The connections of `listener`, without TLS. A failed accept is retried after a pause.
 pub fn plain_connections(listener: Box<dyn Listener>) -> Connections {
     Box::pin(futures::stream::unfold(listener, |mut listener| async {
         loop {
@@ -65,9 +65,10 @@ pub struct HttpServer {
 }
 
 impl HttpServer {
-    /// Listens on `address`, and serves the connections that `accept` yields. Each request has its
-    /// [`Origin`] as an extension. A connection beyond `connections_max` replaces one that waits
-    /// for its client. It is closed at once if a handler runs for each of the others.
+    /// Listens on `address` in a new thread, and serves `router` on the connections that `accept`
+    /// yields. Each request has its [`Origin`] as an extension. A connection beyond
+    /// `connections_max` replaces one that waits for its client. It is closed at once if a handler
+    /// runs for each of the others.
     pub async fn start(
         address: &str,
         connections_max: usize,

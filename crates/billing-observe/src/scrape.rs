@@ -100,7 +100,8 @@ impl Scrape {
         self.add(name, help, Info::new(labels));
     }
 
-    /// Adds when the certificates of the process expire, in Unix seconds.
+    /// Adds when the certificates of the process expire, in Unix seconds. `own` is for its
+    /// certificate, and `authority` for its CA.
     pub fn certificates(&mut self, own: Option<i64>, authority: i64) {
         let ends = [("own", own), ("authority", Some(authority))].into_iter();
         self.gauges(

@@ -1,7 +1,8 @@
 //! Sends traces to an OpenTelemetry collector, over OTLP and gRPC.
 //!
 //! Only spans with the target [`SPANS`] are sent. They may name invoices, but no session, request
-//! body or secret. A slow collector delays nothing: the exporter drops spans when its queue is full.
+//! body or secret. A slow collector delays nothing: the exporter drops spans when its queue is
+//! full.
 
 use std::collections::HashMap;
 use std::error::Error;
@@ -34,7 +35,8 @@ pub struct Traces {
 
 impl Traces {
     /// Starts the exporter. It connects to `endpoint` when there is a span to send. `instance`
-    /// tells the processes of one `service` apart.
+    /// tells the processes of one `service` apart. `OTEL_SERVICE_NAME` overrides `service`. Refuses
+    /// an endpoint that is not `http://`.
     pub fn start(
         endpoint: &str,
         service: &'static str,
@@ -107,7 +109,8 @@ pub fn trace_parent() -> Option<String> {
     headers.remove(TRACE_PARENT)
 }
 
-/// The span of one gRPC call on a node. It continues the caller's trace, if the call names one.
+/// The span of one gRPC call on a node. It continues the caller's trace, if the call names one. A
+/// call outside `billing.v1`, such as a health check, gets a disabled span.
 #[must_use]
 pub fn call_span(uri: &Uri, headers: &HeaderMap) -> Span {
     let Some(method) = uri

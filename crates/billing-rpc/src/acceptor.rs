@@ -36,7 +36,7 @@ pub struct Acceptor {
 
 impl Acceptor {
     /// Creates an acceptor that keeps at most `max` connections of `listener` open at the same
-    /// time.
+    /// time. `peer` names the callers in the log: `client` or `node`.
     pub fn new(
         listener: Box<dyn Listener>,
         clock: Arc<dyn Clock>,
@@ -78,7 +78,8 @@ impl Acceptor {
         })
     }
 
-    /// The accepted connections, each with its client, as an HTTP server takes them.
+    /// As [`Acceptor::incoming`], for an HTTP server: yields each connection with its caller's
+    /// address and identity.
     pub fn with_origins(self) -> BoxStream<'static, (BoxIo, Origin)> {
         Box::pin(self.incoming().filter_map(|connection| async {
             let connection = connection.ok()?;

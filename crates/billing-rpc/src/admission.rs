@@ -42,7 +42,8 @@ pub type CallSpan = fn(&http::Uri, &http::HeaderMap) -> tracing::Span;
 /// the network.
 pub type ClientApi = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 
-/// Counts the calls of one node.
+/// Admission control: a tower layer that checks each call's cluster and role, and bounds the calls
+/// in flight.
 #[derive(Clone)]
 pub struct Admission {
     free: Arc<Semaphore>,
@@ -55,8 +56,9 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// Creates an admission that allows at most `calls_max` calls at the same time; one more gets
-    /// RESOURCE_EXHAUSTED at once.
+    /// Creates a layer that allows at most `calls_max` calls at the same time; one more gets
+    /// RESOURCE_EXHAUSTED at once. Responses name `folder_id` and the leader. The layer checks no
+    /// roles until [`Admission::with_access`].
     pub fn new(
         calls_max: usize,
         leader: LeaderHint,
@@ -79,13 +81,12 @@ impl Admission {
         Admission { access, ..self }
     }
 
-    /// Records a span for each admitted call.
+    /// Records a span for each call that passes the checks.
     pub fn with_spans(self, spans: Option<CallSpan>) -> Admission {
         Admission { spans, ..self }
     }
 
-    /// Returns a service that runs the checks of this admission before it passes a call to
-    /// `routes`.
+    /// Returns a service that runs the checks of this layer before it passes a call to `routes`.
     pub fn api(&self, routes: Routes) -> ClientApi {
         BoxCloneSyncService::new(self.layer(routes))
     }

@@ -1,6 +1,6 @@
-//! An accepted connection. It is closed if it does not send the HTTP/2 preface in time, so that idle
-//! sockets cannot use up a listener's bound. Clients and nodes send the preface right after they
-//! connect. Later, HTTP/2 pings detect dead connections.
+//! An accepted connection. It is closed if it does not send the HTTP/2 preface in time, so that
+//! idle sockets cannot use up a listener's bound. Clients and nodes send the preface right after
+//! they connect. Later, HTTP/2 pings detect dead connections.
 
 use std::io;
 use std::pin::Pin;
@@ -18,7 +18,7 @@ pub(crate) const PREFACE_BYTES: usize = 24;
 /// The largest metadata of one request.
 pub(crate) const METADATA_BYTES_MAX: u32 = 16 << 10;
 
-/// An accepted connection. It counts until it is dropped.
+/// An accepted connection. It counts towards its listener's bound until it is dropped.
 pub struct Connection {
     pub(crate) io: BoxIo,
     pub(crate) origin: Origin,
@@ -30,6 +30,8 @@ pub struct Connection {
 }
 
 impl Connection {
+    /// Wraps a connection, and starts the time-out for its preface. Holds `permit` until it is
+    /// dropped.
     pub(crate) fn new(
         io: BoxIo,
         origin: Origin,

@@ -61,7 +61,8 @@ impl Handshakes {
         }));
     }
 
-    /// Waits for the next handshake that succeeds. Safe to cancel.
+    /// Drives all queued handshakes, and returns the connection of the next one that succeeds.
+    /// Waits for ever if none is left. Safe to cancel.
     pub async fn succeeded(&mut self) -> Connection {
         while let Some(ended) = self.running.next().await {
             if let Some(connection) = ended {

@@ -24,7 +24,9 @@ const CONNECTIONS_MAX: usize = 1_024;
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 
-/// Serves `api` until `stop` is cancelled, then finishes the calls in flight.
+/// Serves `api` on the operator's Unix socket until `stop` is cancelled, then finishes the calls in
+/// flight. Each connection begins with the handshake for `token`. With a wrong token, its calls
+/// have no identity.
 pub fn serve_operators(
     listener: OperatorListener,
     token: OperatorToken,

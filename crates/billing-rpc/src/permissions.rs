@@ -1,5 +1,5 @@
-//! Which role may call which method. The table of commands in `billing-core` says it for methods that
-//! send a command, and this file for the others. A method that neither names is refused.
+//! Which role may call which method. The table of commands in `billing-core` says it for methods
+//! that send a command, and this file for the others. A method that neither names is refused.
 
 use billing_access::Principal;
 use billing_access::Role::{self, Backup, Gate, Node, Operator, Reader, Worker};
@@ -70,7 +70,9 @@ fn stricter_entry_name(kind: &EntryKind) -> Option<&'static str> {
     }
 }
 
-/// Refuses a caller that may not call `method`, such as `AcquireLease`.
+/// Refuses a caller that lacks the role for `method`, such as `AcquireLease`. For some methods that
+/// change an invoice outside a charge, also refuses a caller without a token or a certificate. An
+/// unknown method is UNIMPLEMENTED.
 pub fn permit(caller: &Principal, method: &str) -> Result<(), Status> {
     let Some(needed) = roles_for(method) else {
         return Err(Status::unimplemented("this node does not know the method"));

@@ -22,7 +22,8 @@ impl ApiKey {
         self.account.starts_with("pk_")
     }
 
-    /// The masked key of Stripe's messages: its prefix and last four characters.
+    /// Returns the key as Stripe's messages show it: its prefix, asterisks, and its last four
+    /// characters. The end of a short key is hidden too.
     pub fn masked(&self) -> String {
         const SHOWN: usize = 4;
         // All prefixes have the same length.
@@ -39,8 +40,8 @@ impl ApiKey {
     }
 }
 
-/// Reads the key from Basic (`-u sk_test_...:`) or Bearer authentication. Refuses live keys unless
-/// `live_keys` is set.
+/// Reads the key from Basic (`-u sk_test_...:`) or Bearer authentication. Accepts any key with the
+/// prefix of a test key, and with `live_keys` also that of a live key.
 pub fn api_key(headers: &HeaderMap, live_keys: bool) -> Result<ApiKey, ApiError> {
     let header = headers
         .get(AUTHORIZATION)

@@ -17,7 +17,8 @@ const MERCHANT_FIELDS: [&str; 6] = [
     "statement_descriptor_suffix",
 ];
 
-/// Refuses a request that needs a secret key. The operation compares the client secret.
+/// Checks a request that has a publishable key. Allows only creating a payment method, and reading
+/// or confirming a PaymentIntent with a `client_secret`. The operation compares that secret.
 pub fn admit(request: &ReceivedRequest, params: &Params) -> Result<(), ApiError> {
     match request.endpoint().as_str() {
         CREATE_METHOD => Ok(()),
@@ -26,6 +27,8 @@ pub fn admit(request: &ReceivedRequest, params: &Params) -> Result<(), ApiError>
     }
 }
 
+/// Removes the fields that only a secret key can read from a PaymentIntent's JSON. Leaves other
+/// values as they are.
 pub fn hide_merchant_fields(value: &mut Value) {
     if let Value::Object(fields) = value
         && fields.contains_key("client_secret")

@@ -18,6 +18,7 @@ pub struct Decline {
 }
 
 impl Decline {
+    /// Returns the 402 `card_error` with the codes of this decline.
     pub fn error(&self) -> ApiError {
         ApiError::card(self.code, self.decline_code, self.message)
             .with("advice_code", self.advice_code)

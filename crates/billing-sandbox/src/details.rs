@@ -20,7 +20,8 @@ pub struct Details {
 }
 
 impl Details {
-    /// Takes the parameters of a creation.
+    /// Removes these fields from the parameters of a new payment. Refuses a statement suffix that
+    /// is too long, an invalid email address, and metadata beyond Stripe's limits.
     pub fn take(params: &mut Params) -> Result<Details, ApiError> {
         let suffix = "statement_descriptor_suffix";
         let mut details = Details {
@@ -39,7 +40,8 @@ impl Details {
         Ok(details)
     }
 
-    /// Takes the only two of these parameters that Stripe documents for a confirmation.
+    /// Takes `receipt_email` and `payment_method_types` from the parameters and applies them.
+    /// Stripe lets a confirmation change only these two. Refuses an invalid email address.
     pub fn change_on_confirmation(&mut self, params: &mut Params) -> Result<(), ApiError> {
         if let Some(email) = params.take_change("receipt_email") {
             self.receipt_email = Some(email).filter(|email| !email.is_empty());

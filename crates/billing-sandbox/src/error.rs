@@ -41,7 +41,7 @@ impl ApiError {
         self.fields.insert(name.to_owned(), value);
     }
 
-    /// An invalid request. It was not executed, and its idempotency key is not stored.
+    /// A 400 for an invalid request. It was not executed, and its idempotency key is not stored.
     pub fn invalid(code: &str, param: &str, message: impl Into<String>) -> Self {
         Self::malformed(message)
             .with("code", Some(code))
@@ -75,14 +75,15 @@ impl ApiError {
         Self::malformed(message).after_execution()
     }
 
-    /// The state of the object does not allow the request. The idempotency key stores this response.
+    /// The state of the object does not allow the request. The idempotency key stores this
+    /// response.
     pub fn not_allowed(code: &str, message: impl Into<String>) -> Self {
         Self::malformed(message)
             .after_execution()
             .with("code", Some(code))
     }
 
-    /// Another request is changing the object.
+    /// A 429: another request is changing the object.
     pub fn lock_timeout() -> Self {
         let message = "Another request holds the lock on this object.";
         Self::refused(StatusCode::TOO_MANY_REQUESTS, message).with("code", Some("lock_timeout"))
@@ -190,7 +191,8 @@ impl ApiError {
         Self::refused(StatusCode::FORBIDDEN, message).with("code", Some("secret_key_required"))
     }
 
-    /// An internal error. As with Stripe, the request may or may not have been executed.
+    /// A 500. As with Stripe, the request may or may not have been executed. The idempotency key
+    /// stores this response.
     pub fn internal() -> Self {
         let status = StatusCode::INTERNAL_SERVER_ERROR;
         Self::new(status, "api_error", "An unknown error occurred.").after_execution()
@@ -254,7 +256,7 @@ impl ApiError {
         self
     }
 
-    /// Applies a change to every field, such as the PaymentIntent of a decline.
+    /// Applies `change` to the value of every field, such as the PaymentIntent of a decline.
     pub fn with_fields(mut self, change: impl Fn(&mut Value)) -> Self {
         self.fields.iter_mut().for_each(|(_, field)| change(field));
         self

@@ -1,5 +1,6 @@
 //! Injects faults into requests: delays, lost responses, errors and declines. All random choices
-//! come from one seeded generator, so a run can be repeated. The books are always correct.
+//! come from one seeded generator, so a run can be repeated. The books (the charges of each
+//! invoice) are always correct.
 
 use std::ops::RangeInclusive;
 use std::str::FromStr;
@@ -191,6 +192,7 @@ impl FaultGenerator {
         }
     }
 
+    /// Counts one more POST, and draws its faults.
     pub fn faults_of_next_post(&mut self, faults: &Faults) -> PostFaults {
         self.posts += 1;
         PostFaults {

@@ -14,6 +14,8 @@ const PARAMETERS_MAX: usize = 256;
 pub struct Params(BTreeMap<String, String>);
 
 impl Params {
+    /// Parses a form. Gives each item of a list such as `expand[]` a numbered key. Refuses a
+    /// duplicate key, and more than `PARAMETERS_MAX` parameters.
     pub fn parse(bytes: &[u8]) -> Result<Params, ApiError> {
         let mut params = BTreeMap::new();
         for (position, (key, value)) in form_urlencoded::parse(bytes).enumerate() {
@@ -40,7 +42,8 @@ impl Params {
         self.0.remove(key).filter(|value| !value.is_empty())
     }
 
-    /// Takes a parameter that may be empty. An empty value clears the field.
+    /// Removes and returns a parameter, even an empty one. In an update, an empty value clears the
+    /// field.
     pub fn take_change(&mut self, key: &str) -> Option<String> {
         self.0.remove(key)
     }
@@ -58,6 +61,7 @@ impl Params {
         text.parse().map(Some).map_err(invalid)
     }
 
+    /// Takes a boolean parameter. An absent or empty one is false.
     pub fn take_bool(&mut self, key: &str) -> Result<bool, ApiError> {
         match self.take(key).as_deref() {
             // Python's `requests` encodes booleans with a capital letter.
@@ -70,7 +74,7 @@ impl Params {
         }
     }
 
-    /// Takes `prefix[key]=value` pairs, and drops those with an empty value.
+    /// As `take_map_changes`, but drops the pairs with an empty value.
     pub fn take_map(&mut self, prefix: &str) -> Result<BTreeMap<String, String>, ApiError> {
         Ok(self
             .take_map_changes(prefix)?
@@ -79,7 +83,8 @@ impl Params {
             .collect())
     }
 
-    /// Takes `prefix[key]=value` pairs. An empty value clears the field.
+    /// Takes `prefix[key]=value` pairs, including those with an empty value, which clears the key
+    /// in an update. Refuses pairs beyond Stripe's limits for metadata.
     pub fn take_map_changes(&mut self, prefix: &str) -> Result<Vec<(String, String)>, ApiError> {
         let changes = self.take_group(prefix);
         if changes.len() > METADATA_PAIRS_MAX {

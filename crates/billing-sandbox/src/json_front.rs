@@ -11,7 +11,8 @@ use crate::error::ApiError;
 /// The most payments in one list.
 const FOUND_MAX: &str = "100";
 
-/// Translates a query to that of `/v1/charges/search`.
+/// Translates `key=...` to a query of `/v1/charges/search` for the charges with that idempotency
+/// key in their metadata.
 pub fn search_query(query: &str) -> Result<String, ApiError> {
     let mut parameters = form_urlencoded::parse(query.as_bytes());
     let (_, key) = parameters
@@ -26,7 +27,8 @@ pub fn search_query(query: &str) -> Result<String, ApiError> {
     Ok(query.finish())
 }
 
-/// Translates a payment to the form of `/v1/charges`. `key` is the request's idempotency key.
+/// Translates a JSON payment to the form of `/v1/charges`. Puts its invoice and `key`, the
+/// request's idempotency key, into the metadata.
 pub fn charge_form(key: Option<&str>, body: &[u8]) -> Result<String, ApiError> {
     let payment_request: Value = serde_json::from_slice(body)
         .map_err(|error| ApiError::malformed(format!("The body is not JSON: {error}")))?;
@@ -51,7 +53,8 @@ pub fn charge_form(key: Option<&str>, body: &[u8]) -> Result<String, ApiError> {
     Ok(form.finish())
 }
 
-/// Translates a response of `/v1/charges`. Returns a body that is not JSON unchanged.
+/// Translates a charge, a list of charges or an error from Stripe's format to that of the JSON API.
+/// Returns a body that is not JSON unchanged.
 pub fn translate_response(body: Bytes) -> Bytes {
     let Ok(response) = serde_json::from_slice::<Value>(&body) else {
         return body;

@@ -55,8 +55,8 @@ impl Keys {
         }
     }
 
-    /// Checks a request against the earlier use of its idempotency key. Reserves a new key for this
-    /// request.
+    /// Forgets expired keys, and checks a request against the earlier use of its idempotency key.
+    /// Reserves a new key for this request.
     pub fn claim(
         &mut self,
         account: &str,
@@ -93,7 +93,7 @@ impl Keys {
         }
     }
 
-    /// Forgets a key whose request was not executed.
+    /// Forgets a key that `claim` has reserved, so that a retry is executed as a new request.
     pub fn drop_claim(&mut self, account: &str, key: &str) {
         self.entries.remove(&(account.to_owned(), key.to_owned()));
     }

@@ -12,7 +12,8 @@ use crate::limits::METADATA_PAIRS_MAX;
 
 pub type Metadata = BTreeMap<String, String>;
 
-/// Returns the metadata after the changes. An empty value removes its key.
+/// Returns the metadata after the changes. An empty value removes its key. Fails if more than
+/// `METADATA_PAIRS_MAX` pairs remain.
 pub fn changed_metadata(
     old: &Metadata,
     changes: Vec<(String, String)>,
@@ -219,7 +220,7 @@ impl ChargeStatus {
         }
     }
 
-    /// The API shows an authorization as a success that is not captured.
+    /// Returns the status that the API shows: `Authorized` and `Released` become `Succeeded`.
     pub fn in_api(self) -> ChargeStatus {
         match self {
             ChargeStatus::Authorized | ChargeStatus::Released => ChargeStatus::Succeeded,
@@ -253,7 +254,7 @@ pub struct Charge {
 }
 
 impl Charge {
-    /// Whether the bank took all of the money back for good.
+    /// Whether lost disputes cover the whole amount. Refunds do not count.
     pub fn is_returned(&self) -> bool {
         self.lost >= self.amount
     }

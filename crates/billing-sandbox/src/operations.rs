@@ -62,7 +62,8 @@ pub struct Call {
 }
 
 impl Call {
-    /// Executes the operation, and expands ids in the response.
+    /// Ends the bank debits that are due, executes the operation, and expands the ids that
+    /// `expand[]` names in the response.
     pub fn execute(&self, context: &mut Context<'_>, mut params: Params) -> ApiResult {
         context.provider.advance(context.now);
         let expanded = params.take_list("expand");
@@ -73,6 +74,7 @@ impl Call {
     }
 }
 
+/// Creates a customer, and attaches the `source` or `payment_method` if one is given.
 pub fn create_customer(context: &mut Context<'_>, _: &str, params: Params) -> ApiResult {
     let id = context.id("cus");
     new_customer(id, params, context)
@@ -100,6 +102,7 @@ pub fn delete_customer(context: &mut Context<'_>, id: &str, params: Params) -> A
     context.provider.delete_customer(id)
 }
 
+/// Returns a payment method. The name of a test method, such as `pm_card_visa`, creates a new one.
 pub fn get_method(context: &mut Context<'_>, id: &str, params: Params) -> ApiResult {
     params.finish()?;
     // The name of a test method creates a new method, as at Stripe.
@@ -135,12 +138,15 @@ pub fn search_intents(context: &mut Context<'_>, _: &str, params: Params) -> Api
     search(Provider::search_intents, params, context)
 }
 
+/// Returns a PaymentIntent. Checks `client_secret` if the request has one.
 pub fn get_intent(context: &mut Context<'_>, id: &str, mut params: Params) -> ApiResult {
     check_client_secret(context, id, &mut params)?;
     params.finish()?;
     context.provider.intent(id)
 }
 
+/// Confirms a PaymentIntent, and may inject a decline. Checks `client_secret` if the request has
+/// one.
 pub fn confirm_intent(context: &mut Context<'_>, id: &str, mut params: Params) -> ApiResult {
     check_client_secret(context, id, &mut params)?;
     let confirm = confirm(&mut params, context)?;
@@ -347,6 +353,7 @@ fn customer_change(params: &mut Params) -> Result<CustomerChange, ApiError> {
     Ok(change)
 }
 
+/// Creates a card from a test token or a test card number. Refuses any other `type`.
 pub fn create_method(context: &mut Context<'_>, _: &str, mut params: Params) -> ApiResult {
     let kind = params.require("type")?;
     if kind != "card" {
@@ -380,6 +387,7 @@ pub fn import_method(context: &mut Context<'_>, _: &str, mut params: Params) -> 
     Ok(context.provider.create_method(id, visa, Default::default()))
 }
 
+/// Lists the payment methods of the customer that the required parameter `customer` names.
 pub fn list_methods(context: &mut Context<'_>, _: &str, mut params: Params) -> ApiResult {
     let customer = params.require("customer")?;
     methods_page(context, &customer, params, "/v1/payment_methods")
@@ -418,7 +426,8 @@ fn amount_and_currency(
     Ok((amount, currency))
 }
 
-/// Creates a charge without a PaymentIntent, as `POST /v1/charges` does.
+/// Creates a charge without a PaymentIntent, as `POST /v1/charges` does. Without `source`, it
+/// charges the customer's default payment method. Refuses `capture=false`.
 pub fn charge_directly(context: &mut Context<'_>, _: &str, mut params: Params) -> ApiResult {
     let (amount, currency) = amount_and_currency(&mut params, context)?;
     if params
@@ -448,6 +457,7 @@ pub fn charge_directly(context: &mut Context<'_>, _: &str, mut params: Params) -
     context.provider.charge_directly(id, new, fresh)
 }
 
+/// Creates a PaymentIntent, and with `confirm=true` also confirms it.
 pub fn create_intent(context: &mut Context<'_>, _: &str, mut params: Params) -> ApiResult {
     let (amount, currency) = amount_and_currency(&mut params, context)?;
     let manual_capture = match params.take("capture_method").as_deref() {

@@ -15,6 +15,8 @@ pub struct Query {
 }
 
 impl Query {
+    /// Parses clauses such as `status:'succeeded'`, on `customer`, `status` or a metadata key.
+    /// Refuses other fields, a mix of AND and OR, and more than `CLAUSES_MAX` clauses.
     pub fn parse(text: &str) -> Result<Query, ApiError> {
         let invalid = |why: String| ApiError::invalid_value("query", why);
         let mut clauses = Vec::new();

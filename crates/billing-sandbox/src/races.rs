@@ -36,6 +36,7 @@ impl Races {
 pub struct Racer(Arc<Barrier>);
 
 impl Racer {
+    /// Waits until all requests of the race have arrived, for `WAIT_MAX` at most.
     pub async fn wait_for_others(self, clock: &dyn Clock) {
         within(clock, WAIT_MAX, self.0.wait()).await;
     }

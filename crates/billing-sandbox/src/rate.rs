@@ -30,7 +30,7 @@ impl RateLimits {
 /// Allows no burst: the limits hold for every period of one second.
 #[derive(Default)]
 pub struct RateLimiter {
-    /// For each account, time and endpoint of its admitted requests in the last second.
+    /// For each account, time and endpoint of its accepted requests in the last second.
     recent: HashMap<String, VecDeque<(MonoTime, String)>>,
     admitted: u64,
     refused: u64,
@@ -38,7 +38,7 @@ pub struct RateLimiter {
 
 impl RateLimiter {
     /// Counts a request, or refuses it with a 429 if the account or the endpoint has reached its
-    /// limit.
+    /// limit. If `limits.all` is 0, neither limit applies.
     pub fn admit(
         &mut self,
         account: &str,
@@ -66,7 +66,7 @@ impl RateLimiter {
         Ok(())
     }
 
-    /// The response to `GET /_config/requests`.
+    /// Returns how many requests were accepted and refused, for `GET /_config/requests`.
     pub fn counts(&self) -> Value {
         json!({ "admitted": self.admitted, "rate_limited": self.refused })
     }

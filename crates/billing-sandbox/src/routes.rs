@@ -157,7 +157,8 @@ fn operation_routes<T: 'static, S: Clone + Send + Sync + 'static>(
     router
 }
 
-/// Asks the router for the operation of a request.
+/// Returns the operation and the id for a method and a path, without executing anything. `None`: no
+/// operation has this route.
 pub fn route(method: Method, path: &[u8]) -> Option<Call> {
     static ROUTER: LazyLock<Router> =
         LazyLock::new(|| operation_routes(|call: Call| async { Extension(call) }).with_state(()));

@@ -1,4 +1,5 @@
-//! Starts a sandbox and serves its connections. `SandboxHandle` reaches the same service without HTTP.
+//! Starts a sandbox and serves its connections. `SandboxHandle` reaches the same service without
+//! HTTP.
 
 use std::fs::File;
 use std::io;
@@ -51,7 +52,7 @@ pub struct Sandbox {
 
 impl Sandbox {
     /// Listens on `address` (port 0 selects a free port) and serves requests on the current
-    /// runtime.
+    /// runtime. Refuses `settings.live` without TLS.
     pub async fn start(env: Env, settings: Settings, address: &str) -> Result<Sandbox, StartError> {
         if settings.live && settings.tls.is_none() {
             return Err(StartError::LiveWithoutTls);
@@ -101,7 +102,8 @@ pub struct SandboxHandle {
 }
 
 impl SandboxHandle {
-    /// Creates a sandbox that listens on no port.
+    /// Creates a sandbox that listens on no port. Opens the journal and replays the state file, if
+    /// the settings name them.
     pub fn new(env: Env, settings: Settings) -> Result<SandboxHandle, StartError> {
         let journal = settings
             .journal

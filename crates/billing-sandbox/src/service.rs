@@ -121,8 +121,8 @@ impl Service {
         Ok(())
     }
 
-    /// Returns the books (the charges of each invoice, and totals). First executes the late
-    /// requests and ends the bank debits that are due.
+    /// Returns the books (the charges of each invoice, and totals). First executes the requests
+    /// that a fault has postponed until now, and ends the bank debits that are due.
     pub fn books(&self) -> Value {
         let now = self.now();
         let mut state = self.state();
@@ -148,7 +148,10 @@ impl Service {
         self.state.lock()
     }
 
-    /// Serves a request in its own task, so that it completes even if the client disconnects.
+    /// Serves an API request: checks its API key, the rate limits and its idempotency key, injects
+    /// faults, and executes it. Runs in its own task, so that it completes even if the client
+    /// disconnects. Answers 429 while `IN_FLIGHT_MAX` requests run. A response that a fault has
+    /// lost has the extension `ResponseLost`.
     pub async fn serve_detached(self: Arc<Self>, request: ReceivedRequest) -> Response {
         let Ok(permit) = self.running_requests.clone().try_acquire_owned() else {
             return self.refuse(
@@ -500,7 +503,9 @@ impl Service {
         Ok((key, params))
     }
 
-    /// Executes a request under `/_config/`. It needs no API key, and no fault applies.
+    /// Executes a request under `/_config/`. It needs no API key, and no fault applies. The
+    /// parameter `at` sets the request's time, in Unix seconds. First executes the requests that a
+    /// fault has postponed until now.
     pub fn execute_for_operator(&self, request: &ReceivedRequest) -> ApiResult {
         let mut params = match request.method {
             Method::GET => Params::parse(request.query.as_bytes())?,
@@ -517,7 +522,7 @@ impl Service {
     }
 }
 
-/// A response without a request id or an idempotency key.
+/// Turns a result into a JSON response, without headers for a request id or an idempotency key.
 pub fn plain_response(answer: &ApiResult) -> Response {
     reply(&answer_to(answer), &ResponseHeaders::default())
 }

@@ -1,6 +1,6 @@
 //! Lets the provider's objects outlast the process. Appends each request that has changed them to a
-//! file, with its time and the seed of its ids, and executes these requests again at the next start.
-//! Idempotency keys, injected faults and queued late requests are not kept.
+//! file, with its time and the seed of its ids, and executes these requests again at the next
+//! start. Idempotency keys, injected faults and queued late requests are not kept.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Write};
@@ -46,8 +46,9 @@ pub struct StateFile {
 }
 
 impl StateFile {
-    /// Opens or creates the file, and passes each of its changes to `execute`. That returns `None`
-    /// for a request that it does not know.
+    /// Opens or creates the file, locks it, and passes each of its changes to `execute`. That
+    /// returns `None` for a request that it does not know. Fails if a line is damaged, or its
+    /// outcome differs from the recorded one. Removes an incomplete last line.
     pub fn open(
         path: &Path,
         random: Arc<dyn RandomSource>,
@@ -83,7 +84,8 @@ impl StateFile {
         Ok(StateFile { file, random })
     }
 
-    /// Executes a call, and records it if it may have changed an object.
+    /// Executes a call, and records it if it may have changed an object. The call gets a generator
+    /// with a new seed, so that a replay draws the same ids. A failed write is only logged.
     pub fn execute(&mut self, call: &Call, context: Context<'_>, params: Params) -> ApiResult {
         let seed = self.random.next_u64();
         let mut context = Context {

@@ -22,8 +22,9 @@ pub enum CreatePayers {
 }
 
 impl CreatePayers {
-    /// The operations that create the request's payers. They fail for a payer that exists already,
-    /// and for the name of a test card.
+    /// Returns the calls that create the customers and payment methods that the request names, as
+    /// far as this setting allows. A new customer gets a default card. The calls fail for an id
+    /// that exists already, and for the name of a test card.
     pub(crate) fn imports(self, request: &ReceivedRequest) -> Vec<(Call, Params)> {
         let mut segments = request.path.split('/').skip(2).map(Into::into);
         let in_path = segments.next().zip(segments.next());

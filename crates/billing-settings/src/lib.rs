@@ -142,7 +142,8 @@ pub fn command<S: Args>() -> Command {
     S::augment_args(Command::new("settings"))
 }
 
-/// The settings among the arguments of `command`, each with its key.
+/// Returns the settings among the arguments of `command`, each with its key. They are the arguments
+/// with an environment variable, except `--config`.
 pub fn settings(command: &Command) -> impl Iterator<Item = (String, &Arg)> {
     let arguments = command.get_arguments();
     arguments
@@ -150,7 +151,8 @@ pub fn settings(command: &Command) -> impl Iterator<Item = (String, &Arg)> {
         .map(|arg| (key_of(arg), arg))
 }
 
-/// The values that flags and environment give.
+/// Returns the values that flags and environment variables give, each with its source. Leaves out
+/// defaults.
 pub fn given(command: &Command, matches: &ArgMatches) -> Values {
     let mut given = Values::new();
     for (key, arg) in settings(command) {
@@ -312,7 +314,8 @@ impl SettingForm {
     }
 }
 
-/// The values as words of a command line.
+/// Returns the values as words of a command line: `--flag=value` for each item, `--flag` for true,
+/// and nothing for false.
 pub fn as_flags(command: &Command, values: &Values) -> Vec<OsString> {
     let mut words = Vec::new();
     for (key, arg) in settings(command) {
@@ -332,7 +335,8 @@ pub fn as_flags(command: &Command, values: &Values) -> Vec<OsString> {
     words
 }
 
-/// Checks the values against the declarations, and adds the defaults to `values`.
+/// Parses `values` into the settings `S`, and adds the defaults to `values`. Fails for a missing or
+/// invalid setting. Does not read the environment.
 pub fn parse<S: Args>(values: &mut Values) -> Result<S, ConfigError> {
     let declared = command::<S>();
     for (key, arg) in settings(&declared) {

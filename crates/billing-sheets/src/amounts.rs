@@ -43,8 +43,9 @@ impl DecimalMark {
         }))
     }
 
-    /// Whether other rows can prove this mark for an amount. They cannot make `1.500` a fraction in
-    /// a currency without three decimal places, or thousands in a currency with them.
+    /// Whether `text` may be read with this mark, which other rows suggest. Always true unless both
+    /// marks can read it. `1.500` must be a fraction in a currency with three decimal places, and
+    /// thousands in any other.
     pub fn is_plausible(self, text: &str, currency: Currency) -> bool {
         let (_, number, _) = split_affixes(text).unwrap_or_default();
         let has_fraction = number.contains(if self == Self::Point { '.' } else { ',' });
@@ -84,7 +85,8 @@ fn split_affixes(text: &str) -> Option<(&str, &str, &str)> {
     Some((text[..start].trim(), &text[start..end], text[end..].trim()))
 }
 
-/// The number in a cell in thousandths, read with each decimal mark.
+/// Returns the number in a cell in thousandths, read with a decimal point and with a decimal comma.
+/// `None` for a reading that is invalid or has more than three places.
 pub(crate) fn thousandths(text: &str) -> [Option<u64>; 2] {
     MARKS.map(|mark| {
         let (whole, fraction) = mark.split(split_affixes(text)?.1)?;
@@ -108,7 +110,8 @@ pub(crate) fn is_split_amount(first: &str, second: &str) -> bool {
 }
 
 /// Reads an amount in major units and returns minor units. Without `mark`, an amount with two
-/// readings is an error.
+/// readings is an error. So is a negative amount, a sign or code of another currency, and more
+/// decimal places than the currency has.
 pub fn decimal_amount(
     text: &str,
     currency: Currency,
@@ -170,7 +173,9 @@ pub fn decimal_amount(
 }
 
 /// Reads an amount that an operator has typed, such as `40.00`, `40,00` or `40 EUR`, and returns
-/// minor units. A bare `4000` is refused, because other flags and files mean minor units by it.
+/// minor units. A bare `4000` is refused, because other flags and files mean minor units by it. A
+/// currency without decimal places allows it. Also refuses zero, and a number such as `1.500` whose
+/// mark may stand between thousands.
 pub fn typed_amount(text: &str, currency: Currency) -> Result<u64, String> {
     let text = text.trim();
     if let (Ok(number), 1..) = (text.parse::<u64>(), currency.decimals()) {

@@ -63,7 +63,8 @@ impl Column {
         }
     }
 
-    /// Marks the column as one of ids, so a number that a spreadsheet rounded breaks its row.
+    /// Marks the column as one of ids. A row is then [`Broken`](crate::Broken) if a spreadsheet has
+    /// rounded its id to a number such as `2.02612E+11`.
     pub const fn id(self) -> Column {
         Column {
             is_id: true,
@@ -71,8 +72,8 @@ impl Column {
         }
     }
 
-    /// Marks the column as one of amounts. A comma may split them, and the last row may be their
-    /// sum.
+    /// Marks the column as one of amounts. The table then reports an amount that an unquoted comma
+    /// may have split into two cells, and skips a last row that holds only the sum.
     pub const fn amount(self) -> Column {
         Column {
             is_amount: true,
@@ -135,8 +136,8 @@ impl Mapping {
         pair.map(|(_, heading)| heading.as_str())
     }
 
-    /// Adds `heading` as the choice for the column. Drops the punctuation that would need escaping.
-    /// Headings match without it.
+    /// Adds `heading` as the choice for the column. Replaces commas, apostrophes and control
+    /// characters with spaces, because they would need escaping. Headings match without them.
     pub(crate) fn with(mut self, column: &Column, heading: &str) -> Mapping {
         let heading = heading.replace(|c: char| c.is_control() || ",'".contains(c), " ");
         self.0.push((column.key.to_owned(), heading));

@@ -110,7 +110,8 @@ pub fn split_time(text: &str) -> (&str, Time) {
 }
 
 /// Reads a date. Without `order`, a date with two readings is an error. None: the text is not a
-/// date.
+/// date. A spreadsheet's day number, such as `46000`, is an error too, and so is a date that
+/// contradicts `order`.
 pub fn date(text: &str, order: Option<DateOrder>) -> Option<Result<Date, String>> {
     let fault = |fault: String| Some(Err(format!("{} {fault}", quoted(text))));
     if text.len() == 5 && is_digits(text) {

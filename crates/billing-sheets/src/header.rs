@@ -42,21 +42,24 @@ impl Header {
             .filter(|(place, _)| !self.places.contains(&Some(*place)))
     }
 
-    /// Whether a heading belongs to a column that the user has switched off.
+    /// Whether a heading resembles a column that the user has switched off, as with
+    /// `--columns status=`.
     pub fn is_declined(&self, heading: &str) -> bool {
         self.declined
             .iter()
             .any(|column| column.resembles(&folded(heading)))
     }
 
-    /// Lists the unused headings that the caller does not read either, if there are any.
+    /// Quotes, for a message, the headings that no column uses and whose index `is_read` rejects.
+    /// `None` if there are none.
     pub fn ignored(&self, is_read: impl Fn(usize) -> bool) -> Option<String> {
         let ignored = self.unused().filter(|(place, _)| !is_read(*place));
         Some(listed(ignored.map(|(_, heading)| heading))).filter(|list| !list.is_empty())
     }
 
-    /// Tries each separator on each line at the top, and takes the best match. Consumes only blank
-    /// lines.
+    /// Finds the header: tries each separator on the first `TOP_LINES_MAX` lines, and takes the
+    /// line that matches the columns best. Fails if a needed column has no heading or an ambiguous
+    /// one, or if `--columns` is wrong. Consumes only blank lines.
     pub(crate) fn find(
         records: &mut Records<impl Read>,
         columns: &[Column],

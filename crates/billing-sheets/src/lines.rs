@@ -15,15 +15,15 @@ use crate::{Options, Unreadable, workbook};
 /// Larger files are refused.
 const FILE_BYTES_MAX: u64 = 1 << 30;
 const FILE_LINES_MAX: u64 = 20_000_000;
-/// Longer lines are broken.
+/// A longer line is reported as unreadable, and the reader goes on.
 pub const LINE_BYTES_MAX: usize = 16 * 1024;
 /// A file with a longer line is refused. A device or a pipe may never end its line.
 const BROKEN_LINE_BYTES_MAX: u64 = 16 << 20;
 /// The bytes that identify the format of a file.
 const SIGNATURE_BYTES: u64 = 8;
 
-/// Opens a table. Refuses a file that is too large without reading it. A pipe has no size, so the
-/// reader fails when it reaches the limit.
+/// Opens a table. Refuses a folder, and a file that is too large without reading it. A pipe has no
+/// size, so the reader fails when it reaches the limit.
 pub fn open_file(path: &Path) -> io::Result<File> {
     let file = File::open(path)?;
     let metadata = file.metadata()?;
@@ -69,8 +69,9 @@ pub struct Lines<R> {
 }
 
 impl<R: Read> Lines<R> {
-    /// Begins to read `input` as lines of text. A byte order mark overrides the encoding in
-    /// `options`.
+    /// Begins to read `input` as lines of text. Converts an `.xlsx` workbook at once, and refuses
+    /// other formats that are not text, such as PDF. A byte order mark or recognisable UTF-16
+    /// overrides the encoding in `options`.
     pub fn open(mut input: R, options: &Options) -> Result<Self, Unreadable> {
         let mut start = Vec::new();
         (&mut input).take(SIGNATURE_BYTES).read_to_end(&mut start)?;
@@ -103,7 +104,8 @@ impl<R: Read> Lines<R> {
         })
     }
 
-    /// Returns the next line, or `None` at the end of the file.
+    /// Returns the next line, or `None` at the end of the file. Decodes a line that is not UTF-8 as
+    /// Windows-1252. Fails once the file has too many lines or bytes.
     pub fn read(&mut self) -> io::Result<Option<Line>> {
         let Some(bytes) = self.read_bytes()? else {
             return Ok(None);

@@ -58,7 +58,8 @@ impl<R: Read> Records<R> {
         Ok(self.ahead.get(offset))
     }
 
-    /// The record that begins `offset` lines ahead.
+    /// Splits the record that begins `offset` lines ahead, without consuming it. If a quote is not
+    /// closed or the line is too long, the record is that one line, and its `cells` are an error.
     pub fn peek(&mut self, offset: usize, separator: char) -> io::Result<Option<Record>> {
         let Some(first) = self.peek_line(offset)? else {
             return Ok(None);

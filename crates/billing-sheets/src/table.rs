@@ -99,7 +99,8 @@ impl<R: Read, const N: usize> Table<R, N> {
         }
     }
 
-    /// Like [`Table::open`], but the caller must have [`Header::proposal`] confirmed.
+    /// Like [`Table::open`], but accepts headings that only resemble their columns. The caller must
+    /// then ask the user to confirm [`Header::proposal`].
     pub fn open_with_proposal(
         input: R,
         columns: [Column; N],
@@ -126,7 +127,8 @@ impl<R: Read, const N: usize> Table<R, N> {
         &self.header
     }
 
-    /// Whether the file has billingd's own headings, and commas.
+    /// Whether the file has billingd's own headings, and commas. Its cells are then taken
+    /// literally: the apostrophe of `'-7` is not removed.
     pub fn is_verbatim(&self) -> bool {
         self.verbatim
     }

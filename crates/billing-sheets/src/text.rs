@@ -20,7 +20,8 @@ pub fn wrong(value: &str, bound: &impl Display) -> String {
     format!("{bound}, not {}", quoted(value))
 }
 
-/// Shortens a cell and escapes its control characters.
+/// Quotes a cell for a message. Cuts it after `SHOWN_CHARS_MAX` characters, and escapes its control
+/// characters.
 pub fn quoted(value: &str) -> String {
     match value.char_indices().nth(SHOWN_CHARS_MAX) {
         Some((end, _)) => format!("{:?}...", &value[..end]),
@@ -28,7 +29,8 @@ pub fn quoted(value: &str) -> String {
     }
 }
 
-/// Removes letter case, accents, spaces and punctuation: `Fällig am:` becomes `falligam`.
+/// Removes letter case, accents, spaces and punctuation except `#`: `Fällig am:` becomes
+/// `falligam`.
 pub fn folded(text: &str) -> String {
     text.nfkd()
         .filter(|c| c.is_alphanumeric() || *c == '#')
@@ -46,7 +48,8 @@ pub fn is_total(cell: &str) -> bool {
     label.chars().all(|c| c.is_ascii_alphabetic() || c == ' ') && is_one_of(TOTAL_LABELS, label)
 }
 
-/// Whether a cell is one of the [`folded`] words, which are separated by spaces.
+/// Whether the [`folded`] cell equals one of `words`, which are folded already and separated by
+/// spaces.
 pub fn is_one_of(words: &str, cell: &str) -> bool {
     let cell = folded(cell);
     !cell.is_empty() && words.split(' ').any(|word| word == cell)
@@ -97,7 +100,8 @@ pub fn without_text_marks(cell: &str) -> String {
 }
 
 /// The id for a customer's id or name. A valid id stays as it is. A name is percent-encoded
-/// (`Acme%20Ltd`), so that two customers with similar names never share a payment method.
+/// (`Acme%20Ltd`), so that two customers with similar names never share a payment method. Fails for
+/// control characters, and if the result is not a valid id.
 pub fn customer_id(name: &str) -> Result<CustomerId, String> {
     const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
     CustomerId::new(name).or_else(|bound| {

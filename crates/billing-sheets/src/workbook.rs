@@ -56,7 +56,7 @@ fn check_size(bytes: u64, bytes_max: u64, of: &str) -> Result<(), Refusal> {
 }
 
 /// Returns one sheet as tab-separated text: the one that `options` names, or the only visible one
-/// with a value.
+/// with a value. Refuses a workbook that is damaged or too large, and a formula without a result.
 pub fn read(input: impl Read, options: &Options) -> Result<String, Unreadable> {
     let mut packed = Vec::new();
     input.take(PACKED_BYTES_MAX + 1).read_to_end(&mut packed)?;

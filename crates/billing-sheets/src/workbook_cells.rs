@@ -9,7 +9,9 @@ const EXACT_BELOW: f64 = 1e15;
 const CUSTOM_FORMAT_ID_MIN: u32 = 164;
 const CURRENCY_SIGNS: [&str; 6] = ["€", "£", "¥", "₹", "R$", "$"];
 
-/// Returns the cell's value as text, or `None` if it has no value.
+/// Returns the cell's value as text, or `None` if it has no value. A date becomes `2026-12-31`,
+/// with its time if it has one. A number gets the leading zeros, fixed text or currency sign of a
+/// custom `format`. Every error becomes `#VALUE!`.
 pub fn cell_text(value: &DataRef, format: Option<&NumberFormat>) -> Option<String> {
     let custom = format.filter(|format| format.format_id >= Some(CUSTOM_FORMAT_ID_MIN));
     Some(match value {
@@ -91,8 +93,8 @@ fn formatted_id(number: &str, format: &str) -> Option<String> {
     Some(id)
 }
 
-/// Whether [`cell_text`] writes a number with a fraction like this. Its decimal mark is a point in
-/// every language.
+/// Whether `text` is a number with a fraction as [`cell_text`] writes it, such as `12.5` or
+/// `12.5€`. Its decimal mark is a point in every language.
 pub fn is_workbook_number(text: &str) -> bool {
     let number = CURRENCY_SIGNS
         .iter()

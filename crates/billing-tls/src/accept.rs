@@ -22,7 +22,10 @@ pub enum Accepted {
 }
 
 impl Tls {
-    /// Answers a handshake, without a time-out.
+    /// Does the server's side of a TLS handshake, without a time-out. Returns `Refused` for a
+    /// caller that speaks plain text, and on the port for nodes for a certificate without the role
+    /// `node`. A `Secure` connection fails later if the caller's certificate expires or loses its
+    /// CA.
     pub fn accept(&self, io: BoxIo, port: Port) -> BoxFuture<'static, io::Result<Accepted>> {
         let tls = self.clone();
         Box::pin(async move {

@@ -13,7 +13,9 @@ use crate::{Tls, certificate, stream};
 
 impl Tls {
     /// Connects to a node's gRPC port, and returns once both ends have accepted each other. TCP may
-    /// take `timeout`, and the handshake twice as long, since it needs two round trips.
+    /// take `timeout`, and the handshake twice as long, since it needs two round trips. Refuses a
+    /// server whose certificate lacks the role `node`. The connection fails later if that
+    /// certificate expires or loses its CA.
     pub fn connect(
         &self,
         env: &Env,

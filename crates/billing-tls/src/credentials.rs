@@ -17,7 +17,8 @@ const TOKEN_BYTES_MAX: usize = 1_024;
 pub struct Token(HeaderValue);
 
 impl Token {
-    /// Creates a token from its text. Ignores white space around the token.
+    /// Creates a token from its text. Ignores white space around the token. Refuses anything but
+    /// one word of at most 1,024 printable ASCII characters.
     pub fn new(token: &str) -> Result<Token, CredentialsError> {
         let token = token.trim();
         let is_word = (1..=TOKEN_BYTES_MAX).contains(&token.len())
@@ -64,7 +65,7 @@ impl Credentials {
     }
 
     /// Connects to a node's gRPC port. `tls_timeout` is that of [`Tls::connect`]; a plain
-    /// connection has none.
+    /// connection has none. Fails unless [`Credentials::may_call`] allows the address.
     pub fn connect(
         &self,
         env: &Env,

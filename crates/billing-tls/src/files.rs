@@ -70,8 +70,9 @@ impl Files {
         Ok(contents)
     }
 
-    /// Parses the files' bytes, and builds rustls' configurations. For a node, also checks its
-    /// certificate as the other nodes will.
+    /// Parses the files' bytes, and builds rustls' configurations. Refuses an own certificate that
+    /// has expired or does not match its key. For a node, also checks its certificate as the other
+    /// nodes will.
     pub fn load(&self, contents: Contents) -> Result<Loaded, CredentialsError> {
         // rustls deprecates ring because it lacks post-quantum key exchange.
         #[allow(deprecated)]
@@ -156,7 +157,8 @@ impl Loaded {
         })
     }
 
-    /// Verifies the chain of the server `host`, or without one the chain of a client.
+    /// Verifies a chain against the trusted CAs, at the current time. With `host` it must be a
+    /// server's chain for that name, and otherwise a client's.
     pub fn verify(
         &self,
         chain: &[CertificateDer<'_>],
@@ -191,6 +193,7 @@ impl Loaded {
     }
 }
 
+/// Reads a file of at most 1 MiB. The error names the file.
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, CredentialsError> {
     billing_env::read_small_file(path).map_err(|error| {
         let why = format!("{error}: check the path, and that this user may read the file");

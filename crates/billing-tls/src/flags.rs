@@ -43,7 +43,8 @@ pub struct ClientFlags<V: ClientVariables> {
 }
 
 impl<V: ClientVariables> ClientFlags<V> {
-    /// Reads the files that the flags name, and returns the client's credentials.
+    /// Reads the files that the flags name, and returns the client's credentials. Fails if `--cert`
+    /// or `--key` is given without the other one, or without `--cacert`.
     pub fn load(&self) -> Result<Credentials, CredentialsError> {
         let missing = |flag: &str, variable: &str| {
             Err(CredentialsError(format!(

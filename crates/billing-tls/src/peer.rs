@@ -43,8 +43,9 @@ impl Peer {
         }
     }
 
-    /// Returns whether the connection stays open. Closes it if a new handshake would refuse the
-    /// peer's certificate.
+    /// Verifies the peer's certificate again if it has expired or the files were reloaded, and
+    /// closes the connection if that fails. Returns false if the connection is closed or was
+    /// dropped.
     pub fn stays_open(&mut self, loaded: &Arc<Loaded>) -> bool {
         let Some(close) = self.close.upgrade() else {
             return false;

@@ -1,4 +1,5 @@
-//! Follows the certificate files, and closes connections whose peer is no longer trusted.
+//! Reloads the certificate files when they change, and closes connections whose peer is no longer
+//! trusted.
 //!
 //! A thread does both, so that a slow file system never blocks a runtime. It compares the files'
 //! bytes, which works for a rename, a write in place and a swapped symbolic link alike.
@@ -16,8 +17,8 @@ use crate::peer::Peer;
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
-/// The trusted CAs, and optionally this program's certificate and key. Changes to the files
-/// take effect within two seconds. Cheap to clone.
+/// The trusted CAs, and optionally this program's certificate and key. Changes to the files take
+/// effect within two seconds: each constructor starts a thread that polls them. Cheap to clone.
 #[derive(Clone)]
 pub struct Tls(Arc<SharedTls>);
 

@@ -29,7 +29,9 @@ pub enum PendingDebit {
 }
 
 impl Provider {
-    /// Charges the source at once. Like Stripe, a decline leaves a failed charge in the books.
+    /// Charges the source at once. A bank debit is `pending` at first. As at Stripe, a decline
+    /// returns an error and leaves a failed charge in the books. If the source is the name of a
+    /// test method, this creates a method with the id `fresh_id`.
     pub fn charge_directly(
         &mut self,
         id: String,
@@ -87,8 +89,8 @@ impl Provider {
         Ok(self.charges[position].to_json())
     }
 
-    /// Adds a charge to the books (the charges of each invoice) and to the index. Returns its
-    /// position.
+    /// Adds a charge to the books (the charges of each invoice) and to the index, and queues it for
+    /// the journal. Returns its position.
     pub(super) fn book(&mut self, charge: Charge) -> usize {
         let position = self.charges.len();
         let invoice = charge
@@ -119,7 +121,8 @@ impl Provider {
         self.changed_charges.push(position);
     }
 
-    /// How a bank debit with this payment method ends.
+    /// How a bank debit with this payment method ends. `Never` for an unknown method, and
+    /// `Succeeds` for one that is not a bank debit.
     pub(super) fn ending_of(&self, method: Option<&str>) -> DebitEnding {
         method
             .and_then(|id| self.methods.get(id))

@@ -20,9 +20,10 @@ pub struct CustomerChange {
 }
 
 impl Provider {
-    /// Creates a customer and attaches the payment method. Creates no customer if that fails.
-    /// `method`: the id of a method or the name of a test method, and the id for the method that a
-    /// name creates. `is_source`: it becomes the `default_source`.
+    /// Creates a customer, and attaches the payment method if one is given. Creates no customer if
+    /// that fails, or if the id is taken. `method` holds the id of a method or the name of a test
+    /// method, and then the id that a new test method gets. `is_source`: the method becomes the
+    /// `default_source`.
     pub fn create_customer(
         &mut self,
         id: String,
@@ -63,6 +64,7 @@ impl Provider {
         created
     }
 
+    /// Applies the changes. Refuses a default payment method that is not attached to this customer.
     pub fn update_customer(&mut self, id: &str, change: CustomerChange) -> ApiResult {
         let Some(customer) = self.customers.get_mut(id) else {
             return Err(missing_customer(id, StatusCode::NOT_FOUND));
@@ -105,6 +107,7 @@ impl Provider {
         self.customer(id)
     }
 
+    /// Returns a customer as JSON. For a deleted one, returns only its id and `deleted: true`.
     pub fn customer(&self, id: &str) -> ApiResult {
         if self.deleted_customers.contains(id) {
             return Ok(json!({ "id": id, "object": "customer", "deleted": true }));
@@ -162,7 +165,8 @@ impl Provider {
             .ok_or_else(|| missing_method(id, StatusCode::NOT_FOUND))
     }
 
-    /// Removes a payment method from its customer, also as the default one.
+    /// Removes a payment method from its customer, also as the default one. The method can never be
+    /// charged again.
     pub fn detach(&mut self, id: &str) -> ApiResult {
         let method = self
             .methods
@@ -181,7 +185,8 @@ impl Provider {
     }
 
     /// Attaches a payment method to a customer. If `id` names a test method, this creates a method
-    /// with the id `fresh_id`.
+    /// with the id `fresh_id`. Refuses another customer's method, and declines a test card that
+    /// fails when it is attached.
     pub fn attach(&mut self, id: &str, customer: &str, fresh_id: String) -> ApiResult {
         if !self.customers.contains_key(customer) {
             return Err(missing_customer(customer, StatusCode::BAD_REQUEST));

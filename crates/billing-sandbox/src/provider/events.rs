@@ -8,7 +8,7 @@ use crate::objects::{IntentStatus, ReturnKind};
 
 impl Provider {
     /// Returns an event for each outcome that no earlier call has returned. Derives the events from
-    /// the current state, so a sandbox that is never asked stores none.
+    /// the current state, so a status that began and ended between two calls has no event.
     pub fn take_events(&mut self) -> Value {
         let mut events = Vec::new();
         let mut reported = std::mem::take(&mut self.reported);

@@ -61,8 +61,9 @@ impl Index {
         }
     }
 
-    /// The objects that may match the query, the oldest first. Only a metadata pair or a customer
-    /// selects objects: AND needs one such clause, and OR allows no other.
+    /// Returns the positions of the objects that may match the query, the oldest first. Only
+    /// metadata pairs and customers are indexed. So this refuses an AND query without such a
+    /// clause, and an OR query with any other clause.
     pub fn candidates(&self, query: &Query) -> Result<BTreeSet<usize>, ApiError> {
         let mut indexed = query.clauses.iter().map(|(field, value)| {
             let positions = match metadata_key(field) {

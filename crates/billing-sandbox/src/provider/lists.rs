@@ -56,6 +56,8 @@ impl Provider {
         }
     }
 
+    /// Returns a page of the charges of a customer, of a PaymentIntent, or of the account. Refuses
+    /// both filters together.
     pub fn list_charges(
         &self,
         customer: Option<&str>,
@@ -118,7 +120,8 @@ impl Provider {
     }
 
     /// Returns the books: for each invoice its charges as [id, amount, currency, status], and
-    /// totals. A refund does not change the status of a charge.
+    /// totals. A refund does not change the status of a charge. A charge that was lost completely
+    /// in disputes is `returned`, and does not count towards `charged_twice`.
     pub fn books(&self) -> Value {
         let mut invoices = serde_json::Map::new();
         let mut charged_twice = 0_u64;

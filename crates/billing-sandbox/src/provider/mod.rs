@@ -91,13 +91,14 @@ pub struct Provider {
     books: BTreeMap<String, Vec<usize>>,
     /// Bank debits that are processing, in the order in which they end.
     processing: VecDeque<(MonoTime, PendingDebit)>,
-    /// Charges that are new or changed since the journal was last written.
+    /// Charges that are new or changed since the journal (the file of `--books`) was last written.
     changed_charges: Vec<usize>,
     /// The outcomes for which `take_events` has returned an event.
     reported: HashSet<String>,
 }
 
 impl Provider {
+    /// Creates an empty provider, whose bank debits stay `processing` for `processing_for`.
     pub fn new(processing_for: Duration) -> Provider {
         Provider {
             processing_for,
@@ -172,6 +173,9 @@ impl Provider {
         }
     }
 
+    /// Creates a PaymentIntent. With `confirm`, which includes the id for the charge, also confirms
+    /// it. A decline then returns an error, and the PaymentIntent stays. If `new` names a test
+    /// method, this creates a method with the id `fresh_id`.
     pub fn create_intent(
         &mut self,
         id: String,
@@ -256,7 +260,10 @@ impl Provider {
         Err(ApiError::invalid(code, "client_secret", message))
     }
 
-    /// Confirms a PaymentIntent. If this makes a charge, it gets the id `charge_id`.
+    /// Confirms a PaymentIntent, and replaces its `details`. Depending on the payment method, the
+    /// payment succeeds, is declined, is `processing`, or waits for the customer. Refuses a
+    /// PaymentIntent that is paid, authorized, processing or cancelled. A new charge gets the id
+    /// `charge_id`, and a new test method `fresh_id`.
     pub fn confirm(
         &mut self,
         id: &str,
@@ -296,6 +303,8 @@ impl Provider {
         self.confirm_at(position, confirm, charge_id)
     }
 
+    /// Cancels a PaymentIntent, and releases its charge if that is not captured yet. Refuses one
+    /// that is processing, paid or cancelled.
     pub fn cancel(&mut self, id: &str, reason: Option<String>) -> ApiResult {
         let position = self.position(id)?;
         let intent = &mut self.intents[position];
@@ -344,6 +353,7 @@ impl Provider {
         Ok(intent.to_json())
     }
 
+    /// Captures the whole amount of a PaymentIntent. Refuses any status but `requires_capture`.
     pub fn capture(&mut self, id: &str) -> ApiResult {
         let position = self.position_with(id, IntentStatus::RequiresCapture)?;
         self.end_intent(position, DebitEnding::Succeeds);
@@ -366,7 +376,9 @@ impl Provider {
         Ok(self.intents[position].to_json())
     }
 
-    /// The customer authenticates, or fails to. For a real customer, a browser does this.
+    /// Ends the 3-D Secure step of a PaymentIntent in `requires_action`. If the customer `passes`,
+    /// the card is charged, and may still be declined. Otherwise the PaymentIntent needs another
+    /// payment method. Returns the PaymentIntent, also after a decline.
     pub fn authenticate(&mut self, id: &str, passes: bool, charge_id: String) -> ApiResult {
         let position = self.position_with(id, IntentStatus::RequiresAction)?;
         let then = self.traits_of(position).map(|traits| traits.behaviour);

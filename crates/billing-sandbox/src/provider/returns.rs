@@ -50,7 +50,8 @@ impl Returns {
 }
 
 impl Provider {
-    /// Refunds a charge in full or in part. The charge stays in the books.
+    /// Refunds a charge in full or in part. The charge stays in the books. Refuses a charge with an
+    /// open dispute, and more than earlier refunds and lost disputes have left.
     pub fn refund(&mut self, new: NewRefund) -> ApiResult {
         let named = new.charge.as_ref().or(new.intent.as_ref());
         let position =
@@ -84,7 +85,8 @@ impl Provider {
         Ok(self.return_json(ReturnKind::Refund, refund))
     }
 
-    /// The customer's bank does not accept a refund, and the money returns to the merchant.
+    /// Marks a refund as failed, as when the customer's bank does not accept it. Its amount no
+    /// longer counts as refunded.
     pub fn fail_refund(&mut self, id: &str) -> ApiResult {
         let position = self.return_position(ReturnKind::Refund, id)?;
         let refund = &mut self.refunds.all[position];
@@ -95,9 +97,10 @@ impl Provider {
         Ok(self.return_json(ReturnKind::Refund, position))
     }
 
-    /// The bank takes a successful payment back. As at Stripe, that is a lost dispute, also for a
-    /// debit. Another `status` than `lost` leaves the dispute open, or lets the merchant win it.
-    /// Without `amount`, this decides the payment's last dispute, or opens one about all of it.
+    /// Opens or updates a dispute of a successful charge or PaymentIntent, and gives it `status`.
+    /// With `amount`, it opens a new dispute. Without, it updates the payment's last dispute, or
+    /// opens one for the whole amount if there is none. As at Stripe, a bank debit that the bank
+    /// takes back is a `lost` dispute.
     pub fn return_charge(&mut self, payment: &str, status: &str, amount: Option<u64>) -> ApiResult {
         let status = ["lost", "needs_response", "under_review", "won"]
             .into_iter()

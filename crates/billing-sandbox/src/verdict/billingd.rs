@@ -1,4 +1,4 @@
-//! The billingd between the job and the provider: `billingctl dev` on a temporary folder. The trial
+//! The billingd between the job and the provider: `billingctl dev` on a temporary folder. The test
 //! knows only its command line and its HTTP port.
 
 use std::fs;
@@ -21,8 +21,8 @@ pub struct Billingd {
 }
 
 impl Billingd {
-    /// Points the worker at the provider on this port of 127.0.0.1. The future returns the address
-    /// of the worker's HTTP API, once it can charge.
+    /// Starts `billingctl dev` in a temporary folder, with the provider on this port of 127.0.0.1.
+    /// The future returns the address of the worker's HTTP API, once it can charge.
     pub fn start(
         port: u16,
         metadata_key: Option<&str>,
@@ -61,6 +61,7 @@ impl Billingd {
         Ok(kill_process(worker, Signal::KILL)?)
     }
 
+    /// Fails if `billingctl dev` has exited.
     pub fn check_running(&mut self) -> Result<()> {
         match self.supervisor.try_wait()? {
             Some(status) => bail!("billingd ended ({status})"),

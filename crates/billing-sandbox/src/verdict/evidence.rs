@@ -57,7 +57,8 @@ impl<'a> Payment<'a> {
             .filter(|_| charged)
     }
 
-    /// The name of its invoice. `None` if the payment lacks one of the fields.
+    /// Returns the name of its invoice: the values of `fields`, joined by ` / `. Without `fields`,
+    /// it is the metadata value of `invoice_id` or a similar key. `None` if a value is missing.
     pub fn invoice(&self, fields: &[InvoiceField]) -> Option<String> {
         let metadata = self.0["metadata"].as_object()?;
         if fields.is_empty() {
@@ -105,8 +106,9 @@ fn text(value: &Value) -> Option<String> {
     value.as_str().map(str::to_owned).or(number)
 }
 
-/// The message of an error that Stripe itself might not have returned: the sandbox lacks the
-/// request, a parameter or an object, or refuses the key.
+/// Returns the message of an `invalid_request_error`, which may mean that the sandbox lacks a
+/// request, a parameter or an object that Stripe has. `None` for other responses, and for an
+/// unexpected state or too small an amount, which Stripe refuses too.
 pub fn refusal(response: &Value) -> Option<&str> {
     let error = &response["error"];
     let refused = error["type"] == "invalid_request_error"

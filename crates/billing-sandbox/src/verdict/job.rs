@@ -29,7 +29,9 @@ pub struct Job {
 }
 
 impl Job {
-    /// Starts the command, and points it at the sandbox on this port of 127.0.0.1.
+    /// Starts the command in a new process group. Its environment points it at the sandbox on this
+    /// port of 127.0.0.1, and has a test key in the place of each live key. Its stdout goes to our
+    /// stderr.
     pub fn start(words: &[OsString], port: u16) -> anyhow::Result<Job> {
         let (program, arguments) = words.split_first().context("the command is empty")?;
         let url = format!("http://127.0.0.1:{port}");
@@ -67,7 +69,8 @@ impl Job {
         self.status
     }
 
-    /// If the command has ended, kills the processes that it left behind.
+    /// If the command has ended, records its exit status and kills the processes that it left
+    /// behind. Does not wait for a running command.
     pub fn reap(&mut self) -> io::Result<()> {
         // NOWAIT leaves a zombie, so no other process can get the group's id before the kill.
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;

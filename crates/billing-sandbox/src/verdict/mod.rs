@@ -100,7 +100,8 @@ enum Format {
     Json,
 }
 
-/// Tests the job and prints the verdict.
+/// Tests the job, prints the verdict, and returns its exit code. Refuses a command that contains a
+/// live key.
 pub fn run(args: &Args) -> anyhow::Result<ExitCode> {
     anyhow::ensure!(
         !args.command.iter().any(|word| job::has_live_key(word)),

@@ -1,5 +1,6 @@
-//! Stands between a caller and the server that it calls, so that the trial decides when a reply is
-//! sent. Each run and the worker have their own port, which tells their requests apart.
+//! Stands between a caller and the server that it calls, so that the test (`Trial`) decides when a
+//! reply is sent. Each run of the job and the worker have their own port, which tells their
+//! requests apart.
 
 use std::time::Duration;
 

@@ -178,7 +178,7 @@ impl fmt::Display for RequestRecord {
     }
 }
 
-/// Returns the job's text in a form that cannot control the terminal.
+/// Replaces control characters with U+FFFD, so that the job's text cannot control the terminal.
 pub fn printable(text: &str) -> String {
     text.replace(char::is_control, "\u{fffd}")
 }

@@ -1,7 +1,7 @@
 //! Starts the runs of the job and injects the faults. A charge triggers each fault, never a clock,
 //! so the same job meets the same faults every time.
 //!
-//! With billingd, each fault strikes twice: at the provider's reply to the worker, and then at the
+//! With billingd, each fault hits twice: at the provider's reply to the worker, and then at the
 //! worker's reply that tells the job of that charge.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -101,7 +101,9 @@ pub struct Trial<'a> {
 }
 
 impl<'a> Trial<'a> {
-    /// Tests the job until there is a verdict or a signal. Leaves no run alive.
+    /// Runs the job again and again against a private sandbox, and injects the faults of `PLAN`.
+    /// Returns the report once the job has recovered from all of them, the test cannot go on, or a
+    /// signal arrives. Leaves no run of the job alive.
     pub async fn conduct(args: &'a Args) -> Result<Report> {
         let mut stop_signals = [
             signal(SignalKind::interrupt())?,
