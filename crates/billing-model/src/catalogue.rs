@@ -1,7 +1,11 @@
 //! The list of searches: each provider profile with all rules, then with single rules missing, and
-//! the verdict that each search must reach.
+//! the result that each search must reach.
 //!
 //! An *object* is a single-use payment object, such as a PaymentIntent.
+//!
+//! A *profile* is a set of assumptions about the provider. The ledger ends a declined attempt only
+//! if the decline is final: STICKY says that the provider repeats it under the same key, and
+//! SOLE_SEND that no other request was sent under that key.
 
 use crate::config::{KeyRetention, MissingRules, Rule, SearchConfig, SearchResult};
 

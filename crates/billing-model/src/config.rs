@@ -2,6 +2,11 @@
 //!
 //! The *gate* is the worker's adapter to the provider. An *object* is a PaymentIntent. A *closing*
 //! attempt was declined without proof that the decline is final.
+//!
+//! The gate says why a decline is final. STICKY: the provider repeats it under the same key.
+//! SOLE_SEND: no other request was sent under that key. `not_after` is an attempt's deadline for
+//! sending, and `in_flight_max` the longest time that a request can take. An attempt is *drained*
+//! once both have passed.
 
 /// How long the provider honours an idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -214,7 +219,7 @@ impl SearchConfig {
         self.standstill || self.restore
     }
 
-    /// Whether wall time reliably forbids a request after `not_after`.
+    /// Whether the wall clock prevents a send after `not_after`: it is checked, and it is correct.
     #[must_use]
     pub const fn wall_forbids(&self) -> bool {
         self.has(Rule::NotAfterInWallTime) && !self.wall_wrong

@@ -9,6 +9,7 @@ use crate::state::{
 
 /// A model whose steps can be put into words.
 pub trait Described: Model {
+    /// Returns one line of text for the step that led from `before` to `after`.
     fn describe(&self, before: &Self::State, step: Self::Action, after: &Self::State) -> String;
 }
 

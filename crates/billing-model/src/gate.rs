@@ -27,7 +27,8 @@ impl ProtocolState {
 }
 
 impl Worker {
-    /// A worker with the current token and no charge. `opened`: what was opened under its lease.
+    /// A worker that holds the current token and has not called BeginCharge. `opened` is the
+    /// opening of an attempt that was already opened under this lease.
     pub fn leased(opened: Option<u8>) -> Self {
         Self {
             activity: Activity::Leased,
@@ -50,7 +51,8 @@ impl Worker {
 
 impl InvoiceModel {
     /// Creates an object under the attempt's create key. The provider returns the same object as
-    /// long as it remembers that key.
+    /// long as it remembers that key. Possible only for a worker that has begun, has no object yet,
+    /// and may send.
     pub fn create(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let who = state.workers[worker];
         let ready = self.config.objects && who.activity == Activity::Begun && who.object == NONE;
@@ -70,7 +72,8 @@ impl InvoiceModel {
         Some(())
     }
 
-    /// Sends the charge. The request may take any time to arrive.
+    /// Sends the charge, or sends it again, if `may_send` allows that. The worker then waits. The
+    /// request may arrive late if the search allows late requests, or if `not_after` has passed.
     pub fn send(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let who = state.workers[worker];
         let ready = matches!(who.activity, Activity::Begun | Activity::Doubt)
@@ -85,7 +88,8 @@ impl InvoiceModel {
         Some(())
     }
 
-    /// Stops waiting, or the answer was lost.
+    /// The worker stops waiting for the provider's answer, and is in doubt. Its request may still
+    /// arrive, unless `abandoned_max` such requests are on their way already.
     pub fn give_up(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let who = &mut state.workers[worker];
         let request = who.request()?;
@@ -95,8 +99,9 @@ impl InvoiceModel {
         Some(())
     }
 
-    /// Finds no charge in the provider's books. Before `in_flight_max` has passed, one may still
-    /// follow.
+    /// The lease holder looks the unresolved attempt up at the provider, and finds no charge. Not
+    /// possible unless `shows_nothing` allows that result. The report to the ledger is a later
+    /// step.
     pub fn look_up(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let who = state.workers[worker];
         let free = matches!(
@@ -115,7 +120,9 @@ impl InvoiceModel {
         Some(())
     }
 
-    /// Whether a look-up at this moment may find no charge.
+    /// Whether a look-up at this moment may find no charge. Before `not_after` + `in_flight_max`,
+    /// and in a search without time, it always may. Later it may only if the key has no charge or,
+    /// with objects, if the recorded object is absent or can still be confirmed.
     pub fn shows_nothing(&self, state: &ProtocolState, opening: usize) -> bool {
         if self.config.timeless() || state.stages[opening] != stage::DRAINED {
             return true;
@@ -128,7 +135,7 @@ impl InvoiceModel {
         state.charged & (1 << self.key_of(opening as u8)) == 0
     }
 
-    /// A second gate starts to work under the lease of another one, with the same token.
+    /// An idle worker becomes a second gate under the current lease, with the same token.
     pub fn second_gate(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let idle = state.workers[worker].activity == Activity::Idle;
         only_if(self.config.second_gates && idle && state.ledger.leased)?;
@@ -150,7 +157,8 @@ impl InvoiceModel {
         Some(())
     }
 
-    /// A worker without a lease stops. A worker with a lease ends with `lease_ends`.
+    /// Resets a busy worker that does not hold the current token to idle, as if its process had
+    /// exited. A lease holder can do so only after `lease_ends`.
     pub fn dies(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let who = state.workers[worker];
         only_if(who.activity != Activity::Idle && !who.current)?;
@@ -158,8 +166,10 @@ impl InvoiceModel {
         Some(())
     }
 
-    /// True time passes for one opening. Requests that were sent in time arrive before the last
-    /// stage, or never.
+    /// Moves one opening to its next stage in true time: past `not_after`, then past
+    /// `in_flight_max`. The last stage drops the requests that were sent in time and have not
+    /// arrived, and leaves their senders in doubt. ClusterTime follows at once, unless the search
+    /// lets it lag.
     pub fn time_passes(&self, state: &mut ProtocolState, opening: u8) -> Option<()> {
         let at = usize::from(opening);
         // All attempts have equal terms, so the deadlines of an earlier attempt pass first.
@@ -186,7 +196,8 @@ impl InvoiceModel {
         Some(())
     }
 
-    /// ClusterTime continues after it stood still or was set back by a restore.
+    /// Lets ClusterTime catch up with true time by one stage of the unresolved attempt. It lags
+    /// after it stood still, or after a restore set it back.
     pub fn cluster_time_moves(&self, state: &mut ProtocolState) -> Option<()> {
         let opening = state.live_opening()?;
         only_if(self.config.cluster_lags() && state.ledger.cluster_stage < state.stages[opening])?;

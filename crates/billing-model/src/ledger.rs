@@ -3,6 +3,8 @@
 //!
 //! The *gate* is the worker's adapter to the provider, and an *object* is a PaymentIntent. A
 //! *closing* attempt was declined without proof that the decline is final.
+//!
+//! An *opening* is an attempt's index among all attempts, before and after a restore.
 
 use crate::config::{KeyRetention, Rule};
 use crate::model::InvoiceModel;
@@ -28,7 +30,8 @@ impl ProtocolState {
 }
 
 impl InvoiceModel {
-    /// Grants the lease if the status allows it and no lease stands. `old` names a worker that
+    /// Grants the lease to an idle worker, if the invoice is open and not leased. Notes whether the
+    /// unresolved attempt's `not_after` + `in_flight_max` has passed. `old` names a worker that
     /// already holds the same token, which is possible only if a rule is missing.
     pub fn acquire(
         &self,
@@ -75,8 +78,9 @@ impl InvoiceModel {
         who.current || (!self.config.has(rule) && state.ledger.phase != InvoicePhase::Paid)
     }
 
-    /// Applies BeginCharge: continues the open attempt, or opens the next one. Refused while an
-    /// attempt is closing.
+    /// Applies BeginCharge: takes over the open attempt, or opens the next one. Refused with a
+    /// stale token, while an attempt is closing, between a restore and AllowCharges, and when the
+    /// search's attempts are used up.
     pub fn begin(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let config = &self.config;
         let ledger = state.ledger;
@@ -146,7 +150,7 @@ impl InvoiceModel {
     }
 
     /// Records the worker's object for the invoice. The first attached object wins; later callers
-    /// get it as the answer.
+    /// get it as the answer. Refused with a stale token, or if no attempt is unresolved.
     pub fn attach(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let ledger = state.ledger;
         let who = state.workers[worker];
@@ -169,8 +173,8 @@ impl InvoiceModel {
         Some(())
     }
 
-    /// Settles with a decline. The gate states why the decline is final, and the ledger checks that
-    /// reason.
+    /// Reports the worker's decline, and ends the lease. The attempt ends if the ledger accepts the
+    /// gate's reason why the decline is final. Otherwise it becomes closing.
     pub fn decline(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let config = &self.config;
         let who = state.workers[worker];
@@ -219,8 +223,8 @@ impl InvoiceModel {
         (number_of(who.opening) == number).then_some(number)
     }
 
-    /// Settles with a look-up that found nothing. Whether it counts depends on when the lease was
-    /// granted, not on when the gate looked.
+    /// Reports a look-up that found nothing, and ends the lease. The attempt ends only if the lease
+    /// was granted after `not_after` + `in_flight_max`. When the gate looked does not matter.
     pub fn report_nothing(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let config = &self.config;
         let who = state.workers[worker];
@@ -241,8 +245,12 @@ impl InvoiceModel {
         Some(())
     }
 
-    /// Records a charge. The ledger accepts this fact from every source (gate, look-up, webhook,
-    /// operator) at any time.
+    /// Records a real charge under `key` once, settles its attempt and ends the lease. The ledger
+    /// accepts this from any reporter (gate, look-up, webhook, operator) at any time.
+    ///
+    /// The invoice becomes PAID if this is its first charge and settles the unresolved attempt, or
+    /// if it was in REVIEW without a charge and without an unresolved attempt. Otherwise it goes to
+    /// REVIEW.
     pub fn charge_reported(&self, state: &mut ProtocolState, key: u8) -> Option<()> {
         let bit = 1 << key;
         only_if(state.charged & bit != 0 && state.ledger.recorded & bit == 0)?;
@@ -291,8 +299,8 @@ impl InvoiceModel {
         Some(())
     }
 
-    /// Records that the object is cancelled. Neither the object nor an attempt that uses it can
-    /// succeed any more.
+    /// Records that the provider has cancelled the recorded object, and ends the unresolved attempt
+    /// without a charge.
     pub fn cancel_reported(&self, state: &mut ProtocolState) -> Option<()> {
         let object = state.ledger.standing_object()?;
         only_if(state.objects[usize::from(object)] == Object::Cancelled)?;
@@ -303,8 +311,8 @@ impl InvoiceModel {
         Some(())
     }
 
-    /// If the provider has no look-up, the invoice goes to REVIEW once nothing can be in flight.
-    /// Only ClusterTime decides this.
+    /// Puts an invoice with an unresolved attempt and no lease in REVIEW, if the provider has no
+    /// look-up. `not_after` + `in_flight_max` must have passed in ClusterTime.
     pub fn goes_to_review(&self, state: &mut ProtocolState) -> Option<()> {
         let ledger = &state.ledger;
         ledger.live()?;
@@ -326,8 +334,9 @@ impl InvoiceModel {
         Some(())
     }
 
-    /// Whether the gate may send now: within the window from BeginCharge, and once only if the
-    /// provider honours no keys.
+    /// Whether the gate may send now: only within the time window that BeginCharge returned. If the
+    /// provider has neither keys nor objects, only the attempt's first gate may send, and only
+    /// once.
     pub fn may_send(&self, state: &ProtocolState, who: &Worker) -> bool {
         let config = &self.config;
         let within = state.stages[usize::from(who.opening)] == stage::OPEN

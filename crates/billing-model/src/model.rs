@@ -30,6 +30,7 @@ pub enum WorkerStep {
     Attach,
     SendRequest,
     GiveUp,
+    /// The provider answers the worker's request. `true`: the bank approves, if it is asked.
     Answer(bool),
     Decline,
     LookUp,
@@ -44,6 +45,7 @@ pub enum WorkerStep {
 pub enum ModelStep {
     Worker(usize, WorkerStep),
     LeaseEnds,
+    /// The abandoned request with this index arrives. `true`: the bank approves, if it is asked.
     Arrive(u8, bool),
     ChargeReported(u8),
     CancelObject(u8),

@@ -1,6 +1,6 @@
 //! Clears the parts of a state that can have no further effect, so that the search visits fewer
-//! states. A wrong line here would hide states: `tests/search/equivalence.rs` compares searches with and
-//! without it.
+//! states. A wrong line here would hide states: `tests/search/equivalence.rs` compares searches
+//! with and without it.
 //!
 //! An *opening* is an attempt's index among all attempts, before and after a restore.
 
@@ -12,7 +12,8 @@ use crate::state::{
 };
 
 impl InvoiceModel {
-    /// Resets the parts of `state` that no later step depends on.
+    /// Resets the parts of `state` that no later step depends on, and sorts the abandoned requests,
+    /// so that equivalent states become equal.
     pub fn normalize(&self, state: &mut ProtocolState) {
         for at in 0..state.workers.len() {
             let who = state.workers[at];

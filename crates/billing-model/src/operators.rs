@@ -7,7 +7,8 @@ use crate::model::InvoiceModel;
 use crate::state::{InvoicePhase, NONE, OBJECTS, Object, ProtocolState, only_if, stage};
 
 impl InvoiceModel {
-    /// An operator finds no charge in the provider's books, and reports it later.
+    /// An operator finds no charge for the unresolved attempt, and remembers that for a later
+    /// `not_charged`. Possible only in a search with `slow_operators`.
     pub fn operator_looks(&self, state: &mut ProtocolState) -> Option<()> {
         let opening = state.live_opening()?;
         only_if(self.config.slow_operators && self.shows_nothing(state, opening))?;
@@ -15,8 +16,12 @@ impl InvoiceModel {
         Some(())
     }
 
-    /// Applies ResolveCharge "not charged", which ends the unresolved attempt. Only ClusterTime
-    /// decides whether it is early, so that a wrong wall clock cannot block it.
+    /// Applies ResolveCharge "not charged", which ends the unresolved attempt. An invoice without a
+    /// recorded charge becomes FAILED.
+    ///
+    /// The operator must have found no charge. The ledger refuses while the invoice is leased, and
+    /// before `not_after` + `in_flight_max`. Only ClusterTime decides that, so that a wrong wall
+    /// clock cannot block the operator.
     pub fn not_charged(&self, state: &mut ProtocolState) -> Option<()> {
         let config = &self.config;
         let ledger = state.ledger;
@@ -39,7 +44,7 @@ impl InvoiceModel {
     }
 
     /// Applies ResolveCharge "charged": an invoice in REVIEW with exactly one recorded charge
-    /// becomes PAID.
+    /// becomes PAID. Refused while an attempt is unresolved.
     pub fn charge_confirmed(&self, state: &mut ProtocolState) -> Option<()> {
         let ledger = &state.ledger;
         let payable = ledger.phase == InvoicePhase::Review
@@ -51,7 +56,7 @@ impl InvoiceModel {
     }
 
     /// Applies RequeueInvoice: a FAILED or REVIEW invoice without a recorded charge can be charged
-    /// again.
+    /// again. Refused while an attempt is unresolved.
     pub fn requeue(&self, state: &mut ProtocolState) -> Option<()> {
         let ledger = &state.ledger;
         let over = matches!(ledger.phase, InvoicePhase::Failed | InvoicePhase::Review)
@@ -76,8 +81,8 @@ impl InvoiceModel {
         Some(())
     }
 
-    /// Puts the ledger back to the backup, ClusterTime included. The provider keeps everything that
-    /// happened since.
+    /// Replaces the ledger with the backup, ClusterTime included. Ends the lease, and forbids
+    /// charges until AllowCharges. The provider keeps everything that happened since the backup.
     pub fn restore(&self, state: &mut ProtocolState) -> Option<()> {
         state.ledger = state.backup.take()?;
         state.restored = true;
@@ -89,7 +94,8 @@ impl InvoiceModel {
 
     /// Applies AllowCharges, which permits charges again after a restore. The operator first waits
     /// for the longest `valid_for` + `in_flight_max`, and compares the ledger with the provider's
-    /// books.
+    /// books. With `leftovers_cancelled`, the operator also cancels each unpaid PaymentIntent that
+    /// the ledger does not know.
     pub fn allow_charges(&self, state: &mut ProtocolState) -> Option<()> {
         let config = &self.config;
         let quiet = state.stages.iter().all(|stage| *stage == stage::DRAINED)

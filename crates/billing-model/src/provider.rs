@@ -60,8 +60,9 @@ impl InvoiceModel {
         Some(answered)
     }
 
-    /// The request arrives and the worker gets the answer. A successful charge is reported in a
-    /// later step.
+    /// The provider executes the worker's request, and the worker gets the answer. `approves` is
+    /// the bank's decision. After a charge the worker becomes idle, and a later step reports the
+    /// charge. After a decline it may report that, and after an unclear error it is in doubt.
     pub fn answer(&self, state: &mut ProtocolState, worker: usize, approves: bool) -> Option<()> {
         let request = state.workers[worker].request()?;
         let answered = self.carry_out(state, request, approves)?;
@@ -75,7 +76,8 @@ impl InvoiceModel {
         Some(())
     }
 
-    /// A request arrives whose sender has stopped waiting.
+    /// The provider executes the abandoned request with index `which`, whose sender has stopped
+    /// waiting. `approves` is the bank's decision. No worker gets the answer.
     pub fn arrive(&self, state: &mut ProtocolState, which: u8, approves: bool) -> Option<()> {
         let at = usize::from(which);
         let send = state.abandoned[at];

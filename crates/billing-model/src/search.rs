@@ -11,7 +11,7 @@ use crate::config::{SearchConfig, SearchResult};
 use crate::describe::Described;
 use crate::model::{InvoiceModel, ONE_CHARGE, ONE_OPEN_ATTEMPT};
 
-/// The verdict, with one line for each step of the shortest way there. An error: another property
+/// The result, with one line for each step of the shortest way there. An error: another property
 /// failed, or a state that must be reachable is not, so the model itself has a bug.
 pub type Finding = Result<(SearchResult, Vec<String>), String>;
 

@@ -3,6 +3,10 @@
 //!
 //! States that differ only in the order of workers or in the numbers of objects have the same hash,
 //! so the search visits one of them.
+//!
+//! An *object* is a PaymentIntent. A *closing* attempt was declined without proof that the decline
+//! is final. `not_after` is an attempt's deadline for sending, and `in_flight_max` the longest time
+//! that a request can take.
 
 use std::hash::{Hash, Hasher};
 
@@ -95,6 +99,7 @@ pub struct SentRequest {
 }
 
 impl SentRequest {
+    /// An empty slot in the list of abandoned requests.
     pub const GONE: Self = Self {
         opening: NONE,
         object: NONE,
@@ -302,7 +307,8 @@ impl ProtocolState {
         self.rename(names);
     }
 
-    /// Renumbers the objects. `names` holds every number once.
+    /// Gives object `i` the number `names[i]`, everywhere in the state. `names` holds every number
+    /// once.
     pub fn rename(&mut self, names: [u8; OBJECTS]) {
         let objects = self.objects;
         for (object, name) in names.iter().enumerate() {

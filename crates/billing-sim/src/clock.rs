@@ -26,8 +26,10 @@ pub fn runs_ahead(stamp: WallTime, elapsed: Duration) -> bool {
     stamp.0 > true_wall_ms(elapsed).saturating_add_signed(HOUR_MS)
 }
 
-/// The true time on a running host. turmoil drops the tasks of a crashed host outside of its
-/// runtime, where `sim_elapsed` reads the real clock. In a slow run, that clock is ahead.
+/// The true simulated time since the start. `None` outside a running simulated host.
+///
+/// turmoil drops the tasks of a crashed host outside of its runtime, where `sim_elapsed` reads the
+/// real clock. In a slow run, that clock is ahead.
 pub fn host_elapsed() -> Option<Duration> {
     tokio::runtime::Handle::try_current().ok()?;
     turmoil::sim_elapsed()
@@ -57,7 +59,7 @@ struct ClockState {
     stopped: Option<(u64, bool)>,
     /// Tasks that wait until the machine continues.
     waiting: Vec<Waker>,
-    /// The newest true time. The driver needs it: outside of a simulated host turmoil has no time.
+    /// The newest true time. `World` needs it: outside of a simulated host turmoil has no time.
     seen_ns: u64,
 }
 
@@ -100,8 +102,8 @@ impl SimClock {
         self.0.lock()
     }
 
-    /// Sets the true (simulated, drift-free) time. The driver, `World`, must call this before it
-    /// uses the clock.
+    /// Advances the true (simulated, drift-free) time to `now`, and never sets it back. Code
+    /// outside a simulated host, such as `World`, must call this before it uses the clock.
     pub fn set_true_time(&self, now: Duration) {
         let mut state = self.state();
         state.seen_ns = state.seen_ns.max(nanos(now));
@@ -131,7 +133,8 @@ impl SimClock {
     }
 
     /// Stops every process of the machine until [`SimClock::resume`]. `suspended`: the whole
-    /// machine sleeps, and its monotonic clock stands still.
+    /// machine sleeps, and its monotonic clock stands still. Does nothing if the machine is stopped
+    /// already.
     pub fn stop(&self, suspended: bool) {
         let mut state = self.state();
         if state.stopped.is_none() {
@@ -140,6 +143,8 @@ impl SimClock {
         }
     }
 
+    /// Ends a stop, and wakes the waiting tasks. The clocks jump over the time of the stop, except
+    /// for the monotonic clock after a suspend.
     pub fn resume(&self) {
         let waiting = {
             let mut state = self.state();

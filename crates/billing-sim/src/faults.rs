@@ -150,8 +150,8 @@ impl Faults {
         Ok(())
     }
 
-    /// Forgets repairs and restarts of nodes whose disks are lost. The new machines have the same
-    /// names and the same clocks, and none of them is stopped.
+    /// Prepares for a restore after all disks were lost: cancels the pending restarts and repairs
+    /// of nodes, clears their disk faults, and resumes the stopped node machines.
     pub fn nodes_are_lost(&mut self, world: &mut World) {
         let of_a_node = |heal: &Heal| matches!(heal, Heal::Start(_) | Heal::Repair(_));
         self.due.retain(|(_, heal)| !of_a_node(heal));
@@ -169,7 +169,8 @@ impl Faults {
         })
     }
 
-    /// Ends all faults.
+    /// Ends all faults, repairs and restarts every node that is down, and removes the stalls that
+    /// no task has reached yet.
     pub fn heal_all(&mut self, world: &mut World) -> Result<()> {
         self.heal_where(world, |_, _| true)?;
         let down: Vec<u64> = world
@@ -196,8 +197,8 @@ impl Faults {
         ));
     }
 
-    /// Injects a fault of this kind on a random machine. Does nothing when the fault is impossible
-    /// at the moment.
+    /// Injects a fault of this kind with a random target, often the leader, and schedules its end
+    /// if it lasts. Does nothing when the fault is impossible at the moment.
     pub fn bring(&mut self, world: &mut World, kind: Kind) -> Result<()> {
         self.begin(world, kind).unwrap_or(Ok(()))
     }
@@ -513,7 +514,8 @@ fn act_as_operator(world: &World, invoice: String) {
     }));
 }
 
-/// Asks the ledger for the key of the open attempt.
+/// Asks the ledger for the idempotency key of the invoice's open attempt. `None`: there is none, or
+/// the call failed.
 pub async fn open_key(client: &Client, invoice: &str) -> Option<String> {
     let read = client.get_invoice(invoice, false).await.ok()?;
     Some(read.open_attempt?.idempotency_key)

@@ -1,5 +1,6 @@
-//! The payment providers of the simulation: the gate's profile for each, with short times, and the
-//! sandbox settings that match it.
+//! The payment providers of the simulation: the gate's *profile* of each (its description of the
+//! provider's API, guarantees and time limits), and the sandbox settings that match it. The time
+//! limits are much shorter than real ones.
 
 use std::time::Duration;
 
@@ -110,7 +111,9 @@ impl Guarantees {
     }
 }
 
+/// How long after BeginCharge a gate may send.
 pub const VALID_FOR: Duration = Duration::from_secs(12);
+/// The longest time from a send until the request takes effect.
 pub const IN_FLIGHT_MAX: Duration = Duration::from_secs(6);
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 pub const KEY_RETENTION: Duration = Duration::from_secs(30);
@@ -129,7 +132,8 @@ pub const CUSTOMERS: [(&str, &str); 6] = [
     ("fred", "pm_usBankAccount"),
 ];
 
-/// Draws a customer. Most can pay.
+/// Draws a customer's name from [`CUSTOMERS`]. The first three, whose cards work, are the most
+/// likely.
 pub fn draw_customer(random: &SeededRandom) -> &'static str {
     let among = match random.below(3) {
         0 => &CUSTOMERS[..],
@@ -206,7 +210,8 @@ pub fn guarantees(provider: Provider) -> Guarantees {
     }
 }
 
-/// Sandbox settings that keep the provider's guarantees. Faults are added during the run.
+/// The sandbox settings that imitate this kind of provider, with short delays. A run adds other
+/// faults later.
 pub fn sandbox(provider: Provider, seed: u64) -> Settings {
     let faults = Faults {
         delay_ms: 1..=40,
@@ -225,7 +230,8 @@ pub fn sandbox(provider: Provider, seed: u64) -> Settings {
     }
 }
 
-/// Stripe in live mode: it keeps keys for a day, and a bank debit takes four.
+/// The sandbox settings for Stripe in live mode: it keeps keys for a day, and a bank debit takes
+/// four days.
 pub fn live_sandbox(seed: u64) -> Settings {
     Settings {
         key_retention: DAY,

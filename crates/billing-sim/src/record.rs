@@ -1,5 +1,6 @@
-//! Collects what happens in a run, with true simulated times: the trace, the acts of lease holders,
-//! acknowledgements, and the calls of all clients. The properties judge it.
+//! Collects what happens in a run, with true simulated times: the trace, the moments at which lease
+//! holders use their leases (*acts*), acknowledgements, and the calls of all clients. The
+//! properties judge it.
 //!
 //! Packets and log lines are not in the trace, because they contain real dates. The same seed must
 //! give the same trace, so changing the text of an event changes every recorded hash.
@@ -108,7 +109,7 @@ pub struct Call {
     pub returned: Option<Duration>,
 }
 
-/// Events that a restore made undone, because the backup is older.
+/// The periods and leases that restores have lost, because the backup was older.
 #[derive(Debug, Clone, Default)]
 pub struct Forgotten {
     /// Each time begins with the first record that the backup lacks, and ends when no answer of the
@@ -124,8 +125,8 @@ impl Forgotten {
         self.times.iter().any(|(from, to)| *from <= at && at < *to)
     }
 
-    /// Whether this is the release of a lease that was lost: the restored ledger answers that it
-    /// has ended, and has no record of it.
+    /// Whether the acknowledgement answers a release with "already ended", for a lease that a
+    /// restore has lost. The restored audit log has no record of that lease.
     pub fn is_over_with_it(&self, acknowledgement: &Acknowledgement) -> bool {
         match acknowledgement {
             Acknowledgement::Released {
@@ -136,7 +137,8 @@ impl Forgotten {
         }
     }
 
-    /// Whether the lost ledger may have answered this call, instead of the restored one.
+    /// Whether a call from `called` to `returned` overlaps a lost period, so that the lost ledger
+    /// may have answered it.
     pub fn answer_to(&self, called: Duration, returned: Duration) -> bool {
         self.times
             .iter()
@@ -159,7 +161,7 @@ struct Inner {
     one_request: BTreeMap<SessionId, u64>,
 }
 
-/// Shared by the driver and all machines, which run on one thread.
+/// Shared by `World` and all machines, which run on one thread.
 #[derive(Clone, Default)]
 pub struct RunRecord(Arc<Mutex<Inner>>);
 
@@ -240,12 +242,12 @@ impl RunRecord {
         self.inner().acknowledgements.clone()
     }
 
-    /// Marks everything since `from` as lost in a restore, with the leases of `tokens`. No answer
-    /// of the lost nodes may arrive after this call.
+    /// Marks the period from `from` until now as lost in a restore, with the leases of `tokens` and
+    /// those that were acknowledged in it. No answer of the lost nodes may arrive after this call.
     pub fn forget(&self, from: Duration, tokens: impl IntoIterator<Item = u64>) {
         let now = self.now();
         let mut inner = self.inner();
-        // Leases whose records the driver never saw count, too.
+        // Leases whose records `World` never saw count, too.
         let granted: Vec<u64> = inner
             .acknowledgements
             .values()
@@ -282,8 +284,7 @@ impl RunRecord {
         self.inner().one_request.insert(session, leases_max);
     }
 
-    /// The number of leases that the session's only request asks for. `None`: it makes several
-    /// requests.
+    /// The `leases_max` that [`Self::one_request`] has noted for the session, if any.
     pub fn leases_of_one_request(&self, session: &SessionId) -> Option<u64> {
         self.inner().one_request.get(session).copied()
     }

@@ -40,7 +40,7 @@ pub struct Lease {
     pub granted_wall_ms: u64,
 }
 
-/// An attempt that is open or closing.
+/// An attempt that is open, or was declined without proof that the decline is final.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Attempt {
     pub key: IdempotencyKey,
@@ -53,7 +53,8 @@ pub struct Attempt {
     pub taken_over: bool,
     /// No attempt that a restore lost can have used this key.
     pub key_is_new: bool,
-    /// An operator withdrew the invoice. No request may be sent under this attempt.
+    /// An operator withdrew the invoice, or the amount due has changed. No request may be sent
+    /// under this attempt.
     pub withdrawn: bool,
     /// The provider has said that its payment is under way.
     pub was_pending: bool,
@@ -83,7 +84,7 @@ impl Invoice {
 /// An audit record and the state before it.
 pub struct RecordStep<'a> {
     pub record: &'a AuditRecord,
-    /// When the driver first saw it applied on a node, in true time.
+    /// When `World` first saw it applied on a node, in true time.
     pub seen: Duration,
     pub before: &'a Invoice,
     pub token_last: u64,

@@ -58,7 +58,6 @@ const TASK_IDS_ALIGNED: u64 = 64;
 /// Well within the 1 % of drift that clients allow for.
 const DRIFT_PPM_MAX: u64 = 2_000;
 
-/// Settings of a simulated world.
 #[derive(Debug, Clone)]
 pub struct WorldSettings {
     pub nodes: u64,
@@ -66,10 +65,11 @@ pub struct WorldSettings {
     pub callers: u64,
     pub provider: Provider,
     pub node: NodeSettings,
+    /// How many plain locks, and how many invoices to charge without a gate, the callers share.
     pub locks: u64,
     pub by_hand: u64,
     pub worker_ttl: Duration,
-    /// After a 500 the provider may still execute the charge, and the gates' profile says so.
+    /// After a 500 the provider may still execute the charge, and the gates know that.
     pub late_completion: bool,
     /// Workers receive webhooks.
     pub webhooks: bool,
@@ -117,22 +117,20 @@ pub struct World {
     pub callers: BTreeMap<u64, Arc<Caller>>,
     pub provider: Arc<ProviderMachine>,
     pub operator: Arc<OperatorMachine>,
-    /// All machines, by name.
     machines: BTreeMap<String, Machine>,
     pub random: SeededRandom,
     pub record: RunRecord,
     pub guarantees: Guarantees,
     /// The invoices that workers charge, with their amounts.
     pub invoices: BTreeMap<String, u64>,
-    /// Nodes that are allowed to end by themselves, because of a fault.
+    /// Nodes that may exit by themselves, because of a fault or their removal.
     pub may_end: BTreeSet<u64>,
-    /// Until when a node that was repaired may still end because of its old fault.
+    /// Until when a node that was repaired may still exit because of its old fault.
     excused: BTreeMap<u64, Duration>,
     /// The greatest id that a node ever had.
     id_last: u64,
     properties: Vec<NamedProperty>,
     replay: Replay,
-    /// All audit records.
     records: Vec<SeenRecord>,
     /// When the driver last looked at all nodes, and the time in which it may have missed records
     /// of a dead node: these are older than they seem.
@@ -291,7 +289,7 @@ impl World {
         self.callers.insert(number, caller);
     }
 
-    /// Checks only this property. Scenarios still make the checks of their own.
+    /// Drops all properties but this one, and fails if it is unknown. Scenarios keep their checks.
     pub fn check_only(&mut self, property: &str) -> Result<()> {
         self.properties.retain(|(name, _)| *name == property);
         if self.properties.is_empty() {
@@ -300,7 +298,7 @@ impl World {
         Ok(())
     }
 
-    /// Ends a node's process for good and removes its machine.
+    /// Kills a node's process and removes its machine. Does not change the Raft membership.
     pub fn retire(&mut self, id: u64) {
         self.end_process(id, Crash::default());
         self.hosts.remove(&id);
@@ -318,7 +316,7 @@ impl World {
         true_wall_ms(self.elapsed() + self.skipped)
     }
 
-    /// Lets this time pass on every clock while no process runs. [`World::elapsed`] leaves it out.
+    /// Checks the properties, then moves all clocks ahead by `time`. [`World::elapsed`] stays.
     pub fn skip(&mut self, time: Duration) -> Result<()> {
         self.check_properties()?;
         self.skipped += time;
@@ -349,7 +347,7 @@ impl World {
         &self.machines
     }
 
-    /// Advances every machine and the network by one tick.
+    /// Advances all machines by one tick. Checks the properties every [`CHECK_EVERY`] ticks.
     pub fn step(&mut self) -> Result<()> {
         self.sim
             .step()
@@ -362,7 +360,8 @@ impl World {
         Ok(())
     }
 
-    /// Checks every property. Crashes the machine of each node that has ended itself.
+    /// Reads the nodes' new audit records into the replay and the trace, and checks the properties.
+    /// Crashes the machine of each node that has exited, and fails unless `may_end` allowed that.
     pub fn check_properties(&mut self) -> Result<()> {
         let now = self.sim.elapsed();
         self.checks += 1;
@@ -474,7 +473,7 @@ impl World {
         Ok(())
     }
 
-    /// Notes that a node's fault was repaired.
+    /// Takes a repaired node out of `may_end`. It may still exit within [`NOTICED_WITHIN`].
     pub fn note_repair(&mut self, id: u64) {
         self.may_end.remove(&id);
         self.excused.insert(id, self.sim.elapsed() + NOTICED_WITHIN);
@@ -535,7 +534,7 @@ impl World {
         Some(self.hosts.get(&id)?.node()?.status())
     }
 
-    /// Advances the simulation until `condition` holds.
+    /// Advances the simulation until `condition` holds. Fails after [`PATIENCE`], and names `what`.
     pub fn wait_until(&mut self, what: &str, condition: impl FnMut(&World) -> bool) -> Result<()> {
         self.wait_until_within(PATIENCE, what, condition)
     }
@@ -634,7 +633,7 @@ impl World {
         self.done(what, job)
     }
 
-    /// Advances the simulation until the task is done, and returns its result.
+    /// Advances the simulation until the task returns its result. Fails after [`JOB_PATIENCE`].
     pub fn done<T>(&mut self, what: &str, job: oneshot::Receiver<T>) -> Result<T> {
         self.done_within(JOB_PATIENCE, what, job)
     }
@@ -654,7 +653,7 @@ impl World {
         found.context("a task ended without a result")
     }
 
-    /// Waits until one node leads and all of `among` follow it.
+    /// Waits until all of `among` run and agree on a leader among themselves, and returns its id.
     pub fn wait_for_leader(&mut self, among: &[u64]) -> Result<u64> {
         let mut leader = None;
         self.wait_until("a leader is agreed upon", |world| {
@@ -773,7 +772,7 @@ impl World {
         }
     }
 
-    /// Kills a node's process. Its disk loses the writes that were not synced.
+    /// Checks the properties, then kills a node's process. Its disk loses the unsynced writes.
     pub fn crash(&mut self, id: u64) -> Result<()> {
         self.crash_as(id, Crash::default())
     }
@@ -806,20 +805,19 @@ impl World {
         self.note(format_args!("{name} is killed and starts again"));
     }
 
-    /// Checks what must hold when all nodes were destroyed with their disks.
+    /// Checks that the audit records so far explain every answer, after all disks were lost. Skips
+    /// that within [`BLIND_FOR`] after a node's own exit, whose last records may be unread.
     pub fn all_lost(&mut self) -> Result<()> {
         self.note(format_args!("every disk is lost"));
         match self.blind {
-            // A process that died unseen may have acknowledged something whose records are lost
-            // now.
             Some((_, until)) if self.sim.elapsed() < until => Ok(()),
             _ => self.check_all(|property, end| property.lost(end)),
         }
     }
 
-    /// Prepares the checks for a restore from a backup of the first `kept` records. All nodes must
-    /// be down, and none of their answers on the way. Later records may be lost, and their indexes
-    /// are used again. The provider's books stay as they are.
+    /// Rewinds the records, the replay and the properties to a backup of the first `kept` records,
+    /// and marks the time since as lost. All nodes must be down, and none of their answers on the
+    /// way. The provider's books stay as they are.
     pub fn restored_at(&mut self, kept: u64) -> Result<()> {
         let kept_len = usize::try_from(kept)?;
         let lost = self.records.split_off(kept_len.min(self.records.len()));

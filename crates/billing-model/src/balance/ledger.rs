@@ -20,6 +20,7 @@ pub enum Status {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Attempt {
     amount: u8,
+    /// The amount due has changed, so no worker may send this attempt's charge any more.
     withdrawn: bool,
     pub waiting: bool,
 }
@@ -42,6 +43,7 @@ pub struct Ledger {
     pub attempt: Option<Attempt>,
     /// The recorded object, while it can be paid as far as the ledger knows.
     pub object: Option<u8>,
+    /// A worker must cancel the recorded object, because the amount due has changed.
     closing_object: bool,
     entries: [Entry; OUTSIDE + 1],
     credited: u8,
@@ -80,7 +82,7 @@ impl Ledger {
         self.sum(|entry| entry.amount - entry.disputed)
     }
 
-    /// What has paid the invoice.
+    /// The money that pays the invoice: payments less lost disputes and refunded overpayments.
     fn held(&self) -> u8 {
         self.paid() - self.sum(|entry| entry.excess)
     }
@@ -111,12 +113,14 @@ impl Ledger {
         self.paid().saturating_sub(self.owed() + refunded)
     }
 
-    /// Whether a worker is to cancel the recorded object.
+    /// Whether a worker must cancel the recorded object, because the amount due has changed or the
+    /// attempt is withdrawn.
     pub fn is_closing(&self) -> bool {
         self.closing_object || self.attempt.is_some_and(|attempt| attempt.withdrawn)
     }
 
-    /// Makes a change. If that changes what is due, nothing begun for the old amount goes on.
+    /// Makes a change, and derives the status again. A change of the amount due withdraws the
+    /// attempt, and marks the recorded object for cancellation.
     fn change(&mut self, change: impl FnOnce(&mut Self)) {
         let before = self.due();
         change(self);
@@ -154,7 +158,9 @@ impl Ledger {
         };
     }
 
-    /// Opens or continues an attempt, and returns its amount.
+    /// Opens an attempt for what is due or continues the open one, and returns its amount. Refused
+    /// unless the invoice is pending, if the attempt is withdrawn or waiting, and while the
+    /// recorded object must be cancelled.
     pub fn begin(&mut self) -> Option<u8> {
         (self.status == Status::Pending).then_some(())?;
         if let Some(attempt) = self.attempt {
@@ -181,6 +187,7 @@ impl Ledger {
     }
 
     /// Records the object of the open attempt, and returns the amount that it was created for.
+    /// Refused if the attempt is withdrawn, or if an object is recorded already.
     pub fn attach(&mut self, object: u8) -> Option<u8> {
         let attempt = self.attempt.filter(|attempt| !attempt.withdrawn)?;
         self.object
@@ -216,6 +223,7 @@ impl Ledger {
 
     /// Handles a report that the attempt has not charged. A waiting attempt only stops waiting. Any
     /// other attempt ends, even if the report is out of date, and an open invoice is FAILED.
+    /// Refused if there is no attempt.
     pub fn ends_without_charge(&mut self) -> Option<()> {
         if !std::mem::take(&mut self.attempt.as_mut()?.waiting) {
             self.status = Status::Failed;
@@ -230,8 +238,9 @@ impl Ledger {
         self.end_attempt();
     }
 
-    /// Records a payment once. A payment through the recorded object counts also after its attempt
-    /// has ended.
+    /// Records a payment, and derives the status again. A repeated report changes nothing, even if
+    /// the payment was struck. A payment through the recorded object ends the attempt and clears
+    /// the object. It counts also after its attempt has ended.
     pub fn payment(&mut self, at: usize, amount: u8) {
         let entry = self.entries[at];
         if entry.amount > 0 && (!entry.struck || self.has(Rule::StruckStaysStruck)) {
@@ -278,7 +287,7 @@ impl Ledger {
         (self.due() > 0).then(|| self.change(|ledger| ledger.kept = Some(ledger.held())))
     }
 
-    /// Reopens a FAILED or CANCELLED invoice.
+    /// Reopens a FAILED or CANCELLED invoice, so that its unpaid rest is due again.
     pub fn requeue(&mut self) -> Option<()> {
         matches!(self.status, Status::Failed | Status::Cancelled).then(|| {
             self.change(|ledger| {

@@ -1,6 +1,7 @@
 //! The search over amounts: one invoice of two units, a customer who pays in other ways too, a
 //! merchant who lowers, cancels and refunds, and a bank that takes money back. This file has the
-//! steps and the properties. `ledger` has billingd's rules, and `world` judges without them.
+//! steps and the properties. `ledger` has billingd's rules, and `world` has the true amounts that
+//! they are checked against.
 //!
 //! Keys, tokens and clocks are left out, because the `object` searches cover them. Here any request
 //! may confirm a recorded object at any time.
@@ -27,6 +28,7 @@ enum Holder {
     Begun {
         too_much: bool,
     },
+    /// The provider has declined.
     HeardNo,
     HeardPending,
 }

@@ -38,7 +38,8 @@ pub struct Payment {
 }
 
 impl Payment {
-    /// What it pays of the debt, as far as billingd was told of losses.
+    /// The amount less a reported dispute, or 0 if the payment is struck. A refund does not lower
+    /// it.
     fn net_amount(&self) -> u8 {
         match (self.struck, self.dispute_reported) {
             (true, _) => 0,
@@ -97,8 +98,9 @@ impl World {
         }
     }
 
-    /// The most that billingd may take now through this object. It must count the payments through
-    /// its other objects, reported or not.
+    /// The most that billingd may charge now through the object `through`: the debt less the
+    /// reported payments, and less the unreported ones that have begun through its other objects.
+    /// Zero if the invoice is cancelled.
     pub fn chargeable(&self, through: Option<usize>) -> u8 {
         let unreported = (0..OBJECTS)
             .filter(|at| Some(*at) != through)
@@ -118,7 +120,8 @@ impl World {
         self.covered() >= self.owed()
     }
 
-    /// What the customer must get back, by all that was reported.
+    /// The overpayment that the customer must still get back. Only reported payments, disputes and
+    /// refunds count.
     pub fn excess(&self) -> u8 {
         let refunded: u8 = self
             .payments
@@ -150,7 +153,8 @@ impl World {
         (payment.money == Money::Paid && amount <= left).then_some(payment)
     }
 
-    /// Refunds `amount` of a payment, at most once in a search.
+    /// Refunds `amount` of a payment, at most once in a search. The payment must have succeeded,
+    /// and have that much left.
     pub fn refund(&mut self, at: usize, amount: u8) -> Option<()> {
         let first = self.payments.iter().all(|payment| payment.refunded == 0);
         self.returnable(at, amount).filter(|_| first)?.refunded = amount;

@@ -35,8 +35,12 @@ pub struct Canary {
 }
 
 impl Canary {
-    /// Runs the canaries: simulations with one safety rule switched off, which must fail. Returns
-    /// true if the recorded property failed for every rule.
+    /// Runs the canaries: simulations with one safety rule switched off, which must fail. Prints a
+    /// line for each, and returns true if none was missed.
+    ///
+    /// A recorded seed must pass with the rule and break its property without it. If it no longer
+    /// breaks it, the next seeds are tried. For a rule without a recorded seed, this searches for
+    /// one.
     pub fn run(&self) -> Result<bool> {
         let is_chosen = |rule: &Rule| self.rule.is_none_or(|only| only == *rule);
         let mut lines = self.read()?;

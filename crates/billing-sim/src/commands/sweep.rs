@@ -16,6 +16,7 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 /// The result of one run.
 pub struct RunResult {
     pub job: Job,
+    /// Every property held: the process exited with 0.
     pub held: bool,
     /// The last line of the output: `key=value`, separated by spaces.
     pub line: String,
@@ -79,7 +80,7 @@ pub struct Job {
     pub seed: u64,
     /// The safety rule that is switched off in this run.
     pub without: Option<&'static str>,
-    /// No other property is asked.
+    /// Check no property but this one.
     pub only: Option<String>,
     pub trace: Option<PathBuf>,
 }
@@ -117,8 +118,9 @@ fn start(job: &Job) -> Result<Child> {
     command.spawn().context("a process for a seed")
 }
 
-/// Runs all jobs, `at_once` at a time. Calls `each` with every result; when it returns false, no
-/// more jobs are started.
+/// Runs each job in a child process, `at_once` at a time. Calls `each` with every result; when it
+/// returns false, no more jobs are started. Fails at once if a child cannot make its run (exit code
+/// 2).
 pub fn run_all(
     jobs: impl IntoIterator<Item = Job>,
     at_once: usize,
@@ -190,7 +192,9 @@ pub struct Sweep {
 }
 
 impl Sweep {
-    /// Runs the scenario under each seed. Returns true when every seed passed.
+    /// Runs the scenario under each seed, and prints the progress, each failure and a summary. With
+    /// `--resume`, skips the seeds in that file and adds those that pass. Returns true when every
+    /// seed passed.
     pub fn run(&self) -> Result<bool> {
         ensure!(self.at_once > 0, "--at-once must be 1 or more");
         let mut done = match &self.resume {
@@ -303,7 +307,8 @@ pub struct Twice {
 }
 
 impl Twice {
-    /// Runs each seed twice. Returns true when each seed gave the same trace both times.
+    /// Runs each seed twice, and prints the first line in which its traces differ. Returns true
+    /// when each seed gave the same trace both times.
     pub fn run(&self) -> Result<bool> {
         let folder = tempfile::tempdir().context("a folder for traces")?;
         let mut same = true;

@@ -1,5 +1,6 @@
-//! A client that uses leases through the Rust client: it acquires, acts, renews, charges by hand,
-//! releases or falls silent, as its random numbers decide. Every call and every act is recorded.
+//! A client that uses leases through the Rust client. At random it acquires, renews, charges by
+//! hand (without a gate), releases or falls silent. It records every call, and every *act*: a
+//! moment at which it uses a lease that it believes to hold.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,9 +23,9 @@ const ACT_EVERY: Duration = Duration::from_millis(100);
 #[derive(Clone)]
 pub struct CallerSettings {
     pub nodes: u64,
-    /// Ids without an invoice, and invoices that are charged by hand. All callers want the same
-    /// ones.
+    /// Ids without an invoice, whose leases serve as plain locks. All callers want the same ones.
     pub locks: Vec<String>,
+    /// Invoices that the callers charge by hand.
     pub by_hand: Vec<String>,
 }
 
@@ -44,7 +45,7 @@ impl Caller {
         }
     }
 
-    /// Starts nothing new from now on.
+    /// Tells the caller to finish its current lease, and then to stop for good.
     pub fn rest(&self) {
         self.resting.store(true, Ordering::Relaxed);
     }

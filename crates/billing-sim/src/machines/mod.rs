@@ -57,6 +57,8 @@ pub struct Machine {
 }
 
 impl Machine {
+    /// `rate_ppm` is how fast the machine's clock runs ahead, in parts per million. Its random
+    /// numbers depend on `seed` and `name`.
     pub fn new(name: String, seed: u64, rate_ppm: i64, record: RunRecord) -> Machine {
         let random = Arc::new(SeededRandom::new(seed, &name));
         Machine {
@@ -68,7 +70,7 @@ impl Machine {
         }
     }
 
-    /// The clock, network and random numbers for a process on this machine.
+    /// The clock, network, random numbers and pause points for a process on this machine.
     pub fn env(&self) -> Env {
         Env {
             clock: Arc::new(self.clock.clone()),

@@ -26,7 +26,7 @@ pub const LEDGER: &str = "simulated";
 pub const SYNC_TAKES: Duration = Duration::from_millis(3);
 /// Few, so that most paid invoices are archived.
 const SETTLED_KEPT: u32 = 2;
-/// Jobs that wait for the machine. The driver starts one at a time.
+/// Jobs that wait for the machine. `World` starts one at a time.
 const JOBS_QUEUED_MAX: usize = 64;
 
 pub type Job = Box<dyn FnOnce(Node) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send>;
@@ -46,7 +46,8 @@ pub struct NodeMachine {
     pub id: u64,
     pub machine: Machine,
     pub disk: SimDisk,
-    /// For the next process. `None` keeps the runs without damage free of background reads.
+    /// How often the next process checks its stored data for damage. `None` keeps the runs without
+    /// damage free of background reads.
     pub scrub_every: Mutex<Option<Duration>>,
     settings: NodeSettings,
     /// The name that a new data folder gets. A restored cluster has a name of its own.
@@ -81,8 +82,8 @@ pub fn members(nodes: u64) -> BTreeMap<u64, Peer> {
 }
 
 impl NodeMachine {
-    /// An initial member of a cluster of `nodes` nodes. A greater id belongs to a node that was
-    /// added and waits for the log.
+    /// Creates the machine with an empty disk. With an `id` up to `nodes`, the node is an initial
+    /// member and bootstraps the cluster. With a greater one, it joins later and waits for the log.
     pub fn new(
         id: u64,
         nodes: u64,
@@ -116,7 +117,7 @@ impl NodeMachine {
         self.process().node.clone()
     }
 
-    /// The reason why the last process ended itself.
+    /// Why the last process exited by itself. `None`: it still runs, or was killed.
     pub fn ended(&self) -> Option<String> {
         self.process().ended.clone()
     }
@@ -133,7 +134,8 @@ impl NodeMachine {
         process.jobs = None;
     }
 
-    /// Starts `job` on this machine. Returns false when no node runs.
+    /// Queues `job`, which the process spawns with its node. Returns false if no node runs or the
+    /// queue is full.
     pub fn give(&self, job: Job) -> bool {
         let jobs = self.process().jobs.clone();
         jobs.is_some_and(|jobs| jobs.try_send(job).is_ok())
@@ -149,12 +151,14 @@ impl NodeMachine {
         self.end.notify_one();
     }
 
-    /// One process, from its start to its end. turmoil runs it.
+    /// Runs one process: does the work from [`Self::prepare`], opens or creates the disk, starts
+    /// the node, and serves clients and jobs. An initial member with an empty log bootstraps the
+    /// cluster. An error is not returned, but kept for [`Self::ended`].
     pub async fn run(self: Arc<NodeMachine>) -> turmoil::Result {
         self.begin_process();
         // Clears a notification of the last process.
         let _ = futures::FutureExt::now_or_never(self.end.notified());
-        // The driver reads the reason, and then crashes the machine.
+        // `World` reads the reason, and then crashes the machine.
         if let Err(reason) = self.live().await {
             self.end_with(reason.to_string());
         }

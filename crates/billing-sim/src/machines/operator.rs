@@ -29,7 +29,8 @@ impl OperatorMachine {
         }
     }
 
-    /// Starts `job`. Returns false when the machine does not run yet.
+    /// Queues `job`, which the process spawns with a client. Returns false if the machine does not
+    /// run yet or the queue is full.
     pub fn give(&self, job: OperatorJob) -> bool {
         let jobs = self.jobs.lock();
         jobs.as_ref().is_some_and(|jobs| jobs.try_send(job).is_ok())

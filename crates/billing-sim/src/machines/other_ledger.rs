@@ -59,6 +59,8 @@ impl HeldLease for Grant {
 }
 
 impl OtherLedger {
+    /// Creates the ledger, bootstraps it with charges allowed, and upgrades it to the current
+    /// release.
     pub fn new(machine: Machine, gate: GateConfig) -> anyhow::Result<OtherLedger> {
         let other = OtherLedger {
             machine,

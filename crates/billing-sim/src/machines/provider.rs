@@ -54,6 +54,8 @@ impl LiveMode {
 }
 
 impl ProviderMachine {
+    /// Creates the sandbox with the simulation's customers. In live mode, also creates a TLS
+    /// certificate and a second sandbox for test keys.
     pub fn new(machine: Machine, settings: Settings) -> anyhow::Result<ProviderMachine> {
         let usual = settings.faults.clone();
         let live = settings.live.then(|| LiveMode::new(&machine, &settings));
@@ -70,6 +72,7 @@ impl ProviderMachine {
         Ok(provider)
     }
 
+    /// Creates the customer in the sandbox, and also in the sandbox for test keys if there is one.
     pub fn add_customer(&self, id: &str) -> anyhow::Result<()> {
         let test_mode = self.live.iter().map(|live| &live.test_mode);
         for sandbox_handle in test_mode.chain([&self.sandbox_handle]) {
@@ -101,7 +104,8 @@ impl ProviderMachine {
         serde_json::from_value(events.expect("the sandbox has this route")).expect("a list")
     }
 
-    /// The customer passes 3-D Secure, unless the payment has changed meanwhile.
+    /// Completes 3-D Secure for this PaymentIntent, as its customer would. Ignores a refusal,
+    /// because the payment may have changed meanwhile.
     pub fn authenticate(&self, intent: &str) {
         let path = format!("/_config/authenticate/{intent}");
         drop(self.sandbox_handle.configure(&path, "outcome=success"));
@@ -111,7 +115,8 @@ impl ProviderMachine {
         self.sandbox_handle.set_faults(faults);
     }
 
-    /// The delays and gaps of this kind of provider, without any other fault.
+    /// The faults that this provider always has: short delays, and for some kinds ignored keys or
+    /// forgotten declines.
     pub fn usual_faults(&self) -> Faults {
         self.usual.clone()
     }
@@ -121,7 +126,9 @@ impl ProviderMachine {
         self.set_faults(self.usual_faults());
     }
 
-    /// Runs the machine's process: accepts connections and serves the provider's API.
+    /// Runs the machine's process: accepts connections and serves the provider's API. Writes each
+    /// request to the trace. In live mode, it uses TLS, and serves test keys on a second port
+    /// without tracing.
     pub async fn run(self: Arc<ProviderMachine>) -> turmoil::Result {
         let net = SimNet(self.machine.clock.clone());
         let mut listener = net.listen(&format!("0.0.0.0:{PROVIDER_PORT}")).await?;
@@ -178,7 +185,7 @@ impl Books {
             .collect()
     }
 
-    /// All charges of an invoice, the oldest first.
+    /// All charges of an invoice, also failed and pending ones, the oldest first.
     pub fn charges_of(&self, invoice: &str) -> Vec<Row> {
         let rows = self.0["invoices"][invoice].as_array();
         rows.into_iter()

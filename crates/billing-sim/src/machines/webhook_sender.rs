@@ -49,12 +49,14 @@ impl WebhookSender {
         }
     }
 
-    /// From now on, new events are only delivered, and without a delay.
+    /// From now on, each new event is delivered without a delay, and leads to no forgery or change
+    /// of its payment.
     pub fn rest(&self) {
         self.resting.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the workers have accepted every event so far.
+    /// Whether nothing was left to do at the last poll of [`Self::run`]: no delivery, forgery or
+    /// change of a payment.
     pub fn is_idle(&self) -> bool {
         self.idle.load(Ordering::Relaxed)
     }
@@ -64,8 +66,9 @@ impl WebhookSender {
         self.wrongly_accepted.get().cloned()
     }
 
-    /// Polls the provider for events and delivers them, forever. Until [`Self::rest`] is called, it
-    /// also delays, duplicates and forges them, and changes payments.
+    /// Polls the provider for events and delivers them, forever. Completes 3-D Secure for each
+    /// payment that asks for it. Until [`Self::rest`] is called, it also delays, duplicates and
+    /// forges events, and changes payments.
     pub async fn run(self: Arc<Self>) {
         let mut tasks = JoinSet::new();
         loop {

@@ -76,7 +76,7 @@ impl Worker {
         *self.source.lock() = source;
     }
 
-    /// The next process answers the calls of applications.
+    /// Enables the API for applications, from the next process on.
     pub fn serve_api(&self) {
         self.api.lock().0 = true;
     }

@@ -1,6 +1,8 @@
 //! Invariant I5: an open or closing attempt ends only with evidence that is valid by the ledger's
 //! rules. Whether a declined request was really the only one under its key is counted at the
 //! provider, before and after the decline.
+//!
+//! A *closing* attempt was declined without proof that the decline is final.
 
 use std::collections::{BTreeMap, BTreeSet};
 

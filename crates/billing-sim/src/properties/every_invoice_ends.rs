@@ -21,7 +21,8 @@ impl Property for EveryInvoiceEnds {
     }
 }
 
-/// Whether the invoice is neither closed nor waits for its next attempt.
+/// Whether the invoice still needs work: it is not PAID, FAILED, CANCELLED or in REVIEW, and does
+/// not just wait for a retry. Also true if no record mentions it yet.
 pub fn is_under_way(replay: &Replay, records: &[SeenRecord], invoice: &str) -> bool {
     let closed = replay.invoice(invoice).is_some_and(|known| known.closed);
     !closed && !waits_for_its_next_try(replay, records, invoice)

@@ -1,6 +1,6 @@
 //! The calls of all clients are linearizable, invoice by invoice: they have an order in which each
-//! call takes effect between its request and its answer, and every answer is that of a single
-//! table.
+//! call takes effect between its request and its answer, and every answer is one that a sequential
+//! model of the invoice, [`Table`], would give.
 //!
 //! Calls without an answer come from the audit log, as events that ended when the first node had
 //! applied them. The same holds for events without a call, such as an expired lease, and for calls
@@ -40,6 +40,7 @@ pub enum Event {
     Closed,
 }
 
+/// The sequential model of one invoice: its lease, its attempts, and whether it is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Table {
     lease: Option<u64>,
@@ -124,7 +125,8 @@ pub(super) fn order_of(history: Vec<Operation<Event>>) -> OrderSearchResult {
     find_order(history, Table::default(), after)
 }
 
-/// Combines the answered calls with the events that only the audit log knows.
+/// Builds one invoice's history from its answered calls and the events that only the audit log
+/// knows. Leaves out the calls that a ledger may have answered before a restore replaced it.
 pub(super) fn history(
     calls: &[&Call],
     records: &[&SeenRecord],

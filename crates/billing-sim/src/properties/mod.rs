@@ -1,5 +1,6 @@
 //! The properties that must hold in every scenario, one file each. A property sees the status of
-//! the nodes, each audit record once, and the acts of the machines. It changes nothing.
+//! the nodes, each audit record once, and the *acts*: the moments at which a client used a lease
+//! that it believed to hold. It changes nothing.
 //!
 //! "One leader in a term" is not a property: openraft identifies a leadership by term and node id,
 //! and a node with a greater id can replace one with a lower id in the same term. `replicas_agree`
@@ -80,6 +81,7 @@ pub type PropertyResult = Result<(), (Option<String>, String)>;
 pub struct NodeView {
     pub state: StateHash,
     pub cluster_time: ClusterTime,
+    /// How many new attempts have failed the ledger's own check of its invariants.
     pub failed_self_checks: u64,
 }
 
@@ -131,6 +133,7 @@ pub trait Property {
     /// the newest one.
     fn restored(&mut self, _kept: u64, _last: ClusterTime) {}
 
+    /// Called once the faults are over and all nodes have applied the whole log.
     fn end(&mut self, _end: &FinalState<'_>) -> PropertyResult {
         Ok(())
     }
@@ -143,7 +146,7 @@ fn named<P: Property + Default + 'static>(name: &'static str) -> NamedProperty {
     (name, Box::<P>::default())
 }
 
-/// All properties.
+/// A new instance of each property, with its name.
 pub fn all() -> Vec<NamedProperty> {
     vec![
         named::<replicas_agree::ReplicasAgree>("replicas_agree"),
@@ -165,7 +168,8 @@ pub fn all() -> Vec<NamedProperty> {
     ]
 }
 
-/// Reports a property as broken on the invoice of `record`.
+/// Returns the error of a property that is broken at `record`. It names the record's invoice and
+/// index.
 pub(crate) fn on(record: &AuditRecord, what: String) -> PropertyResult {
     Err((
         record.invoice.as_ref().map(|id| id.as_str().to_owned()),

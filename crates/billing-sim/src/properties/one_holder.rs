@@ -1,6 +1,6 @@
 //! Invariant I2: an invoice has one lease at a time in ClusterTime. While clocks keep the declared
-//! drift this holds in true time, too: no client acts as the holder after a client with a greater
-//! token did.
+//! drift this holds in true time, too: no client *acts* (uses a lease that it believes to hold)
+//! after a client with a greater token did.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,7 @@
 //! Invariants I1 and I6: an attempt begins only when no other one is open or closing, charges are
 //! allowed and the invoice is leased. An attempt that an operator withdrew is not continued.
+//!
+//! A *closing* attempt was declined without proof that the decline is final.
 
 use billing_core::AuditEvent;
 

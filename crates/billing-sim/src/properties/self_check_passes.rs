@@ -1,5 +1,5 @@
-//! No node's own check of a new attempt fails. A false alarm would keep an invoice from being
-//! charged.
+//! The ledger checks each new attempt against its invariants once more (the *self-check*). That
+//! check must never fail on any node: a false failure would keep an invoice from being charged.
 
 use super::{FinalState, Observation, Property, PropertyResult};
 

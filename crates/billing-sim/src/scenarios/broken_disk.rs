@@ -1,4 +1,4 @@
-//! The disk of one node refuses writes. The node ends at once, and the others continue. After the
+//! The disk of one node refuses writes. The node exits at once, and the others continue. After the
 //! repair it starts with everything that it had acknowledged.
 
 use std::time::Duration;

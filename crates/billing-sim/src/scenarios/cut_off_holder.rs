@@ -1,7 +1,7 @@
-//! A lease holder is cut off from the cluster right after a keep-alive was answered, and acts until
-//! its guard says that the lease has ended. A rival asks for the lease all the time, and must not
-//! get it earlier. The cluster is quiet, so that its last entry is old when the keep-alive arrives,
-//! or has slow disks, so that the answer is late.
+//! A lease holder is cut off from the cluster right after a keep-alive was answered, and *acts*
+//! (uses the lease) until its guard says that the lease has ended. A rival asks for the lease all
+//! the time, and must not get it earlier. The cluster is quiet, so that its last entry is old when
+//! the keep-alive arrives, or has slow disks, so that the answer is late.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -45,7 +45,7 @@ pub fn run(world: &mut World) -> Result<()> {
     finish_run(world)
 }
 
-/// The holder's state, as the driver sees it.
+/// The holder's state, as the scenario sees it.
 #[derive(Default)]
 struct HolderView {
     valid_until: Mutex<Option<BootTime>>,

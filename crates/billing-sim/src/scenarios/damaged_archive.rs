@@ -1,6 +1,6 @@
-//! During a charge run, another archived record is damaged on each node. Sometimes a node crashes
-//! during its repair, and sometimes one is replaced. No node ends, each repairs its archive, and
-//! all have the same records in the end.
+//! During a charge run, a different archived record is damaged on each node. Sometimes a node
+//! crashes during its repair, and sometimes one is replaced. No node exits, each repairs its
+//! archive, and all have the same records in the end.
 
 use anyhow::{Context, Result, ensure};
 use billing_server::node::Damage;

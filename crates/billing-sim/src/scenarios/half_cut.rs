@@ -35,7 +35,9 @@ pub fn settings(_: &SeededRandom) -> WorldSettings {
 
 #[derive(Debug, Clone, Copy)]
 enum Cut {
+    /// The node receives nothing from the other nodes.
     Deaf,
+    /// The other nodes receive nothing from the node.
     Mute,
     /// From all other nodes, in both directions.
     Alone,

@@ -1,6 +1,6 @@
-//! Clients act on a lease for as long as the cluster's answers let them believe that they hold it,
-//! while a rival waits for it. They believe the time left in a read, a grant that comes late, and a
-//! guard that has reported no loss. `one_holder` and `holder_learns_of_end` judge them.
+//! Clients *act* on a lease (use it) for as long as the cluster's answers say that they hold it,
+//! while a rival waits for it. They rely on the time left in a read, on a grant that comes late,
+//! and on a guard that has reported no loss. `one_holder` and `holder_learns_of_end` check them.
 
 use std::time::Duration;
 

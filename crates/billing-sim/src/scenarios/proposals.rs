@@ -47,8 +47,8 @@ pub fn invoice(id: &str, customer: &str, amount: u64) -> Result<SubmitInvoice> {
     })
 }
 
-/// Starts tasks on the node that propose one tick after the other. They end when the returned flag
-/// is set, or with the process.
+/// Puts load on the node: starts `tasks` tasks that each propose one `Command::Tick` after the
+/// other. They end when the returned flag is set, or with the process.
 pub fn start_ticking(world: &World, id: u64, tasks: u64) -> Result<Arc<AtomicBool>> {
     let stop = Arc::new(AtomicBool::new(false));
     for _ in 0..tasks {

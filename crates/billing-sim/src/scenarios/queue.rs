@@ -30,7 +30,7 @@ pub struct Queue {
     waiting: Vec<oneshot::Receiver<Granted>>,
 }
 
-/// Counts all waiters that a node has applied, on any invoice.
+/// Counts the waiters for all leases in the node's own state. Zero if the read fails.
 pub fn waiters(node: &Node) -> u64 {
     // A stale read completes at once.
     match node
@@ -48,7 +48,8 @@ pub fn leader_waiters(world: &World) -> Option<u64> {
     Some(waiters(&leader))
 }
 
-/// Grants the lease to a client that neither renews nor releases it.
+/// Acquires the lease for `ttl`, with retries, and returns its token. The holder neither renews nor
+/// releases it.
 pub fn hold_silently(world: &mut World, invoice: String, ttl: Duration) -> Result<FencingToken> {
     insist(world, "hold a lease", async move |client| {
         let options = AcquireOptions::default().ttl(ttl);
@@ -61,7 +62,8 @@ pub fn hold_silently(world: &mut World, invoice: String, ttl: Duration) -> Resul
 
 impl Queue {
     /// Grants the lease for `ttl` to a client that never releases it, and then queues `count`
-    /// others. There must be no other waiters.
+    /// others. There must be no other waiters. Each waiter releases the lease as soon as it gets
+    /// it. Fails if `ttl` passes before all are queued.
     pub fn form(
         world: &mut World,
         invoice: &'static str,
@@ -104,8 +106,9 @@ impl Queue {
         world.elapsed() < self.held_at + self.ttl
     }
 
-    /// Waits until all are granted, in order, the first one within `patience` after the first lease
-    /// expired. ClusterTime stands still during a change of leader.
+    /// Waits until every waiter has got the lease. Fails unless they got it in order, and the first
+    /// one within `patience` after the first lease's TTL. `patience` must allow for changes of
+    /// leader, during which ClusterTime stands still.
     pub fn served(self, world: &mut World, patience: Duration) -> Result<()> {
         let mut granted = Vec::new();
         for waiter in self.waiting {

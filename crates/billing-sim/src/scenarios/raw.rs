@@ -32,7 +32,8 @@ fn channel(env: &Env, node: u64) -> Result<Channel, Status> {
     )
 }
 
-/// Sends a request once. `None`: no answer within `patience`, or one that leaves the outcome open.
+/// Calls `send` once, with a new connection to the node. Returns the answer or the ledger's
+/// refusal. `None`: no answer came within `patience`, or the call failed in another way.
 pub async fn once<T>(
     env: &Env,
     node: u64,
@@ -48,7 +49,8 @@ pub async fn once<T>(
     }
 }
 
-/// Sends copies of a request to the nodes in turn until one is answered.
+/// Sends copies of a request to nodes 1 to `nodes` in turn, beginning with `first`, until the
+/// ledger answers or refuses one.
 pub async fn insist<T>(
     env: &Env,
     nodes: u64,
@@ -114,7 +116,7 @@ pub async fn insist_on_lease(
     insist(env, nodes, first, send).await.into()
 }
 
-/// An AcquireLease without a session, which can be repeated.
+/// Builds an AcquireLease without a session. It has a random request id, so it can be repeated.
 pub fn plain_request(
     world: &World,
     invoice: &str,
@@ -132,7 +134,9 @@ pub fn plain_request(
     }
 }
 
-/// Opens a session without keep-alives, for a single request. Tries these nodes in turn.
+/// Opens a session from the operator's machine, and advances the simulation until it is open. Tries
+/// `nodes` in turn, and retries after every error, even a refusal. Sends no keep-alives, so the
+/// session expires after its TTL.
 pub fn open_session(
     world: &mut World,
     nodes: Vec<u64>,

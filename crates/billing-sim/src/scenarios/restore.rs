@@ -81,7 +81,7 @@ pub(super) async fn take_backup(client: Client) -> Result<Vec<u8>, Failure> {
     Ok(file)
 }
 
-/// The number of audit records in the backup.
+/// Verifies the backup, and returns its number of audit records.
 pub(super) fn backup_length(file: &[u8]) -> Result<u64> {
     let (_, ledger) = backup::verify(&mut Cursor::new(file), |_| {})?;
     Ok(ledger.audit_last_index())
@@ -105,7 +105,9 @@ pub(super) fn lose_all(world: &mut World) -> Result<()> {
     world.all_lost()
 }
 
-/// Turns the machines into nodes of a new cluster, with the ledger from the file.
+/// Wipes each node's disk, and restarts the node in a new cluster that is restored from `file`.
+/// Rewinds the checks to the backup's `kept` audit records. `attempt` gives each restore an id of
+/// its own. Does not wait for a leader.
 pub(super) fn restore(world: &mut World, file: &[u8], kept: u64, attempt: u8) -> Result<()> {
     world.restored_at(kept)?;
     let ids = world.node_ids();
@@ -138,7 +140,12 @@ pub(super) fn restore(world: &mut World, file: &[u8], kept: u64, attempt: u8) ->
     Ok(())
 }
 
-/// Checks the rules between a restore and AllowCharges. Allows charges at the end.
+/// Plays the operator after a restore: waits until no old request can take effect, calls
+/// `submit_again`, reports every charge in the provider's books, and allows charges. Then waits for
+/// the first lease, unless no invoice needs one.
+///
+/// Fails if the token counter is below `greatest`, if an attempt begins before AllowCharges, or if
+/// a lease is granted within the longest TTL after the restore.
 pub(super) fn check_until_charges_allowed(
     world: &mut World,
     greatest: u64,

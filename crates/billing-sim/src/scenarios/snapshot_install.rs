@@ -108,7 +108,8 @@ pub fn run(world: &mut World) -> Result<()> {
     finish_run(world)
 }
 
-/// Writes until a node with the log up to `had` needs a snapshot.
+/// Writes log entries until the leader has purged its log beyond index `had`, so that a node with
+/// only that much needs a snapshot. Fails after [`LOAD_MAX`] rounds.
 pub(super) fn purge_beyond(world: &mut World, had: Option<u64>) -> Result<()> {
     for _ in 0..LOAD_MAX {
         if has_purged(world) > had {

@@ -21,7 +21,8 @@ use crate::world::{LATENCY_MAX, World, WorldSettings};
 
 const ROUNDS: u64 = 3;
 const LEASE: Duration = Duration::from_secs(20);
-/// The gate stalls before its request for this time, so that the driver can slow down the network.
+/// The gate stalls before its request for this time, so that the scenario can slow down the
+/// network.
 const BEFORE_SEND: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Clone, Copy)]

@@ -38,7 +38,7 @@ pub fn run(world: &mut World) -> Result<()> {
     finish_run(world)
 }
 
-/// When a holder acted last.
+/// When a holder last *acted*: used the lease that it believed to hold.
 type LastAct = Arc<Mutex<Option<Duration>>>;
 
 fn one_round(world: &mut World, round: u64) -> Result<()> {

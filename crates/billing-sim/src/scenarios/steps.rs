@@ -19,7 +19,7 @@ use crate::record::{Acknowledgement, RunRecord};
 use crate::world::World;
 
 const RETRY: Duration = Duration::from_millis(200);
-/// A node that must end itself does so within this time.
+/// A node that must exit does so within this time.
 const END_PATIENCE: Duration = Duration::from_secs(60);
 /// An invoice may take this long to end, because the back-off of an attempt in doubt doubles.
 const ENDING_PATIENCE: Duration = Duration::from_secs(2 * 3_600);
@@ -41,7 +41,8 @@ pub fn all_but(world: &World, left_out: &[u64]) -> Vec<u64> {
         .collect()
 }
 
-/// Repeats an operator's request until it succeeds.
+/// Runs a request on the operator's machine, and retries after every error, even a refusal.
+/// Advances the simulation until the request succeeds or the wait times out.
 pub fn insist<T: Send + 'static>(
     world: &mut World,
     what: &str,
@@ -50,7 +51,7 @@ pub fn insist<T: Send + 'static>(
     world.run_as_operator(what, move |client| until_done(client, work))
 }
 
-/// Repeats the request until it succeeds.
+/// Repeats the request until it succeeds. Retries after every error, even a refusal.
 pub async fn until_done<T>(client: Client, work: impl AsyncFn(Client) -> Result<T, Failure>) -> T {
     loop {
         match work(client.clone()).await {
@@ -71,7 +72,8 @@ pub fn bill(invoice: &str, customer: &str, amount: u64) -> v1::Invoice {
     }
 }
 
-/// Submits the invoices, and repeats that until it succeeds. Returns how many the ledger knows.
+/// Submits the invoices, with retries. Returns how many were new or unchanged. If all were, records
+/// their acknowledgements for the checks.
 pub async fn submit_until_done(client: Client, record: RunRecord, bills: Vec<v1::Invoice>) -> u64 {
     let submit = async |client: Client| client.submit_invoices(bills.clone(), |_| {}).await;
     let submitted = until_done(client, submit).await;
@@ -84,7 +86,8 @@ pub async fn submit_until_done(client: Client, record: RunRecord, bills: Vec<v1:
     known
 }
 
-/// Submits these invoices, and waits until that is done.
+/// Submits these invoices, and waits until that is done. Fails unless each was new or unchanged.
+/// Does not add them to `World::invoices`.
 pub fn submit_bills(world: &mut World, bills: Vec<v1::Invoice>) -> Result<()> {
     let record = world.record.clone();
     let count = bills.len() as u64;
@@ -95,7 +98,8 @@ pub fn submit_bills(world: &mut World, bills: Vec<v1::Invoice>) -> Result<()> {
     Ok(())
 }
 
-/// Submits `count` more invoices, and waits until that is done. Most customers can pay.
+/// Submits `count` more invoices `inv-N`, adds them to `World::invoices`, and waits until that is
+/// done. Most of their customers can pay.
 pub fn submit(world: &mut World, count: u64) -> Result<()> {
     let first = world.invoices.len() as u64 + 1;
     for number in first..first + count {
@@ -104,7 +108,7 @@ pub fn submit(world: &mut World, count: u64) -> Result<()> {
     submit_numbers(world, first..first + count)
 }
 
-/// Submits every invoice again. Known invoices do not change.
+/// Submits the invoices of [`submit`] again, as after a restore. Known invoices do not change.
 pub fn submit_again(world: &mut World) -> Result<()> {
     let numbers = 1..world.invoices.len() as u64 + 1;
     submit_numbers(world, numbers)
@@ -121,7 +125,8 @@ fn submit_numbers(world: &mut World, numbers: Range<u64>) -> Result<()> {
     submit_bills(world, bills.collect())
 }
 
-/// Submits an invoice of a customer with a valid card. The provider's faults may still decline it.
+/// Submits an invoice of a customer with a valid card, and adds it to `World::invoices`. The
+/// provider's faults may still decline it.
 pub fn submit_payable(world: &mut World) -> Result<InvoiceId> {
     let number = world.invoices.len() as u64 + 1;
     let invoice = format!("inv-{number}");
@@ -131,7 +136,8 @@ pub fn submit_payable(world: &mut World) -> Result<InvoiceId> {
     Ok(id)
 }
 
-/// Submits invoices and lets the workers charge for up to `lasts_ms`. Some attempts are open then.
+/// Submits invoices, waits for an open attempt, and lets the workers charge for up to `lasts_ms`.
+/// If no attempt is open then, submits more invoices until one is.
 pub fn leave_attempts_open(world: &mut World, invoices: u64, lasts_ms: u64) -> Result<()> {
     submit(world, invoices)?;
     world.wait_until("an attempt is open", |world| !open_keys(world).is_empty())?;
@@ -144,7 +150,7 @@ pub fn leave_attempts_open(world: &mut World, invoices: u64, lasts_ms: u64) -> R
     Ok(())
 }
 
-/// The keys of the attempts that are open or closing.
+/// The idempotency keys of all unresolved attempts, according to the audit log.
 pub fn open_keys(world: &World) -> Vec<IdempotencyKey> {
     world
         .replay()
@@ -171,7 +177,8 @@ pub fn posts(world: &World) -> Vec<(Duration, IdempotencyKey)> {
         .collect()
 }
 
-/// Checks that the cluster accepts writes: acquires and releases a lease.
+/// Acquires and releases a lease `times` times, with retries. That adds log entries, and shows that
+/// the cluster accepts writes.
 pub fn writes(world: &mut World, times: u64) -> Result<()> {
     for _ in 0..times {
         insist(world, "write something", async |client| {
@@ -192,7 +199,7 @@ pub fn release(world: &mut World, invoice: &str, token: u64) -> Result<()> {
     })
 }
 
-/// The greatest term of all nodes.
+/// The greatest term of all running nodes. Fails if none runs.
 pub fn highest_term(world: &World) -> Result<u64> {
     world
         .statuses()
@@ -202,15 +209,16 @@ pub fn highest_term(world: &World) -> Result<u64> {
         .context("no node says its term")
 }
 
-/// The callers start nothing new from now on.
+/// Tells the callers, the clients that compete for leases, to finish their current lease and stop.
 pub fn rest_callers(world: &World) {
     for caller in world.callers.values() {
         caller.rest();
     }
 }
 
-/// Stops the callers, and waits until every invoice has ended and all nodes have applied the same
-/// log. Then checks the properties.
+/// Waits for a leader and stops the callers. Waits, up to [`ENDING_PATIENCE`], until every invoice
+/// has ended or waits for a retry, and then until all nodes have applied the same log. Then makes
+/// the final checks of the properties.
 pub fn finish_run(world: &mut World) -> Result<()> {
     world.wait_for_leader(&world.node_ids())?;
     rest_callers(world);
@@ -238,7 +246,8 @@ pub fn nothing_is_under_way(world: &World) -> bool {
     under_way(world).next().is_none()
 }
 
-/// Waits until all nodes have applied the whole log while no invoice is being charged.
+/// Waits until all nodes have applied the whole log while no invoice is being charged. After
+/// [`REST_PATIENCE`] it stops waiting for the invoices, without an error.
 pub fn wait_until_idle(world: &mut World) -> Result<()> {
     let deadline = world.elapsed() + REST_PATIENCE;
     loop {
@@ -287,7 +296,7 @@ pub fn set_sync_takes(world: &World, takes: Duration) {
     }
 }
 
-/// Asks the leader to transfer its leadership. The request may fail.
+/// Asks the leader to transfer its leadership to any node. Does not wait, and ignores a refusal.
 pub fn transfer_leadership(world: &World) -> Result<()> {
     drop(world.start_as_operator(async |client| client.transfer_leader(None).await.is_ok())?);
     Ok(())
@@ -361,7 +370,7 @@ pub fn rejoin(world: &mut World, lost: u64) -> Result<()> {
     world.done("promote a learner", job)
 }
 
-/// Waits until the node has ended itself, and returns the reason.
+/// Waits until the node has exited by itself, and returns its message. Fails after `patience`.
 pub fn wait_until_ended(world: &mut World, id: u64, patience: Duration) -> Result<String> {
     world.wait_until_within(patience, "the node ends by itself", |world| {
         world.hosts[&id].ended().is_some() && world.hosts[&id].node().is_none()
@@ -369,7 +378,7 @@ pub fn wait_until_ended(world: &mut World, id: u64, patience: Duration) -> Resul
     Ok(world.hosts[&id].ended().unwrap_or_default())
 }
 
-/// Waits until the node has ended itself, and checks that its message contains the advice.
+/// Waits until the node has exited by itself, and checks that its message contains `advice`.
 pub fn wait_for_advice(world: &mut World, id: u64, advice: &str) -> Result<()> {
     let reason = wait_until_ended(world, id, END_PATIENCE)?;
     world.note(format_args!("node {id} ended: {reason}"));

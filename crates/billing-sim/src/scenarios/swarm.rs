@@ -77,7 +77,9 @@ pub(super) struct FaultyPhase {
 }
 
 impl FaultyPhase {
-    /// Draws the kinds of faults.
+    /// Draws the kinds of faults, each with a chance of one half. One run in eight also lets clocks
+    /// exceed the declared drift. Such a run checks for a second charge only if the provider has
+    /// single-use objects.
     pub fn begin(world: &mut World) -> Result<FaultyPhase> {
         if world.random.below(8) == 0 {
             world.guarantees.clocks_keep_drift = false;
@@ -101,7 +103,7 @@ impl FaultyPhase {
         })
     }
 
-    /// Adds a kind of fault to half of the seeds.
+    /// Adds this kind of fault to the run, with a chance of one half.
     pub fn maybe_enable(&mut self, world: &World, kind: Kind) {
         if world.random.below(2) == 0 {
             self.kinds.push(kind);
@@ -114,7 +116,8 @@ impl FaultyPhase {
         self.submissions.at_once = true;
     }
 
-    /// Injects faults and submits invoices for this time. Calls `also` at each step.
+    /// Advances the simulation by `lasts`. Meanwhile it injects faults, ends those that are due,
+    /// and submits invoices. Calls `also` at each step. Faults may remain when it returns.
     pub fn run_for(
         &mut self,
         world: &mut World,
@@ -150,7 +153,10 @@ impl FaultyPhase {
     }
 }
 
-/// Waits until every invoice has ended, and checks the properties.
+/// Ends a run after its faults. Stops the callers, and checks that a queue of waiters is served in
+/// order. Waits until every invoice has ended or waits for a retry, while an operator resolves
+/// stuck attempts that have no charge. Runs until at least [`LASTS_MIN`], and makes the final
+/// checks of the properties.
 pub(super) fn end(world: &mut World) -> Result<()> {
     world.run_for(Duration::from_secs(5))?;
     rest_callers(world);

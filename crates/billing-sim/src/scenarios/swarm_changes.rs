@@ -44,13 +44,13 @@ fn run_faults(world: &mut World, faulty: &mut FaultyPhase, changes: &mut Changes
 }
 
 /// The changes of the membership, in the steps of an operator: add a learner, start it, make it a
-/// voter in place of another member. Removed nodes end themselves.
+/// voter in place of another member. Removed nodes exit.
 #[derive(Default)]
 struct Changes {
     under_way: Option<Change>,
     /// The next change does not begin earlier.
     next: Duration,
-    /// Nodes that were removed, as far as the operator knows. Each must end itself.
+    /// Nodes that were removed, as far as the operator knows. Each must exit.
     leaving: Vec<u64>,
 }
 
@@ -148,7 +148,7 @@ impl Changes {
         Ok(())
     }
 
-    /// Completes the current change after the faults. Checks that removed nodes have ended, and
+    /// Completes the current change after the faults. Checks that removed nodes have exited, and
     /// that all others are members.
     fn finish(&mut self, world: &mut World) -> Result<()> {
         world.may_end.extend(&self.leaving);
@@ -182,7 +182,7 @@ fn leaving(world: &World, voters: &[u64], leader: Option<u64>) -> Result<u64> {
     }
 }
 
-/// Waits until the removed node has ended itself.
+/// Waits until the removed node has exited, and removes its machine.
 fn gone(world: &mut World, id: u64) -> Result<()> {
     world.note(format_args!("node {id} is no member any more"));
     if world.hosts[&id].node().is_none() && world.hosts[&id].ended().is_none() {

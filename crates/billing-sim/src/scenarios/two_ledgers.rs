@@ -1,8 +1,9 @@
 //! The cluster and a second ledger charge the same invoices through one provider account, like a
-//! pilot beside production. With single-use objects they may do so at the same moment; with keys
-//! only one after the other is promised. Replies are lost or slow, one ledger cannot reach the
-//! provider, or its gate stalls, most often between its list of earlier payments and the
-//! confirmation. No invoice is charged twice, and at the end each is PAID in both ledgers.
+//! pilot beside production. With single-use objects they may do so at the same moment; with only
+//! idempotency keys, billingd promises one charge only if the ledgers charge one after the other.
+//! Replies are lost or slow, one ledger cannot reach the provider, or its gate stalls, most often
+//! between its list of earlier payments and the confirmation. No invoice is charged twice, and at
+//! the end each is PAID in both ledgers.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A node needs a snapshot, and the leader cannot read its own. The leader ends at once, and
+//! A node needs a snapshot, and the leader cannot read its own. The leader exits at once, and
 //! another one sends the snapshot. The node with the unreadable disk does not start before the
 //! repair, and says why.
 

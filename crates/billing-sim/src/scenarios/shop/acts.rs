@@ -1,4 +1,6 @@
-//! What customers, the shop, banks and operators do.
+//! What customers, the shop, banks and operators do. Each such action is an *act*. A *chore* is a
+//! later consequence of one, such as booking a payment. A *debt* is passed as its index in
+//! `Shop::debts`.
 
 use anyhow::Result;
 use billing_client::v1::EntryKind;
@@ -117,7 +119,8 @@ acts! {
     FollowAdvice,
 }
 
-/// They are drawn a second time, so that they are frequent in some runs.
+/// The acts that use the HTTP API. They are drawn a second time, so that they are frequent in some
+/// runs.
 pub const OF_APPLICATION: &[Act] = &[Act::CallAgain, Act::PayNow, Act::PayNow, Act::PayInForm];
 
 /// What follows an act, hours or days later.
@@ -167,7 +170,8 @@ pub struct OutsideActors {
 }
 
 impl OutsideActors {
-    /// Actors who may do these things.
+    /// Creates the actors. `acts` only tells them whether amounts can change in this run. If so,
+    /// the operator records each bank transfer with its amount.
     pub fn new(acts: &[Act]) -> OutsideActors {
         let in_part = [
             Act::PayPartOnPage,
@@ -183,12 +187,15 @@ impl OutsideActors {
         }
     }
 
-    /// The application makes its first call only later, so money can come before it.
+    /// Queues the application's first charge call for this debt as a chore, so that money can
+    /// arrive before it.
     pub fn call_later(&mut self, debt: usize) {
         self.chores.push(FollowUp::FirstCall { debt });
     }
 
-    /// Performs the act on the debt with this index. Returns false if the act is impossible now.
+    /// Performs the act on the debt, traces and counts it, and reads the provider's payments again.
+    /// An act that concerns only this debt clears its `undisturbed`. An operator's request is only
+    /// queued. Returns false if the act is impossible now.
     pub fn act(&mut self, shop: &mut Shop, act: Act, debt: usize) -> Result<bool> {
         shop.read_books()?;
         let Some(done) = self.attempt(shop, act, debt) else {
@@ -537,7 +544,8 @@ impl OutsideActors {
         Ok(())
     }
 
-    /// Ends the faults, finishes what was begun, and checks the properties.
+    /// Ends the run. Ends the faults and does all chores. Then lets the workers finish, checks each
+    /// debt and takes the operator's next steps, until no step is left. Ends with [`Shop::close`].
     pub fn close(mut self, mut shop: Shop) -> Result<()> {
         shop.fault_kinds.clear();
         shop.end_faults()?;
@@ -560,8 +568,8 @@ impl OutsideActors {
         }
     }
 
-    /// Does the pending follow-ups of earlier acts, such as booking a payment: all of them, or each
-    /// with a chance of one half.
+    /// Does the pending chores: all of them, or each with a chance of one half. The booking of a
+    /// payment that is still processing stays pending.
     pub fn do_chores(&mut self, shop: &mut Shop, all: bool) -> Result<()> {
         for chore in std::mem::take(&mut self.chores) {
             if !all && shop.random.below(2) == 0 {
@@ -603,7 +611,8 @@ impl OutsideActors {
         Ok(())
     }
 
-    /// Backs the table up, and starts a backup of the cluster.
+    /// Backs the table up. Keeps the previous backup of the cluster if it has finished, and starts
+    /// the next one unless one still runs.
     pub fn back_up(&mut self, shop: &mut Shop) -> Result<()> {
         if let Some(table) = &mut shop.table {
             table.back_up()?;
@@ -699,7 +708,8 @@ fn challenge(shop: &Shop, intent: &str, completes: bool) -> Result<()> {
     Ok(())
 }
 
-/// Confirms as Stripe.js does. `None`: the customer has never had a form.
+/// The customer confirms with `method` in a random one of the debt's payment forms, as Stripe.js
+/// does. A refusal by the provider is no error. `None`: the customer has never had a form.
 pub fn pay_in_form(shop: &mut Shop, debt: usize, method: &str) -> Option<Result<()>> {
     let forms = shop
         .application

@@ -1,5 +1,6 @@
-//! The operator does what the next step of each invoice and finding says, and answers each question
-//! from the shop's books. The operator repairs nothing without such a step.
+//! The operator takes the next step that billingd advises for each invoice and each finding of
+//! `reconcile`, and takes the facts for it from the shop's own records. The operator repairs
+//! nothing without such advice.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +23,9 @@ pub struct OperatorSession {
 }
 
 impl OperatorSession {
-    /// Takes steps until no new one comes. Returns whether there was any.
+    /// Checks billingd's advice on each invoice, and takes one new step for each. If it took any,
+    /// it restarts the workers once. Then it lets them run, reconciles and takes steps again, until
+    /// no new step comes. Returns whether it took any step.
     pub fn follow(&mut self, shop: &mut Shop, findings: &[Finding]) -> Result<bool> {
         let had_steps = self.take_one_each(shop, findings)?;
         if had_steps {
@@ -313,8 +316,8 @@ impl InvoiceReview<'_, '_> {
         Ok(has_changed)
     }
 
-    /// Of 130, the customer has meant 50 for the other invoice. It gets them, as far as it lacks
-    /// them.
+    /// Gives the other invoice its share of a payment, up to what is unpaid there. For example, the
+    /// customer has paid 130 and meant 50 of it for the other invoice.
     fn split(&mut self, step: &v1::NextStep) -> Result<()> {
         let other = self.shop.debts[self.debt].sibling.context("no sibling")?;
         let (from, to) = match step.kind() {

@@ -53,7 +53,7 @@ impl CallResult {
     }
 }
 
-/// A secret that a customer has got.
+/// A payment form that a customer has got, with the client secret of its PaymentIntent.
 #[derive(Clone)]
 pub struct Form {
     pub debt: usize,
@@ -101,7 +101,8 @@ impl Application {
     }
 
     /// Starts `PUT /v1/invoices/{id}`, which sets the customer and amount of debt number `nth` as a
-    /// correction of `revision`.
+    /// correction of `revision`. Remembers the debt's first correction, so that a late copy can be
+    /// sent.
     pub fn state(
         &mut self,
         world: &World,
@@ -127,8 +128,9 @@ impl Application {
         Ok(())
     }
 
-    /// Starts a charge call for debt number `nth`. The call adds `too_much` to the amount by
-    /// mistake.
+    /// Starts a charge call for debt number `nth`, which is repeated until a worker gives a final
+    /// answer. The call adds `too_much` to the amount by mistake. `after_attempt` asks for a retry
+    /// right after that declined attempt. [`Application::listen`] takes the answer.
     pub fn charge(
         &mut self,
         world: &World,
@@ -163,7 +165,8 @@ impl Application {
         })
     }
 
-    /// Starts a call that asks for a payment form for debt number `nth`.
+    /// Starts a call that asks for a payment form for debt number `nth`. It is tried at most
+    /// [`FORM_TRIES_MAX`] times.
     pub fn pay_now(&mut self, world: &World, nth: usize, debt: &Debt) -> Result<()> {
         let id = InvoiceId::new(&debt.id)?;
         let pay_now = move |api: Api| {
@@ -216,7 +219,8 @@ impl Application {
         Ok(())
     }
 
-    /// Checks the property `secret_ends` at a record about this debt.
+    /// Checks the property `secret_ends`: if `record` ends an attempt without a charge, no payment
+    /// form of that attempt or an earlier one of this debt may still be payable.
     pub fn check_secrets(&self, world: &World, debt: usize, record: &AuditRecord) -> Result<()> {
         let (
             AuditEvent::ObjectCancelled { .. } | AuditEvent::NotCharged { proven: true, .. },
@@ -240,8 +244,10 @@ impl Application {
         Ok(())
     }
 
-    /// Takes the answers that have come, and checks the property `answers_are_true`. Returns their
-    /// names for the counts.
+    /// Takes the answers that have come, and checks them against the provider's books
+    /// (`answers_are_true`). Takes the next step that each answer names, which may start another
+    /// call or change the debt. Keeps the payment forms. Returns the kind of each answer, for the
+    /// counts.
     pub fn listen(&mut self, world: &World, debts: &mut [Debt]) -> Result<Vec<&'static str>> {
         let mut answers = Vec::new();
         self.running

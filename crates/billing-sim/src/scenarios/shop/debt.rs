@@ -52,9 +52,10 @@ pub struct Debt {
     pub accepted: usize,
     /// The index of the statement that the shop sends.
     pub wanted: usize,
-    /// The application has no result of a charge for that statement.
+    /// The application must still call for a charge of that statement: it has no result of one.
     pub needs_call: bool,
-    /// It stays the other invoice's money until the operator splits the payment.
+    /// The part of another invoice's payment that is meant for this one. It stays the other
+    /// invoice's money until the operator splits the payment.
     pub share: Option<Share>,
     /// What the operator has given to the other invoice, by payment.
     pub moved: BTreeMap<String, u64>,
@@ -74,12 +75,13 @@ pub struct Debt {
     pub booked: BTreeSet<String>,
     /// The row is void or deleted. The shop keeps these payments, and gives up the rest.
     pub closed_with: Option<BTreeSet<String>>,
-    /// The customer's payment method works, and no act has concerned the invoice.
+    /// The customer's payment method works, and no actor has interfered with the invoice. Then
+    /// billingd must collect it without an operator.
     pub undisturbed: bool,
     /// The most that the customer has ever had paid too much.
     pub overpaid_most: u64,
-    /// The refunds for which there was no overpayment. A later one may be set off against them or
-    /// not.
+    /// The sum of goodwill refunds: those for which there was no overpayment. billingd may or may
+    /// not set a later overpayment off against them.
     pub gifts: u64,
     /// Each change of [`DebtSums::chargeable`], with its time.
     pub history: Vec<(Duration, u64)>,
@@ -169,7 +171,7 @@ impl Debt {
     }
 
     /// Updates the true debt if the record shows that a ledger has accepted a newer statement.
-    /// Returns false if the record goes back to an older one.
+    /// Returns false only if the record goes back to an older one.
     pub fn note_correction(&mut self, seen: &SeenRecord) -> bool {
         let taken = statement_in(seen, &self.id);
         let nth = self
@@ -187,7 +189,8 @@ impl Debt {
         nth.is_none_or(|nth| nth == self.accepted)
     }
 
-    /// What this payment or transfer has brought for this invoice.
+    /// The amount of this payment or bank transfer, less lost disputes and less the share that went
+    /// to another invoice. Refunds do not lower it. Zero if it is unknown or has not succeeded.
     pub fn net_amount_of(&self, id: &str, payments: &Payments) -> u64 {
         let paid = self
             .transfers
@@ -299,7 +302,11 @@ impl Debt {
             .sum()
     }
 
-    /// The last statement in these records, less the transfers and credit notes that still count.
+    /// The stated amount, less the bank transfers and credit notes that these records show and that
+    /// were not struck or refunded. Payments at the provider do not lower it.
+    ///
+    /// The stated amount is that of the last statement in the records. For a row, or if the records
+    /// have none, it is that of the shop's first statement.
     pub fn rest_after(&self, records: &[SeenRecord]) -> u64 {
         let (mut recorded, _) = self.requests_in(records);
         let mut refunds = Vec::new();
@@ -340,7 +347,7 @@ impl Debt {
             .saturating_sub(amounts.sum::<u64>().saturating_sub(given_back))
     }
 
-    /// The most that could be charged at some moment since `since`.
+    /// The highest value that [`DebtSums::chargeable`] has had from `since` until now.
     pub fn chargeable_since(&self, since: Duration) -> u64 {
         let first = self.history.partition_point(|(at, _)| *at < since);
         self.history[first.saturating_sub(1)..]

@@ -1,4 +1,7 @@
 //! The properties of the shop. They compare what billingd does and says with the true debts.
+//!
+//! A *question* is a next step that billingd asks the operator to take. An *exemption* relaxes a
+//! check where billingd could not know a fact. A *secret* is the client secret of a payment form.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -14,7 +17,7 @@ use super::table::Table;
 use crate::properties::broken;
 use crate::world::World;
 
-/// After this time the driver has read the audit records that came before a request.
+/// After this time `World` has read the audit records that came before a request.
 const RECORDS_READ_AFTER: Duration = Duration::from_millis(50);
 
 /// A request of a worker that can start a payment.
@@ -35,7 +38,9 @@ pub struct ChargesWhatIsOwed {
 }
 
 impl ChargesWhatIsOwed {
-    /// Reads the new requests from the trace. `before`: the books before these requests.
+    /// Reads the workers' new confirmations of PaymentIntents from the trace, and queues them for
+    /// [`Self::check`]. Skips those that could no longer be paid in `before`, the provider's
+    /// payments before these requests.
     pub fn listen(&mut self, world: &World, before: &Payments) -> Result<()> {
         let lines = world.record.lines_after(self.lines_read);
         self.lines_read += lines.len();
@@ -63,8 +68,9 @@ impl ChargesWhatIsOwed {
         Ok(())
     }
 
-    /// Checks that each request that reached the provider at least [`RECORDS_READ_AFTER`] ago asks
-    /// for no more than was owed. Returns how many it has checked.
+    /// Checks the queued confirmations that are at least [`RECORDS_READ_AFTER`] old. Each may ask
+    /// for no more than was owed at some moment since its lease was granted. For a debt of the API,
+    /// it must also name the stated customer. Returns how many it has checked.
     pub fn check(&mut self, world: &World, debts: &[Debt]) -> Result<u64> {
         let mut judged = 0;
         let is_ready = |sent: &Confirmation| sent.at + RECORDS_READ_AFTER <= world.elapsed();
@@ -148,7 +154,7 @@ impl Exemption {
     pub const ALL: [Self; 3] = [Self::HiddenTransfer, Self::LostResult, Self::LostSecret];
 }
 
-/// A debt of which billingd has heard all that it can.
+/// One debt as billingd shows it, beside the truth, after billingd has heard all that it can.
 pub struct Ending<'a> {
     pub debt: &'a Debt,
     pub truth: DebtSums,
@@ -175,13 +181,16 @@ pub struct Ending<'a> {
 }
 
 impl Ending<'_> {
-    /// Checks what billingd tells the operator. No exemption applies.
+    /// Checks that billingd advises no refund beyond the overpayment, and asks no question without
+    /// a cause. No exemption applies.
     pub fn check_advice(&self) -> Result<()> {
         self.require("overpayment_in_review", self.refund_is_owed())?;
         self.require("questions_have_causes", self.question_has_cause())
     }
 
-    /// Checks what must hold once the workers have drained, before any help by the operator.
+    /// Checks a debt after the workers have finished, before the operator helps. The advice must be
+    /// right, a PAID invoice must be paid, and no PaymentIntent that a customer can reach may ask
+    /// for more than is owed. An undisturbed debt must be paid and booked.
     pub fn check_settled(&self) -> Result<()> {
         self.check_advice()?;
         self.require("paid_means_paid", self.paid_means_paid())?;
@@ -194,7 +203,9 @@ impl Ending<'_> {
         )
     }
 
-    /// Checks the result of the operator's steps, and returns the exemptions that it needs.
+    /// Checks a debt after the operator's last step: no payment form is still payable, every
+    /// overpayment is refunded, and the final status fits the true debt. Returns the exemptions
+    /// that it needs to pass.
     pub fn check_end(&self) -> Result<Vec<Exemption>> {
         let mut needed = Vec::new();
         if self.secret_ends(None).is_some() {
@@ -362,7 +373,7 @@ impl Ending<'_> {
         Some(format!("{} can still be paid", payable.id))
     }
 
-    /// All customer attempts have ended.
+    /// Reports a payment form that the customer can still pay, other than that of `except`.
     fn secret_ends(&self, except: Option<&ObjectId>) -> Option<String> {
         let except = except.map(ObjectId::as_str);
         let has_secret = |id: &str| {

@@ -1,6 +1,9 @@
 //! Weeks in the life of a shop, with the real worker, source, webhooks and reconciliation. Each
 //! seed draws the faults, and what customers, the shop, banks and operators do. The provider's
 //! books and the shop's true debts judge the result. See docs/internals/testing.md.
+//!
+//! A *visit* is a few seconds in which everything is simulated. The hours or days between two
+//! visits are skipped. An *act* is something that a customer, the shop, a bank or an operator does.
 
 mod acts;
 mod advice;
@@ -26,7 +29,7 @@ use crate::profile::DAY;
 use crate::random::SeededRandom;
 use crate::world::{World, WorldSettings};
 
-/// The stretches of time that are simulated before the shop closes.
+/// The number of visits before the final checks.
 const VISITS: u64 = 14;
 const DEBTS_MAX: usize = 8;
 /// The trace ends with a count of each act and of these, also if it is zero.

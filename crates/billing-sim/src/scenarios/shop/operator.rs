@@ -55,6 +55,7 @@ pub enum Request {
         entry: String,
     },
     Strike(String),
+    /// Says that the open amount of the invoice's row already counts this payment.
     Counted(String),
     Split {
         payment: String,
@@ -158,6 +159,8 @@ pub struct Operator {
 }
 
 impl Operator {
+    /// Creates an idle operator, and writes the provider's certificate into `folder` for the gates
+    /// to trust. Fails unless the provider is in live mode.
     pub fn new(world: &World, folder: &Path) -> Result<Operator> {
         let authority = folder.join("provider.pem");
         let certificate = world.provider.certificate();
@@ -180,7 +183,9 @@ impl Operator {
         self.queue.is_empty() && self.current.is_none()
     }
 
-    /// Starts the next request when the last one has its answer.
+    /// Starts the next queued request once the last one has its answer, and does not wait. Adds an
+    /// answered bank transfer or credit note to its debt's `reported`, even if the ledger refused
+    /// it.
     pub fn work(&mut self, world: &World, debts: &mut [Debt]) -> Result<()> {
         if self
             .current
@@ -211,7 +216,8 @@ impl Operator {
         Ok(())
     }
 
-    /// The shipped profile for Stripe, with the live key or the test key.
+    /// The configuration of a gate for Stripe, with the shipped provider settings and the payers of
+    /// `debts`. `live` chooses the live key and endpoint, or else those of test mode.
     pub fn gate(&self, debts: &[Debt], live: bool) -> Result<GateConfig> {
         let payer = |debt: &Debt| {
             anyhow::Ok((
@@ -245,7 +251,7 @@ impl Operator {
     }
 }
 
-/// `billing-worker reconcile --fix`, since the shop has opened.
+/// Does what `billing-worker reconcile --fix` does, for the whole time of the run.
 pub async fn reconcile(
     client: Client,
     gate: GateConfig,
@@ -262,7 +268,7 @@ pub async fn reconcile(
     reconcile::reconcile(&client, &gate, options, &Steps::default()).await
 }
 
-/// `billing-worker recover`.
+/// Does what `billing-worker recover` does after a restore, and returns its report.
 pub async fn recover(
     client: Client,
     gate: GateConfig,
@@ -275,7 +281,8 @@ pub async fn recover(
     recover::recover(&client, &gate, options, &Steps::default()).await
 }
 
-/// What billingd says about each invoice. `None`: it does not know it.
+/// Reads each invoice's balance, and retries until that succeeds. `None`: the ledger does not have
+/// that invoice.
 pub async fn read(client: Client, invoices: Vec<String>) -> Vec<Option<v1::InvoiceBalance>> {
     let invoices: Vec<_> = invoices.iter().map(String::as_str).collect();
     until_done(client, async |client: Client| {

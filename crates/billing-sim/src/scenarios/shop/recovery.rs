@@ -16,7 +16,9 @@ use crate::scenarios::restore::{backup_length, lose_all, restore};
 use crate::scenarios::steps::until_done;
 
 /// Destroys the cluster and restores it from the backup. The workers start again at once, as under
-/// systemd. The other faults pause.
+/// systemd, and must change no invoice yet. The operator runs `recover`, repeats the lost
+/// corrections and requests, and allows charges. Then the shop sends every debt again. The other
+/// faults pause meanwhile.
 ///
 /// `requests_kept`: how many of the operator's requests the backup is sure to contain. `in_haste`:
 /// the operator repeats the transfers of invoices that billingd has collected, and their refunds,

@@ -1,5 +1,8 @@
 //! A shop in a simulated world: its debts, and the loop that lets time pass, delivers webhooks and
 //! judges each payment that billingd starts.
+//!
+//! A *debt* is passed as its index in `Shop::debts`. An *act* is something that a customer, the
+//! shop, a bank or an operator does. An *exemption* is a named reason why a check was relaxed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -117,7 +120,9 @@ pub struct Shop<'w> {
 }
 
 impl<'w> Shop<'w> {
-    /// Creates a shop without debts, and restarts the workers with its configuration.
+    /// Creates a shop without debts, and restarts the workers with its configuration. Switches off
+    /// the check for a second charge, because an invoice may have several payments here. With two
+    /// sellers, waits until one seller's worker is refused, and gives its source a name.
     pub fn open(
         world: &'w mut World,
         keeping: InvoiceStorage,
@@ -209,7 +214,8 @@ impl<'w> Shop<'w> {
             .transpose()
     }
 
-    /// The shop books what this payment or transfer is worth now. False: that changes nothing.
+    /// Books this payment or bank transfer in the shop's table, with the amount of
+    /// [`Debt::net_amount_of`]. Returns false if the table had that amount already.
     pub fn book(&mut self, debt: usize, reference: &str) -> Result<bool> {
         let debt = &mut self.debts[debt];
         let id = &debt.id;
@@ -225,6 +231,7 @@ impl<'w> Shop<'w> {
         self.operator.ask(&self.debts[debt].id, request);
     }
 
+    /// Advances the shop until all of the operator's queued requests are answered.
     pub fn wait_for_operator(&mut self) -> Result<()> {
         self.wait_until("the operator is done", |shop| shop.operator.is_idle())
     }
@@ -239,8 +246,9 @@ impl<'w> Shop<'w> {
         self.debts[debt].standing(&self.payments, self.world.records())
     }
 
-    /// Bills a new customer with this payment method, or the customer of `sibling`. Returns the
-    /// debt, which [`Shop::state`] then sends.
+    /// Creates a debt of `total` cents for a new customer with this payment method, or for the
+    /// customer of `sibling`. Calls [`Shop::publish`] for it. Returns its index, with which
+    /// [`Shop::state`] then sends it.
     pub fn bill(
         &mut self,
         method: &str,
@@ -311,7 +319,8 @@ impl<'w> Shop<'w> {
         self.read_books().map(|()| new)
     }
 
-    /// Submits the debt or calls for its charge. A worker finds a row by itself.
+    /// Sends the debt to billingd: queues the operator's submission, or starts the application's
+    /// charge call. Does nothing for a row, which a worker finds by itself.
     pub fn state(&mut self, nth: usize) -> Result<()> {
         let debt = &self.debts[nth];
         match debt.way {
@@ -322,7 +331,8 @@ impl<'w> Shop<'w> {
         Ok(())
     }
 
-    /// States the debt as a correction of this revision.
+    /// Sends the debt again. The application sends it as a correction of `revision`. For a file or
+    /// a row, this is the same as [`Shop::state`].
     pub fn restate(&mut self, nth: usize, revision: u32) -> Result<()> {
         let debt = &self.debts[nth];
         let correction = (debt.statement().clone(), revision);
@@ -346,7 +356,8 @@ impl<'w> Shop<'w> {
         bill
     }
 
-    /// Writes the debt's row. Without one, gives the workers the new list of payers.
+    /// Writes the debt's row. If the debt is not from the table, restarts the workers instead, so
+    /// that they get the new list of payers.
     pub fn publish(&mut self, debt: usize) -> Result<()> {
         match (&mut self.table, &self.debts[debt]) {
             (Some(table), debt) if debt.way == Way::Row => table.publish(debt),
@@ -396,7 +407,9 @@ impl<'w> Shop<'w> {
         Ok(())
     }
 
-    /// Advances the simulation a little, and judges what has happened.
+    /// Advances the simulation by [`POLL_INTERVAL`]. Before that, ends and injects faults, and
+    /// starts the operator's next request. Afterwards, sends webhooks, updates the true debts,
+    /// handles the application's answers, and checks the new audit records and payments.
     pub fn step(&mut self) -> Result<()> {
         self.faults.heal_due(self.world)?;
         if self.world.elapsed() >= self.next_fault
@@ -424,6 +437,7 @@ impl<'w> Shop<'w> {
         Ok(())
     }
 
+    /// Repeats [`Shop::step`] for this time.
     pub fn run_for(&mut self, lasts: Duration) -> Result<()> {
         let until = self.world.elapsed() + lasts;
         while self.world.elapsed() < until {
@@ -445,7 +459,7 @@ impl<'w> Shop<'w> {
         Ok(())
     }
 
-    /// Waits for a task of the operator.
+    /// Advances the shop until the task returns its result. Fails after [`PATIENCE`].
     pub fn done<T>(&mut self, what: &str, mut job: oneshot::Receiver<T>) -> Result<T> {
         let mut result = None;
         self.wait_until(what, |_| {
@@ -490,8 +504,8 @@ impl<'w> Shop<'w> {
         Ok(has_records)
     }
 
-    /// Reads the provider's payments again. Call it after each change at the provider or in the
-    /// shop.
+    /// Reads the provider's payments again, and updates each debt's history of chargeable amounts
+    /// and its highest overpayment. Call it after each change at the provider or in the shop.
     pub fn read_books(&mut self) -> Result<()> {
         self.payments = Payments::read(&self.world.provider)?;
         self.note_debts();
@@ -540,7 +554,8 @@ impl<'w> Shop<'w> {
         Ok(())
     }
 
-    /// Lets hours or days pass. Then half of the late webhooks arrive, or all of them.
+    /// Moves all clocks ahead by `time`. Then starts to deliver the late webhooks: all of them, or
+    /// each with a chance of one half.
     pub fn skip(&mut self, time: Duration, all_webhooks: bool) -> Result<()> {
         self.world.skip(time)?;
         for event in std::mem::take(&mut self.late_events) {
@@ -554,6 +569,8 @@ impl<'w> Shop<'w> {
         Ok(())
     }
 
+    /// Ends the current faults, and waits for a leader and for the operator's queued requests. New
+    /// faults still begin unless `fault_kinds` is empty.
     pub fn end_faults(&mut self) -> Result<()> {
         self.faults.heal_all(self.world)?;
         let has_leader = |shop: &Shop| shop.world.current_leader().is_some();
@@ -561,7 +578,8 @@ impl<'w> Shop<'w> {
         self.wait_for_operator()
     }
 
-    /// Lets the workers drain and runs `reconcile --fix`. Returns the findings.
+    /// Lets days pass until no invoice waits for a worker, and runs `reconcile --fix`. Does both
+    /// once more if that changed an invoice. Returns the last findings.
     pub fn settle(&mut self) -> Result<Vec<Finding>> {
         self.drain()?;
         let known = self.world.records().len();
@@ -573,7 +591,8 @@ impl<'w> Shop<'w> {
         self.reconcile()
     }
 
-    /// What billingd says about each debt, beside the truth.
+    /// Reads each debt's invoice from the ledger, and returns it beside the true sums, the row and
+    /// the `findings` of `reconcile`.
     pub fn endings(&mut self, findings: &[Finding]) -> Result<Vec<Ending<'_>>> {
         let mut endings = Vec::new();
         for (nth, in_ledger) in self.read_invoices()?.into_iter().enumerate() {
@@ -616,7 +635,8 @@ impl<'w> Shop<'w> {
         Ok(endings)
     }
 
-    /// Checks all properties of a settled shop whose operator has taken every step.
+    /// Makes the final checks of each debt and of the whole simulation, and records the counts and
+    /// exemptions. Call it after the operator has taken every step.
     pub fn close(mut self, findings: &[Finding]) -> Result<()> {
         let mut exemptions = Vec::new();
         let mut ends = Vec::new();

@@ -1,6 +1,6 @@
 //! Short fixed stories in the shop, for the canaries (runs with one safety rule switched off). The
-//! seed is the story's number. The properties are those of `shop`, and each story also says how its
-//! last invoice stands.
+//! seed is the story's number. The properties are those of `shop`, and each story can also check
+//! the status of its last invoice.
 
 use std::time::Duration;
 
@@ -274,7 +274,8 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
     (Files, Prompt, &[Bill(ASKS), Work, Do(Act::CompleteChallenge), Work, Expect(Paid)]),
 ];
 
-/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
+/// Runs the story whose number is the seed, modulo the number of stories. Then ends the run as
+/// `shop` does. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let number = usize::try_from(world.seed.wrapping_sub(1) % STORIES.len() as u64)?;
     let (keeping, webhooks, steps) = STORIES[number];

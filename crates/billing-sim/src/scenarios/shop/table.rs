@@ -55,7 +55,7 @@ pub struct Table {
     pub named_seller: Option<u64>,
     /// The invoices of which a restore has lost what billingd had written.
     pub lost_results: BTreeSet<String>,
-    /// The shop's own statements since the backup. `None`: there is no backup.
+    /// The shop's own SQL statements since the backup. `None`: there is no backup.
     since_backup: Option<Vec<String>>,
 }
 
@@ -79,12 +79,14 @@ impl Table {
         self.mapping == Mapping::QueriesWithPayments
     }
 
-    /// The source of the program with this name.
+    /// Builds the `billing.toml` that selects this seller's rows, and the path of a state file that
+    /// is named after `program`.
     pub fn source(&self, program: &str, seller: u64) -> SourceFiles {
         self.source_in(&self.file, program, seller)
     }
 
-    /// A copy of the database, for a rehearsal.
+    /// Copies the database, and returns the source files for seller 1 in that copy. A worker with a
+    /// test key uses them.
     pub fn copy(&self) -> Result<SourceFiles> {
         let copy = self.file.with_extension("copy");
         replace(&self.file, &copy)?;
@@ -125,7 +127,8 @@ impl Table {
         }
     }
 
-    /// Writes the debt's row, and leaves billingd's columns alone.
+    /// Inserts the debt's row, or updates its total, status and payer. Leaves billingd's columns
+    /// alone.
     pub fn publish(&mut self, debt: &Debt) -> Result<()> {
         let Debt {
             id,
@@ -151,7 +154,8 @@ impl Table {
         self.update_columns(id)
     }
 
-    /// Books money, or corrects its booking. False: the table has it already.
+    /// Inserts or replaces this payment of the invoice. With version 1, also updates the row's rest
+    /// and status. Returns false if the table had the payment with that amount already.
     pub fn book(&mut self, invoice: &str, reference: &str, amount: u64) -> Result<bool> {
         let values = format!("('{invoice}', '{reference}', {amount})");
         let same = format!(
@@ -175,7 +179,8 @@ impl Table {
 ))
     }
 
-    /// Runs a statement of the shop. It must give the same result when it is repeated.
+    /// Executes the shop's SQL, and keeps it so that [`Table::restore`] can repeat it. It must give
+    /// the same result when it is repeated.
     pub fn change(&mut self, statement: String) -> Result<()> {
         self.connection.execute_batch(&statement)?;
         if let Some(statements) = &mut self.since_backup {
@@ -184,7 +189,8 @@ impl Table {
         Ok(())
     }
 
-    /// The open amount of a row. Zero if it is void or deleted.
+    /// The row's total less its booked payments. Zero if the row is deleted, void or marked as
+    /// paid.
     pub fn open(&self, invoice: &str) -> Result<u64> {
         let query = format!("SELECT {OPEN} FROM invoices i WHERE id = ?1 AND status = 'sent'");
         let open = (self.connection).query_row(&query, [invoice], |row| row.get::<_, i64>(0));
@@ -216,13 +222,14 @@ impl Table {
         })
     }
 
+    /// Copies the database, and from now on keeps the shop's SQL for [`Table::restore`].
     pub fn back_up(&mut self) -> Result<()> {
         self.since_backup = Some(Vec::new());
         replace(&self.file, &self.file.with_extension("backup"))
     }
 
     /// Goes back to the backup. The shop repeats its own changes at once, so only what billingd
-    /// wrote is lost. False: there is no backup.
+    /// wrote is lost. Adds those invoices to `lost_results`. False: there is no backup.
     pub fn restore(&mut self) -> Result<bool> {
         let Some(statements) = &self.since_backup else {
             return Ok(false);
