@@ -34,7 +34,8 @@ pub struct Acknowledgement {
 pub struct Acknowledgements(Arc<Mutex<BTreeMap<u64, Acknowledgement>>>);
 
 impl Acknowledgements {
-    /// Remembers how far `node` has acknowledged the log.
+    /// Remembers how far `node` has acknowledged the log. Under the same leader's vote the index
+    /// only grows. An acknowledgement under another vote replaces it.
     pub fn record(&self, node: u64, said: Acknowledgement) {
         let mut all = self.0.lock();
         let kept = all.entry(node).or_insert(said);
@@ -73,8 +74,9 @@ impl Acknowledgement {
             .map_err(|error| unreadable(error.to_string()))
     }
 
-    /// Whether this node's log is shorter than that. `last` is the end of the log, and must be read
-    /// before `vote`: a newer leader may shorten the log, and its vote is saved before it does.
+    /// Whether this node has lost the acknowledged entry: its log ends before that entry, and its
+    /// vote is not newer than that leader's. `last` is the end of the log, and must be read before
+    /// `vote`: a newer leader may shorten the log, and its vote is saved before it does.
     pub fn is_lost(&self, last: Option<u64>, vote: Option<Vote>) -> bool {
         let same_or_older = vote.is_none_or(|vote| {
             matches!(

@@ -1,4 +1,7 @@
 //! Says under which keys and sums the archive indexes a record. These bytes are stored on the disk.
+//!
+//! The archive is the file for old settled invoices and old audit records, which have left the
+//! ledger's memory. A *chunk* is a run of audit records that is stored as one record.
 
 use billing_core::{
     ArchivedAudit, ArchivedInvoice, CustomerId, InvoiceId, Ledger, SearchKey, Sums, Total,
@@ -33,8 +36,8 @@ pub fn audit_key(invoice: &InvoiceId) -> Vec<u8> {
     ["a", invoice.as_str()].concat().into_bytes()
 }
 
-/// Computes the keys and sums under which the archive indexes a row. `None`: the row cannot be
-/// decoded.
+/// Computes the keys and sums under which the archive indexes a record of `table`. `None`: the
+/// record cannot be decoded.
 pub fn derive(table: ArchiveTable, value: &[u8]) -> Option<IndexFields> {
     match table {
         ArchiveTable::Invoices => {
@@ -63,7 +66,7 @@ pub fn derive(table: ArchiveTable, value: &[u8]) -> Option<IndexFields> {
     }
 }
 
-/// Up to `max` customers of indexed invoices whose id begins with `prefix`, in order.
+/// Returns up to `max` customer ids that begin with `prefix`, in order, from the indexed invoices.
 pub fn customers(
     archive: &Archive,
     prefix: CustomerId,
@@ -80,7 +83,7 @@ pub fn customers(
 /// The sums of the invoices that are archived in this ledger. The index must reach its last record.
 ///
 /// The stored sums have every record. Those that the ledger has replaced, or has not reached yet,
-/// are read and subtracted.
+/// are read and subtracted. Fails if the number of records does not match the ledger's.
 pub fn sums(archive: &Archive, ledger: &Ledger) -> Result<Sums, StoreError> {
     let stored = archive.sums()?;
     let mut sums = Sums::default();

@@ -2,6 +2,11 @@
 //! them back. A snapshot waits for it, because the log entries that archived the records are purged
 //! afterwards. After a restart, a node applies the other entries again and archives the same
 //! records.
+//!
+//! The ledger archives old settled invoices, one numbered record each, and old audit records, many
+//! in one *chunk*. A chunk's *filter* is a Bloom filter of its invoice ids. A *position* has the
+//! numbers of an invoice record and of an audit record. A *page* is the records of one read or
+//! write.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -94,7 +99,8 @@ impl Waiting {
 pub struct ArchivePage {
     pub invoices: Vec<ArchivedInvoice>,
     pub audit: Vec<ArchivedAudit>,
-    /// The sender's archive is complete up to here. Only in the last page.
+    /// Only in the last page: the position (invoices, audit) up to which the sender's archive is
+    /// complete.
     pub complete: Option<(u64, u64)>,
 }
 
@@ -164,7 +170,8 @@ impl Archivist {
     }
 
     /// Writes the queued records to the disk and indexes them, until the node ends. In between it
-    /// indexes the records that came from a backup, another node or an earlier release.
+    /// indexes the records that came from a backup, another node or an earlier release. A failed
+    /// write ends the node.
     pub async fn run(self) {
         let mut queued = self.0.queued.subscribe();
         loop {
@@ -233,12 +240,12 @@ impl Archivist {
         }
     }
 
-    /// Fails if the archive lacks records, and its repair does not end soon.
+    /// Fails if the archive lacks records. Waits `READ_PATIENCE` for its repair first.
     pub async fn check_has_all_records(&self) -> Result<(), StoreError> {
         self.reading(Archive::check_has_all_rows).await
     }
 
-    /// Resolves after one further step of the index.
+    /// Makes [`Archivist::run`] write the queued records and index some more. Resolves when it has.
     pub async fn index_more(&self) {
         self.wake();
         self.written(self.queued()).await;
@@ -255,7 +262,8 @@ impl Archivist {
         }
     }
 
-    /// The number of batches queued so far, for [`Archivist::written`].
+    /// The number of batches queued so far, for [`Archivist::written`]. A batch is the records of
+    /// one [`Archivist::push`], or an empty one that only continues the index.
     pub fn queued(&self) -> u64 {
         *self.0.queued.borrow()
     }
@@ -267,7 +275,8 @@ impl Archivist {
         let _ = written.wait_for(|written| *written >= queued).await;
     }
 
-    /// Begins a repair if the archive lacks records that this ledger has archived.
+    /// Waits until the queued records are written. Then begins a repair if the archive lacks
+    /// records that this ledger has archived.
     pub async fn require(&self, ledger: &Ledger) -> Result<(), StoreError> {
         let position = ArchivePosition {
             invoices: ledger.archive_last(),
@@ -281,7 +290,9 @@ impl Archivist {
             .await
     }
 
-    /// This node's records of these archived invoices. Each must have been written.
+    /// Reads the invoice records with these numbers from this node's archive, and returns each with
+    /// its number. Fails if one is missing, so the caller must first wait until the queued ones are
+    /// written.
     pub async fn records(&self, numbers: Vec<u64>) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
         self.reading(move |archive| {
             numbers
@@ -295,8 +306,9 @@ impl Archivist {
         .await
     }
 
-    /// Whether the index has the invoices up to record `needed`. Waits for one step of the index at
-    /// most, which is enough for a small archive.
+    /// Checks that the index has the invoices up to record `needed`. If it lags, runs one step of
+    /// the index and checks again, which is enough for a small archive. The outer error is the
+    /// disk's.
     pub async fn check_indexed(&self, needed: u64) -> Result<Result<(), IndexLags>, StoreError> {
         let mut indexed = self.reading(Archive::indexed).await?.invoices;
         if indexed < needed {
@@ -310,9 +322,10 @@ impl Archivist {
         })
     }
 
-    /// Up to `max` archived invoices in order of id, from the first one above `after`. With `key`,
-    /// only indexed ones that have it. With `tag`, only those with this status. Some may not be
-    /// current any more.
+    /// Returns the ids and record numbers of up to `max` archived invoices in order of id, from the
+    /// first one above `after`. With `key`, only indexed ones that have it. With `tag`, only those
+    /// with this status. A record may be outdated: the invoice may be in memory again, or have a
+    /// newer record.
     pub async fn names(
         &self,
         key: Option<&SearchKey>,
@@ -326,7 +339,8 @@ impl Archivist {
             .await
     }
 
-    /// Up to `max` customers of indexed invoices whose id begins with `prefix`, in order.
+    /// Returns up to `max` customer ids that begin with `prefix`, in order, from the indexed
+    /// invoices.
     pub async fn customers(
         &self,
         prefix: CustomerId,
@@ -336,8 +350,9 @@ impl Archivist {
             .await
     }
 
-    /// The sums of a ledger that does not know those of its archive yet. Afterwards it knows them,
-    /// and so does the ledger that it is a copy of. The index must reach its last record.
+    /// Returns the counts and amounts of all invoices of `ledger`, in memory or archived. Reads the
+    /// archive only if the ledger does not know those sums yet. Afterwards all copies of the ledger
+    /// know them. The index must reach the ledger's last record.
     pub async fn sums(&self, ledger: Ledger) -> Result<Sums, StoreError> {
         let summing = Arc::new(self.0.summing.clone().lock_owned().await);
         self.reading(move |archive| {
@@ -351,7 +366,8 @@ impl Archivist {
     }
 
     /// The audit records from index `from` on within one archived chunk, and the hash before them.
-    /// Begins at the oldest archived record if `from` is lower. `None`: `from` is not archived.
+    /// Begins at the oldest archived record if `from` is lower. `None`: no archived record has the
+    /// index `from` or a higher one.
     pub async fn audit(
         &self,
         from: u64,
@@ -382,7 +398,8 @@ impl Archivist {
     }
 
     /// The newest archived audit records of an invoice below the index `before`, newest first, each
-    /// with the hash before it. Also returns below which index to continue; `None`: there are none.
+    /// with the hash before it. Reads a limited number of chunks, and also returns the index below
+    /// which the search continues, or `None` if it is complete.
     pub async fn history(&self, invoice: InvoiceId, before: u64) -> Result<History, StoreError> {
         self.written(self.queued()).await;
         self.reading(move |archive| {
@@ -407,7 +424,9 @@ impl Archivist {
         .await
     }
 
-    /// The records after this position, for another node that fetches them.
+    /// Returns the next page of records after the position (`invoices`, `audit`), for another node.
+    /// All invoices come first, then the audit chunks, then an empty page with `complete`. Fails if
+    /// this archive lacks records.
     pub async fn page_after(&self, invoices: u64, audit: u64) -> Result<ArchivePage, StoreError> {
         self.written(self.queued()).await;
         self.reading(move |archive| {
@@ -434,7 +453,8 @@ impl Archivist {
         self.blocking(Archive::position).await
     }
 
-    /// Stores the page that another node has sent for `after`. Returns where the next one begins.
+    /// Stores the page that another node has sent for `after`, and starts to index after the last
+    /// page. Returns the position after which the next page begins.
     pub async fn store(
         &self,
         after: ArchivePosition,
@@ -450,8 +470,9 @@ impl Archivist {
         Ok(position)
     }
 
-    /// All archived records up to those of this ledger, for a backup. Reads the disk while it is
-    /// iterated.
+    /// Returns all archived invoices and then all audit chunks, up to those of this ledger, for a
+    /// backup. The iterator reads the disk and blocks. After damage it waits up to
+    /// `BACKUP_PATIENCE` for the repair, and reads once more.
     pub fn all(&self, ledger: &Ledger) -> impl Iterator<Item = std::io::Result<Archived>> + use<> {
         let archive = self.0.archive.clone();
         let invoices = ledger.archive_last();
@@ -612,7 +633,8 @@ fn audit_after(archive: &Archive, after: u64, last: u64) -> Result<Vec<ArchivedA
         .collect()
 }
 
-/// Stores a page of records. Returns where the next page begins.
+/// Stores a page of another node's records, which follow the position `after`. Returns the position
+/// up to which the archive is complete now.
 pub fn store(
     archive: &Archive,
     after: ArchivePosition,

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-/// Commands that wait to be proposed or forwarded, per lane. More: Overloaded.
+/// Commands that wait to be proposed or forwarded. Session commands and the others have a queue of
+/// this size each. More: Overloaded.
 pub const PROPOSALS_QUEUED_MAX: usize = 16_384;
 /// A batch ends at this number of commands, or at the number of bytes below.
 pub const BATCH_COMMANDS_MAX: usize = 1_024;
@@ -32,7 +33,8 @@ pub const LOG_HELD_MAX: u64 = 500_000;
 /// A node writes a snapshot when its log has grown by this much since the last one, or by the size
 /// of the last one if that is more. A large ledger is then written less often.
 pub const LOG_GROWTH_MIN: u64 = 64 * 1024 * 1024;
-/// The same while a disk is tight, before a snapshot no longer fits on it.
+/// The same while the disk is tight: it has so little free space that a later snapshot might not
+/// fit.
 pub const LOG_GROWTH_MIN_TIGHT: u64 = 4 * 1024 * 1024;
 /// A snapshot of up to this size is written after `snapshot_every` entries. A larger one waits
 /// until the replay of the log costs as much as loading it.
@@ -40,8 +42,8 @@ pub const SNAPSHOT_BYTES_CHEAP: u64 = 16 * 1024 * 1024;
 /// Bytes of log entries that a node keeps although its snapshot has them, for followers that lag a
 /// little. None while the disk is tight.
 pub const LOG_KEPT_BYTES: u64 = 64 * 1024 * 1024;
-/// Copies of the ledger that are being sent. Changes meanwhile are in memory twice. More:
-/// Overloaded.
+/// Copies of the ledger that are being sent as backups. Changes meanwhile are in memory twice.
+/// More: Overloaded.
 pub const COPIES_MAX: usize = 2;
 
 /// More voters make every write slower and nothing safer. One more is refused.
@@ -60,7 +62,7 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Wall clocks and state hashes are compared at least this often.
 pub const HELLO_EVERY: Duration = Duration::from_secs(60);
 /// A wall clock may differ this much from the members' median. If it differs more, the node stamps
-/// the median and raises an alarm.
+/// the median, logs a warning, and sets `wall_clock_alarm` in its status.
 pub const WALL_OFF_MAX_MS: u64 = 30_000;
 
 const _: () = assert!(NODE_CONNECTIONS_MAX >= 2 * 4 * MEMBERS_MAX);

@@ -1,6 +1,10 @@
 //! The time with which a leader stamps log entries: a base in cluster time, taken once per
 //! leadership, plus the monotonic time of this process since. No wall clock moves cluster time. See
 //! docs/internals/time.md.
+//!
+//! A *leadership* is one leader's term. A stamp also has the wall clock, which the nodes compare
+//! with each other from time to time. A node whose wall clock differs from the majority's corrects
+//! its stamps.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -68,9 +72,10 @@ impl LeaderClock {
         }
     }
 
-    /// Takes the ledger's `time` as the base of this node's leadership, at its first applied entry.
-    /// Call this after each entry of `leadership`. Later entries must not move the base: they are
-    /// applied after they were stamped, and a new base would lose that time.
+    /// Call this after each applied entry, with the `leadership` that wrote it and the ledger's
+    /// `time`. At the first entry of a leadership of this node, takes `time` as the base and
+    /// announces it on [`LeaderClock::ready`]. Ignores all other entries. Later ones must not move
+    /// the base: they are applied after they were stamped, and a new base would lose that time.
     pub fn own_entry_applied(&self, leadership: LeaderId, time: ClusterTime) {
         if leadership.node_id != self.node {
             return;
@@ -97,7 +102,8 @@ impl LeaderClock {
     }
 
     /// The stamp for an entry that is proposed now in `leadership`, or `None` before that
-    /// leadership has a base.
+    /// leadership has a base. Wakes [`LeaderClock::doubted`] if the wall clock has jumped since the
+    /// last comparison.
     pub fn stamp(&self, leadership: LeaderId) -> Option<Stamp> {
         let base = (*self.base.lock()).filter(|base| base.leadership == leadership)?;
         let now = self.clock.monotonic();
@@ -156,14 +162,15 @@ impl LeaderClock {
         }
     }
 
-    /// Sets the result of a comparison in which a majority agreed.
+    /// Records a comparison in which a majority agreed: from now on, `correction_ms` is added to
+    /// this machine's wall clock. `read` is from before the comparison.
     pub fn correct_wall(&self, correction_ms: i64, read: ClockReading) {
         self.compared_as(correction_ms, correction_ms, read);
     }
 
-    /// Sets the result of a comparison without a majority. The node stamps the end of the range
-    /// that is nearer to its stamps so far, and each stamp also carries the distance to the other
-    /// end.
+    /// Records a comparison without a majority: the right correction is between `low_ms` and
+    /// `high_ms`. The node uses the one that is nearer to its correction so far. Each stamp also
+    /// carries the distance to the other one.
     pub fn doubt_wall(&self, low_ms: i64, high_ms: i64, read: ClockReading) {
         let before = self.wall_correction_ms();
         if before.abs_diff(low_ms) <= before.abs_diff(high_ms) {
@@ -189,8 +196,8 @@ impl LeaderClock {
         });
     }
 
-    /// Resolves when a stamp was so far from the last comparison that the clocks should be compared
-    /// again.
+    /// Resolves when the wall clocks should be compared again: a stamp's wall clock was more than
+    /// `WALL_OFF_MAX_MS` away from the time that the last comparison predicts.
     pub async fn doubted(&self) {
         self.doubted.notified().await;
     }

@@ -34,7 +34,8 @@ pub fn encode<T: Serialize>(label: &'static str, value: &T) -> Result<Bytes, Cod
     encode_as(FORMAT_OLDEST, label, value)
 }
 
-/// Encodes a log entry in the oldest version that has all its commands.
+/// Encodes a log entry in the oldest version that has all its commands. Refuses an entry with a
+/// command that needs a later release than this program's.
 pub fn encode_entry(entry: &Entry) -> Result<Bytes, CodecError> {
     let release = match &entry.payload {
         EntryPayload::Normal(proposal) => proposal
@@ -71,7 +72,8 @@ fn encode_as<T: Serialize>(
         .map_err(|error| broken(label, error))
 }
 
-/// Reads bytes that [`encode`] wrote. Bytes left over are an error.
+/// Reads bytes that [`encode`] wrote. Bytes left over are an error. So is a version that this
+/// program does not read.
 pub fn decode<T: DeserializeOwned>(label: &'static str, bytes: &[u8]) -> Result<T, CodecError> {
     let (&version, body) = bytes
         .split_first()

@@ -79,8 +79,9 @@ pub enum SnapshotError {
 }
 
 impl SnapshotError {
-    /// True when the process must end. A damaged snapshot alone does not end it: the node makes or
-    /// fetches another one.
+    /// Whether the process must end: after a fatal error of the store, without space for a
+    /// snapshot, and after every error that is not the store's. A damaged snapshot alone does not
+    /// end it: the node makes or fetches another one.
     pub fn is_fatal(&self) -> bool {
         match self {
             // `build_snapshot` postpones a snapshot that does not fit. Only a node that needs one

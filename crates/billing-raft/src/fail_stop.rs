@@ -19,8 +19,8 @@ pub enum EndReason {
     /// The disk or another node holds data that this binary cannot read.
     #[error("{0}")]
     Unreadable(String),
-    /// Another node contradicts this one: the node id is used twice, or the cluster or the state
-    /// differs.
+    /// What the other nodes know conflicts with this node: its id is used twice, its data folder
+    /// was replaced or rolled back, or its cluster or state differs.
     #[error("{0}")]
     Contradicted(String),
     /// A bug: no outside cause explains it.
@@ -70,8 +70,8 @@ impl FailStop {
         }
     }
 
-    /// Ends the node for `reason`. If this returns, the process is about to end, and the caller
-    /// must not report anything as done.
+    /// Logs `reason` and ends the node. Only the first call has an effect. If this returns, the
+    /// process is about to end, and the caller must not report anything as done.
     pub fn trip(&self, reason: impl Into<EndReason>) {
         if !self.tripped.swap(true, Ordering::SeqCst) {
             let reason = reason.into();

@@ -45,6 +45,8 @@ impl fmt::Debug for FolderId {
     }
 }
 
+/// What this node stores in the place of its vote: its folder's id, the vote, and the other
+/// members' folders.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Record {
     pub own: FolderId,
@@ -121,8 +123,9 @@ impl Folders {
         self.save(|record| record.vote = Some(vote)).await
     }
 
-    /// Records `folder` as the folder of member `node`, unless one is recorded. Returns the
-    /// recorded folder if it is another one: `folder` must not use this id then.
+    /// Durably records `folder` as the folder of `node`, if `node` is a member and has none yet.
+    /// That write also forgets the folders of former members. Returns the recorded folder if it is
+    /// another one: the caller must refuse `folder` then.
     pub async fn admit(
         &self,
         node: u64,
@@ -140,14 +143,14 @@ impl Folders {
         Ok(self.known(node).filter(|&known| known != folder))
     }
 
-    /// Whether [`Folders::known_to_all`] was called for this folder, in this process or an earlier
-    /// one.
+    /// Whether every other member has recorded this folder, as [`Folders::known_to_all`] stored in
+    /// this process or an earlier one. `own` is this node's id.
     pub fn is_known_to_all(&self, own: u64) -> bool {
         self.known(own) == Some(self.own())
     }
 
-    /// Records that every other member has recorded this folder under `own`. Resolves when that is
-    /// durable.
+    /// Records that every other member has recorded this folder under this node's id, `own`.
+    /// Resolves when that is durable.
     pub async fn known_to_all(&self, own: u64) -> Result<(), StoreError> {
         self.save(|record| {
             record.known.insert(own, record.own);

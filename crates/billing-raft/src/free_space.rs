@@ -20,7 +20,8 @@ const NONE: &str = "none";
 pub enum FreeSpace {
     /// Only the log's reserve is left. The node needs it for entries in flight, and to start again.
     None,
-    /// The log has space for commands that end work, and not for new work.
+    /// The log has space for commands that continue work, such as the result of a charge, and not
+    /// for new work.
     Low,
     Enough,
 }
@@ -41,7 +42,7 @@ impl FreeSpace {
         }
     }
 
-    /// Adds this level to the metadata of an answer to an append.
+    /// Adds this level to the metadata of an answer to an append. Adds nothing for `Enough`.
     pub fn announce(self, metadata: &mut MetadataMap) {
         let word = match self {
             FreeSpace::None => NONE,

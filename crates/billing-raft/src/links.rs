@@ -1,5 +1,5 @@
 //! Connections to the other nodes: which one a call takes, its time-outs, and the introduction that
-//! each call carries.
+//! each call carries: who calls whom, in which cluster.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -82,7 +82,8 @@ pub fn never_sent(status: &Status) -> bool {
     status.code() == Code::Unauthenticated
 }
 
-/// True when the network has reported that the other node's machine or port cannot be reached.
+/// True when no connection could be opened to the other node's machine or port. False when that
+/// node has refused the certificate or the call.
 pub fn is_unreachable(status: &Status) -> bool {
     let is_refused =
         status.code() == Code::Unauthenticated || HandshakeError::find(status).is_some();
@@ -129,8 +130,9 @@ impl OwnIntroduction {
         self.member_at.get().unwrap_or(&self.configured)
     }
 
-    /// Sets the address that the membership has for this node. Call this before the first call to
-    /// another node.
+    /// Sets the address that the membership has for this node, and warns if it is not the
+    /// configured one. Only the first address counts. Call this before the first call to another
+    /// node.
     pub fn known_at(&self, address: &str) {
         if address != self.configured {
             tracing::warn!(
@@ -161,7 +163,8 @@ impl Links {
         }
     }
 
-    /// A client for `node` at `address`. Connects at the first call.
+    /// A client for `node` at `address`, on the connection of `lane`. Reuses that connection unless
+    /// the address has changed. A new one connects at the first call.
     pub fn to(&self, node: u64, address: &str, lane: Lane) -> Result<Link, Status> {
         let introduction = Introduction {
             cluster: self.me.cluster.clone(),
@@ -258,7 +261,7 @@ pub struct Link {
 }
 
 impl Link {
-    /// Wraps `message` in a request that carries this node's introduction.
+    /// Wraps `message` in a request that carries this node's introduction and release.
     pub fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         request
@@ -274,7 +277,7 @@ pub fn add_release(metadata: &mut MetadataMap) {
     metadata.insert(RELEASE, MetadataValue::from(limits::RELEASE));
 }
 
-/// The release of the node that sent this.
+/// The release that the sender of a call or an answer has named. 1 if it has named none.
 pub fn release(metadata: &MetadataMap) -> u32 {
     metadata
         .get(RELEASE)

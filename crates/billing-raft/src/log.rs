@@ -1,5 +1,8 @@
 //! openraft's log and vote on a [`LogDisk`]. Every failure of the disk ends the node: nothing is
 //! retried here, and nothing that failed is acknowledged.
+//!
+//! A *purge marker* is the log id of the last purged entry, which the disk keeps in place of the
+//! purged entries.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

@@ -21,7 +21,7 @@ impl VoteMessage {
     ///
     /// openraft ignores a voter's lease only if the request names the vote that the voter holds.
     /// The message has only a flag, but a successor always campaigns in the term after its
-    /// predecessor's. So a delayed transfer cannot depose the leader of a later term.
+    /// predecessor's. So a delayed leadership transfer cannot depose the leader of a later term.
     pub fn into_request(self, own_vote: Vote) -> VoteRequest<TypeConfig> {
         let is_next_term = own_vote.leader_id.term.checked_add(1) == Some(self.vote.leader_id.term);
         let succeeds_own_leader = self.leadership_transfer && is_next_term;

@@ -58,6 +58,7 @@ pub struct Network {
     pub snapshots: Arc<dyn billing_store::SnapshotStore>,
     /// An append stream without an answer for this long is given up and opened again.
     pub patience: Duration,
+    /// The snapshots that are being sent.
     pub transfers: Transfers,
     pub acknowledged: Acknowledgements,
     pub peer_free_space: PeerFreeSpace,
@@ -71,7 +72,7 @@ pub struct Network {
 pub struct Silence(Arc<AtomicBool>);
 
 impl Silence {
-    /// Stops this node's appends and heartbeats, or lets them go on.
+    /// With `true`, stops this node's appends and heartbeats. With `false`, lets them go on.
     pub fn set(&self, silent: bool) {
         self.0.store(silent, Ordering::Relaxed);
     }

@@ -47,7 +47,8 @@ fn on_background_thread(work: impl FnOnce() + Send + 'static) -> Result<(), Snap
     })
 }
 
-/// Drops a ledger on another thread, because freeing a million records takes a while.
+/// Drops a ledger. With [`Offload::Thread`] another thread does it, because freeing a million
+/// records takes a while.
 pub fn discard(ledger: Ledger, offload: Offload) {
     match offload {
         Offload::Inline => drop(ledger),
@@ -81,7 +82,9 @@ impl Pieces {
         Pieces::with_archived(ledger, std::iter::empty(), offload, piece_bytes)
     }
 
-    /// Serializes the ledger together with its archived records.
+    /// Serializes the ledger together with its archived records. With [`Offload::Thread`] a
+    /// background thread writes a few pieces ahead of the reader. Otherwise all bytes are made at
+    /// once.
     pub fn with_archived(
         ledger: Ledger,
         archived: impl Iterator<Item = io::Result<Archived>> + Send + 'static,

@@ -12,7 +12,8 @@ use super::fail_stop::{EndReason, FailStop};
 use super::types::{LogId, Membership};
 use super::waiters::Waiters;
 
-/// The state hash is published at every multiple of this index.
+/// The state hash is published at every multiple of this index: the node shows it in its status,
+/// and compares it with the other nodes'.
 pub const HASH_EVERY: u64 = 10_000;
 /// Published hashes kept, to compare with nodes that lag a little.
 const HASHES_KEPT: usize = 8;
@@ -38,7 +39,8 @@ pub struct AppliedState {
     pub ids_used: BTreeSet<u64>,
     /// The hashes at multiples of [`HASH_EVERY`], oldest first. An installed snapshot clears them.
     pub hashes: VecDeque<StateHash>,
-    /// How many attempts have failed the ledger's self-check since this process started. Not
+    /// How many attempts the ledger has begun since this process started, although its own check
+    /// afterwards found them wrong, for example for more than is due. Each is a bug. Not
     /// replicated.
     pub failed_self_checks: u64,
     samples: VecDeque<StateHash>,
@@ -73,8 +75,10 @@ impl AppliedState {
         self.applied.map(|applied| applied.index)
     }
 
-    /// Keeps the state hash if the applied index is one at which nodes compare. Call this after
-    /// every change of `applied`, under the same lock.
+    /// Keeps the state hash if the applied index is one at which nodes compare. If the index has
+    /// jumped, as after a snapshot, forgets the older hashes first. Notifies [`Replica::hash_due`]
+    /// after a jump, and at multiples of [`HASH_EVERY`]. Call this after every change of `applied`,
+    /// under the same lock.
     pub fn note_hash(&mut self) {
         let Some(index) = self.applied_index() else {
             return;
@@ -145,13 +149,15 @@ impl Replica {
         }
     }
 
-    /// Locks the state for reading. Applies wait meanwhile, so release it soon.
+    /// Locks the state for reading. Applies wait meanwhile, so release it soon. Ends the node if an
+    /// apply has panicked.
     pub fn state(&self) -> RwLockReadGuard<'_, AppliedState> {
         let state = self.state.read();
         state.unwrap_or_else(|poisoned| self.apply_panicked(poisoned))
     }
 
-    /// Locks the state for writing. Only the state machine may call this.
+    /// Locks the state for writing. Only the state machine may call this. Ends the node if an apply
+    /// has panicked.
     pub fn state_mut(&self) -> RwLockWriteGuard<'_, AppliedState> {
         let state = self.state.write();
         state.unwrap_or_else(|poisoned| self.apply_panicked(poisoned))
@@ -169,7 +175,8 @@ impl Replica {
         self.state().ledger.now()
     }
 
-    /// Wakes the tasks that wait for an index. Call this after the lock is released.
+    /// Announces that the log is applied up to `index`, which wakes the tasks that wait for it.
+    /// Ignores an index that is not higher than the last one. Call this after the lock is released.
     pub fn publish_applied(&self, index: Option<u64>) {
         self.applied.send_if_modified(|applied| {
             let newer = index > *applied;
@@ -194,8 +201,8 @@ impl Replica {
         self.applied.subscribe()
     }
 
-    /// The index at which this state should be compared with the other nodes': that of a published
-    /// hash or of an installed snapshot.
+    /// Returns a channel with the index at which this state should be compared with the other
+    /// nodes': that of the last published hash or installed snapshot.
     pub fn hash_due(&self) -> watch::Receiver<u64> {
         self.state().hash_due.subscribe()
     }

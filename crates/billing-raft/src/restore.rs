@@ -27,8 +27,11 @@ pub enum RestoreError {
     Members(String),
 }
 
-/// Fills a new data folder. `index` is the last entry that the ledger has. Everything is durable
-/// when this resolves. After a crash in the middle the folder must not be started.
+/// Fills the new data folder of `node`: writes a snapshot of `ledger` with all `members` as voters,
+/// an empty log that begins after `index`, and a first vote. Then closes the log. `index` is the
+/// last entry that the ledger has. The stored ledger refuses clients until `Restore` is applied.
+/// Everything is durable when this resolves. After a crash in the middle the folder must not be
+/// started.
 pub async fn fill(
     disk: &Disk,
     node: u64,

@@ -57,7 +57,7 @@ impl SnapshotDescription {
     }
 }
 
-/// The first message of a transfer to another node.
+/// The first message of a snapshot that is sent to another node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct SnapshotHeader {
     pub vote: Vote,
@@ -66,7 +66,8 @@ pub struct SnapshotHeader {
     pub crc32c: u32,
 }
 
-/// Writes `ledger` piece by piece. Resolves when the snapshot is durable.
+/// Writes a snapshot of `description` and `ledger`, piece by piece and without the archived
+/// records. Resolves when it is durable.
 pub async fn write(
     store: &dyn SnapshotStore,
     description: &SnapshotDescription,
@@ -92,8 +93,8 @@ pub async fn read(
     pieces::read_ledger(store.read(id).await?, offload).await
 }
 
-/// The newest intact snapshot. Skips the check of those in `known`, which this process has written
-/// or read. Logs damaged ones and moves them aside.
+/// Returns the newest intact snapshot, and adds it to `known`. Verifies the checksums of each
+/// candidate that is not in `known` yet. Logs damaged ones and moves them aside.
 pub async fn newest(
     store: &dyn SnapshotStore,
     known: &mut BTreeSet<SnapshotId>,

@@ -34,7 +34,8 @@ struct Shared {
     /// A snapshot did not fit, and none was written since.
     is_postponed: AtomicBool,
     written: AtomicU64,
-    /// An operator, the scrub or the log's size limit has asked for the next snapshot.
+    /// An operator, the background check for damage or the log's size limit has asked for the next
+    /// snapshot.
     demanded: AtomicBool,
     applied_cost: AtomicU64,
     /// The part of `applied_cost` that the newest snapshot replaces.
@@ -49,7 +50,8 @@ impl SnapshotSchedule {
         }
     }
 
-    /// The size of the next snapshot: an estimate, because long ids need more.
+    /// Estimates the size of the next snapshot from the ledger's counts; long ids need more. The
+    /// result is at least the size of the last snapshot, and of one that did not fit since.
     pub fn expected_bytes(&self, ledger: &Ledger) -> u64 {
         let last = self.latest_bytes();
         let invoices: u64 = ledger.counts().iter().map(|(_, count)| count).sum();
@@ -84,32 +86,36 @@ impl SnapshotSchedule {
         self.shared.applied_cost.load(Ordering::Relaxed)
     }
 
-    /// Records that a snapshot replaces the entries up to that [`Self::applied_cost`].
+    /// Records that a snapshot covers the entries that were applied when [`Self::applied_cost`] was
+    /// `cost`. A start need not replay them.
     pub(crate) fn replaced(&self, cost: u64) {
         self.shared.replaced_cost.fetch_max(cost, Ordering::Relaxed);
     }
 
-    /// Whether a start would take longer to replay the log than to load the newest snapshot. A
-    /// short replay never needs a snapshot.
+    /// Whether a start would take longer to replay the log than to load the newest snapshot. Always
+    /// false while the replay's cost is below `SNAPSHOT_BYTES_CHEAP`.
     pub fn is_due(&self) -> bool {
         let replaced = self.shared.replaced_cost.load(Ordering::Relaxed);
         let replay = self.applied_cost().saturating_sub(replaced);
         replay >= self.latest_bytes().max(SNAPSHOT_BYTES_CHEAP)
     }
 
-    /// The most log entries that pass until a snapshot is due.
+    /// How many log entries without commands cost as much to replay as the newest snapshot does to
+    /// load. Entries with commands reach that cost sooner.
     pub fn entries_until_due_max(&self) -> u64 {
         self.latest_bytes() / replay::ENTRY_COST
     }
 
-    /// Whether a snapshot is to be written when openraft asks for one.
+    /// Whether a snapshot is to be written when openraft asks for one: it was demanded, the last
+    /// one was small, or it is due.
     pub fn should_write(&self) -> bool {
         self.shared.demanded.load(Ordering::Relaxed)
             || self.latest_bytes() <= SNAPSHOT_BYTES_CHEAP
             || self.is_due()
     }
 
-    /// Records that a snapshot did not fit on the disk. Warns once until the next one is written.
+    /// Records that a snapshot did not fit on the disk, and the size that it needed. Warns once
+    /// until the next one is written.
     pub fn postpone(&self, error: &StoreError) {
         if let StoreError::NoSpaceForSnapshot { bytes, .. } = error {
             self.shared.needed_min.fetch_max(*bytes, Ordering::Relaxed);
@@ -119,7 +125,7 @@ impl SnapshotSchedule {
         }
     }
 
-    /// Records that a snapshot was written, which meets all demands so far.
+    /// Counts a written snapshot, and clears the demand for one and the postponement.
     pub fn written(&self) {
         // Callers repeat their demand while the snapshot is written.
         self.shared.demanded.store(false, Ordering::Relaxed);
@@ -144,8 +150,9 @@ impl SnapshotSchedule {
     }
 }
 
-/// What a builder returns for a postponed snapshot. openraft ends the node if a builder fails, and
-/// ignores a snapshot that is not newer than the last one.
+/// Returns an empty snapshot without a file, which a builder reports when it has postponed the real
+/// one. openraft ends the node if a builder fails, and ignores a snapshot that is not newer than
+/// the last one.
 pub fn nothing_written() -> Snapshot {
     Snapshot {
         meta: SnapshotMeta {

@@ -111,8 +111,9 @@ impl StateMachine {
         }
     }
 
-    /// Whether no intact snapshot reaches the log, so that a start would fail. False after another
-    /// error, which the start meets again.
+    /// Whether the log begins after the end of the newest intact snapshot, so that a start would
+    /// fail. Verifies the snapshots, and moves damaged ones aside. False after another error, which
+    /// the start meets again.
     pub async fn lacks_snapshot(&self) -> bool {
         matches!(self.current().await, Err(SnapshotError::Gap { .. }))
     }
@@ -160,7 +161,9 @@ impl StateMachine {
         Ok(())
     }
 
-    /// Applies one entry and answers the waiters.
+    /// Applies one entry, queues the records that it archives, and answers the callers that wait
+    /// for a lease. Logs each payment that the ledger did not expect (`alarms`), and each attempt
+    /// that it should not have begun (`failed_self_checks`).
     fn apply_one(&self, entry: Entry) -> (LogId, BatchResults) {
         let log_id = entry.log_id;
         let mut answers = Vec::new();
@@ -212,7 +215,7 @@ impl StateMachine {
                 .add_applied(replay::cost(outcome.results.len(), audit_records));
             state.applied = Some(log_id);
             state.note_hash();
-            // The base of a leadership is the cluster time after its first entry.
+            // A leader's stamps count from the cluster time after its first entry.
             self.replica
                 .clock
                 .own_entry_applied(log_id.leader_id, state.ledger.now());
@@ -307,8 +310,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         };
         pieces::discard(old, self.offload);
         self.schedule.replaced(self.schedule.applied_cost());
-        // The state jumped. A leadership of this node needs a new base, and the answers to some
-        // waiters may have been skipped.
+        // The state jumped. This node's clock needs a new base time before it stamps again, and the
+        // answers to some waiters may have been skipped.
         self.replica.clock.discard();
         self.replica.waiters.skipped();
         self.replica
@@ -326,7 +329,7 @@ pub struct Builder {
     description: SnapshotDescription,
     /// `None` once it was written. It is dropped early, because dropping it takes a while.
     ledger: Option<Ledger>,
-    /// How much of the archive belongs to it.
+    /// The archivist's batches that must be durable before the snapshot is written.
     archived: u64,
     /// The replay cost of the entries that it replaces.
     applied_cost: u64,

@@ -1,6 +1,10 @@
 //! Notes that the leader is gone: its port refuses connections, or it answers no probe. Answers
 //! vote requests accordingly. `node/election/succession.rs` in billing-server watches the leader
 //! and decides when to campaign. See docs/internals/elections.md.
+//!
+//! A *probe* is a call by which a follower checks that a quiet leader still runs. A leader is named
+//! by its vote. Its *lease* is the time after its last message in which openraft refuses other
+//! candidates.
 
 use std::sync::Arc;
 
@@ -9,7 +13,7 @@ use parking_lot::Mutex;
 
 use crate::types::{TypeConfig, Vote};
 
-/// Whether this node takes the leader for gone. Clones share it.
+/// Whether this node believes that the leader is gone. Clones share it.
 #[derive(Clone, Default)]
 pub struct Succession(Arc<Shared>);
 
@@ -42,7 +46,8 @@ impl Succession {
         *self.0.silent.lock() = silent;
     }
 
-    /// Forgets that the leader is gone. Call this when the node stops following it.
+    /// Forgets that the leader is gone. If its answer to a probe was overdue, keeps that fact for
+    /// [`Succession::ended_in_silence`]. Call this when the node stops following the leader.
     pub fn moved_on(&self) {
         self.set_refusing_leader(None);
         if let Some(silent) = self.0.silent.lock().take() {
@@ -50,14 +55,16 @@ impl Succession {
         }
     }
 
-    /// Whether the replaced leader with this vote had stopped answering.
+    /// Whether the leader with this vote has left a probe unanswered: now, or when this node
+    /// stopped following it.
     pub fn ended_in_silence(&self, vote: Vote) -> bool {
         let silent = *self.0.silent.lock();
         silent == Some(vote) || *self.0.ended_silent.lock() == Some(vote)
     }
 
-    /// Changes an incoming request for a vote. If the leader is gone for this node too, the request
-    /// counts as a transfer from that leader, so that its lease does not hold the election back.
+    /// Prepares an incoming request for a vote. If the leader is gone for this node too, and the
+    /// candidate's vote is higher, marks the request as a leadership transfer. The leader's lease
+    /// then does not hold the election back.
     pub fn incoming(&self, mut request: VoteRequest<TypeConfig>) -> VoteRequest<TypeConfig> {
         if let Some(gone) = self.gone()
             && gone < request.vote
@@ -67,8 +74,9 @@ impl Succession {
         request
     }
 
-    /// openraft's answer to a pre-vote. If the leader is gone for this node too, the answer that
-    /// openraft would give without the leader's lease.
+    /// Corrects openraft's `answer` to a pre-vote. If the leader is gone for this node too, grants
+    /// a refused pre-vote whose vote and log are at least this node's, as openraft would without
+    /// the leader's lease.
     pub fn pre_voted(
         &self,
         asked: &VoteRequest<TypeConfig>,

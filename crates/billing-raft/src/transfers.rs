@@ -22,7 +22,8 @@ impl Transfers {
         Transfer(self.clone())
     }
 
-    /// Whether the log must be kept, with `entries` beyond the minimum for a new snapshot.
+    /// Whether to put off the next snapshot: one is being sent, and the next one is overdue by
+    /// fewer than `LOG_HELD_MAX` log `entries`. Changes nothing.
     pub fn hold(&self, entries: u64) -> bool {
         self.0.load(Ordering::SeqCst) > 0 && entries < LOG_HELD_MAX
     }

@@ -37,6 +37,7 @@ impl BatchBytes {
         BatchBytes(postcard_of(&commands))
     }
 
+    /// Appends one encoded command.
     pub fn push(&mut self, command: &[u8]) {
         self.0.extend_from_slice(command);
     }
@@ -57,6 +58,7 @@ fn postcard_of<T: Serialize>(value: &T) -> Vec<u8> {
 pub struct Proposal(Arc<(Batch, Vec<u8>)>);
 
 impl Proposal {
+    /// Encodes `batch`, and keeps both forms.
     pub fn new(batch: Batch) -> Proposal {
         let bytes = postcard_of(&batch);
         Proposal(Arc::new((batch, bytes)))
@@ -121,6 +123,7 @@ impl<'de> Deserialize<'de> for Proposal {
 pub struct BatchResults {
     /// One for each command, in order.
     pub results: Vec<Result<Reply, Rejection>>,
+    /// Attempts that the ledger has begun although it should have refused them. Each is a bug.
     pub failed_self_checks: Vec<FailedSelfCheck>,
 }
 

@@ -1,5 +1,7 @@
 //! The callers on this node that wait for a queued acquire. Every node applies the answers, so a
 //! caller waits on the node that it called, whichever node leads.
+//!
+//! A request is named by its session and its sequence number in that session, `seq`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +38,8 @@ struct Waiting {
     next: u64,
 }
 
-/// The registration of one caller. Dropping it ends the registration.
+/// One caller's place among the [`Waiters`]. `heard` receives its answer. Dropping it frees the
+/// place.
 pub struct WaiterRegistration {
     waiters: Waiters,
     slot: Slot,
@@ -45,8 +48,9 @@ pub struct WaiterRegistration {
 }
 
 impl Waiters {
-    /// Registers for the answer to (session, seq). Call this before the acquire is proposed: the
-    /// answer may be applied before the proposer knows that the acquire was queued.
+    /// Adds a caller that waits for the answer to the request `slot`. Fails with `Overloaded` at
+    /// `WAITERS_MAX` callers. Call this before the acquire is proposed: the answer may be applied
+    /// before the proposer knows that the acquire was queued.
     pub fn register(&self, slot: Slot) -> Result<WaiterRegistration, CallError> {
         let (answer, heard) = oneshot::channel();
         let mut waiting = self.waiting.lock();
@@ -72,7 +76,8 @@ impl Waiters {
         })
     }
 
-    /// Sends the answers that one apply produced.
+    /// Sends each answer of an applied entry to the callers that wait for it here, and removes
+    /// them.
     pub fn answer(&self, answers: Vec<WaiterAnswer>) {
         if answers.is_empty() {
             return;
@@ -91,7 +96,8 @@ impl Waiters {
         }
     }
 
-    /// Tells every waiting caller to ask the ledger again.
+    /// Removes all waiting callers, and tells each to ask the ledger again. Call this after a
+    /// snapshot was installed.
     pub fn skipped(&self) {
         let mut waiting = self.waiting.lock();
         waiting.count = 0;

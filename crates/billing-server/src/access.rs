@@ -1,4 +1,7 @@
 //! Checks the settings that switch roles on, and sets up what a node needs for them.
+//!
+//! The *operator token* is a secret in the data folder, for one machine without TLS. A local
+//! program that can read it gets an operator's rights.
 
 use std::sync::Arc;
 
@@ -15,7 +18,9 @@ fn has_roles_without_tls(settings: &Settings) -> bool {
     (access.operator_token || access.token_hashes.is_some()) && !settings.tls.is_on()
 }
 
-/// Checks these settings against the others. The error has the wrong setting's key, and the reason.
+/// Refuses the operator token together with TLS. Without TLS, refuses roles unless all addresses
+/// for nodes are loopback addresses; with the operator token, so must be the one for clients. The
+/// error has the wrong setting's key, and the reason.
 pub(crate) fn check(settings: &Settings) -> Result<(), (&'static str, String)> {
     let operator_token = settings.access.operator_token;
     if operator_token && settings.tls.is_on() {
@@ -45,7 +50,8 @@ pub(crate) fn check(settings: &Settings) -> Result<(), (&'static str, String)> {
     }
 }
 
-/// Returns the environment in which the node listens for other nodes, and calls them.
+/// Returns the environment in which the node listens for other nodes, and calls them. With roles
+/// and without TLS, its network connects only processes of the same Unix user.
 pub fn node_env(settings: &Settings, env: &Env) -> Env {
     let mut env = env.clone();
     if has_roles_without_tls(settings) {
@@ -85,8 +91,9 @@ impl AccessSetup {
         })
     }
 
-    /// Opens or creates the operator token if it is on, and returns the role checks. Call this once
-    /// the data folder is open.
+    /// Opens or creates the operator token if it is on, and returns the role checks. Spawns a task
+    /// that reloads the file of token hashes when it changes. Call this once the data folder is
+    /// open.
     pub fn finish(self, settings: &Settings, env: &Env) -> Result<RoleChecks, Fatal> {
         let open = || OperatorToken::open(&settings.data_dir, &*env.random);
         let token = settings

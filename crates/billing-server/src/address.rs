@@ -64,7 +64,7 @@ impl FromStr for HttpListen {
     }
 }
 
-/// Checks the form of an address, and resolves nothing.
+/// Returns `text` if it has the form `HOST:PORT`, with an IPv6 host in brackets. Resolves no name.
 pub(crate) fn host_and_port(text: &str) -> Result<String, String> {
     let malformed = || format!("`{text}` is not HOST:PORT, such as 127.0.0.1:7101 or [::1]:7101");
     let (host, port) = text.rsplit_once(':').ok_or_else(malformed)?;

@@ -1,9 +1,9 @@
 //! The name that every data folder of a cluster carries. Nodes of differently named clusters refuse
 //! each other's connections.
 //!
-//! A new cluster has the name of its ledger. A restored one is named `LEDGER+HASH`, with a hash
-//! of the backup, the restore id and the peers. So it never connects to nodes of the lost cluster,
-//! of an earlier attempt, or that were restored differently.
+//! A new cluster has the name of its ledger. A restored one is named `LEDGER+HASH`, with a hash of
+//! the backup, the restore id and the peers. So it never connects to nodes of the lost cluster, of
+//! an earlier restore, or that were restored differently.
 
 use billing_proto::backup::Whole;
 use billing_proto::restore::RestoreId;

@@ -72,7 +72,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// Reads the file of `--config` and checks every setting.
+    /// Merges the flags and the environment over the file of `--config`, derives the addresses and
+    /// peers that were not given, and checks every setting.
     pub fn load(args: NodeArgs) -> Result<Config, ConfigError> {
         let mut values = match &args.config {
             Some(path) => billing_settings::read_file(&settings::command(), path)?,
@@ -123,8 +124,9 @@ impl Config {
         }
     }
 
-    /// Whether the settings leave open where this node listens. If it has joined a cluster, it
-    /// listens where the members know it: see [`Config::listen_as_member`].
+    /// Whether the settings leave open where this node listens: they have no `--bootstrap`, no
+    /// `peers`, and not both of its addresses. If it has joined a cluster, it listens where the
+    /// members know it: see [`Config::listen_as_member`].
     #[must_use]
     pub fn lacks_address(&self) -> bool {
         self.bootstrap.is_none()
@@ -133,7 +135,7 @@ impl Config {
     }
 
     /// Makes the node listen at `known`, its address in the membership. An address that was given
-    /// stays.
+    /// stays. Leaves only this node in `peers`, and checks the settings again.
     pub fn listen_as_member(&mut self, known: raft::Peer) -> Result<(), ConfigError> {
         self.listen_by_default(known.client, known.raft, &FROM_MEMBERSHIP);
         self.settings.peers.clear();
@@ -141,8 +143,8 @@ impl Config {
         self.check()
     }
 
-    /// This node's own entry in `peers`. A node that joins a cluster may have none, and is found
-    /// where it listens.
+    /// This node's own entry in `peers`. A node that joins a cluster may have none, and gets one
+    /// with the addresses on which it listens.
     pub fn own(&self) -> Peer {
         let settings = &self.settings;
         let own = settings
@@ -332,7 +334,7 @@ fn ttl(text: &str) -> Result<TtlMs, String> {
     TtlMs::new(ms).map_err(|_| "not within 1s to 5m".to_owned())
 }
 
-/// The members of a cluster by id, as the replicated membership names them.
+/// Converts `peers` to a map by node id, the form of the replicated membership.
 pub fn members(peers: &[Peer]) -> BTreeMap<u64, raft::Peer> {
     let member = |peer: &Peer| raft::Peer {
         raft: peer.raft.clone(),

@@ -21,7 +21,8 @@ pub const DAMAGED: u8 = 4;
 pub const ADDRESS: u8 = 5;
 /// The disk failed or is full. Everything that was acknowledged is kept.
 pub const DISK: u8 = 6;
-/// Another node contradicts this one, for example because both have the same id.
+/// What the other nodes know conflicts with this node: its id is used twice, its disk was replaced,
+/// its state differs, or it was removed.
 pub const CONTRADICTED: u8 = 7;
 /// The cluster cannot be joined: no node answers, or the cluster refuses.
 pub const NOT_JOINED: u8 = 9;
@@ -53,6 +54,7 @@ pub enum Fatal {
     Settings(String),
     #[error("{0}")]
     Address(String),
+    /// See [`CONTRADICTED`].
     #[error("{0}")]
     Contradicted(String),
     #[error("{0}")]
@@ -102,7 +104,8 @@ impl Fatal {
         ))
     }
 
-    /// Prints the last message of the process, and returns its exit code.
+    /// Prints the last message of the process to stderr, and returns its exit code. Where the
+    /// message says to replace a damaged node, also prints how to restore a backup.
     pub fn report(&self) -> u8 {
         eprintln!("billingd: {self}");
         if self.to_string().contains(billing_store::REJOIN) && self.code() == DAMAGED {

@@ -35,7 +35,8 @@ fn round_trip<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     Some(value)
 }
 
-/// Messages between nodes.
+/// Decodes `bytes` as each kind of message between nodes, and checks that a decoded one survives a
+/// round trip.
 pub fn peers(bytes: &[u8]) {
     round_trip::<Introduction>(bytes);
     round_trip::<HelloRequest>(bytes);
@@ -54,7 +55,7 @@ pub fn peers(bytes: &[u8]) {
     round_trip::<Result<u64, CallError>>(bytes);
 }
 
-/// Records that the consensus keeps on disk.
+/// Like [`peers`], for the records that the consensus keeps on disk.
 pub fn kept(bytes: &[u8]) {
     round_trip::<Entry>(bytes);
     round_trip::<LogId>(bytes);
@@ -69,15 +70,15 @@ pub fn kept(bytes: &[u8]) {
     }
 }
 
-/// A file of token hashes is refused, or written and read again without a change.
+/// Checks that a file of token hashes, if it parses, is written and read again without a change.
 pub fn tokens(bytes: &[u8]) {
     if let Ok(file) = String::from_utf8_lossy(bytes).parse::<billing_access::TokenFile>() {
         assert_eq!(file.to_string().parse().ok(), Some(file));
     }
 }
 
-/// A page token is the token of its id, and every caller's name becomes a valid actor for the audit
-/// log.
+/// Checks that a page token, if it parses, is the token of its invoice id. Also makes an actor for
+/// the audit log from the text, which must not panic.
 pub fn clients(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
@@ -124,7 +125,8 @@ fn values(config: &Config) -> Vec<String> {
     lines.lines().map(value).collect()
 }
 
-/// The output of `check-config` is a file that gives the same settings again.
+/// Loads `bytes` as a configuration file. If it is valid, checks that the output of `check-config`
+/// gives the same settings again.
 pub fn config(bytes: &[u8]) {
     if let Some(config) = load_file(bytes) {
         let again =
@@ -133,7 +135,8 @@ pub fn config(bytes: &[u8]) {
     }
 }
 
-/// A command line with one word on each line.
+/// Loads `bytes` as a command line with one word on each line, which must not panic. Also checks
+/// that the text survives a round trip if it parses as a peer.
 pub fn flags(bytes: &[u8]) {
     let words = String::from_utf8_lossy(bytes).into_owned();
     let config = load(words.split('\n').map(OsString::from));
@@ -145,10 +148,10 @@ pub fn flags(bytes: &[u8]) {
     }
 }
 
-/// Panics when a promise is broken.
+/// A fuzz target. Panics when a promise is broken.
 pub type Body = fn(&[u8]);
 
-/// All bodies by name.
+/// All fuzz targets by name.
 pub const BODIES: &[(&str, Body)] = &[
     ("server_peers", peers),
     ("server_kept", kept),

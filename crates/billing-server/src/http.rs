@@ -1,5 +1,5 @@
-//! The HTTP port of a node: probes from the start of the process, and metrics and the web UI once
-//! the node runs. See docs/operate/monitor.md.
+//! The HTTP port of a node: the health probes `/livez` and `/readyz` from the start of the process,
+//! and metrics and the web UI once the node runs. See docs/operate/monitor.md.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -51,7 +51,8 @@ struct StartedNode {
 }
 
 impl Http {
-    /// Opens the port and answers probes. Only an address that the operator named can fail: a node
+    /// Opens the port, unless it is `off`, and answers probes. Fails only if the operator named the
+    /// address. If the default address is not available, warns and goes on without the port: a node
     /// that started before it had this port must still start.
     pub(crate) async fn start(
         config: &Config,
@@ -95,7 +96,9 @@ impl Http {
         })
     }
 
-    /// Serves the metrics and the web UI of a node that has started.
+    /// Serves the metrics and the web UI of a node that has started. On the default address there
+    /// are two exceptions. If a member needs that port, this closes it. With `--insecure` and no
+    /// TLS, it serves no web UI.
     pub(crate) fn serve(&mut self, serving: &Serving) {
         let Some(server) = &self.server else { return };
         // The membership may have nodes that the settings do not list.

@@ -72,7 +72,7 @@ pub struct JoinArgs {
 }
 
 impl JoinArgs {
-    /// Checks the arguments against the settings of the node.
+    /// Refuses `--bootstrap`, and a `--replaces` that is 0 or this node's own id.
     pub fn check(&self, config: &Config) -> Result<(), Fatal> {
         if config.bootstrap.is_some() {
             return Err(Fatal::Settings(
@@ -255,8 +255,10 @@ fn refused(rejection: &Rejection) -> Fatal {
     Fatal::NotJoined(rejection.to_string())
 }
 
-/// Adds this node to the cluster as a learner, then creates its folder. Opens the folder if a
-/// former `join` has created it.
+/// Adds this node to the cluster as a learner, then creates its folder. Retries for
+/// `CLUSTER_TIMEOUT` while the cluster does not answer or is making another change. If a former
+/// `join` has created the folder, only opens it, also when no member answers. Refuses a folder of
+/// another ledger, and an empty folder under a voter's id.
 pub async fn enter(
     join: &JoinArgs,
     config: &Config,
@@ -372,7 +374,8 @@ fn check_unused(path: &Path, node: u64) -> Result<(), Fatal> {
 }
 
 /// Logs the progress of the new node, and gets it a vote once it has caught up, if the operator
-/// wants one for it. Returns when the node has joined.
+/// wants one for it. Returns when the node has joined. Fails if the cluster refuses the vote for a
+/// reason that waiting does not mend.
 pub async fn finish(join: &JoinArgs, node: &Node, env: &Env) -> Result<(), Fatal> {
     let mut members = Members::new(join, env, node.tls())?;
     let mut checks = 0;

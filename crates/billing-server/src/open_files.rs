@@ -16,13 +16,14 @@ const HTTP_CONNECTIONS_MAX: u64 = 256;
 const HTTP_CONNECTIONS_MIN: u64 = 32;
 
 /// Raises the soft limit for `connections` client connections, as far as the hard limit allows.
-/// Returns how many may be open.
+/// Returns how many may be open, and warns if that is fewer. Fails if not even one fits.
 pub fn connections_that_fit(connections: u32) -> Result<u32, Fatal> {
     let files = raise_limit(u64::from(connections) + NODE_FILES);
     connections_within(connections, files)
 }
 
-/// How many HTTP connections may be open beside `connections` client connections.
+/// Raises the soft limit for the HTTP port too. Returns how many HTTP connections may be open
+/// beside `connections` client connections, and at least `HTTP_CONNECTIONS_MIN`.
 pub fn http_connections_that_fit(connections: u32) -> usize {
     let others = u64::from(connections) + NODE_FILES;
     let left = raise_limit(others + HTTP_CONNECTIONS_MAX).saturating_sub(others);

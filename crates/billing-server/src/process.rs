@@ -30,8 +30,10 @@ use crate::server::{ClientLimits, Serving};
 use crate::systemd;
 use crate::telemetry;
 
-/// Runs the node until a signal ends it; with `join`, as a new node of a running cluster. Ends the
-/// process itself when the node must not go on, for example after a failed sync.
+/// Sets up logging, traces and the async runtime, and runs the node until a signal ends it; with
+/// `join`, as a new node of a running cluster. Returns an error if the node cannot start or join,
+/// or was removed. Exits the process itself after a panic, or when the node must not go on, for
+/// example after a failed sync.
 pub fn run(config: Config, join: Option<JoinArgs>) -> Result<(), Fatal> {
     let settings = &config.settings;
     let traces = settings
@@ -57,6 +59,8 @@ pub fn run(config: Config, join: Option<JoinArgs>) -> Result<(), Fatal> {
         .build()
         .map_err(|error| Fatal::Bug(format!("the runtime cannot start: {error}")))?;
     // A node that joins without a token presents the operator token of the member that it calls.
+    // `OperatorNet` does that for each connection, if this process can read the token in that
+    // member's folder.
     let lacks_token = join.as_ref().is_some_and(|join| join.token_file.is_none());
     let env = if settings.access.operator_token && lacks_token {
         billing_access::OperatorNet::around(&Env::real())

@@ -11,8 +11,8 @@ use crate::raft::log::APPEND_BYTES_MAX;
 use crate::raft::snapshot::SnapshotDescription;
 use crate::raft::types::Entry;
 
-/// Returns the addresses that the stored membership has for `node`. `None`: the folder knows no
-/// other member, so no node has to find this one.
+/// Returns the addresses that the stored membership has for `node`. `None`: it lacks `node`, or has
+/// no other member, so that no node has to find this one.
 pub async fn recorded_address(disk: &Disk, node: u64) -> Result<Option<Peer>, Fatal> {
     let snapshot = disk.snapshots.latest();
     let snapshot_index = snapshot.as_ref().map_or(0, |info| info.id.index);

@@ -3,7 +3,8 @@
 //!
 //! All nodes of the new cluster are made from the same file, the same peers and the same restore
 //! id, which the first node draws. `cluster_name` says why nodes that were made differently never
-//! work together, and `node/restore_meeting` covers a restore that is repeated for one node.
+//! work together, and `node/bootstrap/restore_meeting.rs` covers a restore that is repeated for one
+//! node.
 
 use std::io::{Read, Seek};
 use std::path::Path;
@@ -24,8 +25,8 @@ use crate::raft::error::SnapshotError;
 use crate::raft::folders::FolderId;
 use crate::raft::restore::{RestoreError, fill};
 
-/// The subfolder in which a restore works. Its files move up to the node's folder, which may be a
-/// volume, at the end.
+/// The subfolder in which a restore works. At the end, `move_up` moves its files into the node's
+/// folder, which may be a mounted volume and cannot be renamed.
 const UNFINISHED: &str = "restoring";
 
 /// A verified backup and the id of its restore, from which every node of the new cluster is made.
@@ -37,7 +38,8 @@ pub struct Source<R> {
 }
 
 impl<R: Read + Seek> Source<R> {
-    /// Reads and verifies the whole backup. The error is a message for the operator.
+    /// Reads and verifies the whole backup, and refuses it if this machine's clock is behind it.
+    /// The error is a message for the operator.
     pub fn read(mut file: R, id: RestoreId, env: &Env) -> Result<Source<R>, String> {
         let (whole, ledger) = backup::verify(&mut file, |_| {}).map_err(|error| match error {
             BackupError::Io(error) => error.to_string(),
@@ -62,8 +64,9 @@ impl<R: Read + Seek> Source<R> {
         }
     }
 
-    /// Fills a new disk with that identity. After a crash in here the disk is incomplete, and no
-    /// node may start from it.
+    /// Writes the backup's archive and ledger to a new disk, with `peers` as the members. The disk
+    /// must have been created with [`Source::identity`]. After a crash in here the disk is
+    /// incomplete, and no node may start from it.
     pub async fn fill(
         mut self,
         disk: &Disk,
@@ -104,7 +107,9 @@ pub struct Restored {
 }
 
 /// Creates the folder of `config` from `file`. Without `given_id` this is the first node of the
-/// restore, and an id is drawn.
+/// restore, and an id is drawn. Refuses a backup of another ledger than `--ledger-id`, a folder
+/// that is not empty, and the remains of an interrupted restore. Returns the messages for the
+/// operator.
 pub fn run(
     file: &Path,
     given_id: Option<RestoreId>,

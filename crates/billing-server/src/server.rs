@@ -77,7 +77,8 @@ pub struct Serving {
 }
 
 impl Serving {
-    /// Serves `node` to clients on `listener`, in the background.
+    /// Serves `node` to clients on `listener`, and checks its health, in the background. Checks no
+    /// roles.
     pub async fn start(
         env: Env,
         node: Node,
@@ -87,7 +88,8 @@ impl Serving {
         Serving::start_with(env, node, listener, limits, RoleChecks::default(), None).await
     }
 
-    /// Like [`Serving::start`], for a node that may check roles and record traces.
+    /// Like [`Serving::start`], for a node that may check roles and record traces. Also serves the
+    /// operator's local socket, if `roles` has one.
     pub async fn start_with(
         env: Env,
         node: Node,
@@ -174,9 +176,9 @@ impl Serving {
         }
     }
 
-    /// Shuts down: the health service says "not serving", new calls are refused, and calls in
-    /// flight may finish within `grace`. Then the node hands over its leadership and closes its
-    /// disk.
+    /// Shuts down: the health service says "not serving", new calls are refused, and streams and
+    /// waits for a lease end. Other calls in flight may finish within `grace`. Then the node hands
+    /// over its leadership and closes its disk.
     pub async fn finish(mut self, grace: Duration) {
         self.checking.abort();
         self.readiness

@@ -167,9 +167,10 @@ pub const LEADER_TIMEOUT: Duration = Duration::from_millis(300);
 const LEADER_LEASE: Duration = Duration::from_millis(1_300);
 
 impl Settings {
-    /// Returns how long a follower waits for a quiet leader before it campaigns. `None`: the
-    /// leader's lease passes first, so probes are useless. An operator who has raised the lease
-    /// wants a patient cluster.
+    /// Returns how long a follower waits for a quiet leader before it campaigns:
+    /// `--leader-timeout`, or its default. `None`: that time is not below `--election-timeout-max`,
+    /// so followers just wait for the latter. Also `None` if an operator has only raised
+    /// `--election-timeout-max`, because that operator wants a patient cluster.
     pub fn leader_timeout_in_force(&self) -> Option<Duration> {
         let default = (self.election_timeout_max <= LEADER_LEASE).then_some(LEADER_TIMEOUT);
         let timeout = self.leader_timeout.or(default);

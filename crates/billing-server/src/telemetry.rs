@@ -34,7 +34,8 @@ impl FromStr for LogFormat {
 /// Levels for libraries whose events repeat ours. The operator's filter comes later and wins.
 const QUIET: &str = "openraft=error,h2=warn,hyper=warn,tonic=warn,tower=warn,sled=warn";
 
-/// Parses a filter such as `info` or `info,billing_server=debug`.
+/// Parses a filter such as `info` or `info,billing_server=debug`. Noisy libraries get lower levels,
+/// unless the filter names them.
 pub fn filter(text: &str) -> Result<EnvFilter, String> {
     EnvFilter::builder()
         .parse(format!("{QUIET},{text}"))
@@ -42,7 +43,8 @@ pub fn filter(text: &str) -> Result<EnvFilter, String> {
 }
 
 /// Writes events to stderr from now on, each with the node's id, since operators read the logs of
-/// several nodes together. A second call changes nothing.
+/// several nodes together. `log` is the filter, and `traces` exports spans as well. A second call
+/// changes nothing.
 pub fn start(
     node: u64,
     log: &str,

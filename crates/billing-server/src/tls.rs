@@ -27,6 +27,7 @@ pub struct TlsSettings {
 }
 
 impl TlsSettings {
+    /// Whether any of the three files is given.
     #[must_use]
     pub fn is_on(&self) -> bool {
         self.cacert.is_some() || self.cert.is_some() || self.key.is_some()
@@ -43,7 +44,8 @@ impl TlsSettings {
         self.is_on().then_some(key)
     }
 
-    /// Reads and checks the files. The certificate must name the hosts of `own`.
+    /// Reads and checks the files. `None`: they are not all given. The certificate must name the
+    /// hosts of `own`, except an unspecified one such as `0.0.0.0`.
     pub fn load(&self, own: Option<Peer>) -> Result<Option<Tls>, Fatal> {
         let (Some(cacert), Some(cert), Some(key)) = (&self.cacert, &self.cert, &self.key) else {
             return Ok(None);

@@ -26,7 +26,9 @@ struct Search {
 }
 
 impl OldestInvoices {
-    /// The age in seconds for each status in which invoices wait.
+    /// Returns how many seconds the oldest invoice of each status has waited, or 0 without one.
+    /// Leaves out PAID and CANCELLED. Reuses the result of a recent search that needed several
+    /// pages. `counts` has the number of invoices of each status.
     pub async fn ages(
         &mut self,
         node: &Node,
@@ -74,7 +76,7 @@ async fn search(node: &Node, status: InvoiceStatus) -> Result<Search, CallError>
             });
         }
         further_pages += 1;
-        // Probes share this thread.
+        // `/livez` and `/readyz` share this thread.
         tokio::task::yield_now().await;
     }
 }

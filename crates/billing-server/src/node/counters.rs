@@ -34,7 +34,8 @@ impl Default for NodeCounters {
 }
 
 impl NodeCounters {
-    /// Counts a log entry that this node proposed as the leader.
+    /// Counts a log entry that this node proposed as the leader: its duration and commands if it
+    /// was committed, and otherwise a failure.
     pub fn count_proposal(&self, committed: bool, commands: usize, took: Duration) {
         if committed {
             self.commit_seconds.observe(took.as_secs_f64());
@@ -50,7 +51,8 @@ impl Node {
         &self.running.node.counters
     }
 
-    /// How many attempts have failed the ledger's self-check since this node started.
+    /// How many attempts the ledger has begun since this node started, although its own check
+    /// afterwards found them wrong. Each is a bug.
     pub fn failed_self_checks(&self) -> u64 {
         self.running.node.replica.state().failed_self_checks
     }

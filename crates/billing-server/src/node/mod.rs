@@ -101,8 +101,8 @@ impl Node {
         self.running.commands.propose(actor, command).await
     }
 
-    /// Queues one command without waiting. For a caller that waits for many answers and has a
-    /// time-out of its own.
+    /// Queues one command, here or for the leader, and returns a handle for its answer. For a
+    /// caller that waits for many answers and has a time-out of its own.
     pub(crate) fn push(&self, actor: Actor, command: Command) -> Result<PendingAnswer, CallError> {
         self.running.commands.push(actor, command)
     }
@@ -117,8 +117,8 @@ impl Node {
         self.running.node.replica.state().ledger.token_last()
     }
 
-    /// Whether the lease with this token is another caller's. This node must have applied its
-    /// grant.
+    /// Whether `token` holds the lease of `invoice`, in a session that is not `owner`'s. This node
+    /// must have applied the grant of `token`.
     pub(crate) fn is_foreign(
         &self,
         owner: billing_access::Owner,
@@ -150,8 +150,10 @@ impl Node {
         proposals::await_answers(pending, env, self.call_timeout()).await
     }
 
-    /// Reads the ledger, and returns the index that was read (0 before the first entry). The only
-    /// error is `NotApplied`. `read` blocks applies, so it should copy what it needs and return.
+    /// Calls `read` with the ledger. Returns its result and the applied index (0 before the first
+    /// entry). A linearizable read first waits until a quorum has confirmed the leader and this
+    /// node has caught up. The only error is `NotApplied`. `read` blocks applies, so it should copy
+    /// what it needs and return.
     pub async fn read<T>(
         &self,
         consistency: Consistency,
@@ -206,7 +208,7 @@ impl Node {
         Some(known.to_string() == folder)
     }
 
-    /// Changes the members or the leader. A refusal changed nothing.
+    /// Changes the members or the leader, here or through the leader. A refusal changed nothing.
     pub async fn change(&self, change: Change) -> Result<Result<Changed, Rejection>, CallError> {
         self.running.changes.change(change).await
     }
@@ -217,8 +219,9 @@ impl Node {
         self.running.removal.removed().await
     }
 
-    /// Marks this node as leaving: from now on, an acquire that ends without an answer keeps its
-    /// waiter in the queue. Call this once clients are told to use another node.
+    /// Marks this node as about to shut down; it stays a member. From now on, an acquire that ends
+    /// without an answer keeps its place in the ledger's queue, so that the client can go on
+    /// waiting at another node. Call this once clients are told to use another node.
     pub fn leave(&self) {
         self.running.node.leaving.store(true, Ordering::Relaxed);
     }
@@ -244,7 +247,8 @@ impl Node {
         (leader.node != node.config.node).then_some(leader.client)
     }
 
-    /// Returns the figures of the log's disk, for the status and the metrics.
+    /// Returns the size of the data folder, the disk's free space and the durations of syncs, for
+    /// the status and the metrics.
     pub fn disk(&self) -> DiskFigures {
         self.running.log.figures()
     }

@@ -37,13 +37,15 @@ pub(crate) struct RaftNode {
     pub raft: Raft,
     pub replica: Arc<Replica>,
     pub fail_stop: FailStop,
+    /// After a restore: the nodes that must answer this one before it may vote.
     pub restore_meeting: RestoreMeeting,
     /// The release that each other member named in its last call or answer to this node.
     pub releases: Mutex<BTreeMap<u64, u32>>,
     /// The last cluster time that a leader has named, and this node's clock from before it asked.
     pub leader_time: Mutex<Option<(ClusterTime, BootTime)>>,
     pub counters: NodeCounters,
-    /// True once callers are told to ask another node: waiters stay in the queue then.
+    /// True once callers are told to ask another node: their waiting acquires stay in the ledger's
+    /// queue then.
     pub leaving: AtomicBool,
     /// True once the node stops: it takes no new commands.
     pub closing: watch::Sender<bool>,
@@ -88,7 +90,7 @@ impl RaftNode {
         self.raft.server_metrics().borrow_watched().current_leader
     }
 
-    /// This node's leadership, if it leads as far as it knows.
+    /// The id (term and node) of this node as the leader, if it leads as far as it knows.
     pub fn leadership(&self) -> Option<LeaderId> {
         let receiver = self.raft.server_metrics();
         let metrics = receiver.borrow_watched();
@@ -158,7 +160,8 @@ impl RaftNode {
         })
     }
 
-    /// Why this node cannot pass a command to a leader.
+    /// Returns a message that says why this node does not act as the leader: it waits for the other
+    /// nodes of a restore, another node leads, or it knows no leader.
     pub fn why_no_leader(&self) -> String {
         if let Some(why) = self.restore_meeting.why_not_yet() {
             return why;
@@ -174,7 +177,7 @@ impl RaftNode {
         }
     }
 
-    /// Returns the error for a command that this node cannot pass to a leader.
+    /// Returns `NotApplied` with the message of [`RaftNode::why_no_leader`].
     pub fn no_leader(&self) -> CallError {
         CallError::not_applied(self.why_no_leader())
     }

@@ -98,7 +98,9 @@ pub(super) struct RunningNode {
     tasks: Mutex<Vec<JoinHandle<()>>>,
 }
 
-/// Starts the node that `disk` belongs to.
+/// Starts the node that `disk` belongs to: fetches a snapshot if its own are damaged, starts
+/// openraft, serves the other nodes on `listener`, and spawns all background tasks. With
+/// `config.bootstrap`, one of them bootstraps the cluster.
 pub(super) async fn start(
     config: NodeConfig,
     env: Env,
@@ -311,8 +313,8 @@ pub(super) async fn start(
 }
 
 impl RunningNode {
-    /// Takes no new commands, answers the queued ones, hands the leadership over, and closes the
-    /// log.
+    /// Takes no new commands, answers the queued ones, hands the leadership over, stops openraft
+    /// and all tasks, and closes the log.
     pub async fn shutdown(&self) {
         self.node.closing.send_replace(true);
         self.answer_queued().await;
@@ -374,7 +376,7 @@ fn settings(config: &NodeConfig, me: &OwnIntroduction) -> Result<Config, StartEr
         replication_lag_threshold: config.snapshot_every.saturating_add(config.log_kept),
         max_payload_entries: (APPEND_BYTES_MAX / BATCH_BYTES_MAX) as u64 * 4,
         enable_pre_vote: Some(true),
-        // A restarted leader has lost the base of its clock, so it must be elected again.
+        // A restarted leader has lost the base time of its stamps, so it must be elected again.
         enable_leader_restore: Some(false),
         ..Config::default()
     }

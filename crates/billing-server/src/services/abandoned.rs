@@ -1,6 +1,6 @@
-//! Ends what a request has made when its client is gone before the response, and cannot name it.
-//! That is so if the client left the id of the request to the node. Without this, such a lease
-//! would stay until its TTL.
+//! Closes the session or lease that a request has created, if the node drew its id and the client
+//! never got the response. Such a client does not know the id, so the lease would otherwise stay
+//! until its TTL.
 //!
 //! A request with an id of its own is left alone. Its client may repeat it, perhaps at another
 //! node, and must then find what the first copy made.

@@ -22,7 +22,8 @@ pub fn disk_failed(error: StoreError) -> Status {
     Status::unavailable(format!("this node cannot read its archive: {error}"))
 }
 
-/// The invoices in the order of `ids`, without the unknown ones.
+/// Reads the invoices from memory or from the archive, in the order of `ids`. Leaves out unknown
+/// ones. `stale_ok` skips the confirmation of the leader.
 pub async fn invoices(
     backend: &Backend,
     stale_ok: bool,
@@ -73,7 +74,8 @@ async fn matching(
 }
 
 /// A page of invoices, in memory or archived, in order of id. A search that runs out of time
-/// returns a short or empty page, and the id after which the next page continues.
+/// returns a short or empty page, and the id after which the next page continues. A search that
+/// cannot use the archive's index first waits for a permit of `searches`.
 pub async fn list(
     backend: &Backend,
     searches: &Searches,

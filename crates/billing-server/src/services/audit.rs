@@ -9,8 +9,9 @@ use tonic::Status;
 use super::archived::disk_failed;
 use super::backend::Backend;
 
-/// Up to `limit` records from the index `from` on, and the hash before them. Begins with the oldest
-/// record that this node has if `from` is lower.
+/// Up to `limit` records from the index `from` on, and the hash before them, from this node's
+/// memory or archive. Begins with the oldest record that this node has if `from` is lower. May
+/// return fewer although more follow: a read of the archive ends with one stored run of records.
 pub async fn read(
     backend: &Backend,
     from: u64,

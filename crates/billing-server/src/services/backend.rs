@@ -1,5 +1,8 @@
 //! The way from the gRPC services to the node: proposes commands, and reads the ledger. Decides no
 //! rule about money or time.
+//!
+//! A request is *unreadable* if one of its values is out of bounds. An id is *drawn* if this node
+//! chose it at random because the client sent none.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -64,7 +67,9 @@ impl Backend {
         self.stop.clone().cancelled_owned()
     }
 
-    /// Answers a call that is one command of the ledger.
+    /// Answers a call that is one command of the ledger: translates it, checks the caller's role if
+    /// the command needs a stronger one than its method, and proposes it with
+    /// [`Backend::propose_for`].
     pub async fn call<R: LedgerRequest>(
         &self,
         request: Request<R>,
@@ -81,7 +86,8 @@ impl Backend {
         Ok(Response::new(R::response(reply?)?))
     }
 
-    /// Translates a request to its command. Also returns the id that this node drew for it.
+    /// Translates a request to its command, with the ledger's ids for the sessions of `caller`.
+    /// Also returns the session id that this node drew, if the client sent none.
     pub fn command_of<R: LedgerRequest>(
         &self,
         caller: &Caller,
@@ -124,7 +130,7 @@ impl Backend {
     }
 
     /// Proposes one command and waits until it is applied. An acquire also waits for its lease, for
-    /// as long as it says.
+    /// as long as it says. If a grant took long, checks that its lease has not ended.
     ///
     /// When this future is dropped meanwhile, a waiter is withdrawn. A granted lease stays, because
     /// the client may repeat its request, unless this node drew the id of the request.
@@ -147,8 +153,8 @@ impl Backend {
         token != FencingToken::NONE && token > self.node.token_last()
     }
 
-    /// Returns `highest` if the cluster has granted tokens up to it, and otherwise the newest
-    /// token.
+    /// Returns the lower of `highest` and the newest token that the cluster has granted. Makes a
+    /// linearizable read only if this node has not applied the grant of `highest`.
     pub async fn tokens_granted(&self, highest: FencingToken) -> Result<FencingToken, Failure> {
         if !self.is_new_here(highest) {
             return Ok(highest);
@@ -187,8 +193,9 @@ impl Backend {
         merge(unreadable, answers.into_iter().map(reply_to))
     }
 
-    /// Proposes the acquires as one command and waits for all of their answers. When this future is
-    /// dropped meanwhile, their waiters are withdrawn.
+    /// Proposes the acquires as one command and waits for all of their answers. If the node shuts
+    /// down meanwhile, each outcome is unknown. When this future is dropped meanwhile, their
+    /// waiters are withdrawn.
     pub async fn acquire_batch(
         &self,
         actor: Actor,

@@ -27,7 +27,8 @@ pub async fn take_snapshot(
     }))
 }
 
-/// Answers Backup with a stream of this node's ledger, including its archived records.
+/// Answers Backup with a stream of this node's ledger, including its archived records. Fails if the
+/// archive lacks records. The stream ends without its trailer when the node shuts down.
 pub async fn stream(
     backend: &Backend,
     _request: Request<v1::BackupRequest>,

@@ -142,7 +142,8 @@ impl Balances {
     }
 }
 
-/// A list as a response, which may end early because of its size.
+/// Converts a page of invoices to a response. Ends it early at `PAGE_BYTES_MAX`; the page token
+/// then continues from there.
 pub fn page_of_balances(read: Read<ScanPage<InvoiceView>>) -> v1::ListBalancesResponse {
     let ScanPage {
         rows,

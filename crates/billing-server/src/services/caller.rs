@@ -35,18 +35,21 @@ impl Caller {
         }
     }
 
-    /// Returns the authenticated caller. `None`: this node checks no roles.
+    /// Returns the caller's roles and identity; it may be anonymous. `None`: this node checks no
+    /// roles.
     pub fn principal(&self) -> Option<&Principal> {
         self.principal.as_deref()
     }
 
-    /// Refuses a caller whose roles do not allow `method`.
+    /// Refuses a caller whose roles do not allow `method`. Allows everything on a node that checks
+    /// no roles.
     pub fn permit(&self, method: &str) -> Result<(), Status> {
         self.principal()
             .map_or(Ok(()), |caller| billing_rpc::permit(caller, method))
     }
 
-    /// The caller for the audit log. `name` counts only on a node that checks no roles.
+    /// The caller's name and IP address for the audit log. On a node that checks roles, the name is
+    /// its proved identity or `anonymous`. Otherwise it is `name`.
     pub fn actor(&self, name: &str) -> Actor {
         let make = || match self.principal().map(Principal::identity) {
             Some(Some(identity)) => {

@@ -1,5 +1,5 @@
-//! ClusterService: the status of a node, and the orders of an operator. `commands.rs` translates
-//! the calls that are one command of the ledger.
+//! ClusterService: the status of a node, and an operator's commands for the whole cluster.
+//! `commands.rs` translates the calls that are one command of the ledger.
 
 use std::time::Duration;
 

@@ -30,12 +30,13 @@ pub fn call_failed(error: CallError) -> Failure {
     }
 }
 
-/// A value of the request is outside its bounds.
+/// Returns the refusal for a value of the request that is outside its bounds.
 pub fn out_of_bounds(out: OutOfBounds) -> Status {
     status::refused(&out.into())
 }
 
-/// The ledger sent a reply of the wrong kind. That is a bug, and proves nothing about the command.
+/// Logs a reply of the ledger that is of the wrong kind, and returns "outcome unknown". Such a
+/// reply is a bug, and proves nothing about the command.
 pub fn wrong_reply(reply: &Reply) -> Status {
     tracing::error!(?reply, "the ledger sent a reply of the wrong kind");
     status::outcome_unknown("a bug in billingd: the reply is of the wrong kind for this request")

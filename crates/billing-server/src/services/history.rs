@@ -19,7 +19,9 @@ const RECORD_FRAME_BYTES: usize = 4;
 /// Begins each page token. The index of the oldest record of the page before follows.
 const VERSION: &str = "1.";
 
-/// Answers GetInvoiceHistory with one page of the invoice's audit records.
+/// Answers GetInvoiceHistory with one page of the invoice's audit records, from memory and the
+/// archive. Each page has older records than the one before, and lists them oldest first. An
+/// invoice without records is refused with `NotFound`.
 pub async fn get(
     backend: &Backend,
     request: v1::GetInvoiceHistoryRequest,

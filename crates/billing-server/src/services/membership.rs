@@ -112,7 +112,7 @@ pub async fn add_learner(
     }
 }
 
-/// Answers PromoteMember: gives a learner a vote.
+/// Answers PromoteMember: gives a learner a vote, and removes the voter that it `replaces`, if any.
 pub async fn promote(
     backend: &Backend,
     request: Request<v1::PromoteMemberRequest>,

@@ -12,7 +12,9 @@ use crate::node::Node;
 use crate::node::write::token_check::lease_kept_or_ended;
 
 impl Caller {
-    /// The ledger's id of the session that this caller names `id`.
+    /// The ledger's id of the session that this caller names `id`. With roles, an id that does not
+    /// belong to this caller is hashed into one that does, so no caller can name another one's
+    /// session. Without roles it is `id`.
     pub fn session(&self, id: [u8; 16]) -> [u8; 16] {
         self.principal()
             .map_or(id, |principal| principal.session(id))
@@ -31,7 +33,8 @@ impl Caller {
         })
     }
 
-    /// The sessions whose leases this caller may renew and release. `None`: all.
+    /// Identifies the sessions whose leases this caller may renew and release. `None`: all, because
+    /// it is an operator or the node checks no roles.
     pub fn owner(&self) -> Option<Owner> {
         let principal = self.principal()?;
         (!principal.roles().contains(&Role::Operator)).then(|| principal.owner())

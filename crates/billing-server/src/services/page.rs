@@ -29,8 +29,10 @@ impl PageRequest {
     }
 }
 
-/// Returns the rows of a page. `look` returns when it has searched for a while, so that a filter
-/// without matches does not block the ledger: new log entries are applied between two looks.
+/// Collects the rows of a page by calling `look` with the ledger, the id to begin after, and the
+/// number of rows still wanted, until the page is full or the list ends. Each call searches only
+/// for a while, so that a filter without matches does not block the ledger: new log entries are
+/// applied between two calls.
 pub async fn walk<T: Send>(
     backend: &Backend,
     wanted: PageRequest,

@@ -375,7 +375,7 @@ impl Pipeline {
     }
 
     /// Queues the command of a request. It gets a future of its own if it may wait for a lease, if
-    /// its client cannot name it, or if this node does not know its token yet.
+    /// this node drew its id, or if this node does not know its token yet.
     fn command<R>(&mut self, tag: u64, request: R, keep_alive_tag: u64, now: MonoTime)
     where
         R: LedgerRequest<Response: PipelineResult> + 'static,

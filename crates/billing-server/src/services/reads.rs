@@ -11,6 +11,8 @@ use super::backend::Backend;
 use super::failures::out_of_bounds;
 use super::time_left::count_from_now;
 
+/// Answers GetLease with the invoice's lease, if it has one, and the index from which a watch sees
+/// all later changes.
 pub async fn get_lease(
     backend: &Backend,
     request: v1::GetLeaseRequest,
@@ -31,6 +33,7 @@ pub async fn get_lease(
     })
 }
 
+/// Answers GetInvoice from memory or from the archive. Refuses an unknown invoice with `NotFound`.
 pub async fn get_invoice(
     backend: &Backend,
     request: v1::GetInvoiceRequest,

@@ -47,8 +47,10 @@ pub struct Submission {
 }
 
 impl Submission {
-    /// Proposes the commands, each with the invoice id as the client sent it. An error ends the
-    /// call; earlier invoices stay submitted, and the client may send them again.
+    /// Proposes the commands, each with the invoice id as the client sent it, and adds their
+    /// results to `answer`. A refused invoice is listed there. Fails after too many refusals, or
+    /// when a command gets no answer of the ledger. An error ends the call; earlier invoices stay
+    /// submitted, and the client may send them again.
     pub async fn propose(
         &mut self,
         backend: &Backend,

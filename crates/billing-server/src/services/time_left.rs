@@ -12,8 +12,9 @@ use crate::node::{Consistency, Node};
 /// A grant or a ledger of this age counts as current: the response may be as long on its way.
 const CURRENT_FOR_MS: u64 = 250;
 
-/// Counts the time left of leases that were read from `ledger` from now, and not from its last log
-/// entry. A node that does not know the cluster time promises none.
+/// Shortens the time left of these leases by as much as `ledger` may be behind the cluster time, so
+/// that it counts from now and not from the last log entry. If this node does not know the cluster
+/// time, the time left becomes 0.
 pub fn count_from_now<'a>(
     node: &Node,
     ledger: &Ledger,
@@ -37,8 +38,10 @@ fn shorten<'a>(leases: impl IntoIterator<Item = &'a mut LeaseView>, by_ms: u64) 
     }
 }
 
-/// Updates the grants among the replies of a call that began at `called_at`. A batch waits for its
-/// last item, and a follower may apply a grant long after the leader.
+/// If the call, which began at `called_at`, has taken longer than `CURRENT_FOR_MS`, reads each
+/// granted lease among `replies` again. Updates its time left, or replaces the reply: by
+/// `LeaseEnded` if the lease has ended, and by an unknown outcome if the read fails. A batch waits
+/// for its last item, and a follower may apply a grant long after the leader.
 pub async fn check_grants(
     node: &Node,
     called_at: MonoTime,
@@ -68,7 +71,8 @@ pub async fn check_grants(
     }
 }
 
-/// Whether [`check_grants`] has work to do.
+/// Whether a reply grants a lease, and the call has taken longer than `CURRENT_FOR_MS`. Only then
+/// does [`check_grants`] do anything.
 pub fn has_late_grant(
     node: &Node,
     called_at: MonoTime,

@@ -26,8 +26,8 @@ impl Watchers {
         }
     }
 
-    /// Admits one watcher until the permit is dropped, or refuses it at once with
-    /// RESOURCE_EXHAUSTED.
+    /// Returns a permit for one watch, which counts until it is dropped. At the limit, fails at
+    /// once with RESOURCE_EXHAUSTED.
     pub fn admit(&self) -> Result<OwnedSemaphorePermit, Status> {
         let permit = self.free.clone().try_acquire_owned();
         permit.map_err(|_| status::queue_full("watchers", self.watchers_max))

@@ -1,6 +1,9 @@
 //! After a restore, a node takes part only once it has met every other node of the restore. Before
 //! that it neither votes nor stands for election nor accepts log entries; it only sends and answers
 //! hellos. docs/internals/elections.md proves that this keeps a node id from voting twice.
+//!
+//! A *hello* is the call in which two nodes check each other's cluster, id and data folder. This
+//! node has *met* another one when that one has answered its hello.
 
 use std::collections::BTreeSet;
 
@@ -20,8 +23,9 @@ pub(crate) struct RestoreMeeting {
 }
 
 impl RestoreMeeting {
-    /// Finds out which nodes this node must meet: none, unless it starts from a restore. Call this
-    /// once the state is read from disk, and before openraft runs.
+    /// Finds out which nodes this node must meet: all other members if it starts from a restore and
+    /// has not met them before, and otherwise none. Call this once the state is read from disk, and
+    /// before openraft runs.
     pub fn due(node: u64, replica: &Replica, folders: &Folders) -> RestoreMeeting {
         let state = replica.state();
         // A node that joins later may get the snapshot of the restore too. It must not wait for the
@@ -42,7 +46,7 @@ impl RestoreMeeting {
         self.missing.lock().is_none()
     }
 
-    /// Why this node takes no part, if it does not.
+    /// Returns a message that names the nodes not met yet, or `None` once this node takes part.
     pub fn why_not_yet(&self) -> Option<String> {
         self.missing().map(|missing| why(self.node, &missing))
     }

@@ -11,8 +11,9 @@ use crate::node::write::commands::Commands;
 /// Pause before the command is proposed again.
 const RETRY_EVERY: Duration = Duration::from_millis(250);
 
-/// Proposes `Restore` while this node leads a ledger that awaits it. Every node runs this, so that
-/// the next leader proposes it when one loses the leadership too early.
+/// Proposes `Restore` while this node leads a ledger that was read from a backup. Returns once the
+/// command is applied, and at once for any other ledger. Every node runs this, so that the next
+/// leader proposes it when one loses the leadership too early.
 pub(crate) async fn run(commands: Arc<Commands>) {
     let node = &*commands.node;
     let mut applied = node.replica.applied();

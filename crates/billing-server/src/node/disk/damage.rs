@@ -15,12 +15,14 @@ const CHECK_WAIT_MAX: Duration = Duration::from_secs(1);
 pub struct Damage {
     /// Damaged files since the node started.
     pub found: u64,
-    /// The most urgent damage, or else one that was repaired. Empty if there was none.
+    /// Describes the most urgent damage, or else one that was repaired. Empty if there was none.
     pub newest: String,
     /// The log has damage that the node cannot repair, so its next start may fail.
     pub log_damaged: bool,
-    /// The archive is not whole.
+    /// The archive is damaged, and its repair has not ended.
     pub repairing: bool,
+    /// Why that repair does not proceed: the disk is full, other nodes do not answer, or none has a
+    /// copy.
     pub obstacle: Option<RepairObstacle>,
     /// Complete background checks since the node started.
     pub checks: u64,
@@ -33,7 +35,8 @@ impl Node {
     }
 
     /// Checks the log's small files and its newest entries on the disk, which takes milliseconds.
-    /// [`Node::damage`] has the result. A slower check continues in the background.
+    /// [`Node::damage`] has the result. Returns after `CHECK_WAIT_MAX` at most; the check then
+    /// continues in the background.
     pub async fn check_small_files(&self) {
         let clock = &*self.running.node.env.clock;
         if let Some(check) = self.running.log_check.clone()

@@ -27,8 +27,8 @@ pub(crate) async fn until_log_has_space(log: &dyn LogDisk, clock: &dyn Clock) {
     }
 }
 
-/// Warns while this node's disk is full, and hands its leadership to a voter that has free space.
-/// Returns at once on a simulated disk.
+/// Watches this node's disk. When it is full, warns once, and hands this node's leadership to a
+/// voter that has free space. Returns at once on a simulated disk.
 pub(crate) async fn watch(
     changes: Arc<MembershipChanges>,
     log: Arc<dyn LogDisk>,

@@ -23,8 +23,8 @@ pub(crate) struct LogGrowth {
     pub snapshot_schedule: SnapshotSchedule,
 }
 
-/// Purges the log and asks for snapshots whenever the log has grown too large. Returns at once on a
-/// simulated disk, which has no size.
+/// Purges the log and asks for snapshots whenever the log has grown too large, or would take too
+/// long to replay. Returns at once on a simulated disk, which has no size.
 pub(crate) async fn run(growth: LogGrowth) {
     while let Some(space) = growth.log.space() {
         growth.look(space).await;

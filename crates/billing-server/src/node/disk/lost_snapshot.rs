@@ -38,7 +38,8 @@ pub(in crate::node) struct LostSnapshot<'a> {
 }
 
 impl LostSnapshot<'_> {
-    /// Fetches a snapshot from another node, unless this node has an intact one. If none can be
+    /// Fetches and stores a snapshot of another node, if no intact one of this node reaches its
+    /// log. Asks the other nodes in turn, for `lost_snapshot_patience` at most. If none can be
     /// fetched, the start fails afterwards.
     pub async fn replace(mut self, machine: &StateMachine) {
         if self.config.lost_snapshot_patience.is_zero() {

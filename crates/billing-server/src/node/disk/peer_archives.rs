@@ -1,5 +1,8 @@
 //! Reads archived records from other nodes when this node's own copy is damaged, and answers such
 //! reads. A record has the same number and the same bytes on every node.
+//!
+//! A *row* here is one stored record of the archive: an invoice, a run of audit records, or its
+//! Bloom filter.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,7 +45,8 @@ pub(crate) struct PeerArchives {
 
 impl PeerArchives {
     /// Reads the archived invoices with these numbers from this node's disk, or else from any node
-    /// that has them.
+    /// that has them. Stores nothing that it has fetched. If no other node sends a record, reads
+    /// this node's archive once more, and fails if it is still missing.
     pub async fn records(&self, numbers: BTreeSet<u64>) -> Result<Vec<ArchivedRecord>, StoreError> {
         let archivist = &self.archivist;
         let table = ArchiveTable::Invoices;
@@ -65,8 +69,9 @@ impl PeerArchives {
         Ok(found.into_iter().map(record).collect())
     }
 
-    /// Fetches some of the `missing` rows, and removes their numbers. Removes the nodes that do not
-    /// answer from `others`. `None`: the remaining nodes have no further one.
+    /// Asks the `others` in turn for the `missing` rows, and returns the first answer that has
+    /// some. Removes their numbers from `missing`, and the nodes that do not answer from `others`.
+    /// `None`: no remaining node has any of them.
     pub(in crate::node) async fn fetch(
         &self,
         others: &mut BTreeMap<u64, Peer>,
@@ -119,8 +124,9 @@ impl PeerArchives {
     }
 }
 
-/// Answers `ReadRecords`, also while this node repairs its own archive. No rows means that it has
-/// none of them, and will find none.
+/// Answers `ReadRecords` with those of the wanted rows that this node has, up to about
+/// `ANSWER_BYTES`, also while it repairs its own archive. An empty answer is final. While the
+/// repair may still find the rows, the answer is UNAVAILABLE instead.
 pub(in crate::node) async fn serve(
     archivist: &Archivist,
     wanted: WantedRows,

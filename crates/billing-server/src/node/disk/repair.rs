@@ -1,6 +1,10 @@
 //! Repairs a damaged archive while the node keeps working: copies the intact records into a new
 //! file, fetches the others from other nodes, and builds the index again. See
 //! docs/internals/damage.md.
+//!
+//! These three stages are *salvaging*, *fetching* and *indexing*. An *obstacle* is the reason why a
+//! repair does not proceed: the disk is full, other nodes do not answer, or none has a copy. A
+//! *row* is one stored record of the archive.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,7 +30,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// waits for other nodes.
 const REST_MICROS_PER_ROW: u64 = 100;
 
-/// Repairs the archive whenever it is damaged, one stage at a time, until the node ends.
+/// Repairs the archive whenever it is damaged, one stage at a time, until the node ends. Reports
+/// each obstacle in the archive's health and tries again. Any other failure of the disk ends the
+/// node.
 pub(in crate::node) async fn run(copies: PeerArchives) {
     let node = &copies.peers.node;
     let archive = copies.archivist.archive();

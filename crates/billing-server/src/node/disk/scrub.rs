@@ -31,7 +31,8 @@ pub(in crate::node) struct Scrub {
 
 impl Scrub {
     /// Checks the log, the snapshots and the archive, at once and then after each pause, until the
-    /// node ends.
+    /// node ends. Writes a new snapshot if the newest one is damaged. An error of the archive that
+    /// is not damage ends the node.
     pub async fn run(self) {
         loop {
             match self.check().await {

@@ -32,8 +32,8 @@ pub(crate) async fn run(node: Arc<RaftNode>) {
     }
 }
 
-/// A follower hears the majority through its leader, which falls silent without one. `None`: this
-/// node follows no leader, or its consensus is stuck.
+/// A follower hears the majority through its leader, which stops its heartbeats without one.
+/// `None`: this node follows no leader, or its consensus is stuck.
 async fn majority_heard_ago(node: &RaftNode) -> Option<Duration> {
     if node.leadership().is_some() {
         return node.heard_ago();

@@ -1,5 +1,6 @@
-//! Finds out whether a quiet leader still runs. The follower sends it a hello, and the leader
-//! answers without its disk and outside of Raft. See docs/internals/elections.md.
+//! Finds out whether a quiet leader still runs. The follower sends it a *probe*, which is a `Hello`
+//! call, and the leader answers without its disk and outside of Raft. See
+//! docs/internals/elections.md.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,13 +40,15 @@ impl Prober {
         }
     }
 
-    /// How long the leader may be quiet before it gets a probe.
+    /// How long the leader may be quiet before it gets a probe: a third of the time-out.
     pub fn quiet_max(&self) -> Duration {
         self.timeout / 3
     }
 
-    /// Sends a probe. Its task ends with an answer, a rejection, or the leader's lease. It outlives
-    /// the leadership, so that a leader that was only slow makes this node more patient.
+    /// Sends a probe in a new task. The task ends with an answer or a refusal, or after
+    /// `election_timeout_max`; an unreachable leader counts as silent. It records how long an
+    /// answer took. It outlives the leadership, so that a leader that was only slow makes this node
+    /// more patient.
     pub fn send(&self, leader: u64, peer: &Peer) -> JoinHandle<()> {
         let peers = self.peers.clone();
         let slowest = self.slowest.clone();
@@ -72,7 +75,8 @@ impl Prober {
         })
     }
 
-    /// Resolves when a probe that was sent just now is overdue.
+    /// Resolves when a probe that was sent just now is overdue: after the remaining two thirds of
+    /// the time-out, or after `SLOW_FACTOR` times the slowest recent answer if that is longer.
     pub async fn overdue(&self) {
         let clock: &dyn Clock = &*self.peers.node.env.clock;
         let slowest = self.slowest.lock().at(clock.monotonic());

@@ -101,8 +101,9 @@ async fn heard_again(peers: &Peers) {
     }
 }
 
-/// Asks all voters by a hello, which does not keep followers from electing a leader. Waits for one
-/// heartbeat interval, the time that a heartbeat's answer may take.
+/// Whether a majority of the voters answers a `Hello` call, which does not keep followers from
+/// electing a leader. Waits for one heartbeat interval, the time that a heartbeat's answer may
+/// take.
 async fn majority_answers(peers: &Peers) -> bool {
     let node = &*peers.node;
     let membership = node.membership();

@@ -1,6 +1,9 @@
 //! Replaces a failed leader sooner than openraft's election timeout would: at once when the
 //! leader's port for nodes refuses connections, when it leaves a probe unanswered, and otherwise
 //! when its lease has passed. See docs/internals/elections.md.
+//!
+//! The leader's *lease* is the time after its last message in which openraft refuses other
+//! candidates. A *probe* is a call by which a follower checks that a quiet leader still runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -76,7 +79,8 @@ impl FollowedLeader {
     }
 }
 
-/// Watches the leader that this node follows, and the next one after each change.
+/// Watches each leader that this voter follows, until the node stops. When the leader is gone,
+/// records that in `succession` and campaigns. Voters with lower ids go first.
 pub(crate) async fn run(peers: Arc<Peers>, succession: Succession) {
     let node = &*peers.node;
     let mut closing = node.closing.subscribe();

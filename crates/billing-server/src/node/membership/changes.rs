@@ -37,8 +37,9 @@ pub(crate) struct MembershipChanges {
 }
 
 impl MembershipChanges {
-    /// Makes the change, here or at the leader, and at the next leader when the leadership moves
-    /// before anything is changed.
+    /// Makes the change here if this node leads, and otherwise sends it to the leader. While there
+    /// is no leader, or the leadership moves before anything is changed, tries again for one call
+    /// time-out. The inner error is the leader's refusal.
     pub async fn change(
         self: &Arc<Self>,
         change: Change,
@@ -68,7 +69,8 @@ impl MembershipChanges {
     }
 
     /// Makes the change on this node, which leads. Refuses it while another change is being made.
-    /// The change goes on when its caller stops waiting.
+    /// Waits for one call time-out at most, and then answers `Unknown`. The change goes on when its
+    /// caller stops waiting.
     pub async fn change_as_leader(self: &Arc<Self>, change: Change) -> ChangeAnswer {
         let node = &self.peers.node;
         let Ok(guard) = self.changing.clone().try_lock_owned() else {
@@ -153,8 +155,9 @@ impl MembershipChanges {
         }
     }
 
-    /// Finishes a change of the voters that an earlier leader began: the cluster must not stay
-    /// between two sets of voters.
+    /// Runs until the node stops. Whenever this node leads, finishes a change of the voters that an
+    /// earlier leader began, and tells the removed members. The cluster must not stay between two
+    /// sets of voters.
     pub async fn finish_joint_membership(self: Arc<Self>) {
         let node = &*self.peers.node;
         let mut closing = node.closing.subscribe();

@@ -7,9 +7,9 @@ use crate::node::raft_node::RaftNode;
 use crate::node::write::proposer::EntriesInFlight;
 use crate::raft::error::CallError;
 
-/// The first of `successors` that answers now. One that was heard from within an election timeout
-/// may have died since, and openraft cannot cancel a transfer: until the next election, this leader
-/// neither writes nor sends heartbeats.
+/// Calls `successors` in order, and returns the first that answers. One that was heard from within
+/// an election timeout may have died since, and openraft cannot cancel a leadership transfer: until
+/// the next election, this leader neither writes nor sends heartbeats.
 pub(super) async fn first_answering(
     peers: &Peers,
     view: &ClusterView,
@@ -35,7 +35,9 @@ pub(super) async fn first_answering(
 }
 
 /// Pauses the proposer, waits for the entries in flight, and transfers the leadership to
-/// `successor`. Returns the node that leads afterwards.
+/// `successor`. Returns the node that leads afterwards, which may be another one. Fails with
+/// `NotApplied` if the entries do not finish in time, and with `Unknown` if no other node leads in
+/// time.
 pub(super) async fn hand_over(
     node: &RaftNode,
     in_flight: &EntriesInFlight,
@@ -87,7 +89,7 @@ async fn another_leads(node: &RaftNode) -> Option<u64> {
 
 /// Lets another voter lead before this node stops, so that clients do not wait for an election
 /// timeout. Tries one voter after the other, since one that answered a moment ago may be dead by
-/// now.
+/// now. Does nothing on a node that does not lead.
 pub(crate) async fn before_stopping(node: &RaftNode) {
     if node.leadership().is_none() {
         return;

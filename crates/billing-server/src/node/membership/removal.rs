@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::{Notify, watch};
 
-/// Signs that this node may have been removed, and the other members' answer to that question.
+/// Signs that this node may have been removed, and whether another member has confirmed it.
 #[derive(Debug, Default)]
 pub(crate) struct RemovalWatch {
     removed: watch::Sender<Option<String>>,
@@ -24,7 +24,8 @@ impl RemovalWatch {
         self.appends.load(Ordering::Relaxed)
     }
 
-    /// Records that another member has answered that this node was removed.
+    /// Records and logs that another member has answered that this node was removed, which wakes
+    /// [`RemovalWatch::removed`]. Only the first reason is kept.
     pub fn was_removed(&self, why: &str) {
         let news = self.removed.send_if_modified(|removed| {
             let news = removed.is_none();

@@ -37,7 +37,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// The node that a refusal names; `None` for a transfer to any voter.
+    /// The node that this change is about. `None` for a leadership transfer to any voter.
     pub(super) fn subject(&self) -> Option<u64> {
         match self {
             Change::AddLearner { node, .. }
@@ -152,7 +152,9 @@ impl ClusterView {
         }
     }
 
-    /// Decides whether `change` is allowed, and what openraft must do for it.
+    /// Decides whether `change` is allowed, and what openraft must do for it. A leader that would
+    /// lose its vote must hand over first. Refuses every change while an earlier change of the
+    /// voters is unfinished.
     pub fn judge(&self, change: &Change) -> Result<Decision, Refusal> {
         if self.joint {
             return Err(Refusal(
@@ -324,7 +326,8 @@ impl ClusterView {
         )
     }
 
-    /// The refusal when no successor answers.
+    /// Returns the refusal of `change` for the case that no voter that could take over the
+    /// leadership answers.
     pub fn no_answer(&self, change: &Change) -> Refusal {
         match change {
             Change::TransferLeader { to: Some(to) } => Refusal(
@@ -340,9 +343,9 @@ impl ClusterView {
         }
     }
 
-    /// The voters of `wanted` that could lead in this node's place, the best one first: by the
-    /// length of their logs, then by how recently each was heard from. Only a present voter can be
-    /// elected.
+    /// The other nodes of `wanted` that could lead in this node's place: they are voters now, were
+    /// heard from lately, and have caught up. Sorted by the length of their logs, then by how
+    /// recently each was heard from, the best one first.
     pub fn successors(&self, wanted: &BTreeSet<u64>) -> Vec<u64> {
         let mut successors: Vec<u64> = wanted
             .intersection(&self.voters)

@@ -1,10 +1,11 @@
 //! Compares the hash of this node's state with the other members', and ends this node when a
 //! majority of the voters has another state at the same log index. Nodes compare after a start,
-//! after they caught up or installed a snapshot, soon after every published hash, and every minute.
+//! after they caught up or installed a snapshot, soon after every `HASH_EVERY` log entries, and
+//! every minute.
 //!
 //! Without a majority that agrees (three voters with three hashes, or two that differ while the
-//! third is away) no node ends. Each logs an error until the question is settled. Ending all of
-//! them would stop the cluster, and the voter that decides may come back.
+//! third is away) no node ends. Each logs an error until a majority agrees. Ending all of them
+//! would stop the cluster, and the voter that decides may come back.
 //!
 //! A starting node serves before it has compared. Its disk is checksummed, it served the same state
 //! before it stopped, and a cluster that starts as a whole would wait for its slowest node. It
@@ -21,7 +22,8 @@ use crate::raft::StateHash;
 use crate::raft::bounds::HELLO_EVERY;
 use crate::raft::fail_stop::EndReason;
 
-/// After a hash was published: the other nodes apply that index at about the same time.
+/// The pause before a comparison that has become due: the other nodes apply that index at about the
+/// same time.
 const COMPARE_SOON: Duration = Duration::from_millis(100);
 /// While a comparison is due and no majority could be compared with.
 const COMPARE_AGAIN: Duration = Duration::from_secs(1);
@@ -100,7 +102,8 @@ fn compare_hashes(
     newest
 }
 
-/// Compares the state hashes whenever a comparison is due, until the node stops.
+/// Compares the state hashes whenever a comparison is due, until the node stops. Ends this node if
+/// a majority has another state, and logs other differences.
 pub(crate) async fn run(peers: Arc<Peers>) {
     let node = &*peers.node;
     let mut closing = node.closing.subscribe();

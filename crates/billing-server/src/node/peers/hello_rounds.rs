@@ -1,6 +1,9 @@
 //! Sends a hello to the other members again and again, to learn whether the wall clocks agree,
 //! whether this node was removed, and whether its data folder is accepted. After a restore it sends
 //! one to every member before this node takes part.
+//!
+//! A *hello* is the call in which two nodes check each other's cluster, id and data folder. Its
+//! answer has the wall clock. A *removal notice* is a leader's hello to a node that it has removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,9 +23,10 @@ use crate::raft::clock::{ClockReading, WallComparison, compare};
 /// them.
 const MEETING_RETRY: Duration = Duration::from_millis(250);
 
-/// Sends a hello to all members at once: after an election that this node won, every minute, when
-/// its wall clock was set, after a removal notice, and when no leader sent to it for an election
-/// timeout, because it may have been removed.
+/// Runs [`hello_round`] until the node stops: at the start, after an election that this node won,
+/// every minute, when its wall clock was set, after a removal notice, and when no leader sent to it
+/// for an election timeout, because it may have been removed. A restored node first waits until
+/// every other one has answered, and then begins to vote.
 pub(crate) async fn run(peers: Arc<Peers>, removal: Arc<RemovalWatch>) {
     meet_all(&peers, &removal).await;
     let node = &*peers.node;
@@ -66,8 +70,9 @@ pub(crate) async fn run(peers: Arc<Peers>, removal: Arc<RemovalWatch>) {
     }
 }
 
-/// Sends a hello to every other member, and compares the wall clocks. Ends this node if it was
-/// removed, or if the others refuse its id or data folder.
+/// Sends a hello to every other member. If a majority answers, corrects this node's stamps to their
+/// wall clock. If a member says that this node was removed, records that in `removal`. Ends this
+/// node if a majority, or all other members, refuse its id or data folder.
 pub(in crate::node) async fn hello_round(peers: &Peers, removal: &RemovalWatch) {
     let node = &*peers.node;
     let mut others = node.members();
@@ -116,7 +121,7 @@ pub(in crate::node) async fn hello_round(peers: &Peers, removal: &RemovalWatch) 
         return;
     }
     // Followers compare too: the next leader stamps with its own clock at once, and each node
-    // raises its own alarm.
+    // reports its own wrong clock.
     if offsets.len() + 1 >= majority {
         compare_wall(node, &offsets, read);
     }

@@ -33,7 +33,7 @@ use crate::raft::{Peer, StateHash};
 /// A hello is small. A node that does not answer within this is asked again later.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Advice while a restored ledger is not usable yet: there may be no leader that could admit a new
+/// Advice while a restored ledger is not usable yet: there may be no leader that could add a new
 /// node.
 const RESTORE_ANEW: &str = "do not start this folder again: where the others find a leader without it, let a new node take its place \
     with `billingd join`, under an id that was never used; else restore every node anew, into new folders, and only the first one \
@@ -71,14 +71,15 @@ pub(super) fn is_removed(status: &Status) -> bool {
     status.code() == Code::NotFound
 }
 
-/// Why this node ends when another one refused it for good.
+/// Converts another node's final refusal (see [`is_banned`]) to the reason why this node ends.
 pub(super) fn contradicted(status: &Status) -> EndReason {
     EndReason::Contradicted(status.message().to_owned())
 }
 
 impl Peers {
-    /// Sends a hello to node `to`, and checks its data folder. Returns its answer, and how far its
-    /// wall clock is ahead of this one in milliseconds.
+    /// Sends a hello to node `to`, and checks its data folder. Records its release, and its folder
+    /// if none is known yet. Returns its answer, and how far its wall clock is ahead of this one in
+    /// milliseconds.
     pub async fn send_hello(
         &self,
         to: u64,
@@ -138,7 +139,10 @@ impl Peers {
         }
     }
 
-    /// Accepts or refuses a call by its introduction.
+    /// Accepts or refuses another node's call. Refuses a caller of another cluster, one that has
+    /// this node's id or wants another node, a removed one, and one with another address or data
+    /// folder than is known for its id. Records the folder of a member at its first call. Ends this
+    /// node if the caller knows this node's id with another folder.
     pub async fn check_caller(&self, who: &Introduction) -> Result<(), Status> {
         let me = &self.node.me;
         if who.cluster != me.cluster {

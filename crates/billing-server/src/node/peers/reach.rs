@@ -15,8 +15,9 @@ const HELLO_PAUSE: Duration = Duration::from_secs(2);
 const FAILURES_MAX: u32 = 2;
 
 impl Node {
-    /// Spawns a task that sends hellos to the other members until this node shuts down. The map
-    /// says for each node id whether that member answers. It lacks a member until that is known.
+    /// Spawns a task that sends `Hello` calls to the other members until this node shuts down. The
+    /// map says for each node id whether that member answers. A member is missing until it has
+    /// answered, or has failed `FAILURES_MAX` times in a row.
     pub(crate) fn watch_reach(&self) -> watch::Receiver<BTreeMap<u64, bool>> {
         let (sender, receiver) = watch::channel(BTreeMap::new());
         let peers = self.running.changes.peers.clone();

@@ -1,5 +1,5 @@
-//! The gRPC service for the other nodes of the cluster. Checks the caller's introduction, then
-//! passes the message to openraft or to the part of the node that answers it.
+//! The gRPC service for the other nodes of the cluster. Checks the caller's cluster, id and data
+//! folder, then passes the message to openraft or to the part of the node that answers it.
 
 use std::sync::Arc;
 
@@ -374,8 +374,8 @@ impl PeerService {
                 Err(status) if from_sender && status.code() != Code::DataLoss => {
                     return Err(status);
                 }
-                // The sender's archive is damaged. If another member's lags, a repair adds the
-                // rest.
+                // The sender's archive is damaged. Another member is asked instead. If its archive
+                // lags, a repair adds the rest.
                 Err(status) => {
                     let Some((node, peer)) = others.next() else {
                         tracing::warn!(reason = status.message(), "no member can send its archive");

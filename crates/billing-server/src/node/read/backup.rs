@@ -34,7 +34,8 @@ pub struct TakenSnapshot {
 }
 
 impl Node {
-    /// Copies the applied ledger. Fails with `Overloaded` while too many copies are in use.
+    /// Copies the applied ledger. Fails with `Overloaded` while too many copies are in use, and
+    /// with `NotApplied` during a restore or when the node ends.
     pub(crate) fn copy(&self) -> Result<LedgerCopy, CallError> {
         let node = &self.running.node;
         let permit = self
@@ -61,7 +62,7 @@ impl Node {
 }
 
 /// Makes a snapshot of the applied state, unless there is one. Returns when it is durable. Refuses
-/// if the disk has no space for it.
+/// if the disk has no space for it, or no entry is applied yet.
 pub(in crate::node) async fn take_snapshot(
     node: &RaftNode,
     snapshots: &dyn SnapshotStore,

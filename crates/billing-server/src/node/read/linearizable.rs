@@ -36,8 +36,9 @@ pub(crate) fn read_index_queue() -> (ReadIndexQueue, PendingReads) {
     (ReadIndexQueue(sender), receiver)
 }
 
-/// The latest that the cluster time can be now. It runs no faster than this node's clock, also
-/// under a later leader. `None`: no leader has named its time yet.
+/// Returns an upper bound of the cluster time now: the last time that a leader named, plus the time
+/// on this node's clock since it asked. Cluster time runs no faster than that clock, also under a
+/// later leader. `None`: no leader has named its time yet.
 pub(crate) fn cluster_time_max(node: &RaftNode) -> Option<ClusterTime> {
     let now = node.env.clock.boottime();
     let (time, asked_at) = (*node.leader_time.lock())?;
@@ -47,7 +48,8 @@ pub(crate) fn cluster_time_max(node: &RaftNode) -> Option<ClusterTime> {
 }
 
 impl ReadIndexQueue {
-    /// Returns the index that must be applied before a read that begins now.
+    /// Waits until a quorum has confirmed the leader, and returns the index that must be applied
+    /// before a read that begins now. Fails with `Overloaded` if too many reads wait.
     pub async fn index(&self) -> Index {
         let (reply, index) = oneshot::channel();
         self.0.try_send(reply).map_err(|refused| match refused {
@@ -64,7 +66,8 @@ impl ReadIndexQueue {
 }
 
 /// Answers the queued reads with their read index, in rounds. One confirmation of the leader serves
-/// all reads of a round.
+/// all reads of a round. A follower asks the leader for it. Also stores the leader's time for
+/// [`cluster_time_max`].
 pub(crate) async fn run(peers: Arc<Peers>, mut pending: PendingReads) {
     let node = &*peers.node;
     while let Some(first) = pending.recv().await {
@@ -114,7 +117,9 @@ async fn round(peers: &Peers) -> Confirmed {
     Ok((index, time.map(ClusterTime)))
 }
 
-/// Answers a follower's round. A node that does not lead does not pass it on: one hop at most.
+/// Answers a follower's `ReadIndex`: confirms with a quorum that this node leads, and returns the
+/// index and the cluster time. A node that does not lead answers with an error, and does not pass
+/// the call on.
 pub(crate) async fn serve(node: &RaftNode) -> Result<Response<Payload>, Status> {
     let confirmed = confirm(node).await;
     let index: Index = confirmed.clone().map(|(index, _)| index);

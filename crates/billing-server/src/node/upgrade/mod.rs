@@ -61,7 +61,8 @@ pub(crate) fn is_finished(node: &RaftNode) -> bool {
     node.replica.state().ledger.release_in_use() >= RELEASE
 }
 
-/// Proposes `StartRelease` for this release. Call this only if every member runs it.
+/// Proposes `StartRelease` for this release, with this node's numbers of invoices and audit records
+/// to keep in memory. Call this only if every member runs it.
 pub(crate) async fn propose(commands: &Commands) -> Answer {
     let config = &commands.node.config;
     let finish = Command::StartRelease(FinishUpgrade {

@@ -24,8 +24,8 @@ impl RaftNode {
         self.releases.lock().get(&member).copied()
     }
 
-    /// Why the upgrade is not finished: names a member that is not known to understand this
-    /// program's commands. None: every member does.
+    /// Returns a message that names a member which runs an older release, or has not named its
+    /// release. `None`: every member understands this program's commands.
     pub fn outdated_member(&self) -> Option<String> {
         let members = self.members();
         let others = || members.keys().filter(|id| **id != self.config.node);
@@ -46,8 +46,10 @@ impl RaftNode {
     }
 }
 
-/// On the leader: the batch as it may be proposed. The leader has applied all entries of earlier
-/// leaders, so it knows whether the upgrade is finished.
+/// On the leader: replaces each command that is newer than the release in use by its older form.
+/// Refuses one without such a form, and leaves it out of the returned batch. The commands that
+/// finish an upgrade always pass. The leader has applied all entries of earlier leaders, so it
+/// knows whether the upgrade is finished.
 pub(crate) fn as_every_node_understands(
     node: &RaftNode,
     batch: Vec<QueuedCommand>,
@@ -63,7 +65,8 @@ pub(crate) fn as_every_node_understands(
     in_release(node, batch, || node.release_in_use(), is_checked)
 }
 
-/// On a follower: the batch as it may be sent to this leader. A leader that understands the
+/// On a follower: replaces each command that `leader` cannot read by its older form. Refuses one
+/// without such a form, and leaves it out of the returned batch. A leader that understands the
 /// commands decides itself whether they may be proposed; this node may not know yet that the
 /// upgrade is finished.
 pub(crate) fn as_leader_understands(

@@ -1,6 +1,7 @@
 //! Acquires that wait in the ledger's queue. Every node applies the answer, so the caller waits on
-//! the node that it called, whichever node leads. A caller that goes away withdraws its waiter. For
-//! a caller without a session, the node repeats the request to show that the caller is still there.
+//! the node that it called, whichever node leads. A *waiter* is a request's place in that queue. A
+//! caller that goes away withdraws its waiter, which takes it out of the queue. For a caller
+//! without a session, the node repeats the request to show that the caller is still there.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,7 +30,8 @@ const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(500);
 impl Node {
     /// Acquires a lease, and waits in the queue for as long as the command says. Dropped before the
     /// answer, it withdraws the waiter in the background. After `Unknown` the waiter may be in the
-    /// queue, or the lease may be granted: the caller releases it by its seq.
+    /// queue, or the lease may be granted: the client releases it by the sequence number of its
+    /// request.
     pub async fn acquire_waiting(&self, actor: Actor, acquire: AcquireLease) -> Answer {
         let waiting = WaitingAcquire::register(self, actor.clone(), acquire.clone())?;
         let command = Command::AcquireLease(acquire);
@@ -77,7 +79,8 @@ impl Node {
     }
 }
 
-/// Splits the answer to a command with `count` items into one answer per item.
+/// Splits the answer to a command with `count` items into one answer per item. A rejection or an
+/// error of the whole command is repeated for each item.
 pub(crate) fn answer_per_item(answer: Answer, count: usize) -> Vec<Answer> {
     match answer {
         Ok(Ok(Reply::Each(results))) if results.len() == count => {
@@ -211,8 +214,9 @@ impl Drop for WaitingAcquire {
 }
 
 impl Commands {
-    /// Proposes a command that withdraws something for a client that is gone. If this fails, the
-    /// deadline of the waiter, lease or session ends it.
+    /// Proposes a command without waiting for its answer, and ignores a failure. It is for commands
+    /// that clean up after a client that is gone: if one fails, the waiter, lease or session ends
+    /// at its deadline.
     pub fn propose_in_background(&self, actor: Actor, command: Command) {
         if let Ok(pending) = self.push(actor, command)
             && let Ok(runtime) = tokio::runtime::Handle::try_current()

@@ -18,7 +18,8 @@ pub(crate) struct Commands {
 }
 
 impl Commands {
-    /// Queues a command for this node's proposer or for the leader's.
+    /// Queues a command for this node's proposer or for the leader's. Fails with `NotApplied` if
+    /// the node is stopping or knows no leader.
     pub fn push(&self, actor: Actor, command: Command) -> Result<PendingAnswer, CallError> {
         if self.node.is_closing() {
             return Err(CallError::not_applied("the node is stopping"));
@@ -41,8 +42,9 @@ impl Commands {
 }
 
 impl Node {
-    /// On a follower: sends the command to the leader, which checks its fencing token first.
-    /// `None`: the command was not applied, perhaps because of the check.
+    /// On a follower: sends the command to the leader, which checks its fencing token first, and
+    /// waits for the answer. `None`: the command was not applied, because the check failed, this
+    /// node leads or stops, or the command could not be sent.
     pub(crate) async fn forward_checked(
         &self,
         actor: &Actor,

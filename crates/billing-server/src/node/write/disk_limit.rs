@@ -20,8 +20,9 @@ pub(crate) struct DiskLimit {
 }
 
 impl DiskLimit {
-    /// Refuses the commands of a batch for which no majority has enough free space, and returns the
-    /// others.
+    /// Answers `DiskFull` to the commands of a batch for which no majority has enough free space,
+    /// and returns the others. New work is refused first; commands that continue work pass until
+    /// only the log's reserve is left.
     pub fn refuse_if_full(&self, node: &RaftNode, batch: Vec<QueuedCommand>) -> Vec<QueuedCommand> {
         let own = FreeSpace::of(self.log.space());
         if own == FreeSpace::Enough && !self.others.any_lacks() {

@@ -219,7 +219,8 @@ fn why_not_sent(leader: u64, status: &Status) -> String {
     }
 }
 
-/// Sends a request to change the members to the leader.
+/// Sends a change of the members or of the leadership to the leader, and returns its answer.
+/// `Elsewhere`: no leader is known or reached, so the caller may try again.
 pub(crate) async fn change(peers: &Peers, change: &Change) -> ChangeAnswer {
     let node = &*peers.node;
     let Some((leader, peer)) = node.leader() else {
@@ -254,7 +255,8 @@ pub(crate) async fn change(peers: &Peers, change: &Change) -> ChangeAnswer {
 }
 
 /// On the leader: proposes the commands that a follower sent, and returns messages with the answers
-/// in their order.
+/// in their order. A command whose token check fails is answered with `NotApplied`. So are all
+/// commands if they are more than fit into a batch.
 pub(crate) async fn serve(
     node: &RaftNode,
     proposals: &ProposalQueue,

@@ -31,7 +31,9 @@ impl MemoryLimit {
         }
     }
 
-    /// Compares the memory of this process with the limit again and again.
+    /// Compares the memory of this process with the limit every second, for
+    /// [`MemoryLimit::refuse_if_full`], and logs each change. Returns if there is no limit, or the
+    /// kernel does not report the memory.
     pub async fn watch(self, clock: Arc<dyn Clock>) {
         let Some(max) = self.max else {
             return;
@@ -53,8 +55,8 @@ impl MemoryLimit {
         }
     }
 
-    /// Refuses the new invoices of a batch while the memory is full, and returns the other
-    /// commands.
+    /// While the memory is full, answers `Overloaded` to every submission, and to the commands that
+    /// state a debt or request a charge for an unknown invoice. Returns the other commands.
     pub fn refuse_if_full(&self, node: &RaftNode, batch: Vec<QueuedCommand>) -> Vec<QueuedCommand> {
         let Some(max) = self.max.filter(|_| self.is_full.load(Ordering::Relaxed)) else {
             return batch;

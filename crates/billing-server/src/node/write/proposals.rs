@@ -79,7 +79,7 @@ pub(crate) struct PendingAnswer {
 }
 
 impl PendingAnswer {
-    /// Waits for the answer, `patience` at most.
+    /// Waits for the answer, `patience` at most. Then it fails as [`PendingAnswer::give_up`] says.
     pub async fn answer(mut self, env: &Env, patience: Duration) -> Answer {
         let answer = within(&*env.clock, patience, poll_fn(|cx| self.poll_answer(cx))).await;
         answer.unwrap_or_else(|| Err(self.give_up("no answer in time")))
@@ -93,7 +93,8 @@ impl PendingAnswer {
             .map(|answer| answer.unwrap_or_else(|_| Err(self.give_up("the node stopped"))))
     }
 
-    /// Stops waiting. `NotApplied` when the command was still queued: it is never sent then.
+    /// Takes the command back if it is still queued, and returns the error for its caller:
+    /// `NotApplied` if the command will never be sent, and otherwise `Unknown`.
     pub fn give_up(&self, why: &str) -> CallError {
         if advance(&self.progress, WITHDRAWN) {
             CallError::not_applied(format!("{why}, and it was still queued"))
@@ -121,8 +122,9 @@ pub(crate) async fn await_answers(
     answers
 }
 
-/// A bounded queue of commands, read by a [`BatchReader`]. Session commands have a lane of their
-/// own, so that keep-alives do not wait behind many acquires. Each lane keeps its order.
+/// A bounded queue of commands, read by a [`BatchReader`]. Session commands have a channel (a
+/// *lane*) of their own, so that keep-alives do not wait behind many acquires. Each lane keeps its
+/// order.
 #[derive(Clone)]
 pub(crate) struct ProposalQueue {
     sessions: mpsc::Sender<QueuedCommand>,
@@ -221,7 +223,8 @@ pub(crate) struct BatchReader {
 
 impl BatchReader {
     /// Waits for a command, then adds the queued ones that fit. Session commands go first, up to
-    /// their share of the batch. `None` once every sender is gone and the queue is empty.
+    /// their share of the batch. Skips commands whose callers have given up. `None` once every
+    /// sender is gone and the queue is empty.
     pub async fn next(&mut self) -> Option<Vec<QueuedCommand>> {
         loop {
             if self.carried.is_none() {

@@ -59,16 +59,18 @@ impl EntriesInFlight {
         let _ = self.paused.subscribe().wait_for(|paused| !paused).await;
     }
 
-    /// Resolves when every proposed entry is answered. Takes all permits but one, which the paused
-    /// proposer holds.
+    /// Resolves when every proposed entry is answered. Returns all permits but one, which the
+    /// paused proposer holds.
     pub async fn until_drained(&self) -> Result<SemaphorePermit<'_>, AcquireError> {
         let others = u32::try_from(ENTRIES_IN_FLIGHT_MAX - 1).unwrap_or(u32::MAX);
         self.permits.acquire_many(others).await
     }
 }
 
-/// Proposes batches while this node leads. When the node stops, it proposes what is queued and
-/// returns after the last answer.
+/// Proposes batches while this node leads, and sends each command's answer to its caller. First
+/// refuses the commands that come before the bootstrap or restore, that a member cannot read, or
+/// for which disk or memory is lacking. Repeats a command that needs an archived record. When the
+/// node stops, it proposes what is queued and returns after the last answer.
 pub(crate) async fn run(
     node: Arc<RaftNode>,
     in_flight: Arc<EntriesInFlight>,
@@ -198,8 +200,8 @@ fn refuse_second_restore(batch: Vec<QueuedCommand>) -> Vec<QueuedCommand> {
 }
 
 /// Sends each command's result to its caller. A command that needs an archived record is proposed
-/// again. An attempt that failed the ledger's self-check is in the log, but must not be charged, so
-/// its outcome is reported as unknown.
+/// again. An attempt that the ledger began although it should have refused it (a failed
+/// *self-check*) is in the log, but must not be charged, so its outcome is reported as unknown.
 fn answer_each(
     replies: Vec<oneshot::Sender<Answer>>,
     batch: &Batch,
@@ -238,9 +240,10 @@ fn answer_all(replies: Vec<oneshot::Sender<Answer>>, error: &CallError) {
     }
 }
 
-/// Returns this node's leadership once it can stamp entries with the cluster time. Every error is
-/// `NotApplied`: the node does not lead, or has not heard from a quorum lately, so that openraft
-/// would refuse a proposal too.
+/// Waits until the proposer is not paused and this leader can stamp entries with the cluster time,
+/// for one election timeout at most. Returns its id as the leader. Every error is `NotApplied`: the
+/// node does not lead, is not ready in time, or has not heard from a quorum lately. In the last
+/// case openraft would refuse a proposal too, and this sends a heartbeat.
 pub(crate) async fn ready_leadership(
     node: &RaftNode,
     in_flight: &EntriesInFlight,

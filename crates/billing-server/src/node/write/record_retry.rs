@@ -1,6 +1,9 @@
 //! Repeats commands on archived invoices together with the invoices' records, which the ledger does
 //! not have in memory. Only the leader does this: its disk has the records that every replica
 //! needs.
+//!
+//! The ledger answers such a command with `RecordNeeded`, and changes nothing. An invoice's
+//! *record* is its encoded state in the archive on the disk.
 
 use std::collections::BTreeSet;
 
@@ -23,8 +26,9 @@ pub(crate) struct RecordRetry {
 }
 
 impl RecordRetry {
-    /// Repeats commands that were answered with [`Reply::RecordNeeded`], in their order, and passes
-    /// their answers on.
+    /// Spawns a task that proposes these commands again, in order, each with the archived records
+    /// that it needs, and sends the answers to their callers. The ledger has answered each with
+    /// [`Reply::RecordNeeded`].
     pub fn repeat(&self, commands: Vec<((Actor, Command), oneshot::Sender<Answer>)>) {
         if commands.is_empty() {
             return;

@@ -1,4 +1,4 @@
-//! A follower's standing stream to the leader, for batches of commands and their answers. A
+//! A follower's long-lived stream to the leader, for batches of commands and their answers. A
 //! separate call would cost each batch HTTP/2 headers, trailers and a task on both nodes. This file
 //! never repeats a batch.
 
@@ -58,7 +58,9 @@ impl Relay {
         self.state.lock().has_ended
     }
 
-    /// Sends `encoded`, which holds this many `commands`, and waits for their answers.
+    /// Sends `encoded`, which holds this many `commands`, with the `checks` of their fencing
+    /// tokens, and waits for all answers. Fails with `NotApplied` if the stream has ended or is
+    /// full, and with `Unknown` if it ends meanwhile. Has no time-out of its own.
     pub async fn call(
         &self,
         commands: usize,

@@ -8,8 +8,9 @@ use billing_env::Clock;
 
 use super::commands::Commands;
 
-/// Proposes a tick whenever the ledger needs one. An idle cluster with no session, attempt or
-/// deadline writes nothing.
+/// While this node leads, proposes a `Tick`, a command that only carries the time, whenever the
+/// ledger needs one and other entries have not moved its time. An idle cluster with no session,
+/// attempt or deadline writes nothing.
 pub(crate) async fn run(commands: Arc<Commands>) {
     let node = &*commands.node;
     let mut applied = node.replica.applied();

@@ -27,8 +27,8 @@ impl TokenCheck {
     }
 }
 
-/// The lease that `command` renews or releases. A gate's commands have none: it may charge under a
-/// worker's lease.
+/// Returns the invoice and the token of a `RenewLease`, or of a `ReleaseLease` by token. `None` for
+/// all other commands, also a gate's: a gate may charge under a worker's lease.
 pub(crate) fn lease_kept_or_ended(command: &Command) -> Option<(&InvoiceId, FencingToken)> {
     match command {
         Command::RenewLease(RenewLease { invoice, token, .. })
