@@ -71,7 +71,7 @@ pub enum Command {
     /// [`Command::PauseProvider`], the first release takes that name for an ordinary provider.
     PauseCharges(PauseProvider),
     FinishUpgrade(FinishUpgrade),
-    /// A command on archived invoices, with their records.
+    /// A command on invoices that were moved from memory to disk (archived), with their records.
     WithRecords(Box<WithRecords>),
     /// Like [`Command::FinishUpgrade`]. A node of release 2 stops at it, because it cannot read it.
     StartRelease(FinishUpgrade),
@@ -125,7 +125,8 @@ pub struct BootstrapWithin {
 }
 
 /// The first command after a restore from a backup. Ends every session, and continues with tokens
-/// above every token that was granted after the backup.
+/// above every token that was granted after the backup. Leases then wait for the longest TTL, and
+/// charges for [`AllowCharges`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restore {
     pub reason: Evidence,
@@ -186,8 +187,9 @@ pub enum Requester {
 }
 
 impl Requester {
-    /// Returns the session and the sequence number under which the ledger keeps the answer. A
-    /// waiter's answer carries them too.
+    /// Returns the session and the sequence number under which the ledger keeps the answer. For a
+    /// client without a session, they are the request's id and 1. A waiter's answer carries them
+    /// too.
     #[must_use]
     pub fn slot(&self) -> (SessionId, Seq) {
         match self {
@@ -289,8 +291,7 @@ pub struct ReportRow {
     pub void: bool,
     /// The table subtracts payments from its amounts.
     pub remainder: bool,
-    /// The payments that the row's amount counts, and for a closed row the disputes that it
-    /// includes.
+    /// The payments and disputes that the table has already taken into account.
     pub counted: Vec<Reference>,
 }
 
@@ -327,8 +328,8 @@ pub struct LostDispute {
 }
 
 impl RecordEntry {
-    /// Creates an entry with the defaults: the whole amount, the invoice's currency, and the
-    /// present time.
+    /// Creates the command with the defaults: all that is due or left of the payment, the invoice's
+    /// currency, the present time, live mode, and no key, token or dispute.
     #[must_use]
     pub fn new(invoice: &InvoiceId, id: &Reference, kind: EntryKind) -> Self {
         Self {
@@ -441,6 +442,8 @@ pub struct Terms {
     pub account: AccountId,
     /// Live mode with real money, not the provider's test mode.
     pub live: bool,
+    /// Identifies the parameters of the charge. A gate that continues the attempt must present the
+    /// same value.
     pub fingerprint: Fingerprint,
     pub valid_for: ValidForMs,
     pub in_flight_max: InFlightMs,
@@ -451,8 +454,9 @@ pub struct Terms {
 }
 
 impl Terms {
-    /// Returns the terms of a BeginCharge that names none: profile `manual`, in which a person or a
-    /// script charges the customer.
+    /// Returns the terms of a BeginCharge that names none. They are for a charge that a person or a
+    /// script makes: provider and account `manual`, live mode, a key that is valid for an hour, and
+    /// no look-up.
     #[must_use]
     pub fn manual() -> Self {
         Self {
@@ -616,6 +620,7 @@ pub enum Retry {
 pub struct RetryWaits(Vec<RetryInMs>);
 
 impl RetryWaits {
+    /// Refuses more than [`RETRY_WAITS_MAX`] waits. An empty list means no retry.
     pub fn new(waits: Vec<RetryInMs>) -> Result<Self, OutOfBounds> {
         if waits.len() > RETRY_WAITS_MAX {
             return Err(OutOfBounds::new("retry_in_ms", "at most 15 waits"));
@@ -648,7 +653,7 @@ pub struct Charged {
 }
 
 /// Why a decline is final: no request with the same key has succeeded or still can. The ledger
-/// checks the claim, and treats a wrong one as `None`.
+/// checks the gate's reason, and treats a wrong one as `None`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Finality {
     /// The decline is not final: another request with the same key may have succeeded, or still
@@ -656,8 +661,8 @@ pub enum Finality {
     None,
     /// The provider repeats a decline for every request with the same key. The terms must say so.
     Sticky,
-    /// The gate sent one request with this key. Its token must have opened the attempt, and the
-    /// attempt must never have been taken over.
+    /// The gate sent one request with this key. Its token must have opened the attempt, and no
+    /// second BeginCharge may have continued it.
     SoleSend,
     /// A single-use object is recorded, and the next attempt confirms the same one.
     Object,
@@ -703,7 +708,7 @@ pub struct PauseProvider {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinishUpgrade {
     pub release: u32,
-    /// How many settled invoices stay in memory. Older ones are archived.
+    /// How many PAID and CANCELLED invoices stay in memory. Older ones are archived.
     pub settled_kept: u32,
     /// How many audit records stay in memory, at most as many as before.
     pub audit_kept: u32,

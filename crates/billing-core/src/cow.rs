@@ -1,6 +1,6 @@
 //! An ordered map with a cheap clone. Clones share their entries, and a write copies only the part
-//! that it changes. So a snapshot can be written while the ledger applies new entries. A small map
-//! is one vector, because most sessions hold one lease.
+//! that it changes. So a snapshot can be written while the ledger applies new log entries. A small
+//! map is one vector, because most sessions hold one lease.
 //!
 //! With `imbl` 7 in place of this map and of `table.rs`, an acquire and a release took 1.2 times
 //! the instructions, and an open invoice 1.2 times the memory.

@@ -12,6 +12,7 @@ use crate::ids::OutOfBounds;
 pub struct Currency([u8; 3]);
 
 impl Currency {
+    /// Parses a code in upper or lower case. Refuses one that is not on the list of active codes.
     pub fn new(code: &str) -> Result<Self, OutOfBounds> {
         let raised: [u8; 3] = code
             .as_bytes()

@@ -52,7 +52,7 @@ pub enum StopReason {
     RowClosed,
     /// A payment from before a restore is still running.
     PaymentRunning,
-    /// The row may repeat a paid row that a restore of the database has lost.
+    /// The row may be a duplicate of a paid row that a restore of the user's database has lost.
     RowRepeated,
 }
 
@@ -60,7 +60,8 @@ pub enum StopReason {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegisteredSource {
     pub name: SourceId,
-    /// The worker derives it from the database. The ledger only compares it.
+    /// Identifies the table. The worker derives it from the database, and the ledger only compares
+    /// it.
     pub identity: Reference,
     /// The source may take over invoices that were reported under this name.
     pub former_name: Option<SourceId>,
@@ -69,11 +70,12 @@ pub struct RegisteredSource {
 /// The payments that an invoice shares, or may share, with other invoices.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sharing {
-    /// Payments that are recorded on this invoice.
+    /// This invoice's own payments that are, or may be, meant for other invoices too.
     pub(crate) offered: Vec<SharedPayment>,
-    /// An operator must say how much of these payments is for this invoice.
+    /// The payments that an operator must split before this invoice is charged, each with the
+    /// invoice on which it is recorded.
     pub(crate) questions: Vec<(InvoiceId, Reference)>,
-    /// The invoice was FAILED before the questions, and is so again afterwards.
+    /// The invoice was FAILED before it began to wait for a split, and is so again afterwards.
     pub(crate) was_failed: bool,
     /// The payments of which this invoice has a share.
     pub(crate) received: Vec<(InvoiceId, Reference)>,
@@ -83,7 +85,8 @@ pub struct Sharing {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SharedPayment {
     pub id: Reference,
-    /// The listed invoices that the ledger has asked about. None: the payment names one invoice.
+    /// The other invoices that the payment names, and that the ledger has put into REVIEW for it.
+    /// None: the payment names one invoice.
     pub listed: Option<Vec<InvoiceId>>,
     /// The amounts that an operator has given to other invoices.
     pub shares: Vec<(InvoiceId, u64)>,
@@ -108,7 +111,7 @@ pub enum NextStepKind {
     Refund,
     /// Confirm the entry if it belongs to this invoice. Otherwise strike it.
     ConfirmOrStrike,
-    /// Make the table say whether the row's amount counts the entry.
+    /// Make the table say whether the row's amount already takes the entry into account.
     ListPayment,
     /// Check that the row's amount includes the dispute, then requeue the invoice.
     CheckDispute,
@@ -116,8 +119,9 @@ pub enum NextStepKind {
     RecordLostEntries,
     /// Let the owner state the debt, or repeat its newest correction.
     StateDebt,
-    /// Say how much of the entry is for the other invoice, which lacks the amount.
+    /// Say how much of the entry is for the other invoice. The amount is what is unpaid there.
     SplitPayment,
-    /// Say how much of the other invoice's entry is for this one, which lacks the amount.
+    /// Say how much of the other invoice's entry is for this one. The amount is what is unpaid
+    /// here.
     TakeShare,
 }

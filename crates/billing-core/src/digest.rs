@@ -1,6 +1,7 @@
-//! Hashes for the state hash. serde turns a record into canonical bytes (fixed-width little-endian
-//! numbers, lengths before contents, variants by number), so every stored field is hashed.
-//! Audit records are hashed in another form, see ledger/record/audit.rs.
+//! Hashes records for the state hash, by which replicas are compared. serde turns a record into
+//! canonical bytes (fixed-width little-endian numbers, lengths before contents, variants by
+//! number), so every stored field is hashed. Audit records are hashed in another form, see
+//! ledger/record/audit.rs.
 
 use serde::ser::{self, Serialize};
 use std::fmt;
@@ -13,8 +14,9 @@ pub(crate) fn write_canonical<T: Serialize + ?Sized>(value: &T, into: &mut Vec<u
         .expect("records serialize");
 }
 
-/// Returns the first 128 bits of a record's BLAKE3 hash. The state hash adds the digests of all
-/// records, so one record can be replaced without hashing the others.
+/// Returns the first 128 bits of the BLAKE3 hash of `tag` and the record. Overwrites `scratch`. The
+/// state hash adds the digests of all records, so one record can be replaced without hashing the
+/// others.
 pub(crate) fn digest<T: Serialize + ?Sized>(tag: Tag, value: &T, scratch: &mut Vec<u8>) -> u128 {
     scratch.clear();
     scratch.push(tag as u8);

@@ -1,5 +1,8 @@
 //! The entries of an invoice's balance, and what else the ledger stores to compute it. The rules
 //! are in `ledger/money/balance.rs`.
+//!
+//! A row *counts* a payment or dispute if the user's table has already taken it into account. A row
+//! is *closed* if it owes nothing.
 
 use serde::{Deserialize, Serialize};
 
@@ -65,6 +68,7 @@ pub struct Entry {
     pub(crate) own: bool,
     /// The entry is voided, and does not count.
     pub(crate) struck: bool,
+    /// Set while an operator must review this entry.
     pub(crate) question: Option<Question>,
     /// The part of a refund that gave back an overpayment. That part has not paid the invoice.
     pub(crate) excess: u64,
@@ -73,7 +77,7 @@ pub struct Entry {
     pub(crate) loss_counted: bool,
 }
 
-/// Why an operator must look at a payment, even if the sums fit.
+/// Why an operator must review an entry, even if the sums fit. The entry is then *in question*.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Question {
     /// It came before the invoice, so it may belong to another debt with the same id.
@@ -87,7 +91,7 @@ pub(crate) enum Question {
     /// This ledger charged less than is due, so a restore has lost a transfer or a credit note.
     /// Ends when nothing is due.
     Short,
-    /// The statement has another owner, customer or currency than the entry has waited for.
+    /// The entry came before its debt, and expected another owner, customer or currency.
     OtherDebt,
     /// This ledger charged more than the debt, so a restore may have lost a correction.
     AboveDebt,
@@ -105,14 +109,14 @@ pub struct Row {
     pub(crate) counted: Vec<Reference>,
     /// Set while the row owes nothing, with the payments that the table counts now.
     pub(crate) closed_by: Option<Vec<Reference>>,
-    /// About the last time that it was closed. A requeue forgets it.
+    /// When and how the row was last closed. A requeue clears it.
     pub(crate) closing: Option<Closing>,
 }
 
 /// How a row was closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Closing {
-    /// When the ledger heard of it. The row cannot have taken a later payment.
+    /// When the ledger heard of it. A later payment cannot be what closed the row.
     pub at: WallTime,
     /// The shop has given up the rest, so the row does not claim to be paid.
     pub is_void: bool,
@@ -120,7 +124,7 @@ pub(crate) struct Closing {
     pub had_failed: bool,
 }
 
-/// A decision that replaces the amount which follows from invoice and credit notes.
+/// A decision that sets what is owed, in place of the debt less its credit notes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Decision {
     /// The merchant keeps the customer's earlier payments, and gives up the rest.
@@ -168,9 +172,9 @@ pub struct Balance {
 pub struct EntryView {
     pub id: Reference,
     pub kind: EntryKind,
-    /// 0: the report had no amount, and the invoice was never submitted.
+    /// In minor units. 0: the report had no amount, and the invoice was never submitted.
     pub amount: u64,
-    /// None: as for an amount of 0.
+    /// None: the report had no currency, and the invoice was never submitted.
     pub currency: Option<Currency>,
     /// When the money moved. None: an earlier release recorded the payment.
     pub at: Option<WallTime>,

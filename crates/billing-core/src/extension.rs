@@ -80,11 +80,12 @@ macro_rules! extension {
 extension! {
     /// The newer fields of an invoice.
     InvoiceExtension {
-        /// The balance. Empty: the rules of balances apply, and no money has moved.
+        /// The entries of the balance. None: they follow from the payments that release 2 stores.
+        /// Empty: no money has moved.
         entries: Vec<Entry> = 1, since 3;
         /// Set if the invoice comes from a user's table.
         row: Box<Row> = 2, since 3;
-        /// Only with `entries`.
+        /// A cancellation, or a sum that an operator has accepted. Set only with `entries`.
         decision: Decision = 3, since 3;
         /// A worker must cancel this object, if it is still the recorded one and can be paid.
         object_to_close: ObjectId = 4, since 3;
@@ -94,20 +95,26 @@ extension! {
         before_customer: BeforeCustomer = 6, since 3;
         /// The owner and the revision of the debt.
         stated: Stated = 7, since 4;
-        /// Set until the invoice is submitted, if an entry, a hold or a cancellation came before.
+        /// Set until the invoice is submitted, if an entry, a postponement or a cancellation came
+        /// before. Names the owner and the customer that the debt is expected to have.
         awaited: Box<Awaited> = 8, since 4;
         /// Why a worker has cancelled or postponed the invoice.
         stop_reason: StopReason = 9, since 4;
-        /// See [`crate::Balance::gap`].
+        /// The unexplained shortfall: see [`crate::Balance::gap`].
         gap: AmountMinor = 10, since 4;
+        /// The payments that the invoice shares, or may share, with other invoices.
         sharing: Box<Sharing> = 11, since 4;
+        /// The attempts that an application has requested ahead of the retry schedule.
         early_attempts: EarlyAttempts = 12, since 4;
+        /// The customers whom earlier versions of the debt have named.
         former_payers: Vec<FormerPayer> = 13, since 4;
-        /// The newest request is for exactly this amount.
+        /// The newest charge request is for exactly this amount.
         only_amount: AmountMinor = 14, since 4;
-        /// Only a charge call has created the debt, and it may name an unknown customer.
+        /// A charge request has created the debt, and nobody has corrected it. The ledger removes
+        /// such a debt if the provider does not know its customer.
         stated_by_request: () = 15, since 4;
-        /// The payments whose disputes change the sum of a cancellation.
+        /// The payments that the merchant has kept at a cancellation. Their disputes lower what the
+        /// cancelled invoice owes.
         kept_payments: Vec<KeptPayment> = 16, since 4;
         #[cfg(test)]
         test_text: String = 1_000_001, since 2;
@@ -125,8 +132,8 @@ extension! {
         by_customer: () = 2, since 3;
         /// With `by_customer`: the customer has begun a bank debit.
         debit_running: () = 3, since 3;
-        /// A withdrawn attempt was declined: the wait after its end, or None for no further
-        /// attempt.
+        /// Set if the attempt was declined after it was withdrawn or pending: the wait after its
+        /// end, or None for no further attempt.
         wait_after_decline: Option<RetryInMs> = 4, since 4;
         /// The provider has reported that the payment is running.
         was_pending: () = 5, since 4;
@@ -142,6 +149,7 @@ extension! {
         live: () = 1, since 3;
         /// An attempt in test mode has begun at a provider.
         tested: () = 2, since 3;
+        /// The names of sources that are tied to a table.
         sources: Vec<RegisteredSource> = 3, since 4;
     }
 }

@@ -9,8 +9,8 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::*;
 
-/// A ledger is either refused or read completely, and then written back with the same state hash.
-/// Returns that hash.
+/// Reads the bytes as a snapshot, and returns its state hash, or None if they are refused. Panics
+/// if writing and reading the ledger again changes the hash.
 pub fn ledger(mut bytes: &[u8]) -> Option<[u8; 32]> {
     let ledger = Ledger::read_from(&mut bytes).ok()?;
     let mut written = Vec::new();
@@ -22,7 +22,8 @@ pub fn ledger(mut bytes: &[u8]) -> Option<[u8; 32]> {
     Some(ledger.state_hash())
 }
 
-/// Types that are stored in the Raft log or sent between nodes, packed with postcard.
+/// Decodes the bytes with postcard as each type that the Raft log stores or nodes exchange. Panics
+/// if a decoded value encodes to more bytes, or reads back as another value.
 pub fn packed(bytes: &[u8]) {
     packed_as::<Command>(bytes);
     packed_as::<Reply>(bytes);
@@ -44,7 +45,8 @@ fn packed_as<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes: &[u8]) 
     assert_eq!(postcard::from_bytes::<T>(&written).ok(), Some(value));
 }
 
-/// Canonical bytes of an audit record are either refused or read completely.
+/// Decodes the bytes as an audit record. Panics if they are accepted, but decoding them field by
+/// field gives other values.
 pub fn audit(bytes: &[u8]) {
     if let Ok(record) = AuditRecord::from_canonical(bytes, CHAIN_START) {
         // The bytes are the fields one after another, and nothing else.
@@ -68,7 +70,8 @@ pub fn audit(bytes: &[u8]) {
     }
 }
 
-/// Each id and each key has one spelling.
+/// Parses the bytes as each kind of textual id, as an idempotency key and as a currency. Panics if
+/// an accepted value prints as another text. A currency may differ in case.
 pub fn ids(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
@@ -100,7 +103,7 @@ fn spelled<T: FromStr + Display>(text: &str) {
 /// Panics if the decoder breaks its contract.
 pub type Body = fn(&[u8]);
 
-/// By name, for cargo-fuzz.
+/// The fuzz targets by name, for cargo-fuzz.
 pub const BODIES: &[(&str, Body)] = &[
     ("core_ledger", |bytes| {
         ledger(bytes);

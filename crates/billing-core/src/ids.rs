@@ -94,6 +94,8 @@ macro_rules! text_id {
         pub struct $name(Arc<str>);
 
         impl $name {
+            /// Refuses a text that is empty or too long, or that breaks this type's rule for its
+            /// characters.
             pub fn new(text: &str) -> Result<Self, OutOfBounds> {
                 if text.is_empty() || text.len() > $max || !$allowed(text) {
                     return Err(OutOfBounds::new($field, $bound));
@@ -212,8 +214,9 @@ text_id!(
 );
 
 impl InvoiceId {
-    /// Returns the spelling of this text that [`InvoiceId::new`] accepts. For an id that cannot be
-    /// refused, such as the one in a shop's payment.
+    /// Returns the text in Unicode's composed form (NFC) with plain spaces, as [`InvoiceId::new`]
+    /// requires. Mends nothing else, so `new` may still refuse the result. For an id that its
+    /// sender cannot correct, such as the one in a shop's payment.
     #[must_use]
     pub fn respell(text: &str) -> String {
         let is_odd_space = |letter: char| letter.is_whitespace() && !letter.is_control();
@@ -221,6 +224,7 @@ impl InvoiceId {
     }
 
     /// Returns the first release whose nodes and workers can read this id and its idempotency keys.
+    /// That is 1 for printable ASCII without spaces, and 4 for every other id.
     #[must_use]
     pub fn min_release(&self) -> u32 {
         if is_word(&self.0) { 1 } else { 4 }
@@ -228,8 +232,8 @@ impl InvoiceId {
 }
 
 impl Actor {
-    /// Returns the actor of changes that time alone causes: expired leases, grants to waiters,
-    /// reviews.
+    /// Returns the actor `ledger`, which the audit log names for changes that no client has sent:
+    /// expired leases, grants to waiters, reviews.
     #[must_use]
     pub fn ledger() -> Self {
         Self(Arc::from("ledger"))
@@ -244,6 +248,7 @@ macro_rules! bounded {
         pub struct $name($int);
 
         impl $name {
+            /// Refuses a value outside this type's range.
             pub fn new(value: u64) -> Result<Self, OutOfBounds> {
                 match <$int>::try_from(value) {
                     Ok(value) if ($min..=$max).contains(&value) => Ok(Self(value)),
@@ -337,7 +342,7 @@ impl AttemptNumber {
 }
 
 impl Seq {
-    /// The only seq of an implicit session.
+    /// The first seq of a session, and the only one of a client without a session.
     pub const FIRST: Self = Self(1);
 }
 
@@ -356,9 +361,10 @@ impl InFlightMs {
 pub struct Priority(i16);
 
 impl Priority {
-    /// Every invoice with an order has it.
+    /// The highest priority. Every invoice with a charge request has it.
     pub const MAX: Self = Self(PRIORITY_MAX);
 
+    /// Refuses a value outside -1000..=1000.
     pub fn new(value: i64) -> Result<Self, OutOfBounds> {
         match i16::try_from(value) {
             Ok(value) if (PRIORITY_MIN..=PRIORITY_MAX).contains(&value) => Ok(Self(value)),
@@ -424,8 +430,9 @@ id_of_16_bytes!(
     SessionId, "session_id"
 );
 id_of_16_bytes!(
-    /// Identifies one acquire of a client without a session. Its implicit session has the same id.
-    /// If a request has none, the server draws an id before it proposes the command.
+    /// Identifies one acquire of a client without a session. The ledger opens an *implicit* session
+    /// for it, with the same id. If a request has none, the server draws an id before it proposes
+    /// the command.
     RequestId, "request_id"
 );
 
@@ -443,6 +450,7 @@ impl RequestId {
 pub struct Fingerprint(Arc<[u8]>);
 
 impl Fingerprint {
+    /// Refuses an empty value, and one above 64 bytes.
     pub fn new(bytes: &[u8]) -> Result<Self, OutOfBounds> {
         if bytes.is_empty() || bytes.len() > FINGERPRINT_BYTES_MAX {
             return Err(OutOfBounds::new("terms.fingerprint", "1..=64 bytes"));
@@ -566,9 +574,9 @@ pub struct Stamp {
     /// Milliseconds of the leader's monotonic clock since `base`.
     pub elapsed_ms: u64,
     pub wall: WallTime,
-    /// How far `wall` is ahead of the other time that may be right, in milliseconds; negative if it
-    /// is behind. 0 unless the leader's wall clock has jumped since the last comparison, or no
-    /// majority of the nodes agrees on the time.
+    /// If two wall times may be right: how far `wall` is ahead of the other one, in milliseconds;
+    /// negative if it is behind. 0 unless the leader's wall clock has jumped since the last
+    /// comparison, or no majority of the nodes agrees on the time.
     pub wall_jumped_ms: i64,
 }
 
@@ -593,7 +601,8 @@ pub struct IdempotencyKey {
 }
 
 impl IdempotencyKey {
-    /// Parses a key that the ledger has issued. The caller must remove the gate's suffix first.
+    /// Parses a key in exactly the spelling in which a ledger issues it. Does not check that it was
+    /// issued. The caller must remove the gate's suffix first.
     pub fn parse(text: &str) -> Result<Self, OutOfBounds> {
         let out = || {
             OutOfBounds::new(

@@ -1,7 +1,8 @@
 //! A sorted set of millions of random keys, in little more than their own 16 bytes each.
 //!
 //! A clone shares its memory. Random insertions into a plain [`CowMap`] would soon copy every leaf
-//! while a snapshot is written. Here they collect beside each run, which is seldom copied.
+//! while a snapshot is written. So the keys are kept in sorted arrays, called *runs*, which are
+//! seldom copied. New keys collect in a small vector beside their run.
 
 use std::sync::Arc;
 
@@ -10,12 +11,12 @@ use crate::recent::merge_sorted;
 
 /// A longer run is split.
 const RUN_MAX: usize = 2_048;
-/// So many new keys are merged into their run.
+/// A run's new keys are merged into it once there are this many.
 const RECENT_MAX: usize = 64;
 
 #[derive(Clone, Default)]
 pub(crate) struct KeySet {
-    /// Each run by a bound that none of its keys is above. The last bound is `u128::MAX`.
+    /// The runs, each under an upper bound of its keys. The last bound is `u128::MAX`.
     runs: CowMap<u128, Run>,
     len: usize,
 }

@@ -1,6 +1,8 @@
 //! Every bound of the ledger. The gRPC API refuses a value outside its bounds with the name of the
 //! field. At a bound on a number of records the ledger answers Overloaded, unless the comment says
 //! otherwise.
+//!
+//! The *lost log* is the part of the Raft log after a backup, which a restore of that backup lacks.
 
 pub use crate::release::RELEASE;
 
@@ -61,7 +63,8 @@ pub const REQUEST_DECLINES_MAX: u32 = RETRY_WAITS_MAX as u32 + 1;
 pub const EARLY_ATTEMPTS_MAX: u32 = 8;
 /// How often the banks allow a returned debit to be presented again.
 pub const DEBIT_REPEATS_MAX: usize = 2;
-/// Listed invoices that one payment stops. No more ids fit into a value of Stripe's metadata.
+/// How many of the invoices that one payment names go to REVIEW for it. No more ids fit into a
+/// value of Stripe's metadata.
 pub const LISTED_ASKED_MAX: usize = 250;
 /// Other invoices that one report of a payment lists. A repeat can list more.
 pub const LISTED_INVOICES_MAX: usize = 16;
@@ -69,7 +72,8 @@ pub const LISTED_INVOICES_MAX: usize = 16;
 pub const FORMER_PAYERS_MAX: usize = 8;
 /// Names of sources that are tied to a table.
 pub const SOURCES_MAX: usize = 256;
-/// Declined payment methods of an order. The oldest one that no bank has declined is forgotten.
+/// Declined payment methods of an order. At the limit, the ledger forgets the oldest one that no
+/// bank has declined, or else the oldest one.
 pub const METHOD_DECLINES_MAX: usize = REQUEST_DECLINES_MAX as usize + 4;
 /// How long the customer has to pay, from the last request for the payment form.
 pub const CUSTOMER_ATTEMPT_MS: u64 = 30 * 60_000;
@@ -88,7 +92,8 @@ pub const WAITERS_PER_INVOICE_MAX: usize = 16_384;
 pub const WAITERS_PER_SESSION_MAX: usize = 10_000;
 /// Enough for a million leases without a session, and 200,000 sessions that clients have opened.
 pub const SESSIONS_OPEN_MAX: usize = 1_200_000;
-/// Ids of ended sessions, for implicit and other sessions each. The oldest one is forgotten.
+/// Ids of ended sessions. The limit applies once to those that clients have opened, and once to
+/// those that the ledger has opened for a single lease. The oldest one is forgotten.
 pub const SESSIONS_ENDED_MAX: usize = 1_000_000;
 /// How long the ledger refuses a `request_id` again after its lease has ended.
 pub const IMPLICIT_REMEMBERED_MS: u64 = 600_000;
@@ -97,7 +102,7 @@ pub const ALL_PROVIDERS: &str = "*";
 pub const PROVIDERS_PAUSED_MAX: usize = 64;
 /// Recorded payments of an invoice.
 pub const CHARGES_PER_INVOICE_MAX: usize = 64;
-/// Entries of a balance, and payments that a row counts.
+/// Entries of a balance, and payments that the report of a row lists.
 pub const ENTRIES_MAX: usize = CHARGES_PER_INVOICE_MAX;
 /// Struck payments per invoice. The oldest one is forgotten, and a late report would add it again.
 pub const STRUCK_KEPT_MAX: usize = 64;
@@ -140,9 +145,9 @@ pub const TICK_MS_IDLE: u64 = 1_000;
 /// this. The ledger grants fewer than 2^20 tokens per millisecond, so the new tokens are above all
 /// tokens of the lost log. Two restores of one backup get different tokens.
 pub const TOKEN_MS_SHIFT: u32 = 20;
-/// If the wall clock went back, tokens continue at the last one plus this. That is half a second
-/// of tokens. The clock passes it before the restored ledger grants a lease (`TTL_MS_MIN`).
-/// Otherwise two restores of a young backup would grant the same tokens.
+/// If the wall clock went back, tokens continue at the last one plus this. That is half a second of
+/// tokens. The clock passes it before the restored ledger grants a lease (`TTL_MS_MIN`). Otherwise
+/// two restores of a recent backup would grant the same tokens.
 pub const TOKEN_JUMP: u64 = 1 << 29;
 /// In debug builds, all invariants are checked on all records after this many applies.
 pub const FULL_CHECK_EVERY: u64 = 1_000;

@@ -14,13 +14,13 @@ pub struct Money {
 }
 
 impl Money {
-    /// The amount of one invoice or payment.
+    /// Creates an amount from minor units, such as cents.
     #[must_use]
     pub fn new(minor: u64, currency: Currency) -> Money {
         Money::from_sum(minor.into(), currency)
     }
 
-    /// A sum of amounts, which may exceed 64 bits.
+    /// Like [`Money::new`], for a sum that may exceed 64 bits.
     #[must_use]
     pub fn from_sum(minor: u128, currency: Currency) -> Money {
         Money { minor, currency }

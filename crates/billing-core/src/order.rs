@@ -63,7 +63,8 @@ pub struct EarlyAttempts {
     pub is_pending: bool,
 }
 
-/// The state that returns when a customer attempt ends unpaid.
+/// The invoice's state before a customer attempt. The ledger restores it if that attempt ends
+/// unpaid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BeforeCustomer {
     pub was_failed: bool,
@@ -81,6 +82,7 @@ pub struct OrderView {
     pub details: Option<PaymentDetails>,
     /// A request waits for its attempt to begin or to end.
     pub requested: bool,
-    /// Each with the time until a request may try its method again. None: never.
+    /// The declined payment methods, each with the milliseconds until a request may try it again.
+    /// None: never.
     pub declines: Vec<(MethodDecline, Option<u64>)>,
 }

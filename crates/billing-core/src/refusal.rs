@@ -1,7 +1,7 @@
 //! Tells a bank's decline from other refusals by the stored code. No rule of the ledger depends on
 //! it.
 
-/// Codes with which the gate ends an attempt that was only held up.
+/// Codes with which the gate ends an attempt for a temporary reason.
 const OBSTACLES: &[&str] = &[
     "amount_changed",
     "awaits_customer",
@@ -69,12 +69,13 @@ pub enum RefusalKind {
     Request,
     /// The provider refuses the merchant's key or account.
     Account,
-    /// The same charge may succeed later.
+    /// A temporary problem, such as a rate limit or a lost connection. The same charge may succeed
+    /// later.
     Obstacle,
 }
 
-/// Classifies a decline code that the ledger has stored. `counted`: the attempt counted as a
-/// scheduled one.
+/// Classifies a decline code that the ledger has stored. `counted`: the attempt has used up a
+/// retry. An unknown code is `Bank` if it has, and `Request` otherwise.
 pub fn refusal_kind(code: &str, counted: bool) -> RefusalKind {
     if ACCOUNT.contains(&code) {
         RefusalKind::Account

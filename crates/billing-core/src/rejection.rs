@@ -20,7 +20,7 @@ pub enum Rejection {
         field: Cow<'static, str>,
         bound: Cow<'static, str>,
     },
-    /// An INVALID_ARGUMENT too: the seq was used for another request.
+    /// An INVALID_ARGUMENT too: the session has used this sequence number for another request.
     #[error("seq {seq} of this session was used for another request")]
     SeqReused { seq: Seq },
     #[error("seq {seq} is below {done_below}: its answer is no longer kept")]
@@ -116,12 +116,11 @@ pub enum Rejection {
         recorded: Box<str>,
         presented: Box<str>,
     },
-    /// `look_up_in_ms`: how long until a new lease makes a look-up count that finds no payment.
+    /// The attempt's key may not be sent any more. `look_up_in_ms`: how long until a look-up under
+    /// a new lease can end the attempt by finding no payment.
     #[error(
         "attempt {number} of invoice {invoice} is closing: a look-up counts in {look_up_in_ms} ms"
     )]
-    /// The attempt's key may not be sent any more. `look_up_in_ms`: how long until a look-up under
-    /// a new lease can end the attempt by finding no payment.
     Closing {
         invoice: InvoiceId,
         number: AttemptNumber,
@@ -260,7 +259,8 @@ impl From<OutOfBounds> for Rejection {
 }
 
 impl Rejection {
-    /// Returns a stable name of the reason, for programs. Part of the error's details.
+    /// Returns a stable name of the reason for programs, such as `STALE_TOKEN`. The gRPC error has
+    /// it in its details.
     #[must_use]
     pub fn reason(&self) -> &'static str {
         match self {

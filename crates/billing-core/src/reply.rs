@@ -63,7 +63,7 @@ pub enum Reply {
     /// Answers AcquireLeases, RenewLeases and ReleaseLeases: one result per item. The answer to a
     /// queued item follows in [`Applied::answers`].
     Each(Vec<Result<Reply, Rejection>>),
-    /// Answers SubmitOrCorrect: the earlier submission was replaced.
+    /// The command has corrected the debt, or changed what its row shows.
     Corrected,
     /// Nothing changed: the command names an archived invoice. The leader repeats it as
     /// [`crate::Command::WithRecords`], so no client sees this answer.
@@ -83,7 +83,7 @@ pub struct Leased {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claimed {
     pub leased: Vec<ClaimedInvoice>,
-    /// Only if nothing was claimed: when the next invoice may become due.
+    /// Only if nothing was claimed: how long until the next invoice may become due.
     pub next_due_in_ms: Option<u64>,
 }
 
@@ -111,7 +111,8 @@ pub struct Applied {
     pub answers: Vec<WaiterAnswer>,
     /// Unexpected charges, which an operator must see at once.
     pub alarms: Vec<Alarm>,
-    /// Commands whose result in `results` must not reach their caller.
+    /// The attempts that the ledger has begun although it should not have. The result of such a
+    /// command in `results` must not reach its caller.
     pub failed_self_checks: Vec<FailedSelfCheck>,
     /// Invoices that left the memory. The node stores them.
     pub archived: Vec<ArchivedInvoice>,
@@ -157,7 +158,7 @@ pub struct ArchivedInvoice {
 pub struct ArchivedAudit {
     /// The index of the first record.
     pub first: u64,
-    /// Says which invoices the records may be about.
+    /// A Bloom filter over the invoices that the records are about.
     pub filter: Vec<u8>,
     pub records: Vec<u8>,
 }
@@ -175,7 +176,8 @@ pub struct SessionView {
     pub session: SessionId,
     pub holder: HolderId,
     pub ttl_ms: u64,
-    /// None: an implicit session that still waits for its lease.
+    /// None: the ledger has opened the session for one request before release 4, and that request
+    /// still waits for its lease.
     pub expires_in_ms: Option<u64>,
     pub leases: u64,
 }
@@ -320,7 +322,7 @@ pub struct InvoiceView {
     pub row_closed: bool,
     /// The provider object that can still be paid.
     pub object: Option<ObjectId>,
-    /// A worker must cancel `object`. No attempt begins until then.
+    /// A worker must cancel `object` at the provider. No attempt begins until then.
     pub closing_object: bool,
     /// The unresolved attempt was withdrawn because the amount has changed, not by an operator.
     pub attempt_outdated: bool,
@@ -330,7 +332,8 @@ pub struct InvoiceView {
     pub customer_wait_ms: Option<u64>,
     /// The owner and the revision of the debt. None: the invoice was never submitted.
     pub stated: Option<Stated>,
-    /// An entry, a hold or a cancellation has arrived, and waits for the invoice to be submitted.
+    /// An entry, a postponement or a cancellation has arrived, and waits for the invoice to be
+    /// submitted.
     pub awaits_debt: bool,
     /// Why a worker has cancelled or postponed the invoice.
     pub stop_reason: Option<StopReason>,

@@ -99,7 +99,7 @@ mod switch {
         OpenAttemptSurvivesLease,
         /// After a restore, BeginCharge is refused until an operator calls AllowCharges.
         RestoreForbidsCharges,
-        /// After a restore, new tokens are far above every token that the lost log may have issued.
+        /// After a restore, new tokens are far above every token that was granted since the backup.
         RestoreSkipsTokens,
         /// After a restore, a key may have been used before, so a decline under it is not final.
         RestoreDistrustsDeclines,
@@ -116,7 +116,7 @@ mod switch {
         TokenCheckedAtRelease,
         /// A repeated AcquireLease is not answered with a lease that has ended since.
         RepeatedAcquireChecksLease,
-        /// A repeated ClaimDue gets the reply to the first one and claims nothing more.
+        /// A repeated claim gets the reply to the first one and claims nothing more.
         RepeatedClaimGetsSameReply,
         /// Waiters for a lease get it in the order in which they came.
         FirstWaiterServedFirst,
@@ -167,7 +167,8 @@ mod switch {
         FlushedBeforeAcknowledged,
         /// A node stops when its disk refuses a write or a sync.
         FailedWriteStopsNode,
-        /// At the start, the log and the vote are compared with the `high` file.
+        /// At the start, the log and the vote are compared with the `high` file, which holds the
+        /// log's high-water mark.
         LogComparedWithHighFile,
         /// A snapshot is synced before it counts.
         SnapshotSynced,
@@ -222,9 +223,10 @@ mod switch {
         DisputeIsOwedAgain,
         /// An invoice that was paid too much is in REVIEW.
         OverpaymentReviewed,
-        /// A payment that a row may or may not count puts its invoice into REVIEW.
+        /// A payment puts its invoice into REVIEW if the row's amount may or may not have been
+        /// lowered by it.
         UncountedPaymentReviewed,
-        /// A payment that a row counts is not subtracted from the row's amount.
+        /// A payment that the table has subtracted is not subtracted from the row's amount again.
         CountedPaymentNotSubtractedAgain,
         /// A ledger that has charged real money refuses new attempts in test mode.
         LiveLedgerRefusesTests,
@@ -250,9 +252,9 @@ mod switch {
         RestoreAdoptsUnknownInvoices,
         /// A paid row that still counts money which has gone back does not cancel the debt.
         StaleRowKeepsDebt,
-        /// No sum to refund includes a payment that a row may have taken before it was closed.
+        /// No sum to refund includes a payment that may be what closed the row.
         NoRefundByGuess,
-        /// After a restore, the rows whose attempts were used up in the lost log are submitted
+        /// After a restore, the rows whose attempts were used up since the backup are submitted
         /// again.
         RestoreSubmitsLostFailures,
         /// A request for another amount, currency or customer than the invoice's gets no attempt.
@@ -284,7 +286,7 @@ mod switch {
         SourceKeepsItsInvoices,
         /// A payment that may be meant for other invoices too puts them into REVIEW.
         SharedPaymentReviewed,
-        /// An attempt that an application asks for ahead of the schedule uses up no scheduled one.
+        /// An attempt that an application asks for ahead of the retry schedule uses up no retry.
         RequestsSpareSchedule,
         /// The decline of a withdrawn attempt decides about the next attempt.
         WithdrawnDeclineCounts,
@@ -327,14 +329,15 @@ mod switch {
         SWITCHED_OFF.store(NONE, Ordering::SeqCst);
     }
 
-    /// Whether the rule is in force on the replica that this thread applies log entries for.
+    /// Whether the rule is in force, which it is unless [`switch_off`] has named it.
+    /// `EveryGrantAudited` is off only on a thread that applies log entries for node 2.
     #[must_use]
     pub fn holds(rule: Rule) -> bool {
         let elsewhere = rule == Rule::EveryGrantAudited && REPLICA.get() != 2;
         elsewhere || SWITCHED_OFF.load(Ordering::SeqCst) != rule as usize
     }
 
-    /// Says which node's replica this thread applies log entries for.
+    /// Sets the node for which this thread applies log entries. Only [`holds`] reads it.
     pub fn set_replica(node: u64) {
         REPLICA.set(node);
     }

@@ -22,8 +22,8 @@ pub struct StateDebt {
 }
 
 impl StateDebt {
-    /// Creates the command without any of the options that a correction after an attempt or an
-    /// entry needs.
+    /// Creates the command with every option off. Only an operator or a table can correct a debt
+    /// with it, and only before the first attempt or entry.
     #[must_use]
     pub fn new(submit: SubmitInvoice, owner: Owner) -> Self {
         Self {
@@ -56,7 +56,7 @@ pub struct CancelDebt {
     pub even_if_unknown: bool,
 }
 
-/// Like [`PostponeInvoice`], with a typed reason.
+/// Like [`PostponeInvoice`], with a typed reason. Such a postponement is called a *hold*.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HoldInvoice {
     pub postpone: PostponeInvoice,
@@ -76,10 +76,10 @@ pub struct SplitPayment {
     pub amount: Option<AmountMinor>,
 }
 
-/// Ties a source's name to its table. The first identity wins. Safe to repeat.
+/// Ties a source's name to its table, so that no other table can use the name. Safe to repeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegisterSource {
     pub source: RegisteredSource,
-    /// The stored identity, if the table has moved.
+    /// If the table has moved: the identity that the ledger has stored for this name.
     pub replaces_identity: Option<Reference>,
 }

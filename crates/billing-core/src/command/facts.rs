@@ -1,5 +1,5 @@
-//! Turns the table of commands into methods of [`Command`]. The compiler refuses a command without
-//! a row, and a row without one of the columns.
+//! Turns the table of commands in `table.rs` into methods of [`Command`]. The compiler refuses a
+//! command without a row, and a row without one of the columns.
 
 #[cfg(doc)]
 use super::Command;
@@ -11,8 +11,9 @@ use crate::ids::{InvoiceId, RequestId, SessionId};
 pub enum Sender {
     Worker,
     Gate,
-    /// A gate with a token or a certificate. Its command changes an invoice or a payment outside a
-    /// charge, as `billing-worker` does for `--source`, webhooks and `reconcile --fix`.
+    /// A gate that has authenticated with an access token or a certificate. Its command changes an
+    /// invoice or a payment outside a charge, as `billing-worker` does for `--source`, webhooks and
+    /// `reconcile --fix`.
     NamedGate,
     Operator,
 }
@@ -40,7 +41,7 @@ macro_rules! command_table {
     })*) => {
         #[allow(unused_variables, reason = "few columns use the payload")]
         impl Command {
-            /// Returns the first release that can read this command.
+            /// Returns the first release that can read this command, including its invoice ids.
             #[must_use]
             pub fn min_release(&self) -> u32 {
                 let release = match self { $(Self::$variant $(($payload))? => $release,)* };
@@ -53,7 +54,9 @@ macro_rules! command_table {
                 match self { $(Self::$variant $(($payload))? => $work,)* }
             }
 
-            /// Returns who may call this gRPC method, or None if the method sends no command.
+            /// Returns who may call this gRPC method, or None if the table does not list it. A use
+            /// that needs a stricter role has its own name, such as
+            /// `"ResolveCharge with not_charged"`.
             #[must_use]
             pub fn sender_of(method: &str) -> Option<Sender> {
                 match method {
@@ -62,7 +65,7 @@ macro_rules! command_table {
                 }
             }
 
-            /// Returns the token that the client must have been granted. Returns
+            /// Returns the fencing token that the client must have been granted. Returns
             /// [`FencingToken::NONE`] if the command needs no lease, or has items that the caller
             /// must check one by one.
             #[must_use]
@@ -70,7 +73,8 @@ macro_rules! command_table {
                 match self { $(Self::$variant $(($payload))? => $token,)* }
             }
 
-            /// Returns the invoices whose records this command reads.
+            /// Returns the invoices whose records must be in memory for this command. Returns none
+            /// for `WithRecords`, which brings its records, and for the release of a lease.
             pub(crate) fn invoices_read(&self) -> impl Iterator<Item = &InvoiceId> {
                 let reads: facts::Reads =
                     match self { $(Self::$variant $(($payload))? => (&$reads).into(),)* };

@@ -36,7 +36,8 @@ impl Command {
             }
             Self::HoldInvoice(hold) => Self::PostponeInvoice(hold.postpone),
             Self::RequestAmount(amount) => Self::RequestCharge(Box::new(amount.request)),
-            // They refuse an early transfer, and put an early payment into REVIEW.
+            // The older releases refuse a transfer that comes before its invoice, and put such a
+            // payment into REVIEW.
             Self::RecordMoney(money) if money.other_invoices.is_empty() => {
                 Self::RecordEntry(Box::new(money.record)).in_release(release)?
             }
@@ -76,7 +77,9 @@ impl RecordEntry {
 }
 
 impl AttemptOutcome {
-    /// Returns the nearest outcome that the first release understands.
+    /// Returns the nearest outcome that the first release understands. `NotCharged` becomes
+    /// `Declined`, or `Unknown` if the attempt does not count. `Undecided` becomes `Unknown`, and
+    /// the finality `NoObject` becomes `None`.
     #[must_use]
     pub fn in_first_release(self) -> AttemptOutcome {
         match self {

@@ -13,10 +13,10 @@ use crate::limits::DETAILS_BYTES_MAX;
 /// code calls its order.
 pub const ORDER_FINGERPRINT_PREFIX: &[u8] = b"order:";
 
-/// The fingerprint of every customer attempt.
+/// The fingerprint of every customer attempt. A fingerprint identifies a charge's parameters.
 pub const CUSTOMER_FINGERPRINT: &[u8] = b"customer";
 
-/// The code of an attempt whose customer the provider does not know.
+/// The decline code of an attempt whose customer the provider does not know.
 pub const UNKNOWN_CUSTOMER: &str = "unknown_customer";
 
 /// A request that gets an attempt only while exactly this amount is due.
@@ -39,7 +39,8 @@ pub struct RequestCharge {
     /// No worker retries by itself: an attempt that ends unpaid leaves the invoice FAILED.
     pub caller_retries: bool,
     pub details: Option<PaymentDetails>,
-    /// Skips the wait after a decline, if this is the newest attempt.
+    /// The declined attempt that the caller has seen. If it is the newest one, the request skips
+    /// the wait after its decline.
     pub after_attempt: Option<AttemptNumber>,
 }
 
@@ -57,7 +58,8 @@ impl Terms {
         self.fingerprint.as_bytes() == CUSTOMER_FINGERPRINT
     }
 
-    /// Whether the gate charges the payment method that the invoice's charge request names.
+    /// Whether the fingerprint says that the gate has read the invoice's charge request, and so
+    /// charges the payment method that it asks for.
     pub(crate) fn follows_order(&self) -> bool {
         self.fingerprint
             .as_bytes()
@@ -71,6 +73,7 @@ impl Terms {
 pub struct PaymentDetails(Arc<str>);
 
 impl PaymentDetails {
+    /// Refuses an empty text, and one above [`DETAILS_BYTES_MAX`] bytes.
     pub fn new(text: &str) -> Result<Self, OutOfBounds> {
         if (1..=DETAILS_BYTES_MAX).contains(&text.len()) {
             Ok(Self(Arc::from(text)))

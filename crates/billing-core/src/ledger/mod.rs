@@ -66,7 +66,7 @@ const UNCHANGED: Reply = Reply::Submitted { unchanged: true };
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Config {
     /// The longest TTL that is granted. Chosen at the bootstrap and never changed: a restored
-    /// ledger grants no lease until every lease of the lost log has ended.
+    /// ledger grants no lease until every lease that was granted since the backup has ended.
     pub ttl_max: TtlMs,
     pub answers_kept_max: usize,
     pub leases_per_session_max: usize,
@@ -103,7 +103,7 @@ impl Default for Config {
 }
 
 /// The replicated state. A clone shares the records until one side changes them. To write a
-/// snapshot, another thread serializes a clone while this ledger applies new entries.
+/// snapshot, another thread serializes a clone while this ledger applies new log entries.
 #[derive(Clone)]
 pub struct Ledger {
     config: Config,
@@ -127,7 +127,8 @@ pub struct Ledger {
     audit: AuditLog,
     archive: Archive,
     index: Index,
-    /// The sum of the digests of all records, except for changes in `stale`.
+    /// The sum of the digests of all records, except for changes in `stale`. The state hash, by
+    /// which replicas are compared, is computed from it.
     digests: u128,
     stale: StaleDigests,
     context: ApplyContext,
@@ -155,6 +156,7 @@ struct Scalars {
     /// An attempt that opens before this time may get an idempotency key that was used before a
     /// restore, and that the provider may still know.
     old_keys_until: ClusterTime,
+    /// Counts the unexpected charges, each of which has put its invoice into REVIEW.
     charge_alarms: u64,
     /// Counts the calls of [`Ledger::apply`].
     applies: u64,
@@ -180,7 +182,7 @@ struct ApplyContext {
     sharing: BTreeSet<InvoiceId>,
     archived: Vec<ArchivedInvoice>,
     archived_audit: Vec<ArchivedAudit>,
-    /// Archived invoices that this entry has put back into memory, with their numbers.
+    /// Archived invoices that this log entry has put back into memory, with their record numbers.
     put_back: Vec<(InvoiceId, u64)>,
     scratch: Vec<u8>,
 }
@@ -232,9 +234,17 @@ impl Ledger {
         }
     }
 
-    /// Applies one log entry: a stamp and a batch of commands. Returns one result per command, and
-    /// the answers to waiting requests in `answers`. A refused command changes nothing, except that
-    /// the ledger may remember the refusal for a repeat of the request.
+    /// Applies one log entry: a stamp and a batch of commands.
+    ///
+    /// Advances the time, runs the keep-alives, and ends the sessions, leases and waits that have
+    /// expired. Then runs the other commands in order, and passes each freed lease to its first
+    /// waiter. Last, moves the oldest PAID and CANCELLED invoices out of memory. A keep-alive keeps
+    /// its place in the batch if its session is opened or closed before it.
+    ///
+    /// Returns one result per command, the answers to waiting requests, the unexpected charges, the
+    /// attempts that should not have begun, and the records that the node must store on disk. A
+    /// refused command changes nothing, except that the ledger may remember the refusal for a
+    /// repeat of the request.
     ///
     /// # Panics
     /// In debug builds, if an invariant is broken. That is a bug in this crate, and continuing
@@ -308,7 +318,8 @@ impl Ledger {
         }
     }
 
-    /// Runs one command under the rules of the release in use.
+    /// Runs one command under the rules of the release in use. Replies `RecordNeeded` instead if
+    /// the command names an archived invoice, so that the leader repeats it with the record.
     fn run(&mut self, command: &Command) -> Result<Reply, Rejection> {
         self.check_accepts(command)?;
         self.format = self.format.max(Formats::of(command.min_release()).ledger);

@@ -1,5 +1,7 @@
 //! The operator's commands: bootstrap, restore, allow charges, pause providers, finish an upgrade
 //! and end a lease. Each one is audited, and none ends a charge attempt.
+//!
+//! The *lost log* is the part of the Raft log after a backup, which a restore of that backup lacks.
 
 use super::Ledger;
 use super::lease::leases::LeaseEnd;
@@ -34,7 +36,8 @@ impl Ledger {
     }
 
     /// Refuses a command before the bootstrap, before a restore is complete, or before every node
-    /// understands the command.
+    /// understands the command. Tick and the commands of an upgrade always pass. So does a
+    /// bootstrap, and `Restore` passes on every ledger that has an id.
     pub(super) fn check_accepts(&self, command: &Command) -> Result<(), Rejection> {
         let new = self.scalars.ledger_id.is_none();
         let allowed = match command {
@@ -83,7 +86,8 @@ impl Ledger {
         }
     }
 
-    /// Gives a new ledger its id. Unless the operator confirms that nothing was charged under this
+    /// Gives a new ledger its id, and starts its fencing tokens above those of any earlier ledger.
+    /// Refuses a second bootstrap. Unless the operator confirms that nothing was charged under this
     /// id, leases and charges wait as after a restore.
     pub(super) fn bootstrap(&mut self, bootstrap: &Bootstrap) -> Result<Reply, Rejection> {
         if let Some(ledger_id) = &self.scalars.ledger_id {
@@ -114,9 +118,9 @@ impl Ledger {
     /// Puts a ledger that was read from a backup into service.
     ///
     /// The ledger does not know the leases and charges since the backup. So all sessions and leases
-    /// end, new tokens are above all old ones, and no charge begins or continues until an operator
-    /// allows it. Attempt numbers and so idempotency keys may repeat. The provider then answers
-    /// with the charge that it made under the old key.
+    /// end, new tokens are above all old ones, no lease is granted for the longest TTL, and no
+    /// charge begins or continues until an operator allows it. Attempt numbers and so idempotency
+    /// keys may repeat. The provider then answers with the charge that it made under the old key.
     pub(super) fn restore(&mut self, restore: &Restore) -> Result<Reply, Rejection> {
         let ledger_id = self
             .scalars
@@ -152,7 +156,8 @@ impl Ledger {
         self.scalars.token_last = FencingToken(beyond_log.max(beyond_time));
     }
 
-    /// Allows charges after a bootstrap or restore. A repeat changes nothing.
+    /// Allows charges after a bootstrap or restore. A repeat changes nothing. For [`OLD_KEYS_MS`]
+    /// from now, the ledger still assumes that the provider may know a new attempt's key.
     pub(super) fn allow_charges(&mut self, allow: &AllowCharges) -> Reply {
         if !self.scalars.charges_allowed {
             self.scalars.charges_allowed = true;
@@ -166,7 +171,8 @@ impl Ledger {
         Reply::Done
     }
 
-    /// Pauses or resumes the charges at one provider.
+    /// Pauses or resumes the charges at one provider. Refuses to pause more than
+    /// [`PROVIDERS_PAUSED_MAX`] providers.
     pub(super) fn pause_provider(&mut self, pause: &PauseProvider) -> Result<Reply, Rejection> {
         let provider = pause.provider.clone();
         let reason = pause.reason.clone();
@@ -203,8 +209,9 @@ impl Ledger {
         Reply::Done
     }
 
-    /// Starts to use the rules of a newer release. Writes no audit record before the bootstrap,
-    /// because a new cluster was not upgraded.
+    /// Starts to use the rules of a newer release, and sets how many PAID and CANCELLED invoices
+    /// and audit records stay in memory. Does nothing unless the release is newer. Writes no audit
+    /// record before the bootstrap, because a new cluster was not upgraded.
     pub(super) fn finish_upgrade(&mut self, finish: &FinishUpgrade) -> Reply {
         if finish.release > self.release {
             self.release = finish.release;
@@ -221,6 +228,7 @@ impl Ledger {
     }
 
     /// Ends the invoice's lease, whichever client holds it. An unresolved attempt stays unresolved.
+    /// The invoice goes to REVIEW if only an operator can resolve it.
     pub(super) fn force_release(
         &mut self,
         invoice: &mut InvoiceHandle,

@@ -27,6 +27,11 @@ impl Ledger {
     ///
     /// `amount` is what the holder will charge, and must be what is due. None stands for the
     /// submitted amount.
+    ///
+    /// Refuses a stale token, an invoice that is not submitted or not due, and any charge while
+    /// charges are paused or not allowed yet. Also refuses terms that differ from those of the open
+    /// attempt, the provider object or the charge request, and an attempt whose key may not be sent
+    /// any more.
     pub(crate) fn begin(
         &mut self,
         begin: &BeginCharge,
@@ -47,7 +52,8 @@ impl Ledger {
     }
 
     /// Whether a new attempt may begin in this mode. A ledger that has begun a live attempt refuses
-    /// test mode, because a test payment must not pay a real invoice.
+    /// test mode, because a test payment must not pay a real invoice. The provider `manual` is
+    /// always allowed.
     pub(crate) fn allows_mode(&self, provider: &ProviderId, live: bool) -> bool {
         live || !self.is_live() || provider.as_str() == MANUAL || !rule!(LiveLedgerRefusesTests)
     }
@@ -230,7 +236,8 @@ impl Ledger {
         self.begun_reply(invoice)
     }
 
-    /// Opens the next attempt for the lease holder, audits it, and replies with it.
+    /// Opens the next attempt for the lease holder, notes it in the invoice's charge request,
+    /// audits it, and replies with it.
     ///
     /// # Panics
     /// Unless the invoice is PROCESSING: leased, and without an unresolved attempt.
@@ -257,7 +264,11 @@ impl Ledger {
     }
 
     /// Adds an open attempt with the next number, and returns that number. The caller must have
-    /// checked that the invoice has no unresolved attempt.
+    /// checked that the invoice has no unresolved attempt. Refuses if the numbers are used up.
+    ///
+    /// Also notes whether the ledger charges in live or test mode, resets the back-off for attempts
+    /// in doubt, and forgets that a payment from before a restore was running. Marks a provider
+    /// object that was paid as cancelled, so that this attempt gets a new one.
     pub(crate) fn add_open_attempt(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -298,8 +309,8 @@ impl Ledger {
         Ok(number)
     }
 
-    /// Returns the terms to store for a new attempt: the gate's, but without `sticky` for a time
-    /// after a restore.
+    /// Returns the terms to store for a new attempt: the gate's, but for a time after a restore
+    /// without `sticky`, the promise that the provider repeats a decline.
     ///
     /// The key may have been used before the restore. The provider may then forget an old decline
     /// between two requests, and charge on the second one. So the ledger must not rely on the
@@ -326,6 +337,9 @@ impl Ledger {
     /// Records the provider object that the lease holder has created for the open attempt, and
     /// replies with the object that the holder must confirm. If the invoice has an uncancelled
     /// object already, that one stays and is the reply.
+    ///
+    /// Refuses a stale token, and an invoice without an unresolved attempt. Records no object that
+    /// was cancelled, and none for an attempt whose key may not be sent any more.
     pub(crate) fn attach(
         &mut self,
         invoice: &mut InvoiceHandle,

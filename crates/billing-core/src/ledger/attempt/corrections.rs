@@ -19,8 +19,11 @@ use crate::rejection::Rejection;
 use crate::reply::{AttemptState, Reply};
 
 impl Ledger {
-    /// Ends the holder's lease without an attempt, and makes the invoice wait for `retry_in`. A
-    /// charge request that waits for its attempt ends too.
+    /// Ends the holder's lease without an attempt, stores the reason, and makes the invoice wait
+    /// for `retry_in`. Refuses a stale token, and an invoice with an unresolved attempt.
+    ///
+    /// A charge request that waits for its attempt ends too. If only the application retries, the
+    /// invoice then becomes FAILED.
     pub(crate) fn postpone(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -44,7 +47,11 @@ impl Ledger {
     }
 
     /// Ends the wait before the invoice's next attempt, unless the invoice is leased. Requeues a
-    /// FAILED invoice, unless `only_waiting` is set.
+    /// FAILED invoice, unless `only_waiting` is set. Refuses a PAID, CANCELLED or REVIEW invoice.
+    ///
+    /// The wait for the provider or for a customer attempt ends too, but `only_waiting` leaves a
+    /// customer attempt alone. The invoice goes to REVIEW if only an operator can then resolve its
+    /// attempt.
     pub(crate) fn retry(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -99,7 +106,9 @@ impl Ledger {
     }
 
     /// Records that the customer has paid the rest in another way. The payment is a transfer, and
-    /// takes the next attempt number. A repeat with the same reference changes nothing.
+    /// takes the next attempt number. A repeat with the same reference changes nothing. Refused
+    /// while an attempt is unresolved or payments are in REVIEW, and for a PAID invoice without a
+    /// gap.
     pub(crate) fn mark_paid(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -120,12 +129,15 @@ impl Ledger {
         )
     }
 
-    /// Cancels an invoice, even while an attempt is open. Refused while the attempt is `Closing`.
+    /// Cancels an invoice, even while an attempt is open. Refused while the attempt is `Closing`:
+    /// declined, but not proven final. Without an attempt to withdraw, refuses what `cancel`
+    /// refuses.
     ///
     /// If no payment can still succeed, the invoice is CANCELLED at once. Otherwise the attempt is
     /// withdrawn: the next holder cancels the payment at the provider, and the invoice then becomes
     /// CANCELLED. If the charge succeeds first, the invoice goes to REVIEW, or is PAID before
-    /// release 3.
+    /// release 3. If only the provider object of an ended attempt can still be paid, the ledger
+    /// adds a withdrawn attempt for it.
     pub(crate) fn withdraw_invoice(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -227,7 +239,9 @@ impl Ledger {
     /// not exist. Ends the unresolved attempt, if any. The next attempt creates a new object.
     ///
     /// Refused while a request may still succeed, because a wrong API key could hide an existing
-    /// object.
+    /// object. Also refused for another object than the recorded one, for one that was paid, and
+    /// while the invoice is leased. If the invoice's cancellation has waited for this attempt, the
+    /// invoice becomes CANCELLED.
     pub(crate) fn forget_object(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -301,7 +315,9 @@ impl Invoice {
         })
     }
 
-    /// Forgets that the payment was struck (voided), so that it can be recorded again.
+    /// Forgets that the payment was struck (voided), so that it can be recorded again. Removes its
+    /// struck entry, with its refunds and disputes. Does nothing for a share of another invoice's
+    /// payment.
     pub fn unstrike(&mut self, reference: &Reference) {
         // The money of a struck share has gone back to the bank, or to the invoice of its payment.
         if self.split_from(reference).is_some() {
@@ -319,7 +335,8 @@ impl Invoice {
     }
 
     /// Voids a recorded payment, and marks the attempt and the provider object that made it as
-    /// cancelled. Returns the attempt's number, or None if there is no such payment.
+    /// cancelled. Returns the attempt's number, or None if there is no such payment. Remembers the
+    /// reference as struck. The caller updates the entries of the balance and the status.
     pub fn strike(&mut self, reference: &Reference, evidence: &Evidence) -> Option<AttemptNumber> {
         let number = self
             .charges

@@ -1,4 +1,6 @@
 //! Stores, cancels, requeues and closes invoices. Never opens or ends a charge attempt.
+//!
+//! An invoice's *phase* is its status without regard to leases and attempts: see [`Phase`].
 
 use crate::command::{CancelDebt, RequeueInvoice, SubmitInvoice};
 use crate::debt::Owner;
@@ -41,7 +43,11 @@ pub(crate) fn check_same_bill(
 
 impl Ledger {
     /// Stores the invoice's customer, amount, currency, due date and priority, for the first time
-    /// or as a correction. The caller must have checked that the change is allowed.
+    /// or as a correction. The caller must have checked that the change is allowed. Audits it, and
+    /// replies `Submitted` or `Corrected`.
+    ///
+    /// Without a due date, a new invoice is due now, and a known one keeps its date. A FAILED id
+    /// without a payment becomes PENDING at its first submission.
     pub(crate) fn store_submission(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -89,8 +95,9 @@ impl Ledger {
         known.map_or(Reply::Submitted { unchanged: false }, |_| Reply::Corrected)
     }
 
-    /// Cancels the unpaid rest of an invoice, and ends its lease. Refused while an attempt is
-    /// unresolved, if the invoice is PAID, or if its payments are in REVIEW.
+    /// Cancels the unpaid rest of an invoice, ends its lease, and asks the workers to cancel a
+    /// provider object that can still be paid. A repeat changes nothing. Refused while an attempt
+    /// is unresolved, if the invoice is PAID, or if its payments are in REVIEW.
     pub(crate) fn cancel(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -119,7 +126,8 @@ impl Ledger {
 
     /// Makes a FAILED, CANCELLED or REVIEW invoice PENDING again, with a fresh retry schedule.
     /// Refused while an attempt is unresolved or payments are in REVIEW, or if nothing would be
-    /// due.
+    /// due. A CANCELLED invoice loses its charge request, if any, and the operator then owns its
+    /// debt.
     ///
     /// If the review is only about disputes, the requeue confirms that the amount of the invoice's
     /// row includes them. If nothing is then due or the row is closed, the balance decides the
@@ -154,7 +162,7 @@ impl Ledger {
         }
         let mut owed = Invoice::clone(invoice);
         owed.owe_again();
-        // Only a dispute can be in question here. The row's amount then decides.
+        // Only a dispute can be marked for review here. The row's amount then decides.
         for entry in owed.extension.entries.iter_mut().flatten() {
             entry.loss_counted |= entry.question.take().is_some();
         }
@@ -240,8 +248,10 @@ impl Ledger {
         self.end_lease_by_command(invoice);
     }
 
-    /// Sets the invoice's phase, writes `what` to the audit log, and ends the lease. For PAID and
-    /// CANCELLED, also asks the workers to cancel a provider object that can still be paid.
+    /// Sets the invoice's phase, writes `what` to the audit log, and ends the lease and the wait
+    /// for the provider. Despite the name, the phase may be `Ready`, which reopens the invoice. For
+    /// PAID and CANCELLED, also asks the workers to cancel a provider object that can still be
+    /// paid.
     pub(crate) fn close_invoice(
         &mut self,
         invoice: &mut InvoiceHandle,

@@ -46,8 +46,11 @@ impl Beginning<'_> {
 }
 
 impl Ledger {
-    /// Checks the invoice of a command that the ledger has just answered with `reply`. Returns None
-    /// if the command has begun no attempt, or if its attempt may be charged.
+    /// Checks the attempt that `command` has just begun or continued. It must be the invoice's only
+    /// unresolved attempt, open, for no more than is due, and the lease holder's or the customer's.
+    ///
+    /// Returns the violation, or None if the attempt may be charged. Also returns None if the
+    /// command begins no attempt, or has not run because its invoice is archived.
     pub(in crate::ledger) fn self_check(
         &self,
         command_index: usize,

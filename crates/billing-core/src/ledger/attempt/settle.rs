@@ -36,8 +36,13 @@ pub(super) struct NextAttempt {
 impl Ledger {
     /// Records the outcome of an attempt, and replies with the invoice's new status.
     ///
-    /// Any client may report a payment, a cancelled provider object, or the late decline that
-    /// `keeps_late_decline` describes. Every other outcome needs the token of the current lease.
+    /// Any client may report a payment, a cancelled provider object, or the decline of an attempt
+    /// that was withdrawn or pending. A payment is recorded even for an unknown id, and an
+    /// unexpected one puts the invoice into REVIEW.
+    ///
+    /// Every other outcome needs the token of the current lease, and ends that lease. It ends the
+    /// attempt only if it proves that nothing was charged. If the provider does not know the
+    /// customer of a debt that a charge request has just created, the ledger removes that debt.
     pub(crate) fn settle(&mut self, settle: &SettleCharge) -> Result<Reply, Rejection> {
         let id = &settle.invoice;
         self.check_key(id, &settle.key)?;
@@ -328,7 +333,10 @@ impl Ledger {
     /// then tried again later, or becomes FAILED. If an operator has withdrawn it, it becomes
     /// CANCELLED.
     ///
-    /// `next` is the gate's schedule. With None, the ledger uses its own back-off.
+    /// `next` is the gate's schedule. With None, the ledger uses its own back-off. The schedule of
+    /// a decline that is stored on the attempt overrides both. A customer attempt, or one that was
+    /// withdrawn without a decline, uses up no retry. If the invoice has entries, the balance
+    /// decides its status first.
     pub(super) fn end_without_charge(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -382,7 +390,7 @@ impl Ledger {
             self.decide_by_balance(invoice, MoneyChangeCause::Other);
         }
         if is_outdated {
-            // The attempt was for an outdated amount, so only the balance decides the status.
+            // The attempt was withdrawn without a decline, so only the balance decides the status.
         } else if invoice.phase == Phase::Ready && is_cancelled {
             let what = AuditEvent::InvoiceCancelled { reason: None };
             self.close_invoice(invoice, Phase::Cancelled, what);
@@ -459,6 +467,13 @@ impl Ledger {
     }
 
     /// Applies an operator's finding that an attempt did or did not charge the customer.
+    ///
+    /// "Charged" records the payment, even if it was struck before. If the payment is recorded
+    /// already, the finding confirms it, which can end its review.
+    ///
+    /// "Not charged" ends the unresolved attempt. The invoice becomes FAILED, unless its balance or
+    /// a requested cancellation decides otherwise. Refused while the invoice is leased, or a
+    /// payment could still appear.
     pub(crate) fn resolve(&mut self, resolve: &ResolveCharge) -> Result<Reply, Rejection> {
         let id = &resolve.invoice;
         self.check_key(id, &resolve.key)?;
@@ -605,7 +620,7 @@ fn record_decline(
     })
 }
 
-/// Whether the ledger can confirm the gate's claim that the decline is final.
+/// Whether the ledger can confirm the gate's reason why the decline is final.
 fn decline_is_final(
     attempt: &Attempt,
     finality: Finality,
@@ -652,8 +667,9 @@ impl Invoice {
         notes.is_some_and(|notes| notes.struck.contains(reference))
     }
 
-    /// Inserts an attempt in the order of its number. If the invoice then has too many, removes the
-    /// oldest one that ended without a charge.
+    /// Inserts an attempt in the order of its number, and raises the invoice's highest attempt
+    /// number to it. If the invoice then has too many, removes the oldest one that ended without a
+    /// charge.
     pub fn add_attempt(&mut self, attempt: Attempt) {
         self.number_last = self.number_last.max(attempt.number.get());
         let at = self

@@ -13,10 +13,12 @@ use crate::rule;
 
 impl Ledger {
     /// Leases up to `claim.max` due invoices to the session. A retry gets those of the same leases
-    /// that have not ended, and no new one.
+    /// that have not ended, and no new one. If nothing is due, the reply says when to claim again.
+    /// Refused if the session has too many leases, or while leases must wait after a bootstrap or
+    /// restore.
     ///
     /// `work` names the worker's provider account and table. It is None for `ClaimInvoices`, which
-    /// names neither.
+    /// names neither. With `work`, the claim is also refused until an operator has allowed charges.
     pub(crate) fn claim(
         &mut self,
         claim: &ClaimInvoices,
@@ -61,8 +63,8 @@ impl Ledger {
         Ok(Reply::Claimed(reply))
     }
 
-    /// Returns a filter for the lanes whose invoices this worker can charge. A [`Lane`] stands for
-    /// the table, the provider account and the worker version that an invoice needs.
+    /// Returns a filter for the lanes whose invoices this worker can charge. A [`Lane`] is the
+    /// queue of the invoices that need the same table, provider account and worker version.
     fn lanes_served_by(&self, work: Option<&ClaimWork>) -> impl Fn(&Lane) -> bool + use<> {
         let source = Lane::of_source(work.and_then(|work| work.source.as_ref()));
         let own = work.map(|work| &work.account);

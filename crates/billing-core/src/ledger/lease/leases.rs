@@ -1,7 +1,8 @@
 //! Grants, renews and ends leases. Only the fencing token of an invoice's current lease is valid.
 //!
 //! A session numbers its requests with `seq`, and a retry with the same `seq` gets the first
-//! answer. A client without a session gets an implicit one, which ends with its only lease.
+//! answer. A client without a session gets an implicit one, which ends with its only lease. A
+//! waiter is *absent* if its client has disconnected: see `waiters.rs`.
 
 use crate::command::{AcquireLease, ReleaseLease, RenewLease, Requester};
 use crate::ids::{Evidence, FencingToken, HolderId, InvoiceId, Seq, SessionId, TtlMs};
@@ -51,7 +52,9 @@ enum Availability {
 }
 
 impl Ledger {
-    /// Grants the lease on an invoice, queues the request, or refuses it.
+    /// Grants the lease on an invoice if it is free. If it is held, queues a request that may wait,
+    /// and refuses any other. Also refuses an invoice that is PAID, FAILED, CANCELLED or in REVIEW.
+    /// Opens an implicit session for a client without one.
     ///
     /// The ledger keeps the answer. A retry of the request gets that answer, and never a second
     /// lease.
@@ -131,7 +134,8 @@ impl Ledger {
     /// with a wrong session or `seq`. Returns None if the request is new, or retries that of an
     /// absent waiter.
     ///
-    /// Also drops the kept answers below `done_below`.
+    /// Also drops the kept answers below `done_below`, the `seq` below which the client needs none
+    /// any more.
     pub(super) fn answer_if_repeated(
         &mut self,
         id: SessionId,
@@ -414,7 +418,8 @@ impl Ledger {
     }
 
     /// Restarts the TTL of a lease, or of its implicit session. A lease without a TTL of its own
-    /// stays as it is, unless the request names one.
+    /// stays as it is, unless the request names one. A TTL in the request replaces the present one.
+    /// Refuses a token that does not hold the lease, and a TTL above the cluster's limit.
     pub(crate) fn renew(&mut self, renew: &RenewLease) -> Result<Reply, Rejection> {
         self.check_ttl(renew.ttl)?;
         self.with_invoice(&renew.invoice, |ledger, invoice| {
@@ -460,6 +465,9 @@ impl Ledger {
 
     /// Ends a lease at its holder's request. A release with an old token succeeds and changes
     /// nothing, so a client can retry it.
+    ///
+    /// `BySeq` gives up whatever that request got: a lease, the leases of a claim, or a place in a
+    /// queue. If the request has not arrived yet, the ledger refuses it when it does.
     pub(crate) fn release_lease(&mut self, release: &ReleaseLease) -> Result<Reply, Rejection> {
         match release {
             ReleaseLease::ByToken { invoice, token } => {
@@ -533,7 +541,8 @@ impl Ledger {
         released == Some(true)
     }
 
-    /// Ends the invoice's lease, if any. An implicit session ends with its lease.
+    /// Ends the invoice's lease, if any. An implicit session ends with its lease. Otherwise like
+    /// [`Ledger::end_lease_of_session`].
     pub(crate) fn end_lease(&mut self, invoice: &mut InvoiceHandle, how: &LeaseEnd) {
         let Some((session, token)) = self.end_lease_of_session(invoice, how) else {
             return;
@@ -548,7 +557,8 @@ impl Ledger {
     }
 
     /// Ends the invoice's lease and leaves its session open. Returns the session and the token, or
-    /// None if the invoice was not leased.
+    /// None if the invoice was not leased. Audits the end, and notes the invoice for
+    /// `serve_freed_invoices`, which passes it to its next waiter.
     ///
     /// An unresolved attempt outlives the lease. The invoice is then IN_DOUBT and gets a back-off,
     /// unless it waits for the provider.

@@ -1,5 +1,8 @@
 //! Opens, extends and ends sessions, and keeps their answers for retried requests. The ledger
 //! remembers the ids of ended sessions, so that a delayed request cannot start one again.
+//!
+//! An *implicit* session is one that the ledger opens for a single lease request of a client
+//! without a session.
 
 use std::sync::Arc;
 
@@ -18,7 +21,8 @@ use crate::reply::{Reply, SessionView};
 
 impl Ledger {
     /// Opens a session. A retry with the same holder and TTL extends it. Refuses the id of an ended
-    /// session, and of an open one with other parameters.
+    /// session, and of an open one with other parameters. Also refuses a TTL above the cluster's
+    /// limit, and a session too many.
     pub(crate) fn open_session(&mut self, open: &OpenSession) -> Result<Reply, Rejection> {
         if self.ended.contains(&open.session) {
             return Err(Rejection::SessionEnded {
@@ -87,6 +91,7 @@ impl Ledger {
     }
 
     /// Returns the rejection for a keep-alive of this session, or None if the session is open.
+    /// Before the bootstrap and during a restore, every keep-alive is refused.
     pub(crate) fn keep_alive_refusal(&self, id: SessionId) -> Option<Rejection> {
         if self.awaits_restore() || self.scalars.ledger_id.is_none() {
             return Some(Rejection::NotBootstrapped);
@@ -108,6 +113,7 @@ impl Ledger {
 
     /// Sets the session's deadline to now plus its TTL, and returns the session. An implicit
     /// session that has waited for its lease since before release 4 has no deadline, and gets none.
+    /// Replies `SessionClosed` if the session is not open.
     pub(crate) fn extend_session(&mut self, id: SessionId) -> Reply {
         let now = self.scalars.now;
         let Some(session) = self.session(id) else {
@@ -139,8 +145,8 @@ impl Ledger {
         self.index.session_deadlines.insert((deadline, id), ());
     }
 
-    /// Ends a session at its client's request. Never fails: an unknown id counts as ended from now
-    /// on.
+    /// Ends a session, its leases and its waiting requests at the client's request, and replies
+    /// whether it was open. Never fails: an unknown id counts as ended from now on.
     pub(crate) fn close_session(&mut self, close: &CloseSession) -> Reply {
         let was_open = self.session(close.session).is_some();
         self.forget_absent(close.session);
@@ -195,7 +201,8 @@ impl Ledger {
         }
     }
 
-    /// Removes a session that has no leases and no waiters.
+    /// Removes a session from the table, the indexes and the state hash. The caller must have ended
+    /// its leases and waiting requests, and must remember its id as ended.
     pub(super) fn remove_session(&mut self, id: SessionId) {
         let Some(session) = self.sessions.remove(&id) else {
             return;
@@ -223,7 +230,7 @@ impl Ledger {
     }
 
     /// Stores the answer to request `seq`, for a retry of that request. Drops the session's oldest
-    /// answers if it keeps too many.
+    /// answers if it keeps too many, and refuses their `seq` from then on.
     pub(super) fn keep_answer(
         &mut self,
         id: SessionId,
@@ -262,8 +269,8 @@ impl Ledger {
         self.stale.requests += 1;
     }
 
-    /// Drops the session's answers below `done_below`, which its client no longer needs. Requests
-    /// that still wait are kept.
+    /// Drops the session's answers below `done_below`, which its client no longer needs, and
+    /// refuses those sequence numbers from now on. Requests that still wait are kept.
     pub(super) fn raise_floor(&mut self, id: SessionId, done_below: u64) {
         let Some(session) = self.session(id) else {
             return;

@@ -22,7 +22,11 @@ impl Ledger {
 
     /// Ends everything whose deadline has passed: waiters, then sessions, then the leases with a
     /// TTL of their own and the other deadlines of invoices. Grants the freed leases only after all
-    /// of that.
+    /// of that. Last, forgets the ids of sessions that ended long ago.
+    ///
+    /// The other deadlines end a back-off or a wait for the provider, or move an unanswered attempt
+    /// to REVIEW. A waiter without a session of its own only leaves its queue when its TTL is over,
+    /// and a retry returns to the same place.
     pub(crate) fn expire(&mut self) {
         let now = self.scalars.now;
         while let Some(((deadline, _), (session, seq))) = self.index.waiter_deadlines.first() {
@@ -93,8 +97,8 @@ impl Ledger {
         }
     }
 
-    /// Forgets the ids of implicit sessions 10 minutes after their end. Also forgets the oldest ids
-    /// of each kind of session if there are too many.
+    /// Forgets the ids of implicit sessions, which the ledger opens for a single lease, 10 minutes
+    /// after their end. Also forgets the oldest ids of each kind of session if there are too many.
     fn prune_ended_sessions(&mut self) {
         let now = self.scalars.now;
         while let Some(((at, session), ())) = self.index.ended_implicit.first() {
@@ -128,7 +132,8 @@ impl Ledger {
     /// deadline is pending.
     ///
     /// The interval is a tenth of the shortest TTL, and at least 100 ms. Deadlines that are not
-    /// TTLs need one tick a second.
+    /// TTLs need one tick a second. So do invoices in doubt, and the wait for the first lease after
+    /// a bootstrap or restore.
     #[must_use]
     pub fn tick_needed(&self) -> Option<u64> {
         let deadlines =

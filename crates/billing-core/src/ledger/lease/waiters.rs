@@ -2,7 +2,8 @@
 //!
 //! A waiter gets one final answer, at its deadline at the latest. A waiter whose client has
 //! disconnected is *absent*: it leaves the queue, and a retry of its request returns to the same
-//! place.
+//! place. An *implicit* session is one that the ledger opens for a single request of a client
+//! without a session. A *ticket* is a waiter's number in the order of arrival.
 
 use super::leases::LeaseEnd;
 use crate::command::WithdrawWaiter;
@@ -31,7 +32,8 @@ impl Ledger {
     }
 
     /// Adds a request to its invoice's queue: at the `place` that it had before it was absent, or
-    /// else at the end.
+    /// else at the end. Keeps the answer `Queued` for a retry, and returns it. From release 4 on,
+    /// also starts the TTL of an implicit session.
     pub(super) fn enqueue(
         &mut self,
         session: SessionId,
@@ -127,7 +129,8 @@ impl Ledger {
     }
 
     /// Takes a waiter out of its queue and remembers its place. A client may still wait on another
-    /// copy of the request: the answer `Queued` tells that client's node to repeat the request.
+    /// copy of the request: the answer `Queued` tells that client's node to repeat the request. An
+    /// implicit session ends. Does nothing if the request is not queued.
     pub(super) fn mark_absent(&mut self, session: SessionId, seq: Seq) {
         let answer = self.request(session, seq).map(|request| &request.answer);
         let Some(&Answer::Queued { deadline, ticket }) = answer else {
@@ -139,8 +142,9 @@ impl Ledger {
         self.end_wait(session, seq, Answer::Absent(place));
     }
 
-    /// Returns the former place in the queue if this request is that of an absent waiter. The
-    /// caller must then store another answer for the request.
+    /// Returns the former place in the queue if this request is that of an absent waiter. Forgets
+    /// that its implicit session, if any, has ended. The caller must then store another answer for
+    /// the request.
     pub(super) fn take_place_of_absent(
         &mut self,
         session: SessionId,
@@ -165,7 +169,7 @@ impl Ledger {
     }
 
     /// Removes a waiting request from its queue for good. The request and each retry of it get
-    /// `LeaseEnded`.
+    /// `LeaseEnded`. An implicit session ends with it.
     pub(crate) fn withdraw(&mut self, session: SessionId, seq: Seq) {
         self.leave_queue(session, seq);
         let body = self.request(session, seq).map(|request| &request.body);
@@ -216,7 +220,7 @@ impl Ledger {
     }
 
     /// Removes a waiter whose deadline has passed from its queue, and answers it with
-    /// `HeldByOther`.
+    /// `HeldByOther`. A retry gets the same answer, and an implicit session ends.
     pub(super) fn time_out_waiter(&mut self, session: SessionId, seq: Seq) {
         let body = self.request(session, seq).map(|request| &request.body);
         let Some(RequestBody::Acquire { invoice, .. }) = body else {
@@ -237,7 +241,7 @@ impl Ledger {
     }
 
     /// Passes each invoice whose lease has ended to its first waiter. Refuses the waiters if the
-    /// invoice cannot be leased any more.
+    /// invoice cannot be leased any more, and one whose session has too many leases.
     ///
     /// First moves the invoice to REVIEW if only an operator can resolve its attempt. Removes the
     /// record of an id that was only leased and has no waiter.

@@ -16,7 +16,8 @@ use crate::rejection::Rejection;
 use crate::release::{BALANCES, DEBTS};
 use crate::reply::Reply;
 
-/// A step of a shared rule that an earlier release does not take.
+/// A feature that a later release has added to a shared rule. [`Ledger::has`] says whether it is
+/// switched on.
 #[derive(Clone, Copy)]
 pub(super) enum Addition {
     /// A waiter whose client disconnects can return to its place in the queue.
@@ -33,12 +34,14 @@ pub(super) enum Addition {
     KeptPayments,
     /// The decline of a withdrawn or pending attempt sets the retry schedule.
     LateDeclines,
-    /// A payment stores the owner of an invoice from an earlier release.
+    /// Recording a payment also stores the owner of an invoice that an earlier release has created.
     StoredOwners,
 }
 
 impl Ledger {
-    /// Runs a command under the rules of release 3, or of releases 1 and 2, whichever is in use.
+    /// Runs a command under the rules of release 3, or of releases 1 and 2, whichever is in use. If
+    /// the command is the upgrade to release 3 or later, also works out whether the ledger has
+    /// charged in live or test mode.
     pub(super) fn run_as_released(&mut self, command: &Command) -> Result<Reply, Rejection> {
         let had_balances = self.release >= BALANCES;
         let result = if had_balances {
@@ -66,7 +69,7 @@ impl Ledger {
         }
     }
 
-    /// Whether the release in use includes this step.
+    /// Whether the release in use has this feature.
     pub(super) fn has(&self, addition: Addition) -> bool {
         let since = match addition {
             Addition::AbsentWaiters | Addition::AgedRefusals => DEBTS,
@@ -77,7 +80,8 @@ impl Ledger {
         self.release >= since
     }
 
-    /// Whether the command must wait for the end of an upgrade. Release 2 had no such check.
+    /// Whether the command needs a newer release than the one in use, and so must wait for the end
+    /// of an upgrade. A command of release 2 always passes, because that release had no such check.
     pub(super) fn is_too_new(&self, command: &Command) -> bool {
         command.min_release() > self.release.max(BALANCES - 1)
     }

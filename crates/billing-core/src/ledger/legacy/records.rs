@@ -29,8 +29,9 @@ impl Invoice {
         self.extension.stated.is_none()
     }
 
-    /// Infers the owner of a record that stores none, from its row or its charge request. Returns
-    /// None if the invoice was never submitted.
+    /// Infers the owner of a record that stores none: the table if it has a row, the application if
+    /// it has a charge request, and otherwise the operator. The revision is 1. Returns None if the
+    /// invoice was never submitted.
     pub fn stated_by_release_3(&self) -> Option<Stated> {
         let owner = match (&self.extension.row, &self.extension.order) {
             (Some(_), _) => Owner::Source,
@@ -44,7 +45,9 @@ impl Invoice {
         })
     }
 
-    /// Converts a payment of a record that stores no entries into an entry of the balance.
+    /// Converts a payment of a record that stores no entries into an entry of the balance. It
+    /// becomes a transfer if billingd has not made it and it names no amount. If the invoice is in
+    /// REVIEW for this payment, the entry is marked for review.
     pub fn as_entry(&self, charge: &Charge) -> Entry {
         let terms = self
             .attempt(charge.number)

@@ -1,6 +1,10 @@
 //! Keeps the entries, holds and cancellations that arrive before their invoice is submitted. The
 //! ledger draws no conclusion from them until an owner states the debt, which says how much is
 //! owed.
+//!
+//! Such an entry is *early*. A *hold* is a postponement with a typed reason. [`Awaited`] names the
+//! owner and the customer that the debt is expected to have. A [`Question`] is the reason why an
+//! operator must review an entry.
 
 use super::rebalance::MoneyChangeCause;
 use crate::command::{CancelDebt, HoldInvoice, RecordEntry};
@@ -34,6 +38,9 @@ impl Ledger {
     /// Records an entry that may arrive before its invoice. If the debt is not stated yet, the
     /// entry waits for it. For example, the customer transfers 30 before the application states 80.
     /// Then 50 is due.
+    ///
+    /// The entry is marked for review if it expects another owner or customer than the earlier
+    /// ones. Refunds, disputes and the entries of a stated debt go to `record_entry`.
     pub(super) fn record_early(
         &mut self,
         record: &RecordEntry,
@@ -67,8 +74,9 @@ impl Ledger {
         })
     }
 
-    /// Postpones an invoice with a typed reason. If its debt is not stated yet, the hold waits for
-    /// it.
+    /// Postpones an invoice like `postpone`, which ends the holder's lease, and stores a typed
+    /// reason. If the debt is not stated yet, notes which owner and customer it is expected to
+    /// have.
     pub(crate) fn hold(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -81,8 +89,9 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    /// Refuses a new charge while a worker holds the invoice for a payment from before a restore.
-    /// For example, while such a debit of 80 is running, a call must not take 80 from a card.
+    /// Refuses a new charge with `NotDue` while the invoice is postponed because a payment from
+    /// before a restore is still running. For example, while such a debit of 80 is running, a call
+    /// must not take 80 from a card.
     pub(super) fn check_no_running_payment(&self, invoice: &Invoice) -> Result<(), Rejection> {
         let due_in_ms = self.scalars.now.ms_until(invoice.next_try);
         if invoice.extension.stop_reason == Some(StopReason::PaymentRunning) && due_in_ms > 0 {
@@ -123,7 +132,8 @@ impl Ledger {
 
     /// Compares the entries that arrived early with the debt that is now stated. Gives an amount to
     /// those without one, marks for review those that do not fit, and records an unexplained
-    /// shortfall. `change_money` calls it once, after the first statement.
+    /// shortfall. Notes the outside payments among them, whose excess may be meant for other
+    /// invoices. `change_money` calls it once, after the first statement.
     pub(super) fn match_early_entries(&mut self, invoice: &mut InvoiceHandle) {
         let changed = invoice.change();
         let Some(awaited) = changed.extension.awaited.take() else {
@@ -138,7 +148,8 @@ impl Ledger {
     }
 
     /// Counts an early entry that is in review, because an operator says that it belongs to this
-    /// debt. A transfer of 30 then leaves 50 of 80 due.
+    /// debt. A transfer of 30 then leaves 50 of 80 due. Refused unless the debt is stated, and the
+    /// entry has an amount in its currency.
     pub(crate) fn confirm_early_entry(
         &mut self,
         invoice: &mut InvoiceHandle,

@@ -32,7 +32,10 @@ const AMOUNT_REFUSALS: &[&str] = &[
 
 impl Ledger {
     /// Creates or corrects an invoice for an operator or an application, and then counts the
-    /// entries that arrived before it. A table uses `report_row` instead.
+    /// entries that arrived before it. Refuses a table, which uses `report_row` instead.
+    ///
+    /// An application becomes the owner, unless the invoice is PAID or CANCELLED. A deliberate
+    /// correction, even to the same amount, ends the review of our payments above the debt.
     pub(crate) fn state_debt(&mut self, debt: &StateDebt) -> Result<Reply, Rejection> {
         if debt.owner == Owner::Source {
             return Err(invalid("owner", "OPERATOR or API: a source reports rows"));
@@ -67,7 +70,12 @@ impl Ledger {
     }
 
     /// Stores the first version of a debt, or a correction that the sender may make. Never refuses
-    /// the first version. The caller must then call `admit_early_entries`.
+    /// the first version. The caller must then call `admit_early_entries`. A repeat changes
+    /// nothing.
+    ///
+    /// A correction raises the revision, and remembers a replaced customer. It withdraws an open
+    /// attempt, and ends a charge request that waits for its attempt. `check_correctable` has the
+    /// states that allow no correction.
     pub(crate) fn apply_statement(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -146,8 +154,8 @@ impl Ledger {
         let is_late =
             (invoice.phase == Phase::Paid && !changes_gap) || (is_running && !is_only_lower);
         // Until charges are allowed after a restore, a late correction is accepted, because it
-        // repeats one of the lost log. For example, 80 fell to 50 there before our debit of 80
-        // succeeded, so 30 are to be refunded.
+        // repeats one that the backup lacks. For example, 80 fell to 50 after the backup and before
+        // our debit of 80 succeeded, so 30 are to be refunded.
         if is_late && self.scalars.charges_allowed {
             Self::check_not_charged(invoice)?;
         }

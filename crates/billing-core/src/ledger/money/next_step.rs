@@ -1,5 +1,5 @@
-//! Says what a person must do next about an invoice. A refund comes last, because each open
-//! question can change its sum. Changes nothing.
+//! Says what a person must do next about an invoice. A refund comes last, because each entry that
+//! is still in review can change its sum. Changes nothing.
 
 use crate::debt::{InvoiceNextStep, NextStepKind};
 use crate::entry::Question;
@@ -9,6 +9,9 @@ use crate::ledger::record::state::{Invoice, Phase};
 
 impl Ledger {
     /// Returns what a person must do next about the invoice, or None if it needs no decision.
+    /// Outside REVIEW, that is only to state a missing debt, or to record the entries that explain
+    /// a gap. In REVIEW, the order is: state the debt, resolve the attempt, split a payment, decide
+    /// about an entry, refund.
     pub(crate) fn next_step(&self, invoice: &Invoice) -> Option<InvoiceNextStep> {
         let step = |kind, entry: Option<&Reference>, amount, other: Option<&InvoiceId>| {
             let entry = entry.cloned();

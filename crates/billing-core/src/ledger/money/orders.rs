@@ -28,7 +28,8 @@ use crate::rule;
 
 impl Ledger {
     /// Stores an application's charge request, so that a worker makes one attempt. Creates the
-    /// invoice if it is new. Replies "unchanged" if the request gets no attempt.
+    /// invoice if it is new, and makes the application its owner. Replies "unchanged" if the
+    /// request gets no attempt, and refuses what `takes_request` refuses.
     ///
     /// With `only_amount`, the request gets an attempt only while exactly that amount is due.
     pub(crate) fn request_charge(
@@ -68,8 +69,13 @@ impl Ledger {
         })
     }
 
-    /// Whether the charge request gets a new attempt. Refuses a request that contradicts the
-    /// invoice, or that needs an attempt while its account may not charge.
+    /// Whether the charge request gets a new attempt. It gets none if the invoice is PAID,
+    /// CANCELLED or in REVIEW, a charge is under way, or the method's last decline still applies.
+    /// Changes nothing.
+    ///
+    /// Refuses a request that contradicts the invoice, or that needs an attempt while its account
+    /// may not charge. Also refuses an invoice that is not due, has used up its attempts, or needs
+    /// an operator because its payment has gone back.
     pub(crate) fn takes_request(&self, request: &RequestCharge) -> Result<bool, Rejection> {
         let id = &request.submit.invoice;
         if let Some(known) = self.invoice(id)
@@ -145,7 +151,8 @@ impl Ledger {
     }
 
     /// Stores the charge request on the invoice, and makes the invoice due at once, ahead of
-    /// others.
+    /// others. A FAILED invoice becomes PENDING. Keeps the declines of earlier requests, and their
+    /// details while a provider object has them. Audits the request.
     pub(crate) fn place_order(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -189,8 +196,8 @@ impl Ledger {
     }
 
     /// Removes the debt that a charge request for an unknown customer has created, so that its id
-    /// can be used again. The record keeps its attempt number, because the provider remembers the
-    /// key.
+    /// can be used again. The attempts and the request go too. The record keeps only its attempt
+    /// number, because the provider remembers the key.
     ///
     /// For example, a first call asks 80 of `cus_typo`. Its id is then free for 80 of `cus_ana`.
     pub(crate) fn take_debt_back(&mut self, invoice: &mut InvoiceHandle) {
@@ -210,7 +217,8 @@ impl Ledger {
     /// default.
     ///
     /// The method changes only between attempts: while one is unresolved, 80 may still come from
-    /// the old card.
+    /// the old card. Also refused while the invoice is leased, and unless it has a charge request
+    /// that was answered.
     pub(crate) fn retry_with_default_method(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -242,6 +250,10 @@ impl Ledger {
 
     /// Opens an attempt for the amount due in which the customer confirms the payment, or gives the
     /// open one more time. Needs no lease. The invoice is WAITING meanwhile.
+    ///
+    /// Refuses an invoice that is not open for a payment, is leased, or has another unresolved
+    /// attempt or a waiting charge request. Also refuses an account that may not charge it, and a
+    /// new attempt after [`CUSTOMER_ATTEMPTS_A_DAY_MAX`] cancelled ones in a day.
     pub(crate) fn open_customer_attempt(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -403,7 +415,8 @@ impl Ledger {
 }
 
 impl RequestCharge {
-    /// Returns the command that creates the invoice of this request.
+    /// Returns the command that creates the invoice of this request, with the application as its
+    /// owner and without a due date.
     pub(crate) fn statement(&self) -> StateDebt {
         let submit = SubmitInvoice {
             due_at: None,
@@ -418,8 +431,9 @@ impl Invoice {
     /// Attempts that an application requested ahead of the schedule use up no scheduled retry.
     ///
     /// For example, a card lacks 80, and its owner clicks "try again" seven times in a minute. Each
-    /// click repeats the first wait, so all scheduled retries remain. Every attempt still counts
-    /// for the limits of the networks: 15 repeats, and the two of a debit's schedule.
+    /// click repeats the first wait, so all scheduled retries remain. Such attempts do count after
+    /// 15 declines, which is the card networks' limit, and in a schedule of at most two waits, such
+    /// as a bank debit's.
     pub(crate) fn next_wait(&self, waits: &RetryWaits) -> Option<RetryInMs> {
         let early = self.extension.early_attempts.unwrap_or_default();
         let is_limit = waits.after(DEBIT_REPEATS_MAX as u32).is_none()
@@ -433,7 +447,8 @@ impl Invoice {
     }
 
     /// Counts an attempt that has ended without a charge towards the retry limit. `counted` is
-    /// false for an attempt that uses up no retry, for example because no bank was asked.
+    /// false for an attempt that uses up no retry, for example because no bank was asked. Also
+    /// notes if it was requested ahead of the schedule, for `next_wait`.
     pub(crate) fn count_failure(&mut self, counted: bool) {
         if counted {
             self.retries += 1;
@@ -541,8 +556,9 @@ impl Invoice {
         }
     }
 
-    /// Sets the invoice's phase, and updates its charge request. For PAID and CANCELLED, the ledger
-    /// forgets the request's personal data and declines.
+    /// Sets the invoice's phase, which is its status without regard to leases and attempts. PAID,
+    /// CANCELLED and REVIEW close its charge request, and FAILED answers one that waits. For PAID
+    /// and CANCELLED, the ledger also forgets the request's personal data and declines.
     pub(crate) fn set_phase(&mut self, phase: Phase) {
         self.phase = phase;
         let Some(order) = &mut self.extension.order else {

@@ -1,7 +1,9 @@
 //! Follows the invoices that come from a user's database table, which is called their source.
 //!
-//! A worker reports each row: its open amount, and which payments that amount already counts. The
-//! ledger never guesses whether it counts another payment. A row is *closed* if it owes nothing.
+//! A worker reports each row: its open amount, and the payments that it *counts*, which means that
+//! the table has already taken them into account. The ledger never guesses whether it counts
+//! another payment, and marks that entry for review with a [`Question`]. A *loss* is a dispute or a
+//! struck payment. A row is *closed* if it owes nothing.
 
 use super::rebalance::MoneyChangeCause;
 use crate::command::{RegisterSource, ReportRow, StateDebt, SubmitInvoice};
@@ -18,7 +20,7 @@ use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
 use crate::rule;
 
-/// Refuses a report that lists more payments than an invoice can have.
+/// Refuses a report that lists more than [`ENTRIES_MAX`] payments.
 pub(crate) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
     if report.counted.len() > ENTRIES_MAX {
         return Err(invalid("counted_payment_ids", "at most 64 ids"));
@@ -34,7 +36,8 @@ impl Ledger {
     }
 
     /// Ties the name of a source to a table. Refuses a name that belongs to another table, unless
-    /// the command names that table as the one to replace.
+    /// the command names that table as the one to replace. Also refuses more than [`SOURCES_MAX`]
+    /// names. A repeat changes nothing.
     pub(crate) fn register_source(
         &mut self,
         register: &RegisterSource,
@@ -64,7 +67,11 @@ impl Ledger {
     }
 
     /// Creates or corrects the invoice of a row, and stores what the row shows now. Refuses an
-    /// invoice that belongs to an application or to another table.
+    /// invoice that belongs to an application or to another table. The table becomes the owner, and
+    /// the entries that arrived before the invoice now count.
+    ///
+    /// Once the invoice has an attempt or an entry, the report's amount is only what remains open,
+    /// and does not replace the debt. A table may take over the invoices of its former name.
     pub(crate) fn report_row(&mut self, report: &ReportRow) -> Result<Reply, Rejection> {
         check_bounds(report)?;
         self.on_invoice_or_new(&report.submit.invoice, report, |ledger, invoice, report| {
@@ -100,8 +107,12 @@ impl Ledger {
         })
     }
 
-    /// Stores what the row of a submitted invoice shows, and lets the balance decide if that can
-    /// change what is due. Returns `reply`, or `Corrected` in place of "unchanged" in that case.
+    /// Stores what the row of a submitted invoice shows. Ignores a report that changes nothing, and
+    /// most reports of a PAID invoice: see `ignores`.
+    ///
+    /// If the report can change what is due, marks for review the payments that the row may or may
+    /// not count, audits the change, and lets the balance decide the status. That may withdraw the
+    /// open attempt. Returns `reply`, or `Corrected` in place of "unchanged" in that case.
     pub(crate) fn follow_row(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -275,7 +286,8 @@ impl Invoice {
         (is_outside && !entry.struck).then_some(payment)
     }
 
-    /// Marks a dispute for review if the sums of a closed row may include it already.
+    /// Marks the dispute of another program's payment for review if the sums of a closed row may
+    /// include it already. Clears the mark otherwise.
     ///
     /// For example, a row of 80 is paid, and then asks for 50 again, which a transfer pays. Only
     /// now does the ledger hear of a dispute of 50. The row's sums exceed the stated debt, so they

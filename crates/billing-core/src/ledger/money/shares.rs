@@ -4,6 +4,8 @@
 //! splits the payment. An *offer* is such a payment, as its own invoice stores it. A *question* is
 //! the mark on an invoice that waits for the split. These rules change several invoices, so most of
 //! them run after the command, in `follow_shared_payments`.
+//!
+//! In this file, `holder` is the invoice on which a payment is recorded, and not a lease holder.
 
 use super::rebalance::MoneyChangeCause;
 use crate::command::{RecordEntry, RecordMoney, SplitPayment};
@@ -83,7 +85,7 @@ impl Ledger {
     }
 
     /// Notes a transfer or another program's payment for `follow_shared_payments`, because it may
-    /// overpay its invoice.
+    /// overpay its invoice. Ignores other entries.
     pub(super) fn note_money_in(&mut self, invoice: &Invoice, entry: &Entry) {
         if entry.is_from_outside() {
             let payment = (invoice.id.clone(), entry.id.clone());
@@ -105,8 +107,9 @@ impl Ledger {
         }
     }
 
-    /// Carries the effects of the last command to other invoices: starts and ends their reviews,
-    /// and passes disputes on to their shares.
+    /// Carries the effects of the last command to other invoices. Puts into REVIEW the related
+    /// invoices that an overpayment could pay in full, passes disputes on to shares, and ends the
+    /// reviews for payments with nothing left to split.
     pub(crate) fn follow_shared_payments(&mut self) {
         for payment in std::mem::take(&mut self.context.money_in) {
             self.review_covered_invoices(&payment);
@@ -309,6 +312,10 @@ impl Ledger {
     /// Moves a part of a payment to another invoice, as an operator has decided, and ends that
     /// invoice's wait for the split. For example, 50 of a payment of 130 go to the other invoice,
     /// as a transfer with the payment's id.
+    ///
+    /// Without an amount, only the wait ends. A repeat changes nothing. Refuses a payment that
+    /// billingd has made, another currency, and more than is left of the payment or unpaid on the
+    /// other invoice. Replies with the other invoice's status.
     pub(crate) fn split_payment(&mut self, split: &SplitPayment) -> Result<Reply, Rejection> {
         let payment = (split.invoice.clone(), split.payment.clone());
         let share = self.share_to_record(split)?;
@@ -503,7 +510,8 @@ impl Entry {
 }
 
 impl Invoice {
-    /// Returns the first payment that an operator must split before this invoice is charged.
+    /// Returns the first payment that an operator must split before this invoice is charged: the
+    /// invoice on which it is recorded, and its id.
     pub fn share_question(&self) -> Option<&RecordedPayment> {
         self.extension.sharing.as_ref()?.questions.first()
     }
@@ -557,7 +565,8 @@ impl Invoice {
             .map(|submission| submission.currency)
     }
 
-    /// Whether money above the debt is neither refunded, kept nor given to another invoice.
+    /// Whether the invoice has money above its debt that is neither refunded nor given to another
+    /// invoice. False for a PAID or CANCELLED invoice.
     pub(crate) fn has_undecided_excess(&self) -> bool {
         !self.charges.is_empty() && !self.is_settled() && self.excess() > 0
     }

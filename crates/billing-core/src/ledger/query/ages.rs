@@ -14,6 +14,9 @@ impl Ledger {
     /// unless it waits for a retry. A PROCESSING one counts from the grant of its lease. The others
     /// count from the start of their last attempt, or from their due date if they have none. PAID
     /// and CANCELLED invoices do not wait.
+    ///
+    /// For PENDING, the page has at most one time: that of the invoice which is claimed next. It
+    /// may be in the future, and is 0 for an invoice with a waiting charge request.
     #[must_use]
     pub fn waiting_since(
         &self,

@@ -30,7 +30,8 @@ pub enum Group {
     ToRefund,
     /// Unexplained shortfalls: see [`crate::Balance::gap`].
     Gap,
-    /// Entries that wait for their debt, in the currency of the first one that names any.
+    /// Entries that have arrived before their invoice, in the currency of the first one that names
+    /// any.
     Awaiting,
 }
 
@@ -51,7 +52,7 @@ impl Group {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SearchKey {
     Customer(CustomerId),
-    /// Of a recorded payment.
+    /// The id of a recorded payment.
     Reference(Reference),
     Group(Currency, Group),
 }
@@ -69,6 +70,7 @@ pub struct Total {
 pub struct Sums(BTreeMap<(Currency, Group), Total>);
 
 impl Sums {
+    /// Returns the total of this currency and group, or zero if it has none.
     #[must_use]
     pub fn get(&self, currency: Currency, group: Group) -> Total {
         self.0.get(&(currency, group)).copied().unwrap_or_default()
@@ -251,7 +253,7 @@ fn collected_in_test(invoice: &Invoice, currency: Currency) -> u64 {
 #[derive(Clone, Default)]
 pub(crate) struct Listings {
     pub by_key: CowMap<SearchKey, CowMap<InvoiceId, ()>>,
-    /// The largest amount due comes first.
+    /// The invoices of [`Group::Declined`], by currency. The largest amount due comes first.
     pub declined: CowMap<(Currency, Reverse<u64>, Option<InvoiceId>), ()>,
     /// By customer, the invoices with an overpayment that is neither refunded, kept nor split.
     pub overpaid: CowMap<(CustomerId, Option<InvoiceId>), ()>,
@@ -306,7 +308,8 @@ impl Listings {
         self.sums.subtract(old.totals());
     }
 
-    /// Whether both have the same keys and sums. For the check of the invariants.
+    /// Whether both have the same keys, sums, and declined and overpaid invoices. For the check of
+    /// the invariants.
     pub fn is_equal(&self, other: &Self) -> bool {
         fn pairs(listings: &Listings) -> impl Iterator<Item = (&SearchKey, &InvoiceId)> {
             listings

@@ -32,8 +32,8 @@ pub struct InvoiceFilter {
 }
 
 impl InvoiceFilter {
-    /// Returns the search key that selects the fewest invoices, or None if no index helps with this
-    /// filter.
+    /// Returns the key under which an index finds the candidates: the payment's id, or else the
+    /// customer, or else the group. Returns None if the filter has none of them.
     #[must_use]
     pub fn key(&self) -> Option<SearchKey> {
         let reference = self.reference.clone().map(SearchKey::Reference);
@@ -55,6 +55,8 @@ impl InvoiceFilter {
             && self.group.is_none_or(|(_, group)| !due.contains(&group))
     }
 
+    /// Whether the invoice matches every field that is set. The record of a removed debt, which
+    /// keeps only an attempt number, never matches.
     pub(crate) fn matches(&self, invoice: &Invoice) -> bool {
         let customer = invoice
             .submission
@@ -186,7 +188,7 @@ impl Ledger {
         self.scalars.now.ms_until(self.scalars.grants_from)
     }
 
-    /// Returns the number of unexpected charges since the bootstrap.
+    /// Returns how often an unexpected charge has put an invoice into REVIEW since the bootstrap.
     #[must_use]
     pub fn charge_alarms(&self) -> u64 {
         self.scalars.charge_alarms
@@ -201,7 +203,7 @@ impl Ledger {
     }
 
     /// Returns an invoice as clients see it, or None if it is unknown or archived. An id that is
-    /// only leased has a view without a bill.
+    /// only leased has a view without `bill`, the submitted customer and amount.
     #[must_use]
     pub fn invoice_view(&self, id: &InvoiceId) -> Option<InvoiceView> {
         self.invoice_if(&InvoiceFilter::default(), id)
@@ -249,7 +251,8 @@ impl Ledger {
         self.index.count(InvoiceStatus::Processing) + self.index.count(InvoiceStatus::Charging)
     }
 
-    /// Returns the number of open sessions, including implicit ones.
+    /// Returns the number of open sessions, including those that the ledger has opened for a single
+    /// lease.
     #[must_use]
     pub fn sessions_count(&self) -> u64 {
         self.sessions.len() as u64
@@ -323,8 +326,9 @@ impl Ledger {
         merge_sorted(named, leased.iter_after(after))
     }
 
-    /// Returns the number of PENDING invoices that are in no queue for claims, mostly because their
-    /// back-off is not over.
+    /// Returns the number of PENDING invoices that are in no queue for claims. Most wait for the
+    /// end of their back-off. The others wait for a charge request, or for the cancellation of
+    /// their provider object.
     #[must_use]
     pub fn pending_retries(&self) -> u64 {
         let pending = self.index.count(InvoiceStatus::Pending);
@@ -341,8 +345,8 @@ impl Ledger {
         })
     }
 
-    /// Returns the IN_DOUBT invoices, which have an unresolved attempt and no lease. They are
-    /// ordered by id, and begin above `after`.
+    /// Returns up to `limit` IN_DOUBT invoices, and at most [`PAGE_MAX`]. Such invoices have an
+    /// unresolved attempt and no lease. They are ordered by id, and begin above `after`.
     #[must_use]
     pub fn in_doubt(&self, after: Option<&InvoiceId>, limit: usize) -> Vec<InvoiceView> {
         let filter = InvoiceFilter {
@@ -370,7 +374,8 @@ impl Ledger {
     }
 
     /// Returns up to `limit` audit records from `index` on, and the hash of the record before them.
-    /// An index of 0 starts at the oldest record in memory.
+    /// Returns at most [`PAGE_MAX`]. An index below the oldest record in memory, such as 0, starts
+    /// at that record. If there are no records, the hash is the newest one.
     #[must_use]
     pub fn audit(&self, index: u64, limit: usize) -> (Vec<AuditRecord>, ChainHash) {
         let records: Vec<AuditRecord> = self.audit.from(index).take(limit.min(PAGE_MAX)).collect();

@@ -29,8 +29,8 @@ impl Ledger {
         archived
     }
 
-    /// Returns up to `max` declined invoices of a currency, the one with the largest amount due
-    /// first.
+    /// Returns up to `max` invoices of a currency that are FAILED, or PENDING after a decline. The
+    /// one with the largest amount due comes first.
     #[must_use]
     pub fn largest_declined(&self, currency: Currency, max: usize) -> Vec<InvoiceView> {
         let before_first = (currency, Reverse(u64::MAX), None);

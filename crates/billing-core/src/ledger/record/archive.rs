@@ -21,7 +21,7 @@ use crate::rejection::Rejection;
 use crate::reply::{ArchivedInvoice, InvoiceStatus, InvoiceView, Reply};
 use crate::rule;
 
-/// How many invoices one log entry archives. More would delay it, so the next entry continues.
+/// How many invoices one log entry archives. More would delay it, so the next log entry continues.
 const ARCHIVED_PER_ENTRY_MAX: usize = 256;
 
 /// A key has the first 88 bits of the id's hash and then the record's number. Among 100 million
@@ -44,7 +44,7 @@ pub(crate) struct Archive {
 /// Values of the archive as a whole. Part of the state hash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Totals {
-    /// How many settled invoices stay in memory.
+    /// How many PAID and CANCELLED invoices stay in memory.
     pub kept: u32,
     /// The number of the newest record.
     pub last: u64,
@@ -71,6 +71,7 @@ fn mixed(key: u128) -> u128 {
 }
 
 impl Archive {
+    /// Returns the number of archived invoices.
     pub fn len(&self) -> usize {
         self.keys.len()
     }
@@ -119,8 +120,8 @@ impl Archive {
         Some(sums)
     }
 
-    /// Takes the sums of the invoices that are archived now, which the node has read from its disk.
-    /// Every clone of this ledger then knows its own sums.
+    /// Stores the sums of the invoices that are archived now, which the node has read from its
+    /// disk. Only the first call has an effect. Every clone of this ledger then knows its own sums.
     pub fn learn_sums(&self, now: &Sums) {
         if let Some(at_load) = &self.sums_at_load {
             let mut sums = now.clone();
@@ -211,7 +212,7 @@ impl ArchivedRecord {
 }
 
 impl Ledger {
-    /// Whether the command names an archived invoice.
+    /// Whether the command reads an invoice that is archived, and so cannot run without its record.
     pub(crate) fn needs_record(&self, command: &Command) -> bool {
         !self.archive.keys.is_empty()
             && rule!(ArchivedInvoicesKnown)
@@ -230,7 +231,8 @@ impl Ledger {
         command.invoices_read().filter_map(archived)
     }
 
-    /// Puts the archived records of a command back into memory, and then runs the command.
+    /// Puts the archived records of a command back into memory, and then runs the command. Skips a
+    /// record that is not the invoice's current one, and refuses one that cannot be decoded.
     pub(crate) fn with_records(&mut self, with: &WithRecords) -> Result<Reply, Rejection> {
         for record in &with.records {
             self.put_back(record)?;
@@ -265,7 +267,9 @@ impl Ledger {
     }
 
     /// Moves the oldest PAID and CANCELLED invoices out of memory while more than `Totals::kept`
-    /// are in it. Does nothing before release 2 is in use.
+    /// are in it. Does nothing before release 2 is in use. Moves at most
+    /// [`ARCHIVED_PER_ENTRY_MAX`], and adds their new records to the result of this `apply`, for
+    /// the node to store.
     pub(crate) fn archive_settled(&mut self) {
         let put_back = std::mem::take(&mut self.context.put_back);
         if !self.has(Addition::Archive) {

@@ -85,7 +85,8 @@ impl AuditRecord {
     }
 
     /// Decodes what [`AuditRecord::canonical`] returned. The bytes do not include the record's
-    /// hash, so the caller passes it.
+    /// hash, so the caller passes it. Does not verify that hash. Refuses every other encoding of
+    /// the same record.
     pub fn from_canonical(bytes: &[u8], hash: ChainHash) -> Result<AuditRecord, NotCanonical> {
         let unreadable = |error: postcard::Error| NotCanonical::Unreadable(error.to_string());
         let (index, fields) = postcard::from_bytes(bytes).map_err(unreadable)?;
@@ -122,8 +123,9 @@ pub enum BrokenChain {
     Gap { previous: u64, index: u64 },
 }
 
-/// Checks that each record follows the previous one, and the first one `anchor`. Returns the hash
-/// of the last record.
+/// Checks that the indexes have no gap, and that each record's hash covers its contents and the
+/// hash before it. `anchor` is the hash before the first record. Returns the hash of the last
+/// record, or `anchor` if there is none.
 pub fn verify_chain(records: &[AuditRecord], anchor: ChainHash) -> Result<ChainHash, BrokenChain> {
     let mut previous = anchor;
     for (nth, record) in records.iter().enumerate() {
@@ -213,7 +215,8 @@ pub enum AuditEvent {
     Charged {
         reference: Reference,
     },
-    /// `proven`: whether the ledger accepted the decline as final. If not, the attempt is closing.
+    /// `proven`: whether the ledger accepted the decline as final. If not, the attempt stays
+    /// unresolved, and no gate sends its key again.
     Declined {
         code: DeclineCode,
         retryable: bool,
@@ -278,7 +281,7 @@ pub enum AuditEvent {
         evidence: Evidence,
     },
     /// Like [`AuditEvent::Declined`], with the gate's reason. `retry_in`: None if there is no
-    /// further attempt or `proven` is false.
+    /// further attempt. `counted`: the attempt uses up a retry.
     NotCharged {
         code: DeclineCode,
         reason: Option<Detail>,
@@ -291,8 +294,8 @@ pub enum AuditEvent {
     UpgradeFinished {
         release: u32,
     },
-    /// An entry of the balance. A payment of the whole invoice by this ledger or by transfer has
-    /// only its own record.
+    /// An entry was added to the balance. If this ledger or a transfer pays the whole invoice, the
+    /// log has only `Charged` or `MarkedPaid`.
     EntryRecorded {
         id: Reference,
         kind: EntryKind,

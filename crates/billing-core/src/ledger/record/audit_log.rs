@@ -126,6 +126,7 @@ impl AuditLog {
         }
     }
 
+    /// Returns the index of the newest record, or 0 if there never was one.
     pub fn last_index(&self) -> u64 {
         self.last
     }
@@ -140,12 +141,13 @@ impl AuditLog {
         self.anchor
     }
 
+    /// Returns the number of records in memory.
     pub fn len(&self) -> usize {
         self.kept
     }
 
-    /// Appends a record. Drops and returns the oldest chunks if more than `records_max` records are
-    /// kept.
+    /// Appends a record with the next index, and chains its hash to the previous one. Drops and
+    /// returns the oldest chunks if more than `records_max` records are kept.
     pub fn push(&mut self, facts: &RecordFields<'_>, records_max: usize) -> Vec<ArchivedAudit> {
         if self
             .chunks

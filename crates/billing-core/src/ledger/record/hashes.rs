@@ -84,7 +84,7 @@ impl Ledger {
         }
     }
 
-    /// Updates `Ledger::digests` with all changed records.
+    /// Hashes all changed records again, and updates `Ledger::digests`, the sum of all digests.
     pub(crate) fn rehash_stale(&mut self) {
         let mut scratch = std::mem::take(&mut self.context.scratch);
         let stale = std::mem::take(&mut self.stale);

@@ -1,5 +1,8 @@
 //! The indexes of the ledger, and the entries that each record has in them. All of it follows from
 //! the records, and none of it is stored.
+//!
+//! In this file, an *entry* is an index entry, and not one of a balance. A [`Lane`] is the queue of
+//! the invoices that need the same table, provider account and worker version.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +22,7 @@ use crate::table::hash_bytes;
 #[derive(Clone, Default)]
 pub(crate) struct Index {
     pub counts: [u64; InvoiceStatus::ALL.len()],
-    /// Ids of all records that are more than a lease. Leased ids without an invoice are only in
+    /// The ids of all records that stay when their lease ends. An id that is only leased is only in
     /// `by_status`.
     pub lasting: CowMap<InvoiceId, ()>,
     /// Record ids by status. PENDING and PAID are only counted, because nearly all records have one
@@ -37,11 +40,14 @@ pub(crate) struct Index {
     pub invoice_deadlines: CowMap<(ClusterTime, InvoiceId), ()>,
     pub session_deadlines: CowMap<(ClusterTime, SessionId), ()>,
     pub waiter_deadlines: CowMap<(ClusterTime, u64), (SessionId, Seq)>,
+    /// The ended sessions that clients had opened, by the time of their end.
     pub ended_opened: CowMap<(ClusterTime, SessionId), ()>,
+    /// Likewise, the sessions that the ledger had opened for a single lease.
     pub ended_implicit: CowMap<(ClusterTime, SessionId), ()>,
     /// How many sessions and leases have each TTL.
     pub ttls: BTreeMap<TtlMs, usize>,
-    /// Not changed by `update`, because records do not keep a copy of their listing.
+    /// The search keys and sums. Not changed by `update`, because records do not keep a copy of
+    /// their listing.
     pub listings: Listings,
 }
 
@@ -71,7 +77,8 @@ impl Index {
         self.counts[status as usize]
     }
 
-    /// Replaces the record's entries `old` by `new`.
+    /// Replaces an invoice's entries `old` by `new` in the counts by status and in every index of
+    /// invoices, except `listings`.
     pub fn update(&mut self, id: &InvoiceId, old: IndexEntries, new: IndexEntries) {
         if old.status != new.status {
             if let Some(status) = old.status {
@@ -173,10 +180,12 @@ impl<K: Ord + Clone> LaneQueues<K> {
         Self(lanes)
     }
 
+    /// Returns the number of invoices in all lanes.
     pub fn len(&self) -> usize {
         self.0.values().map(CowMap::len).sum()
     }
 
+    /// Returns every invoice with its lane and key, lane by lane.
     pub fn iter(&self) -> impl Iterator<Item = (&Lane, (&K, &InvoiceId))> {
         self.0
             .iter()
@@ -228,7 +237,7 @@ impl Lane {
 
 impl Invoice {
     /// Whether the record can be archived: it is small enough for one log entry, has no unresolved
-    /// attempt, and shares no payment. Nearly all settled records can.
+    /// attempt, and shares no payment. Nearly all PAID and CANCELLED records can.
     fn fits_archive(&self) -> bool {
         let struck = self.notes.as_ref().map_or(0, |notes| notes.struck.len());
         let entries = self.extension.entries.as_ref().map_or(0, Vec::len);
@@ -283,7 +292,9 @@ impl Invoice {
         }
     }
 
-    /// Returns the index entries that this record should have at the time `now`.
+    /// Returns the index entries that this record should have at the time `now`: its status, its
+    /// place in a queue for claims or for the archive, its next deadline, and whether a worker must
+    /// cancel its provider object.
     pub fn index_entries(&self, now: ClusterTime) -> IndexEntries {
         let status = self.status();
         let mut entries = IndexEntries {

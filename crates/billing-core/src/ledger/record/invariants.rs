@@ -34,7 +34,8 @@ macro_rules! must {
 }
 
 impl Ledger {
-    /// Checks the records that the last apply changed.
+    /// Checks the records that the last apply changed. Also checks that the time has not gone back,
+    /// and that no deadline was missed.
     pub(crate) fn check_touched(&self, time_before: ClusterTime) -> Result<(), Broken> {
         let now = self.scalars.now;
         must!(
@@ -111,8 +112,9 @@ impl Ledger {
         self.check_hash()
     }
 
-    /// Checks a ledger that was just read. Its indexes and digests were computed from the records,
-    /// so a release build does not compute them again.
+    /// Checks the invoices, sessions and deadlines of a ledger that was just read. A debug build
+    /// checks all invariants. An optimized build skips the indexes and digests, which were just
+    /// computed from the records.
     pub(super) fn check_after_load(&self) -> Result<(), Broken> {
         if cfg!(debug_assertions) {
             return self.check_invariants();
@@ -399,7 +401,9 @@ fn check_balance(invoice: &Invoice) -> Result<(), Broken> {
     Ok(())
 }
 
-/// I11: an order and a customer attempt leave nothing behind.
+/// I11: the state from before a customer attempt is stored only during that attempt. An invoice
+/// with a charge request has the highest priority and no row, and loses the request's personal data
+/// once it is PAID or CANCELLED.
 fn check_order(invoice: &Invoice) -> Result<(), Broken> {
     let id = &invoice.id;
     must!(

@@ -1,6 +1,9 @@
 //! Lends one invoice to a rule, as an [`InvoiceHandle`]. The invoice is looked up once, and its
 //! indexes are updated when the rule returns, so a rule can neither miss the record nor forget an
 //! index.
+//!
+//! A *record* is an [`Invoice`] in memory. It may also stand for an id that is only leased, and was
+//! never submitted as an invoice.
 
 use std::ops::Deref;
 use std::sync::Arc;

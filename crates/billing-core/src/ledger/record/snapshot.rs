@@ -210,8 +210,9 @@ impl Ledger {
         self.format
     }
 
-    /// Writes the ledger in many small parts, so `to` needs no buffer. Another thread can write a
-    /// clone while this ledger applies new entries.
+    /// Writes a snapshot of the ledger, without the archived records. Writes it in many small
+    /// parts, so `to` needs no buffer. Another thread can write a clone while this ledger applies
+    /// new log entries.
     ///
     /// # Errors
     /// Errors of `to`.
@@ -220,7 +221,8 @@ impl Ledger {
     }
 
     /// Writes the ledger together with what it has archived, for a backup. `archived` has first the
-    /// invoices and then the audit records. Leaves out records that are not valid any more.
+    /// invoices and then the audit records. Leaves out each invoice record that is not the current
+    /// one of an archived invoice.
     ///
     /// # Errors
     /// Errors of `to` and of `archived`.
@@ -290,7 +292,7 @@ impl Ledger {
     }
 
     /// Reads what [`Ledger::write_to`] wrote, and no byte more. Checks every record, the invariants
-    /// and the state hash.
+    /// and the state hash. Given a backup, drops its archived records.
     ///
     /// # Errors
     /// The bytes end early, have a newer format, or are damaged.
@@ -300,7 +302,7 @@ impl Ledger {
     }
 
     /// Reads what [`Ledger::write_with`] wrote. Passes the archived records to `archived` as they
-    /// come, and checks that none is missing.
+    /// come, and checks that no archived invoice is missing.
     ///
     /// # Errors
     /// Like [`Ledger::read_from`], and errors of `archived`.
@@ -451,8 +453,9 @@ fn check_format(found: u16) -> Result<(), BadSnapshot> {
     }
 }
 
-/// A ledger while it is read. The queues are built at the end, ordered by ticket. The large indexes
-/// are built at the end too, because single insertions in random order take most of the time.
+/// A ledger while it is read. The queues of waiters are built at the end, in their order of
+/// arrival. The large indexes are built at the end too, because single insertions in random order
+/// take most of the time.
 struct SnapshotLoader {
     ledger: Ledger,
     waiters: BTreeMap<u64, (InvoiceId, Waiter)>,

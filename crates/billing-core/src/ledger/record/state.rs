@@ -28,7 +28,8 @@ pub(crate) struct Session {
     pub id: SessionId,
     pub holder: HolderId,
     pub ttl: TtlMs,
-    /// None: an implicit session whose request still waits. The waiter's deadline ends it.
+    /// None: an implicit session whose request has waited since before release 4. The waiter's
+    /// deadline ends it.
     pub deadline: Option<ClusterTime>,
     /// The ledger has created the session for one request of a client without a session. It ends
     /// with that request's lease.
@@ -261,7 +262,8 @@ pub(crate) struct Invoice {
     pub object: Option<Box<ProviderObject>>,
     /// The recorded payments and transfers that are not struck.
     pub charges: Vec<Charge>,
-    /// The last settlement by a lease holder. A repeat of it is answered, not refused.
+    /// The last outcome other than a payment that a lease holder has reported. A repeat of it is
+    /// answered, not refused.
     pub last_settlement: Option<Box<LastSettlement>>,
     /// Only a few invoices have notes. Snapshots store them separately, so that records of format 5
     /// stay readable.
@@ -270,7 +272,8 @@ pub(crate) struct Invoice {
     /// Stored in [`Extensions`].
     #[serde(skip)]
     pub extension: InvoiceExtension,
-    /// Derived from the requests of the sessions, ordered by ticket.
+    /// The requests that wait for the lease, in their order of arrival. Derived from the requests
+    /// of the sessions.
     #[serde(skip)]
     pub queue: CowMap<u64, Waiter>,
     /// Derived: the index entries of this record.
@@ -319,6 +322,7 @@ pub(crate) struct Submission {
 /// The part of the status that does not follow from leases and attempts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Phase {
+    /// The invoice is open: PENDING, PROCESSING, CHARGING, IN_DOUBT or WAITING.
     Ready,
     Paid,
     Failed,
@@ -513,6 +517,7 @@ impl Charge {
                 .is_none_or(|currency| currency == submission.currency)
     }
 
+    /// Builds the record of a payment that attempt `number` has made.
     pub fn new(charged: &Charged, number: AttemptNumber) -> Self {
         Self {
             reference: charged.reference.clone(),
@@ -559,6 +564,7 @@ pub(crate) struct Lane {
 }
 
 impl Invoice {
+    /// Creates the record of an id that has no debt, lease or attempt yet.
     pub fn new(id: InvoiceId) -> Self {
         Self {
             id,
@@ -644,12 +650,13 @@ impl Invoice {
             .map_or(FencingToken::NONE, |lease| lease.token)
     }
 
+    /// Returns the notes for a change, and creates empty ones if there are none.
     pub fn notes_mut(&mut self) -> &mut Notes {
         self.notes.get_or_insert_default()
     }
 
     /// Ends the back-off and the wait for the provider, so that the next holder may work on the
-    /// invoice at once.
+    /// invoice at once. The back-off for an attempt in doubt starts again at its shortest.
     pub fn end_waits(&mut self, now: ClusterTime) {
         self.waiting_until = None;
         self.doubts = 0;
