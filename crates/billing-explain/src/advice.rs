@@ -1,5 +1,5 @@
-//! Makes the sentence of a next step. It names a command for each answer to the step's question,
-//! because operators follow it to the letter.
+//! Puts the next step of an invoice into words. It names a command for each choice that the
+//! operator has, because operators follow it to the letter.
 
 use billing_core::Owner;
 use billing_proto::v1::{self, NextStepKind};
@@ -7,7 +7,8 @@ use billing_proto::v1::{self, NextStepKind};
 use crate::facts::{EntryFacts, InvoiceFacts, StepFacts};
 use crate::text::{decimal, quoted};
 
-/// What an operator does for this step, beginning in lower case and without a full stop.
+/// Returns what an operator does for this step, with the `billingctl` commands. The text begins in
+/// lower case and has no full stop.
 pub fn advice(invoice_id: &str, currency: &str, step: &v1::NextStep) -> String {
     let mut invoice = v1::GetInvoiceResponse::default();
     let bill = invoice.invoice.get_or_insert_default();
@@ -16,7 +17,8 @@ pub fn advice(invoice_id: &str, currency: &str, step: &v1::NextStep) -> String {
     sentence(&invoice.into(), &step.into())
 }
 
-/// As [`advice`], with the details that only the invoice has. Empty: it needs no operator.
+/// As [`advice`], for the invoice's own next step and with the details that only the invoice has.
+/// Empty: it needs no operator.
 pub fn advice_for(state: &InvoiceFacts) -> String {
     state
         .step()

@@ -62,7 +62,8 @@ impl From<v1::ChargeAttempt> for Json {
     }
 }
 
-/// `OPEN`, `WITHDRAWN` and so on.
+/// Returns the name of the attempt's state, such as `OPEN`. A withdrawn attempt is `WITHDRAWN`,
+/// whatever its state.
 pub fn attempt_state(attempt: &v1::ChargeAttempt) -> String {
     if attempt.withdrawn {
         return "WITHDRAWN".to_owned();
@@ -74,7 +75,8 @@ pub fn attempt_state(attempt: &v1::ChargeAttempt) -> String {
     )
 }
 
-/// The labelled values of an open attempt.
+/// Returns the labelled values of an attempt: its number and state, its idempotency key, its
+/// account, and its object at the provider.
 pub fn attempt_lines(attempt: &v1::ChargeAttempt) -> Vec<(&'static str, String)> {
     let taken_over = if attempt.taken_over {
         ", taken over"
@@ -93,12 +95,12 @@ pub fn attempt_lines(attempt: &v1::ChargeAttempt) -> Vec<(&'static str, String)>
     ]
 }
 
-/// `stripe acct_1 LIVE`
+/// Formats the provider, the account and the mode: `stripe acct_1 LIVE`.
 pub fn account(terms: &v1::ChargeTerms) -> String {
     format!("{} {} {}", terms.provider, terms.account, mode(terms))
 }
 
-/// Upper case for real money, so that it stands out.
+/// Returns `LIVE` or `test`. Real money is in upper case, so that it stands out.
 pub fn mode(terms: &v1::ChargeTerms) -> &'static str {
     if terms.live { "LIVE" } else { "test" }
 }

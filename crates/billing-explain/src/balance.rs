@@ -30,7 +30,7 @@ impl InvoiceFacts {
         self.bill.as_ref().map_or("", |bill| bill.customer.as_str())
     }
 
-    /// Formats minor units of the invoice's currency as `362.63 EUR`. Empty for zero.
+    /// Formats minor units of the invoice's currency as `362.63 EUR`. Empty for zero or less.
     pub fn amount_text(&self, minor: i64) -> String {
         match minor {
             ..=0 => String::new(),
@@ -71,7 +71,8 @@ impl InvoiceFacts {
             .map_or(0, |bill| bill.amount.get().cast_signed())
     }
 
-    /// Returns what remains to be paid. Without a balance that is all or nothing.
+    /// Returns what remains to be paid. A node without balances knows no part payments: then it is
+    /// 0 if the invoice is cancelled or has a payment, and otherwise the whole amount.
     pub fn open_minor(&self) -> i64 {
         match &self.balance {
             Some(balance) => balance.due.cast_signed(),
@@ -80,7 +81,8 @@ impl InvoiceFacts {
         }
     }
 
-    /// Returns what remains to be paid, or would remain if the invoice had not been cancelled.
+    /// Returns what remains to be paid, or would remain if the invoice had not been cancelled. A
+    /// cancellation that a worker has yet to finish counts too.
     pub fn uncancelled_minor(&self) -> i64 {
         let is_cancelled = self.status == Some(InvoiceStatus::Cancelled)
             || (self.is_withdrawn() && !self.attempt_outdated);
@@ -123,9 +125,10 @@ impl InvoiceFacts {
             })
     }
 
-    /// Returns the payment that can cover the most of this step's refund, and that amount. For
-    /// example, if 50 are too much and no payment has more than 30 left, that is 30. The next step
-    /// then names the other 20.
+    /// Returns the id of the payment that can cover the most of this step's refund, and that
+    /// amount. Without a payment in the invoice's currency, returns the step's own entry and
+    /// amount. For example, if 50 are too much and no payment has more than 30 left, that is 30.
+    /// The next step then names the other 20.
     pub fn refund_for<'a>(&'a self, step: &'a StepFacts) -> (&'a str, i64) {
         let part = |entry: &EntryFacts| self.kept_minor(entry).min(step.amount.cast_signed());
         let receipts = self
@@ -154,9 +157,9 @@ impl InvoiceFacts {
             .then_some(excess)
     }
 
-    /// Whether a bank can still take back one of the payments, so that a refund by hand must wait.
-    /// For example, a card and a transfer have each paid 80. If the merchant returns the transfer
-    /// and the bank then takes the card's 80, nothing is paid.
+    /// Whether one of the payments was made at Stripe. A bank can still take that back, so a refund
+    /// by hand must wait. For example, a card and a transfer have each paid 80. If the merchant
+    /// returns the transfer and the bank then takes the card's 80, nothing is paid.
     pub fn may_lose_payment(&self) -> bool {
         self.receipts()
             .any(|receipt| self.is_at_stripe(receipt.id.as_str()))
@@ -164,7 +167,8 @@ impl InvoiceFacts {
 
     /// Whether the application may have stated only the rest of a debt, so that a seeming
     /// overpayment is none. For example, after a deposit of 50 a job's first call asks for the
-    /// other 30, or repeats that after a restore.
+    /// other 30, or repeats that after a restore. True if an application has stated the debt once,
+    /// the sum `owed` still equals it, and the invoice has a payment that billingd did not start.
     pub fn may_be_rest(&self) -> bool {
         self.owner == Some(Owner::Api)
             && self.revision == 1
@@ -208,7 +212,8 @@ impl InvoiceFacts {
             || self.newest_account().is_some_and(|account| !account.live)
     }
 
-    /// Whether this payment was made at Stripe. Other programs' payments are known by their prefix.
+    /// Whether this id is that of a payment at Stripe: it begins with `pi_`, `ch_` or `py_`, it is
+    /// no share of another invoice's payment, and the newest attempt, if any, used Stripe.
     pub fn is_at_stripe(&self, payment_id: &str) -> bool {
         let is_share =
             |entry: &EntryFacts| entry.id.as_str() == payment_id && entry.split_from.is_some();
@@ -219,7 +224,8 @@ impl InvoiceFacts {
             })
     }
 
-    /// Returns what an operator must do. `None`: nothing.
+    /// Returns what an operator must do: the step that the node has named, or for a REVIEW on an
+    /// older node one that is derived from the entries. `None`: nothing.
     pub fn step(&self) -> Option<StepFacts> {
         let is_review = self.status == Some(InvoiceStatus::Review);
         let derived = || is_review.then(|| self.step_of_older_node());

@@ -4,7 +4,8 @@ use std::io::{self, Write};
 
 use crate::text::clean;
 
-/// Writes one line for each row.
+/// Writes one line for each row. Escapes control characters, and puts an apostrophe before text
+/// that a spreadsheet would run as a formula.
 pub fn write(out: &mut dyn Write, rows: &[Vec<String>]) -> io::Result<()> {
     // The csv crate hides the kind of an I/O error, and a closed pipe must stay recognizable.
     let mut writer = csv::Writer::from_writer(Vec::new());

@@ -52,24 +52,28 @@ pub fn last_decline(state: &InvoiceFacts) -> Option<&str> {
     state.note.rsplit("; ").next()?.strip_prefix("declined: ")
 }
 
-/// None also if a payment was lost: the newest decline may be older than that payment.
+/// Returns the code of the newest decline, if a bank gave it. None also if a payment was struck or
+/// disputed: the decline may be older than that payment.
 fn bank_decline(state: &InvoiceFacts) -> Option<&str> {
     last_decline(state).filter(|code| is_by_bank(code) && !state.lost_a_payment())
 }
 
-/// None: no bank has declined.
+/// Returns what can pay the invoice after its newest decline. None: that was no bank's decline, or
+/// a payment was struck or disputed.
 pub fn remedy(state: &InvoiceFacts) -> Option<Remedy> {
     bank_decline(state).map(|code| meaning(code).1)
 }
 
-/// The bank's decline as a sentence. None: no bank has declined.
+/// Returns the newest decline as a sentence with its code: `The card has expired (expired_card).`
+/// None: as for [`remedy`].
 pub fn sentence(state: &InvoiceFacts) -> Option<String> {
     bank_decline(state).map(|code| format!("{} ({code}).", meaning(code).0))
 }
 
-/// The words of a worker or the provider that [`sentence`] does not replace. The ledger does not
-/// store who wrote them. A worker names the decline's code. Earlier releases stored the provider's
-/// message to the cardholder, which is known by its "your".
+/// Returns the invoice's `reason`, unless [`sentence`] says the same. Without a reason, returns the
+/// code of a decline for which there is no such sentence. The ledger does not store who wrote the
+/// reason. It counts as the same if it names the decline's code, as a worker does, or has the word
+/// "your", as the provider's message to the cardholder does.
 pub fn other_reason(state: &InvoiceFacts) -> Option<&str> {
     let is_replaced = |reason: &str| {
         let says_your = reason

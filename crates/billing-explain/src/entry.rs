@@ -77,7 +77,10 @@ impl fmt::Display for Mistake {
 }
 
 impl TypedEntry<'_> {
-    /// `state` is the invoice as it was just read. `now` has the time zone of the date.
+    /// Builds the request that records this entry. Refuses a malformed value, a date in the future,
+    /// a reference that is recorded with other values, a struck reference with an amount, a credit
+    /// note above what is open, and a refund above what is left of its payment. `state` is the
+    /// invoice as it was just read. `now` has the time zone of the date.
     pub fn request(
         &self,
         state: &InvoiceFacts,
@@ -122,14 +125,14 @@ pub fn currency_of<'a>(amount: &'a str, known: &'a str) -> &'a str {
     }
 }
 
-/// Reads an amount above zero, such as `40.00`.
+/// Parses an amount above zero, such as `40.00`, into minor units of `currency`.
 pub fn minor_units(text: &str, currency: &str) -> Result<i64, Mistake> {
     let currency = Currency::new(currency).map_err(|_| Mistake::NoCurrency)?;
     let minor = typed_amount(text, currency).map_err(Mistake::Amount)?;
     Ok(i64::try_from(minor).unwrap_or(i64::MAX))
 }
 
-/// Reads the part of a payment that is for another invoice. It may be zero.
+/// As [`minor_units`], for the part of a payment that is for another invoice. It may be zero.
 pub fn share_minor(text: &str, currency: &str) -> Result<i64, Mistake> {
     match text {
         "0" | "0.00" | "0,00" => Ok(0),

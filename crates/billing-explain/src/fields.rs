@@ -207,7 +207,7 @@ impl InvoiceRow {
         "reason",
     ];
 
-    /// Without `paid_at`.
+    /// Makes a row whose `paid_at` is not looked up yet.
     pub fn new(state: InvoiceFacts, now_ms: u64) -> InvoiceRow {
         InvoiceRow {
             state,
@@ -278,14 +278,17 @@ impl InvoiceRow {
         self.state.payment_date().or(self.paid_at)
     }
 
-    /// RFC 3339, to the second.
+    /// Returns when the next attempt may begin, in RFC 3339 to the second. None: the invoice waits
+    /// for no attempt.
     pub fn next_attempt_at(&self) -> Option<String> {
         let wait_ms = next_attempt_in_ms(&self.state, self.now_ms)?;
         let at = timestamp(WallTime(self.now_ms.saturating_add(wait_ms)));
         Some(time(&Timestamp { nanos: 0, ..at }))
     }
 
-    /// Why the invoice is not paid. Leaves out a note that only repeats the decline code.
+    /// Returns why the invoice is not paid: the worker's `reason`, or the ledger's note if there is
+    /// no reason or the invoice is in REVIEW. Without a reason, a note that only repeats the
+    /// decline code is left out.
     pub fn reason(&self) -> &str {
         let state = &self.state;
         match (state.api_status(), state.reason.as_str()) {
@@ -383,7 +386,8 @@ pub fn customer_lines(state: &InvoiceFacts, reader: Reader) -> Vec<(&'static str
     }
 }
 
-/// The amount, and the sums of the balance that are not zero. Leaves out those that the others imply.
+/// Returns the amount and the sums of the balance as labelled texts. Leaves out those that are
+/// zero, and those that the others imply.
 pub fn sums(state: &InvoiceFacts) -> Vec<(&'static str, String)> {
     let amount = state.amount_minor();
     let is_untouched = state.entries.is_empty();
@@ -410,8 +414,8 @@ pub fn all_sums(state: &InvoiceFacts) -> Vec<(&'static str, i64)> {
     sums.into_iter().chain([gap]).collect()
 }
 
-/// The CSV columns of a balance, with their names. A node without balances leaves all sums but
-/// the open amount empty.
+/// The CSV columns of a balance, with their names: the sums in minor units, the payment date, and
+/// all entries in one cell. A node without balances leaves all sums but the open amount empty.
 pub fn balance_cells(
     state: &InvoiceFacts,
     payment_date: Option<Timestamp>,
@@ -451,8 +455,8 @@ fn entry_line(entry: &EntryFacts, zone: &TimeZone) -> String {
     parts.join(", ")
 }
 
-/// `Test`, or `Live` for real money. Empty without a provider: the terms of a manual attempt say
-/// nothing about its money.
+/// Returns `Test` if the newest attempt or a payment was in test mode, and otherwise `Live`. Empty
+/// without an attempt, or after a manual one, whose terms say nothing about its money.
 pub fn mode_name(state: &InvoiceFacts) -> &'static str {
     match state.newest_account() {
         _ if state.is_test() => "Test",

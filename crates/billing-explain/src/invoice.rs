@@ -21,13 +21,14 @@ pub fn payments(state: &GetInvoiceResponse) -> &[String] {
     }
 }
 
-/// An invoice that was never submitted is known by its lease alone.
+/// Returns the invoice's id, or else the id in its lease. Empty: the answer has neither.
 pub fn id(state: &GetInvoiceResponse) -> String {
     let invoice = state.invoice.as_ref().map(|invoice| &invoice.invoice_id);
     let lease = state.lease.as_ref().map(|lease| &lease.invoice_id);
     invoice.or(lease).cloned().unwrap_or_default()
 }
 
+/// Formats the due date as [`date`] does. Empty: there is none.
 pub fn due(invoice: &v1::Invoice) -> String {
     invoice
         .due_at
@@ -36,7 +37,8 @@ pub fn due(invoice: &v1::Invoice) -> String {
         .unwrap_or_default()
 }
 
-/// False for a code with which the gate or the provider refuses before a bank is asked.
+/// Whether a bank has declined with this code. False for a code with which the gate or the provider
+/// refuses before a bank is asked.
 pub fn is_by_bank(code: &str) -> bool {
     refusal_kind(code, true) == RefusalKind::Bank
 }

@@ -58,7 +58,7 @@ impl Json {
         }
     }
 
-    /// Adds the fields of another object.
+    /// Appends the fields of another object. Returns `self` unchanged unless both are objects.
     pub fn merge(self, other: Json) -> Json {
         match (self, other) {
             (Json::Object(mut fields), Json::Object(others)) => {

@@ -4,7 +4,7 @@ use billing_core::Rejection;
 
 use crate::text::span;
 
-/// The reason of a refusal, with spans instead of milliseconds.
+/// Returns the reason of a refusal, with durations such as `2h 5m` instead of milliseconds.
 pub fn in_words(rejection: &Rejection) -> String {
     match rejection {
         Rejection::HeldByOther {

@@ -5,8 +5,9 @@ use billing_core::{AttemptNumber, IdempotencyKey, InvoiceId, InvoiceStatus, Ledg
 use crate::facts::InvoiceFacts;
 use crate::text::{local, span};
 
-/// The key of the open attempt, or else of the last one. The ledger confirms an entry under any
-/// key of its invoice, so an invoice without an attempt gets that of the first.
+/// Returns the idempotency key of the open attempt, or else of the last one. The ledger confirms an
+/// entry under any key of its invoice, so an invoice without an attempt gets that of the first.
+/// None: the ids make no valid key.
 pub fn newest_key(state: &InvoiceFacts, ledger_id: &str) -> Option<String> {
     if let Some(attempt) = &state.open_attempt {
         return Some(attempt.idempotency_key.clone());
@@ -19,7 +20,8 @@ pub fn newest_key(state: &InvoiceFacts, ledger_id: &str) -> Option<String> {
     Some(key.to_string())
 }
 
-/// When the next attempt may begin: `in 2h 5m, 2026-12-01 10:00 CET`. Empty: nothing waits.
+/// Says when the next attempt may begin: `in 2h 5m, 2026-12-01 10:00 CET`, or
+/// `as soon as a worker is free`. Empty: the invoice waits for no attempt.
 pub fn next_attempt(state: &InvoiceFacts, now_ms: u64, zone: &jiff::tz::TimeZone) -> String {
     match next_attempt_in_ms(state, now_ms) {
         None => String::new(),
@@ -32,7 +34,9 @@ pub fn next_attempt(state: &InvoiceFacts, now_ms: u64, zone: &jiff::tz::TimeZone
     }
 }
 
-/// The time until the next attempt may begin. None: the invoice waits for no attempt.
+/// Returns the time until the next attempt may begin. A PENDING invoice also waits for its due
+/// date, and one IN_DOUBT may wait until a look-up can prove the outcome. None: it has another
+/// status.
 pub fn next_attempt_in_ms(state: &InvoiceFacts, now_ms: u64) -> Option<u64> {
     let due_in_ms = || {
         // A date beyond jiff's calendar cannot be shown, and counts as no date.

@@ -37,7 +37,8 @@ impl Event {
     }
 }
 
-/// What happened, oldest first. `currency` is the invoice's.
+/// Turns audit records into sentences, oldest first. Leaves out those that make no difference to
+/// the customer, and merges equal sentences in a row. `currency` is the invoice's.
 pub fn events(records: &[v1::AuditRecord], currency: &str, zone: &TimeZone) -> Vec<Event> {
     let mut events: Vec<Event> = Vec::new();
     for record in records {
@@ -253,7 +254,8 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
     })
 }
 
-/// What the invoice is, and whether the customer has paid.
+/// Returns sentences about the invoice: who owes what, its status, its sums, and whether it used
+/// test mode.
 pub fn summary(state: &InvoiceFacts) -> Vec<String> {
     let sent = state.invoice_message().invoice.as_ref();
     let mut sentences = vec![match state.customer_id() {
@@ -314,7 +316,7 @@ fn status_sentence(state: &InvoiceFacts) -> String {
     }
 }
 
-/// Why an invoice is in REVIEW, beginning in lower case.
+/// Says why an invoice is in REVIEW, beginning in lower case and with a full stop.
 pub fn question(state: &InvoiceFacts) -> String {
     let step = state.step().unwrap_or_default();
     let entry = step.entry_id();

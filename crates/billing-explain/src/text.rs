@@ -12,7 +12,8 @@ pub fn money(minor: u128, currency: &str) -> String {
     }
 }
 
-/// `1250.00`, for a spreadsheet or a command line. See [`money`] about unknown currencies.
+/// Formats minor units as `1250.00`, without a sign, for a spreadsheet or a command line. See
+/// [`money`] about unknown currencies.
 pub fn decimal(minor: i64, currency: &str) -> String {
     let text = money(minor.unsigned_abs().into(), currency);
     match text.strip_suffix(currency) {
@@ -59,7 +60,8 @@ pub fn date(rfc3339: &str) -> String {
     time.strftime(format).to_string()
 }
 
-/// As [`date`], to the second: `2026-12-01 00:00:00 UTC`.
+/// Formats an RFC 3339 time to the second, also at midnight: `2026-12-01 00:00:00 UTC`. Any other
+/// text stays as it is.
 pub fn moment(rfc3339: &str) -> String {
     match rfc3339.parse::<jiff::Timestamp>() {
         Ok(time) => time.strftime("%F %T UTC").to_string(),
@@ -93,7 +95,7 @@ pub fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
-/// The first `chars_max` characters of a text, for a column of a table.
+/// Cuts a text after `chars_max` characters, and adds `...` if it was longer.
 pub fn short(text: &str, chars_max: usize) -> String {
     match text.char_indices().nth(chars_max) {
         Some((end, _)) => format!("{}...", text[..end].trim_end()),
@@ -130,8 +132,9 @@ pub fn bytes(count: u64) -> String {
     }
 }
 
-/// Escapes control characters in a text that came from elsewhere, such as a holder's name or a
-/// provider's message: they could move the cursor and forge a line on the terminal.
+/// Escapes control and text-direction characters in a text that came from elsewhere, such as a
+/// holder's name or a provider's message: they could move the cursor and forge a line on the
+/// terminal.
 pub fn clean(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {

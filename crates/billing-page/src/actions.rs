@@ -8,22 +8,31 @@ use billing_proto::v1::{InvoiceStatus, NextStepKind};
 
 use crate::visit::version_of;
 
+/// What an operator can do in the web UI. `views::buttons::wording` has the effect of each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Pause,
     Resume,
+    /// Allows charges after a bootstrap or restore.
     Allow,
     Retry,
     RetryWithDefault,
     Requeue,
+    /// Resolves the open attempt: the provider has its payment.
     Charged,
+    /// Resolves the open attempt: no money has moved.
     NotCharged,
+    /// Keeps an overpayment instead of refunding it.
     Keep,
+    /// Confirms that an entry belongs to the invoice.
     Confirm,
+    /// Says that the row's open amount has a payment subtracted already.
     Counted,
     Split,
     StateDebt,
+    /// Records a bank transfer of all that is open.
     MarkPaid,
+    /// Records a bank transfer of a typed amount.
     Transfer,
     Credit,
     Refund,
@@ -80,6 +89,7 @@ impl Action {
         }
     }
 
+    /// Whether the action is about one invoice, and not about the cluster.
     pub fn has_invoice(self) -> bool {
         !matches!(self, Action::Pause | Action::Resume | Action::Allow)
     }
@@ -89,6 +99,7 @@ impl Action {
         !self.has_date() && !matches!(self, Action::Counted | Action::Split | Action::StateDebt)
     }
 
+    /// Whether its form asks for the date of a new entry.
     pub fn has_date(self) -> bool {
         use Action::{Credit, MarkPaid, Refund, Transfer};
         matches!(self, MarkPaid | Transfer | Credit | Refund)
@@ -99,6 +110,7 @@ impl Action {
         self.has_date() || self == Action::Charged
     }
 
+    /// Whether its form asks for an amount.
     pub fn has_amount(self) -> bool {
         use Action::{Charged, Credit, Refund, Split, StateDebt, Transfer};
         matches!(
@@ -111,7 +123,8 @@ impl Action {
         matches!(self, Action::Charged | Action::MarkPaid | Action::Transfer)
     }
 
-    /// The recorded entries of which the operator picks one. Empty: the action needs none.
+    /// Returns the recorded entries of which the operator picks one. Empty: the action needs none,
+    /// or none suits it.
     pub fn choices(self, state: &InvoiceFacts) -> Vec<&EntryFacts> {
         let asked = state.step().unwrap_or_default().entry;
         let standing = state.standing_entries();
@@ -181,7 +194,8 @@ impl Action {
     }
 }
 
-/// The answers to the ledger's next step, or else to a decline. Not each of them need fit.
+/// Returns the actions that answer the ledger's next step, or else a decline. The caller must still
+/// check [`Action::fits`].
 pub fn next_actions(state: &InvoiceFacts) -> &'static [Action] {
     use Action::{
         Cancel, Charged, Confirm, Counted, Credit, Keep, NotCharged, Refund, Requeue, Retry,
@@ -220,8 +234,8 @@ pub fn next_actions(state: &InvoiceFacts) -> &'static [Action] {
     }
 }
 
-/// Changes with every fact on which an operator bases a decision. It hashes the node's messages, so
-/// that it also changes with a value that this version cannot name.
+/// Returns a hash that changes with every fact on which an operator bases a decision. It hashes the
+/// node's messages, so that it also changes with a value that this version cannot name.
 pub fn invoice_version(state: &InvoiceFacts) -> String {
     let message = state.message();
     let sent = state.invoice_message();

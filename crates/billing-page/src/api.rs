@@ -1,4 +1,7 @@
 //! Calls the node's gRPC services in this process, in the name of one viewer.
+//!
+//! The node's *own copy* is its replica of the ledger, read without asking the leader. It may be
+//! old.
 
 use std::convert::Infallible;
 use std::task::{Context, Poll};
@@ -82,7 +85,8 @@ impl Api {
         ReportServiceClient::new(self.clone())
     }
 
-    /// From the node's own copy. Empty if the node has no ledger yet.
+    /// Reads the ledger's id and mode from the node's own copy. After any error, such as on a node
+    /// without a ledger, all fields are empty.
     pub async fn ledger(&self) -> v1::GetLedgerResponse {
         let mut request = v1::GetLedgerRequest::default();
         request.stale_ok = true;
@@ -98,6 +102,7 @@ impl Api {
         Ok(self.reports().get_report(request).await?.into_inner())
     }
 
+    /// Returns the viewer's name and roles, as the node sees them.
     pub async fn identity(&self) -> Result<v1::GetIdentityResponse, Status> {
         let request = v1::GetIdentityRequest {};
         Ok(self.cluster().get_identity(request).await?.into_inner())
@@ -108,7 +113,8 @@ impl Api {
         Ok(self.cluster().get_status(request).await?.into_inner())
     }
 
-    /// Makes one linearizable read. If it succeeds, later reads of the node's own copy are current.
+    /// Makes one linearizable read, and returns whether it succeeded in time. If so, later reads of
+    /// the node's own copy are current.
     pub async fn catch_up(&self, clock: &dyn Clock) -> bool {
         let request = v1::ListLeasesRequest {
             page_size: 1,
@@ -118,6 +124,8 @@ impl Api {
         matches!(read, Some(Ok(_)))
     }
 
+    /// Reads one invoice with its balance, from the node's own copy if `stale_ok`. An unknown id is
+    /// `NOT_FOUND`.
     pub async fn invoice(&self, id: &str, stale_ok: bool) -> Result<InvoiceFacts, Status> {
         let mut request = v1::GetBalancesRequest::default();
         request.invoice_ids = vec![id.to_owned()];
@@ -131,7 +139,8 @@ impl Api {
             .ok_or_else(unknown)
     }
 
-    /// These invoices before and after [`Api::send`], by the node's own copy of the ledger.
+    /// Returns these invoices as they are, and as [`Api::send`] would leave them, by the node's own
+    /// copy. Changes nothing.
     pub async fn preview(
         &self,
         invoice_ids: Vec<String>,
@@ -146,6 +155,7 @@ impl Api {
         Ok(self.debts().preview_change(request).await?.into_inner())
     }
 
+    /// Makes the call that `change` stands for. A batch call fails if one of its items is refused.
     pub async fn send(&self, change: Change) -> Result<(), Status> {
         let mut invoices = self.invoices();
         let mut charges = self.charges();
@@ -174,7 +184,8 @@ impl Api {
         }
     }
 
-    /// Audit records from the node's own copy. None are left of a very old invoice.
+    /// Reads one page of an invoice's audit records from the node's own copy. The page is empty if
+    /// the invoice is unknown, or so old that no record is left.
     pub async fn history(
         &self,
         id: &str,

@@ -13,8 +13,9 @@ use crate::{selection::Selection, visit::Visit};
 /// Without it, Excel does not read the file as UTF-8.
 const BYTE_ORDER_MARK: &str = "\u{feff}";
 
-/// A file has no banner that could call it old, so the leader confirms each page. After an error
-/// the connection ends early, and the browser reports a failed download.
+/// Streams all invoices that the query selects as `invoices.csv`. A file has no banner that could
+/// call it old, so the leader confirms each page. After an error the connection ends early, and the
+/// browser reports a failed download.
 pub async fn invoices(visit: &Visit<'_>) -> Result<Response, Status> {
     let selection = Selection::parse(visit)?;
     let api = visit.api.clone();

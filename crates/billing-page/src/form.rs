@@ -80,6 +80,7 @@ pub fn entry_field(action: Action) -> &'static str {
 }
 
 impl Form {
+    /// Takes the values from a posted form. Trims all but `entry`, and checks none.
     pub fn read(action: Action, fields: &Fields) -> Form {
         let typed = |name| fields.get(name).trim().to_owned();
         Form {
@@ -94,7 +95,9 @@ impl Form {
         }
     }
 
-    /// The values that the ledger knows. It knows no amount that only a bank or the books show.
+    /// Fills in a new form: today's date, the only entry to pick, and the entry, refund or
+    /// reference that the invoice suggests. It suggests no amount that only a bank or the
+    /// merchant's accounts show.
     pub fn suggested(action: Action, state: &InvoiceFacts, now: &Zoned) -> Form {
         let step = state.step().unwrap_or_default();
         let mut form = Form {
@@ -119,7 +122,8 @@ impl Form {
         form
     }
 
-    /// Fills the empty fields on which no sum depends.
+    /// Returns a copy with a placeholder for an empty reference, customer or reason. No sum depends
+    /// on these.
     pub fn completed_for_preview(&self) -> Form {
         let mut form = self.clone();
         for field in [&mut form.reference, &mut form.customer, &mut form.reason] {
@@ -130,6 +134,7 @@ impl Form {
         form
     }
 
+    /// Returns the reason, or an error unless it is one line of 1 to 1,024 bytes.
     pub fn checked_reason(&self) -> Result<String, ActionError> {
         match Evidence::new(&self.reason) {
             Ok(_) => Ok(self.reason.clone()),
@@ -137,7 +142,8 @@ impl Form {
         }
     }
 
-    /// The request for an action that fits the invoice.
+    /// Checks the form, and builds the request for an action that fits the invoice. Sends nothing.
+    /// A cancellation becomes a withdrawal if an attempt is open.
     pub fn change(
         &self,
         visit: &Visit<'_>,
@@ -302,7 +308,9 @@ impl Form {
         Ok(request)
     }
 
-    /// Why the `new` entry may count money a second time, as sentences.
+    /// Returns a warning for each sign that the `new` entry is a mistake: it resembles a recorded
+    /// entry, it may be a share of another invoice's payment, it is not the open attempt's payment,
+    /// or it is a refund that billingd also reads at Stripe.
     pub fn suspicions(
         &self,
         action: Action,

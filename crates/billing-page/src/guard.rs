@@ -22,6 +22,7 @@ const RESPONSE_HEADERS: [(&str, &str); 7] = [
     ("x-frame-options", "DENY"),
 ];
 
+/// Adds the security headers, which forbid caching, framing, and content from other sites.
 pub fn add_response_headers(headers: &mut HeaderMap) {
     for (name, value) in RESPONSE_HEADERS {
         headers.insert(name, HeaderValue::from_static(value));
@@ -32,7 +33,9 @@ pub fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
-/// Returns the host and port that the browser asked for, or why the request is refused.
+/// Refuses a request that another site has caused, unless it only follows a link. Without TLS, also
+/// refuses a host name that is not this node's. Returns the host and port that the browser asked
+/// for, or the reason for the refusal.
 pub fn check(
     options: &Options,
     method: &Method,

@@ -25,7 +25,8 @@ const ACTION_TIME_MAX: Duration = Duration::from_secs(50);
 /// Each invoice of an action, before and after it. Empty: only the action itself can tell.
 pub type Preview = Vec<(InvoiceFacts, InvoiceFacts)>;
 
-/// The entry that the action records, with its amount as the ledger has read it.
+/// Returns the first entry that counts after the action and did not count before, with its amount
+/// as the ledger has read it.
 pub fn new_entry(preview: &Preview) -> Option<&EntryFacts> {
     preview.iter().find_map(|(before, after)| {
         let counted_before =
@@ -58,7 +59,8 @@ fn no_answer() -> Status {
     Status::deadline_exceeded("the cluster did not answer")
 }
 
-/// Names what a form shows: the invoice, and after a dot the result of the action.
+/// Returns two hashes of what a form shows, joined by a dot: that of the invoice, and that of the
+/// action's result. A posted form must have the same version.
 pub fn form_version(
     action: Action,
     state: &InvoiceFacts,
@@ -84,6 +86,9 @@ pub fn is_stale(state: &InvoiceFacts, fields: &Fields) -> bool {
     fields.get("version").split('.').next() != Some(invoice_version(state).as_str())
 }
 
+/// Asks the node what `change` would do, and changes nothing. Fails if the ledger would refuse it,
+/// or if it is no retry and would have no effect. The preview is empty if the ledger says that it
+/// is too early.
 pub async fn preview(
     visit: &Visit<'_>,
     action: Action,
@@ -117,7 +122,9 @@ pub async fn preview(
     }
 }
 
-/// Checks the form, and makes the change.
+/// Checks the form, and makes the change within a time limit. Refuses the change of an invoice if
+/// the form showed another state or result, or if a new entry looks like a mistake and the operator
+/// has not insisted. Afterwards it reads the invoice again, and reports a change that overlapped.
 pub async fn perform(
     visit: &Visit<'_>,
     action: Action,

@@ -122,6 +122,8 @@ impl History {
         self.samples.push_back(now);
     }
 
+    /// Returns the figures of the current run up to `now`: the counts, the pace, and the bars of
+    /// the chart. Does not record `now`.
     pub fn progress(&self, now: Sample) -> Progress {
         let start = self.before_run.or(self.first).unwrap_or(now);
         let since = |ms: u64| self.samples.iter().filter(move |sample| sample.at_ms >= ms);
@@ -146,7 +148,9 @@ impl History {
     }
 }
 
-/// Samples also while no browser is open, so that the first viewer sees the whole run.
+/// Records the invoice counts every two seconds, until the site is dropped. Skips a sample unless
+/// the leader confirms that the node is current. Samples also while no browser is open, so that the
+/// first viewer sees the whole run.
 pub async fn keep_sampling(site: Weak<Site>) {
     let origin = Origin {
         address: (Ipv4Addr::LOCALHOST, 0).into(),

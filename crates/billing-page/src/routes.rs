@@ -20,6 +20,8 @@ use crate::{Site, download, guard};
 /// A larger form is refused with 413.
 const FORM_BYTES_MAX: usize = 16 << 10;
 
+/// Answers any request: checks where it comes from, routes it by its path, and adds the security
+/// headers.
 pub async fn respond(State(site): State<Arc<Site>>, request: Request) -> Response {
     let mut response = route(&site, request).await;
     guard::add_response_headers(response.headers_mut());

@@ -101,6 +101,8 @@ impl Period {
 }
 
 impl Selection {
+    /// Reads the selection from the URL's query. Refuses an unknown status or group, and a
+    /// malformed date.
     pub fn parse(visit: &Visit<'_>) -> Result<Selection, Status> {
         let [status, customer, reference, group, currency, text, ..] =
             FIELDS.map(|name| visit.query.get(name));
@@ -124,7 +126,8 @@ impl Selection {
         Ok(selection)
     }
 
-    /// Whether the web UI itself leaves invoices out.
+    /// Whether the selection has words or a period. The node cannot select by those, so the web UI
+    /// leaves invoices out itself.
     pub fn filters(&self) -> bool {
         !self.words.is_empty() || self.period.is_some()
     }
@@ -149,8 +152,9 @@ impl Selection {
         self.words.iter().any(|word| !word.is_empty()) && self.words.iter().all(is_found)
     }
 
-    /// From the node's own copy of the ledger, if `stale_ok`. A page may be short or empty before
-    /// the end of the list.
+    /// Reads one page of the selected invoices, from the node's own copy of the ledger if
+    /// `stale_ok`. With words or a period, it searches up to [`SCAN_CALLS_MAX`] pages of the node.
+    /// So a page may be short or empty before the end of the list.
     pub async fn read(
         &self,
         api: &Api,

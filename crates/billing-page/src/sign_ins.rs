@@ -23,6 +23,7 @@ struct SignIn {
 pub struct SignIns(Vec<SignIn>);
 
 impl SignIns {
+    /// Stores a sign-in. At a limit, first ends the oldest one of this token, or else of all.
     pub fn begin(&mut self, id: u128, authorization: HeaderValue, began: BootTime) {
         let same_token = |index: &usize| self.0[*index].authorization == authorization;
         let own: Vec<usize> = (0..self.0.len()).filter(same_token).collect();
@@ -38,6 +39,8 @@ impl SignIns {
         });
     }
 
+    /// Returns the `Authorization` header of this sign-in. First drops all sign-ins that have
+    /// expired.
     pub fn authorization(&mut self, id: u128, now: BootTime) -> Option<HeaderValue> {
         self.0
             .retain(|sign_in| now.since(sign_in.began) < SIGN_IN_TIME);

@@ -67,7 +67,8 @@ impl Fields {
     }
 }
 
-/// Leaves out empty fields. Ids go into the query, because a browser resolves `..` in a path.
+/// Builds a URL from a path and the fields of its query. Leaves out empty fields. Ids go into the
+/// query, because a browser resolves `..` in a path.
 pub fn url(path: &str, fields: &[(&str, &str)]) -> String {
     let fields = fields.iter().filter(|(_, value)| !value.is_empty());
     let query = form_urlencoded::Serializer::new(String::new())
@@ -94,14 +95,15 @@ pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
         .find_map(|pair| pair.trim().strip_prefix(name)?.strip_prefix('='))
 }
 
-/// Reads a cookie such as `Europe/Berlin|3600`. A machine without time zone data uses the offset.
+/// Reads the viewer's time zone from the cookie `billingd-zone`, such as `Europe/Berlin|3600`. If
+/// this machine does not know the name, it uses the offset in seconds.
 pub fn time_zone(headers: &HeaderMap) -> Option<TimeZone> {
     let (name, offset_s) = cookie(headers, "billingd-zone")?.split_once('|')?;
     let offset = Offset::from_seconds(offset_s.parse().ok()?).ok()?;
     Some(TimeZone::get(name).unwrap_or(TimeZone::fixed(offset)))
 }
 
-/// A short text that changes with `value`. It is no secret, and proves nothing.
+/// Returns a 64-bit hash of `value` in hex. It is no secret, and proves nothing.
 pub fn version_of(value: impl Hash) -> String {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);

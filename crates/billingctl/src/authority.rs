@@ -28,6 +28,7 @@ pub struct Subject {
 }
 
 impl Subject {
+    /// A person or a program with these roles, and without hosts.
     pub fn client(name: &str, roles: &[Role]) -> Subject {
         Subject {
             name: name.to_owned(),
@@ -42,6 +43,8 @@ impl Subject {
         Subject { hosts, ..self }
     }
 
+    /// The holder `node-ID`, with the role of a node. Its certificate is valid for the node's hosts
+    /// and for loopback.
     pub fn node(node: &NodeHosts) -> Subject {
         let loopback = LOOPBACK_HOSTS
             .map(String::from)
@@ -69,7 +72,8 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// Creates a CA with a new key. `id` goes into its name, so that two CAs can be told apart.
+    /// Creates a CA for ten years with a new key, and returns it with its own certificate and key.
+    /// `id` goes into its name, so that two CAs can be told apart.
     pub fn create(id: u64, now: OffsetDateTime) -> Result<(Authority, Issued), rcgen::Error> {
         let expires = now + AUTHORITY_VALID_FOR;
         let mut params = params(&format!("billingd authority {id:016x}"), &[], now, expires)?;
@@ -86,7 +90,8 @@ impl Authority {
         Ok((Authority { issuer, expires }, own))
     }
 
-    /// Finds the authority of `key_pem` in `bundle_pem`, which holds two while one is replaced.
+    /// Loads the CA whose key is `key_pem`. `bundle_pem` holds two certificates while one is
+    /// replaced. Fails if none has this key and is unexpired.
     pub fn open(
         bundle_pem: &str,
         key_pem: &str,
@@ -107,6 +112,9 @@ impl Authority {
         Err("ca.crt has expired, or ca.key is not its key".into())
     }
 
+    /// Creates a key and signs its certificate, which has the roles in its organization field. It
+    /// expires after `valid_for`, or with the CA if that is sooner. Only a subject with hosts may
+    /// use it as a server.
     pub fn issue(
         &self,
         subject: Subject,

@@ -71,7 +71,8 @@ impl Cluster {
         &self.endpoints
     }
 
-    /// The client, whether or not a node answers.
+    /// Returns the client, whether or not a node answers. Fails if the credentials could not be
+    /// loaded.
     pub fn configured_client(&self) -> Result<&Client, Problem> {
         let client = self.client.as_ref();
         client.map_err(|error| Problem::failed(error.to_string(), ""))
@@ -83,7 +84,7 @@ impl Cluster {
     }
 
     /// The client, for any call. Fails at once when no endpoint accepts connections: the client
-    /// itself would retry until its deadline.
+    /// itself would retry until its deadline. Only the first call tests the connections.
     pub async fn client(&self) -> Result<Client, Problem> {
         let client = self.configured_client()?;
         let is_reachable = *self
@@ -106,7 +107,8 @@ impl Cluster {
         errors.any(|error| ready(error.is_none())).await
     }
 
-    /// Names each endpoint and the reason why it cannot be used.
+    /// Builds the error for a cluster that cannot be used. Connects to each endpoint again, to name
+    /// the reason for each.
     pub async fn no_node_answers(&self) -> Problem {
         if let Err(problem) = self.configured_client() {
             return problem;
@@ -158,7 +160,8 @@ impl Cluster {
         }
     }
 
-    /// The status that one node reports. The error is one line.
+    /// Asks one node for its status. The error is one line. A denial is noted for
+    /// [`Cluster::was_denied`].
     pub async fn status_of(&self, address: &str) -> Result<v1::GetStatusResponse, String> {
         let client = self.configured_client().map_err(Problem::what)?;
         client.status_of(address).await.map_err(|failure| {
@@ -171,7 +174,7 @@ impl Cluster {
         })
     }
 
-    /// The leader's status. Without a leader that of any node.
+    /// Returns the leader's status, or that of any node if no leader answers.
     pub async fn status(&self) -> Result<v1::GetStatusResponse, Problem> {
         let any = self.client().await?.status().await?;
         if any.role() == v1::NodeRole::Leader || any.leader_address.is_empty() {
@@ -180,6 +183,7 @@ impl Cluster {
         Ok(self.status_of(&any.leader_address).await.unwrap_or(any))
     }
 
+    /// Reads an invoice with its balance. The read is linearizable.
     pub async fn invoice(&self, invoice_id: &str) -> Result<InvoiceFacts, Problem> {
         let client = self.client().await?;
         Ok(client.get_balance(invoice_id, false).await?.into())
@@ -196,8 +200,9 @@ impl Cluster {
         taken.map_err(|failure| one_line(&failure))
     }
 
-    /// The problem for an acquire without a session that got no answer. First waits until the
-    /// request is withdrawn: no lease should be held whose token is not known.
+    /// Builds the error for an acquire without a session that got no answer. First waits until the
+    /// client has taken the request back, so that no lease is held whose token is not known. Only
+    /// if that does not happen in time is a lost answer an unknown outcome.
     pub async fn unanswered_acquire(&self, invoice_id: &str, failure: Failure) -> Problem {
         let withdrawn = match &self.client {
             Ok(client) => client.given_back(self.timeout).await,

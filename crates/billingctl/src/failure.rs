@@ -194,6 +194,7 @@ fn status_text(status: &Status) -> String {
     }
 }
 
+/// Returns the error's text. A refused connection is just `connection refused`.
 pub fn io_message(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),

@@ -56,6 +56,7 @@ const COLUMNS_DEFAULT: u16 = 100;
 
 /// Runs one command line, whose first argument is the program's name. Blocks, and starts its own
 /// tokio runtime. A command with neither TLS nor a token runs in `without_credentials(&env)`.
+/// `main` passes a function that makes connections present a local node's operator token.
 pub fn run(
     args: Vec<OsString>,
     env: Env,

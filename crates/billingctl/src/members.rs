@@ -113,7 +113,7 @@ pub fn strength(voters: u64) -> String {
     }
 }
 
-/// The membership after a promotion or a removal.
+/// Returns the card that shows the voters and learners after a promotion or a removal.
 pub fn changed(mut members: Vec<v1::Member>) -> Card {
     members.sort_by_key(|member| member.node_id);
     let ids = |wanted: fn(&v1::Member) -> bool, separator| {

@@ -23,13 +23,14 @@ impl Message {
     }
 }
 
-/// Adds the next command where one helps.
+/// Puts a refusal into words, with the next command where one helps.
 pub fn explained(rejection: &Rejection) -> Message {
     Message::new(in_words(rejection), next_after(rejection))
 }
 
-/// As [`explained`], for a line of `invoice submit`. A debt of 80 that rises to 85 keeps its id:
-/// under a second id, workers would take 165.
+/// As [`explained`], with the advice for a line of `invoice submit`. `correct_attempted` says that
+/// the flag was given. It never advises a second id for the same debt: if 80 rise to 85, workers
+/// would then take 165.
 pub fn of_statement(rejection: &Rejection, correct_attempted: bool) -> Message {
     let next = match rejection {
         Rejection::HeldByOther { .. } | Rejection::AttemptOpen { .. } => {

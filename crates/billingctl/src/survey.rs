@@ -37,8 +37,8 @@ pub struct MemberAnswer<'a> {
 }
 
 impl Survey {
-    /// Asks all nodes at the same time, so that a node that hangs delays the others by one time-out
-    /// at most.
+    /// Asks all endpoints at the same time, and then the members that no endpoint has led to. Asks
+    /// each twice, to time the round trip. Never fails: the survey keeps each error.
     pub async fn take(cluster: &Cluster, env: &Env) -> Survey {
         let asked = ask_all(cluster, env, cluster.endpoints().to_vec(), true).await;
         let mut survey = Survey { asked };
@@ -71,6 +71,7 @@ impl Survey {
             .collect()
     }
 
+    /// The addresses that have answered, each with its answer.
     pub fn answers(&self) -> impl Iterator<Item = (&SurveyedAddress, &NodeAnswer)> {
         self.asked
             .iter()
@@ -86,6 +87,7 @@ impl Survey {
             .collect()
     }
 
+    /// The status of each node that has answered, once.
     pub fn statuses(&self) -> Vec<&v1::GetStatusResponse> {
         self.nodes()
             .into_iter()
@@ -120,6 +122,7 @@ impl Survey {
         members
     }
 
+    /// The members in order of id, each with its answer or the reason why there is none.
     pub fn members_asked(&self) -> Vec<MemberAnswer<'_>> {
         self.members()
             .into_iter()
@@ -130,6 +133,7 @@ impl Survey {
             .collect()
     }
 
+    /// The voters among [`Survey::members_asked`], whether or not they have answered.
     pub fn voters(&self) -> Vec<MemberAnswer<'_>> {
         self.members_asked()
             .into_iter()

@@ -44,8 +44,9 @@ pub struct InvoiceFacts {
     /// Whether the owner has named the bill's due date. `None`: the debt is not stated, or a
     /// version before 0.4 has stored it.
     pub has_due_date: Option<bool>,
-    /// Set while entries, a hold or a cancellation wait for the first statement of the debt. It
-    /// says from which owner and for which customer the ledger expects that statement.
+    /// Set while entries, a hold (which puts off charges) or a cancellation wait for the first
+    /// statement of the debt. It says from which owner and for which customer the ledger expects
+    /// that statement.
     pub awaited: Option<Awaited>,
 
     /// `None`: the node is older than 0.3 and keeps no balances. See also [`InvoiceFacts::sums`].
@@ -289,7 +290,7 @@ impl InvoiceFacts {
         self.balance.unwrap_or_default()
     }
 
-    /// Whether entries, a hold or a cancellation wait for the first statement of the debt.
+    /// Whether the debt is not stated yet, and entries, a hold or a cancellation wait for it.
     pub fn awaits_debt(&self) -> bool {
         self.awaited.is_some()
     }

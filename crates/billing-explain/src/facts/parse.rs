@@ -1,4 +1,8 @@
 //! Parses a node's answer into [`InvoiceFacts`]. Refuses nothing: see that type for the reasons.
+//!
+//! - `awaited`: the debt is not stated yet, and something waits for it, such as an early payment.
+//! - `closing_object`: a worker must still cancel the invoice's PaymentIntent.
+//! - `attempt_outdated`: a worker must cancel the open attempt, because the amount due has changed.
 
 use billing_core::{
     Awaited, Balance, Bill, Currency, NextStepKind, Owner, Priority, ProviderAccount, Reference,
@@ -105,6 +109,7 @@ fn references(ids: &[String]) -> Vec<Reference> {
     ids.iter().map(|text| id(text)).collect()
 }
 
+/// Reads a currency in any letter case. Anything but three letters becomes [`NO_CURRENCY`].
 fn currency(code: &str) -> Currency {
     unchecked(code.to_ascii_uppercase())
         .or_else(|_| unchecked(NO_CURRENCY))
@@ -122,7 +127,7 @@ fn first_currency(message: &v1::InvoiceBalance) -> Option<Currency> {
         .map(currency)
 }
 
-/// The ledger's amounts are unsigned. Only the wire has them as `int64`.
+/// Reads an amount in minor units. A negative one, which no node sends, becomes 0.
 fn minor(amount: i64) -> u64 {
     u64::try_from(amount).unwrap_or(0)
 }
@@ -131,6 +136,7 @@ fn attempt_number(number: u32) -> billing_core::AttemptNumber {
     unchecked(u64::from(number)).expect("a stored attempt number can be any u32")
 }
 
+/// `None`: the time is missing, or is not in the years 1970 to 9999.
 fn time(at: Option<&Timestamp>) -> Option<WallTime> {
     wall_time(at?, "at").ok()
 }
@@ -147,6 +153,8 @@ fn bill(invoice: &v1::Invoice) -> Option<Bill> {
     })
 }
 
+/// Returns the owner and the customer that the ledger expects for a debt that is not stated yet.
+/// `None`: nothing waits for a debt.
 fn awaited(message: &v1::InvoiceBalance) -> Option<Awaited> {
     if !message.awaits_debt {
         return None;

@@ -23,8 +23,8 @@ use crate::visit::{Fields, Visit, invoice_url};
 /// assets/page.js gives the button the same text when a field changes the result.
 const SHOW_PREVIEW: &str = "Show the new balance";
 
-/// Shows the form. If the operator has `posted` it and not only asked for the preview, performs
-/// the action.
+/// Shows the form. If the operator has `posted` it and not only asked for the preview, performs the
+/// action. After a success it redirects. Only an operator may use it.
 pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Response, Status> {
     let is_named = |action: &Action| action.name() == visit.query.get("do");
     let named = Action::ALL

@@ -13,6 +13,8 @@ const DAY_S: u64 = 86_400;
 /// than this, it is too uncertain to show to every viewer.
 const DISK_LOW_BYTES: u64 = 10 << 30;
 
+/// Renders a banner for each present problem: no leader, unreachable voters, the disk, the clock,
+/// no ledger, and charges or leases that are held back.
 pub fn all(visit: &Visit<'_>) -> Markup {
     let node = &visit.node;
     let plain = |tone, title, text| banner(tone, title, text, html! {});

@@ -10,6 +10,7 @@ use super::layout;
 use super::parts::{PAGE_ROWS, empty, fact, pager};
 use crate::visit::{Visit, invoice_url};
 
+/// Renders `/cluster`: the members, this node's figures, and one page of leases.
 pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     let request = v1::ListLeasesRequest {
         page_size: PAGE_ROWS,

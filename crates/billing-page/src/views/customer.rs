@@ -18,7 +18,8 @@ const CUSTOMERS_SHOWN: u32 = 10;
 /// The sums that are shown even if they are zero.
 const MAIN_SUMS: [&str; 3] = ["owed", "paid", "open"];
 
-/// Adds up the balances of the selected invoices on all pages, for each currency.
+/// Renders the sums of the selected invoices on all pages, for each currency. With more than
+/// [`TOTALLED_PAGES_MAX`] pages, renders a notice instead.
 pub async fn totals(visit: &Visit<'_>, selection: &Selection) -> Result<Markup, Status> {
     let mut totals = BTreeMap::<String, Vec<(&str, u128)>>::new();
     let mut token = String::new();
@@ -69,7 +70,8 @@ pub async fn totals(visit: &Visit<'_>, selection: &Selection) -> Result<Markup, 
     })
 }
 
-/// An index finds these at once, while a scan of a large ledger takes many pages. Nothing is shown
+/// Renders links to the first customers whose name begins with `text`, as typed or capitalized. An
+/// index finds these at once, while a scan of a large ledger takes many pages. Nothing is shown
 /// while the node builds that index.
 pub async fn beginning_with(visit: &Visit<'_>, text: &str) -> Markup {
     let mut found = Vec::new();

@@ -20,6 +20,7 @@ use crate::visit::{Fields, Visit, url, version_of};
 /// The next page has older audit records.
 const RECORDS_PER_PAGE: u32 = 200;
 
+/// Renders `/invoice`: the summary, the advice, the balance, the story and the details.
 pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     let id = visit.query.get("id");
     let state = visit.api.invoice(id, true).await?;
@@ -82,6 +83,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     Ok(layout::live(visit, id, content))
 }
 
+/// Renders the invoice's details as the entries of a `dl`.
 pub fn facts(state: &InvoiceFacts) -> Markup {
     html! { @for (label, value) in details(state) { (fact(label, &value)) } }
 }

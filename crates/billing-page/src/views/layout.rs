@@ -15,7 +15,7 @@ const NAVIGATION: [(&str, &str); 3] = [
     ("/cluster", "Cluster"),
 ];
 
-/// A view that refreshes itself.
+/// Renders a page with the cluster's banners, which the browser refreshes by itself.
 pub fn live(visit: &Visit<'_>, title: &str, content: Markup) -> Response {
     let main = html! {
         div.freshness {
@@ -35,7 +35,7 @@ pub fn live(visit: &Visit<'_>, title: &str, content: Markup) -> Response {
     page(Some(visit), StatusCode::OK, title, main)
 }
 
-/// A view that is too slow to refresh in a large ledger.
+/// As [`live`], but without refreshes: for a view that is slow to read in a large ledger.
 pub fn still(visit: &Visit<'_>, title: &str, content: Markup) -> Response {
     let main = html! {
         div.freshness {
@@ -48,7 +48,8 @@ pub fn still(visit: &Visit<'_>, title: &str, content: Markup) -> Response {
     page(Some(visit), StatusCode::OK, title, main)
 }
 
-/// Without a `visit`, the page shows nothing about the cluster.
+/// Wraps `main` in the HTML document, with the menu and the footer. Without a `visit`, the page
+/// shows nothing about the cluster.
 pub fn page(visit: Option<&Visit<'_>>, code: StatusCode, title: &str, main: Markup) -> Response {
     let document = html! {
         (DOCTYPE)
@@ -127,7 +128,8 @@ fn menu(visit: &Visit<'_>) -> Markup {
     }
 }
 
-/// Says why a request failed before it could change anything.
+/// Renders the error page for a request that failed before it could change anything. The HTTP
+/// status follows from the gRPC code.
 pub fn error(visit: Option<&Visit<'_>>, status: &Status) -> Response {
     let (code, title) = match status.code() {
         Code::NotFound => (StatusCode::NOT_FOUND, "Not found"),

@@ -14,6 +14,8 @@ use crate::visit::{Visit, url};
 
 const DATE_FIELDS: [&str; 3] = ["date", "from", "to"];
 
+/// Renders `/invoices`: one page of the selected invoices, with tabs, a date filter, and the totals
+/// of a selected customer. Only a list that the node has an index for refreshes itself.
 pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     use InvoiceStatus::{Cancelled, Paid, Pending, Unspecified};
     let selection = Selection::parse(visit)?;

@@ -11,6 +11,7 @@ use super::table::invoice_table;
 use crate::selection::group_key;
 use crate::visit::{Visit, url};
 
+/// Returns the heading of a group in the report.
 pub fn group_name(group: ReportGroup) -> &'static str {
     match group {
         ReportGroup::Collected => "Collected",
@@ -45,7 +46,9 @@ fn invoices(count: u64) -> String {
     format!("{} invoice{plural}", grouped(count))
 }
 
-/// A node without sums says why, since zeros would look like an answer.
+/// Renders the sum of each group for each currency, with a link to its invoices. In a live ledger,
+/// test payments are taken out of the collected sum. A node without sums says why, since zeros
+/// would look like an answer.
 pub fn sums(visit: &Visit<'_>, report: &Result<GetReportResponse, Status>) -> Markup {
     use ReportGroup::{
         Awaiting, Collected, CollectedInTest, Declined, Gap, InDoubt, Open, ToRefund,
@@ -101,7 +104,8 @@ pub fn sums(visit: &Visit<'_>, report: &Result<GetReportResponse, Status>) -> Ma
         }
 }
 
-/// The groups of invoices that have a next step outside of REVIEW.
+/// Renders a card for each currency's gaps, and for its entries that wait for their invoice. These
+/// need an operator although they are not in REVIEW.
 pub fn waiting(report: &GetReportResponse) -> Markup {
     let groups = [ReportGroup::Gap, ReportGroup::Awaiting];
     html! {
@@ -119,7 +123,8 @@ pub fn waiting(report: &GetReportResponse) -> Markup {
     }
 }
 
-/// Amounts of two currencies cannot be compared, so each currency has its own order.
+/// Renders the largest declined invoices, or nothing if there are none. Amounts of two currencies
+/// cannot be compared, so each currency has its own order.
 pub fn declined(visit: &Visit<'_>, report: &GetReportResponse) -> Markup {
     let count = |report: &CurrencyReport| total(report, ReportGroup::Declined).0;
     let currencies = || {

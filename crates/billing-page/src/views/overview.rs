@@ -24,6 +24,7 @@ const PENDING_READ: u32 = 1_000;
 /// The newest audit records of an invoice in doubt that are searched for the cause.
 const RECORDS_READ: u32 = 4;
 
+/// Renders `/`: invoices in REVIEW, declined or in doubt, then the sums, and the run's progress.
 pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     let Visit { api, node, .. } = visit;
     let run = visit

@@ -22,7 +22,7 @@ pub const STATUSES: [InvoiceStatus; 9] = [
     InvoiceStatus::Cancelled,
 ];
 
-/// `In doubt`
+/// Returns the status for people, such as `In doubt`.
 pub fn status_name(status: InvoiceStatus) -> String {
     capitalized(&status_key(status).to_lowercase().replace('_', " "))
 }
@@ -39,6 +39,7 @@ pub fn badge(status: InvoiceStatus) -> Markup {
     html! { span.badge data-status=(status_key(status)) { (status_name(status)) } }
 }
 
+/// Puts the first letter in upper case, and escapes control characters.
 pub fn capitalized(text: &str) -> String {
     let text = clean(text);
     let mut chars = text.chars();
@@ -50,18 +51,20 @@ pub fn capitalized(text: &str) -> String {
         .collect()
 }
 
-/// A message of the node as a sentence.
+/// Capitalizes a message of the node, and ends it with one full stop.
 pub fn sentence(message: &str) -> String {
     capitalized(message.trim_end_matches('.')) + "."
 }
 
-/// `tone` is a class of the style sheet: `good`, `warn` or `bad`.
+/// Renders a notice with a title, a text and a button. `tone` is a class of the style sheet:
+/// `good`, `warn` or `bad`.
 pub fn banner(tone: &str, title: &str, text: &str, button: Markup) -> Markup {
     html! {
         div.banner.(tone) data-key=(title) { p { strong { (title) } " " (clean(text)) } (button) }
     }
 }
 
+/// Renders the notice that stands in for an empty list.
 pub fn empty(title: &str, text: &str) -> Markup {
     html! { p.empty { strong { (title) } " " (clean(text)) } }
 }
@@ -71,8 +74,9 @@ pub fn fact(name: &str, value: &str) -> Markup {
     html! { @if !value.is_empty() { div data-key=(name) { dt { (name) } dd { (clean(value)) } } } }
 }
 
-/// A section that is slow to read in a large ledger. A refresh runs `read` only if `version` or the
-/// viewer's time zone has changed.
+/// Wraps a section that is slow to read in a large ledger. A refresh runs `read` only if `version`
+/// or the viewer's time zone has changed. Otherwise the section is sent empty, and the browser
+/// keeps what it shows.
 pub async fn costly(
     visit: &Visit<'_>,
     version: &str,

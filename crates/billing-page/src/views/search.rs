@@ -8,6 +8,8 @@ use tonic::{Code, Status};
 use crate::selection::Selection;
 use crate::visit::{Visit, url};
 
+/// Redirects to the invoice with exactly this id or to the only one with this payment, and
+/// otherwise to the list of matches.
 pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     let text = visit.query.get("q").trim();
     let to = match only_invoice(visit, text).await? {

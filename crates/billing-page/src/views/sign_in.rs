@@ -6,7 +6,8 @@ use maud::html;
 
 use super::{layout, parts::sentence};
 
-/// After the sign-in, the browser goes to `next`. `problem` may be empty.
+/// Renders the sign-in form with the HTTP status `code`. After the sign-in, the browser goes to
+/// `next`. `problem` may be empty.
 pub fn form(code: StatusCode, next: &str, problem: &str) -> Response {
     let main = html! {
         form #sign-in .card.dialog method="post" action="/sign-in" {

@@ -14,7 +14,8 @@ use crate::visit::{Visit, invoice_url};
 
 const REASON_CHARS_LISTED: usize = 120;
 
-/// `causes` explain the first rows. The other rows show [`why`].
+/// Renders one row for each invoice. `causes` explain the status of the first rows. The other rows
+/// show [`why`].
 pub fn invoice_table(visit: &Visit<'_>, invoices: &[InvoiceFacts], causes: &[Markup]) -> Markup {
     html! {
         table.invoices {
@@ -61,7 +62,8 @@ fn amount(state: &InvoiceFacts) -> Markup {
     }
 }
 
-/// In a ledger without real money, every view says so already.
+/// Renders `Test` for an invoice in test mode, but only in a live ledger. In any other, every view
+/// says so already.
 pub fn test_badge(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
     html! { @if visit.ledger.live && state.is_test() { " " span.badge.warn { "Test" } } }
 }
@@ -88,11 +90,12 @@ fn dates(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
     }
 }
 
+/// Renders the reason for a status, cut to the length that a list shows.
 pub fn cause(text: &str) -> Markup {
     html! { (clean(&short(text, REASON_CHARS_LISTED))) }
 }
 
-/// Why the invoice has its status, as far as its state tells.
+/// Says why the invoice has its status, as far as its state tells. Empty: there is nothing to add.
 pub fn why(state: &InvoiceFacts) -> String {
     let disputed = state.amount_text(state.sums().disputed.cast_signed());
     match state.api_status() {

@@ -72,13 +72,13 @@ pub struct NodeHosts {
 }
 
 impl NodeHosts {
-    /// The first host, written as it stands before the port in an address.
+    /// Returns the first host, in brackets if it is an IPv6 address, so that `:port` can follow.
     pub fn address_host(&self) -> String {
         address_host(&self.hosts[0])
     }
 }
 
-/// A host as an address has it before the port.
+/// Puts an IPv6 address in brackets, so that `:port` can follow. Any other host stays as it is.
 pub fn address_host(host: &str) -> String {
     if host.contains(':') {
         format!("[{host}]")
@@ -87,6 +87,7 @@ pub fn address_host(host: &str) -> String {
     }
 }
 
+/// Parses `ID=HOST,HOST`. The id must be 1 or more, and [`host`] checks each host.
 pub(super) fn node_hosts(text: &str) -> Result<NodeHosts, String> {
     let parts = text.split_once('=');
     let Some((Ok(id @ 1..), hosts)) = parts.map(|(id, hosts)| (id.parse(), hosts)) else {
@@ -96,6 +97,8 @@ pub(super) fn node_hosts(text: &str) -> Result<NodeHosts, String> {
     Ok(NodeHosts { id, hosts })
 }
 
+/// Parses a DNS name or an IP address, without a port. Drops the brackets around an address and the
+/// dot at the end of a name. Refuses `0.0.0.0` and `::`.
 pub(super) fn host(host: &str) -> Result<String, String> {
     match host.trim_matches(['[', ']']).parse::<IpAddr>() {
         Ok(ip) if !ip.is_unspecified() => Ok(ip.to_string()),
@@ -106,6 +109,9 @@ pub(super) fn host(host: &str) -> Result<String, String> {
     }
 }
 
+/// Checks the name of a person or a program, which also names its files. It has letters, digits and
+/// `-_.@`, begins with a letter or a digit, and has at most [`NAME_BYTES_MAX`] bytes. Refuses `ca`
+/// and `node-*` in any letter case.
 pub(super) fn client_name(name: &str) -> Result<String, String> {
     let allowed = |c: char| c.is_alphanumeric() || "-_.@".contains(c);
     if name.len() > NAME_BYTES_MAX

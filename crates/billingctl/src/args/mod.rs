@@ -91,7 +91,8 @@ pub struct Cli {
     pub noun: Noun,
 }
 
-/// The declaration of [`Cli`]. The help of a subcommand only names the global options.
+/// Builds the clap command for [`Cli`]. The help of a subcommand only names the global options, and
+/// does not describe them.
 pub fn command() -> Command {
     let root = Cli::command();
     let hidden: Vec<Arg> = root

@@ -90,7 +90,8 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// The id, if the command is to change one invoice.
+    /// Returns the id if the command is to change one invoice. None for a file, a filter, or any
+    /// dry run.
     pub fn single(&self) -> Option<String> {
         self.invoice_id.clone().filter(|_| !self.dry_run)
     }

@@ -41,7 +41,8 @@ impl Zone {
     }
 }
 
-/// The id for a customer's name, which is what tables show. An id stays as it is.
+/// Turns a customer's name, as lists show it, into the customer's id. An id stays as it is, and so
+/// does a text that makes no valid id.
 pub fn customer(text: String) -> String {
     billing_sheets::customer_id(&text).map_or(text, |id| id.to_string())
 }
@@ -70,6 +71,8 @@ pub fn endpoint(text: &str) -> Result<String, String> {
     }
 }
 
+/// Checks an address of the form `host:port`, with a port above 0. Drops `http://` or `https://`,
+/// and a slash at the end.
 pub fn host_port(text: &str) -> Result<String, String> {
     let text = text
         .trim()

@@ -24,6 +24,7 @@ pub struct Sheet {
 }
 
 impl Sheet {
+    /// Returns these flags as the options of the file reader.
     pub fn options(&self) -> Options {
         Options {
             columns: self.columns.clone().unwrap_or_default(),

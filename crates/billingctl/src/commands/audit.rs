@@ -16,6 +16,7 @@ use crate::{
     },
 };
 
+/// Prints audit records, or verifies the hash chain of all records that are kept.
 pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Problem> {
     let client = context.cluster.client().await?;
     match verb {

@@ -39,6 +39,8 @@ const MODE: u32 = 0o600;
 /// and a node makes it with a low priority.
 const PART_PATIENCE: Duration = Duration::from_secs(120);
 
+/// Lets these nodes, or else all endpoints, write a snapshot at the same time. Exits with 2 if one
+/// of them fails.
 pub async fn snapshot(
     mut context: Context<'_, '_>,
     nodes: Vec<String>,
@@ -78,6 +80,8 @@ pub async fn snapshot(
     })
 }
 
+/// Writes a backup to a file, to stdout, or into a folder of scheduled backups. In a folder it also
+/// verifies the ledger, and deletes abandoned files and the backups beyond `--keep`.
 pub async fn backup(mut context: Context<'_, '_>, backup: Backup) -> Result<Exit, Problem> {
     if let Some(dir) = &backup.dir {
         return into_folder(context, dir, backup.keep).await;
@@ -278,6 +282,7 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     PathBuf::from(name)
 }
 
+/// Checks a backup file as a restore would, and prints its contents. Calls no node.
 pub fn verify(mut context: Context<'_, '_>, path: &Path) -> Result<Exit, Problem> {
     let (whole, ledger) = verified(&mut context, path)?;
     let name = path.display().to_string();
@@ -305,6 +310,8 @@ fn verified(context: &mut Context<'_, '_>, path: &Path) -> Result<(Whole, Ledger
     Ok((whole, ledger))
 }
 
+/// Verifies the backup, and runs `billingd restore` for each `--node` with one restore id. Stops at
+/// the first failure, and leaves the folders that it has made.
 pub async fn restore(mut context: Context<'_, '_>, restore: Restore) -> Result<Exit, Problem> {
     // Each `billingd restore` verifies the file again. Here a broken one is refused before any
     // folder is made.

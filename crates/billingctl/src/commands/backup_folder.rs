@@ -46,12 +46,13 @@ impl<'a> BackupFolder<'a> {
             .try_for_each(|parent| fs::File::open(parent)?.sync_all())
     }
 
+    /// Returns the path of the next backup, `LEDGER-TIME.backup`. Creates nothing.
     pub fn new_file(&self) -> PathBuf {
         self.dir.join(&self.new_name)
     }
 
-    /// The files before the newest `keep` backups, also unfinished ones. A name from the future
-    /// does not count, so a wrong clock cannot make the new backup outdated.
+    /// Lists the files that are older than the newest `keep` backups, also unfinished ones. A name
+    /// from the future does not count, so a wrong clock cannot make the new backup outdated.
     pub fn outdated(&self, keep: NonZeroUsize) -> io::Result<Vec<PathBuf>> {
         let names = self.names_up_to(&self.new_name)?;
         let oldest_kept = names

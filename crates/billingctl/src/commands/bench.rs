@@ -1,5 +1,7 @@
 //! `billingctl bench`: measures how many leases a second a running cluster grants and takes back.
 //! Uses random invoice ids, and leaves no lease behind.
+//!
+//! A *pair* is one acquire with its release.
 
 use std::{sync::Arc, time::Duration};
 
@@ -88,6 +90,8 @@ impl Tally {
     }
 }
 
+/// Opens sessions, lets the callers acquire and release until the time is up or a signal arrives,
+/// and prints the rate and the latencies. Fails if no pair was completed.
 pub async fn run(mut context: Context<'_, '_>, bench: Bench) -> Result<Exit, Problem> {
     let mut signals = Signals::listen()?;
     let mut random = [0; PREFIX_BYTES];

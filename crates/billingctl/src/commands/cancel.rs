@@ -21,6 +21,9 @@ use crate::{
     text::{quoted, span},
 };
 
+/// Cancels one invoice, or the many that a file or a filter selects. With `--wait`, waits until a
+/// worker has cancelled an open payment. With `--even-if-unknown`, also cancels an id whose debt is
+/// not stated yet.
 pub async fn run(mut context: Context<'_, '_>, cancel: Cancel) -> Result<Exit, Problem> {
     let Cancel {
         selection,

@@ -58,6 +58,7 @@ pub async fn outcome(
     }
 }
 
+/// Whether a payment may be running in this status: CHARGING, IN_DOUBT or WAITING.
 pub fn has_open_payment(status: InvoiceStatus) -> bool {
     matches!(
         status,

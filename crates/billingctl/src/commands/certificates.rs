@@ -23,6 +23,8 @@ use crate::{
     text::quoted,
 };
 
+/// Creates a CA and a certificate for each node, writes them to `--dir`, and prints the commands
+/// that start the cluster. Writes nothing if one of the files exists.
 pub fn init_tls(mut context: Context<'_, '_>, init: &InitTls) -> Result<Exit, Problem> {
     let dir = &init.options.dir;
     let now = now(&context)?;
@@ -40,6 +42,8 @@ pub fn init_tls(mut context: Context<'_, '_>, init: &InitTls) -> Result<Exit, Pr
     Ok(Exit::Done)
 }
 
+/// Signs certificates for nodes or for one client with the CA in `--dir`, and writes them there
+/// with new keys. Replaces files only with `--renew`.
 pub fn issue_cert(mut context: Context<'_, '_>, issue: &IssueCert) -> Result<Exit, Problem> {
     let dir = &issue.options.dir;
     let now = now(&context)?;
@@ -64,6 +68,7 @@ pub fn issue_cert(mut context: Context<'_, '_>, issue: &IssueCert) -> Result<Exi
     Ok(Exit::Done)
 }
 
+/// Loads the CA from `ca.crt` and `ca.key` in `dir`.
 pub(super) fn open_authority(dir: &Path, now: OffsetDateTime) -> Result<Authority, Problem> {
     let bundle = read(dir, "ca.crt")?;
     let key = read(dir, "ca.key")?;
@@ -95,6 +100,7 @@ pub(super) fn now(context: &Context<'_, '_>) -> Result<OffsetDateTime, Problem> 
         .map_err(|error| Problem::failed(error.to_string(), "set this machine's clock"))
 }
 
+/// Returns the certificate subject of each node. Refuses an id that is named twice.
 pub(super) fn node_subjects(nodes: &[NodeHosts]) -> Result<Vec<Subject>, Problem> {
     let mut ids = BTreeSet::new();
     match nodes.iter().find(|node| !ids.insert(node.id)) {
@@ -148,8 +154,9 @@ fn write_all(
     Ok(())
 }
 
-/// Writes one file in `dir`, atomically and durably. A replaced file keeps its owner and its mode,
-/// so that the node that uses it can still read it.
+/// Writes one file in `dir`, atomically and durably, and creates `dir` if it is missing. Fails if
+/// the file exists, unless `replace` is set. A replaced file keeps its owner and its mode, so that
+/// the node that uses it can still read it.
 pub(super) fn write(
     dir: &Path,
     path: &Path,
@@ -175,6 +182,7 @@ pub(super) fn write(
     File::open(dir)?.sync_all()
 }
 
+/// Quotes a path for a shell.
 pub(super) fn shell_word(path: &Path) -> String {
     quoted(&path.display().to_string())
 }

@@ -17,6 +17,8 @@ use crate::{
     text::quoted,
 };
 
+/// Lists open charges, resolves one, strikes an entry, or forgets an object. After a change it
+/// prints the new status, and any decision that the invoice still needs.
 pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Problem> {
     let (invoice_id, now) = match verb {
         Verb::List {

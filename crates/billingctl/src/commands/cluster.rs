@@ -23,6 +23,8 @@ use crate::{
     },
 };
 
+/// Runs a `cluster` subcommand. `pause-provider` refuses a provider that no charge has used, unless
+/// `--force` is given.
 pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Problem> {
     match verb {
         Verb::Status => status(context).await,

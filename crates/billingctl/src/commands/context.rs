@@ -64,7 +64,8 @@ impl Context<'_, '_> {
         Ok(Exit::Done)
     }
 
-    /// How many rows a list prints. 0: all.
+    /// Returns how many rows a list prints: `--limit`, or else 100 on a terminal and all elsewhere.
+    /// 0: all.
     pub fn limit(&self, limit: &Limit) -> u64 {
         let default = self.streams.stdout_columns.map_or(0, |_| TERMINAL_ROWS);
         limit.limit.unwrap_or(default)
@@ -114,6 +115,7 @@ impl Context<'_, '_> {
         now
     }
 
+    /// The current time in the zone of `--time-zone`, or else in UTC.
     pub fn now_in(&self, zone: &Zone) -> Zoned {
         self.now().to_zoned(zone.or_utc())
     }
@@ -123,7 +125,7 @@ impl Context<'_, '_> {
         Timestamp::from_millisecond(now_ms).unwrap_or(Timestamp::MAX)
     }
 
-    /// Writes a line to stderr, after the output so far.
+    /// Flushes stdout, and writes a line to stderr with its control characters escaped.
     pub fn say(&mut self, text: &str) {
         // A failed write to stdout fails the command when it ends.
         let _ = self.streams.stdout.flush();
@@ -132,7 +134,7 @@ impl Context<'_, '_> {
     }
 
     /// Tells the operator what will be done. On a terminal asks first, and only `y` or `yes` goes
-    /// on.
+    /// on. Without a terminal it goes on unasked.
     pub fn confirm(&mut self, what: &str) -> Result<(), Problem> {
         self.say(what);
         if !self.streams.stdin_is_terminal {
@@ -166,7 +168,7 @@ impl Context<'_, '_> {
     }
 }
 
-/// Tells the operator how the dates of the command are read.
+/// Returns the note that names the time zone in which the command's dates are read.
 pub fn zone_note(now: &Zoned) -> String {
     format!("reading dates in time zone {}", zone_name(now))
 }
@@ -180,7 +182,8 @@ pub fn page_size(limit: u64) -> u32 {
     }
 }
 
-/// Asks for the invoices with this status, in full pages. `Unspecified`: all invoices.
+/// Builds the request for the invoices with this status, in full pages. `Unspecified`: all
+/// invoices.
 pub fn list_request(status: v1::InvoiceStatus, stale_ok: bool) -> v1::ListInvoicesRequest {
     v1::ListInvoicesRequest {
         status: status.into(),
@@ -190,8 +193,9 @@ pub fn list_request(status: v1::InvoiceStatus, stale_ok: bool) -> v1::ListInvoic
     }
 }
 
-/// Makes a call for each item and hands the answers to `answered`, in order. The first error stops
-/// it: no other call begins, and those already sent are waited for, so that no answer is lost.
+/// Makes a call for each item, [`CALLS_AT_ONCE`] at a time, and hands the answers to `answered`, in
+/// order. The first error stops it: no other call begins, and those already sent are waited for, so
+/// that no answer is lost.
 pub async fn call_each<Item, Answer, Call>(
     items: Vec<Item>,
     call: impl Fn(Item) -> Call,

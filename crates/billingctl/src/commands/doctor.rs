@@ -30,6 +30,7 @@ const READ_MAX: usize = 100_000;
 const READY_WAIT_MAX: Duration = Duration::from_secs(1);
 const READY_ASK_EVERY: Duration = Duration::from_millis(200);
 
+/// Runs all checks, and prints them. Exits with 1 if one fails, and with 2 if no node answers.
 pub async fn run(mut context: Context<'_, '_>, args: &Doctor) -> Result<Exit, Problem> {
     let survey = take_survey(context.cluster, &context.env).await;
     if survey.best().is_none() {
@@ -47,7 +48,7 @@ pub async fn run(mut context: Context<'_, '_>, args: &Doctor) -> Result<Exit, Pr
         objects_to_close(cluster, stale_ok, context.env.clock.wall_ms())
     );
     checks.extend([test_payments.check(), objects.check()]);
-    // A node without reports has neither awaited debts nor gaps.
+    // A node without reports has neither gaps nor entries that wait for their debt.
     if let Ok(client) = cluster.client().await
         && let Ok(report) = client.report(0, stale_ok).await
     {

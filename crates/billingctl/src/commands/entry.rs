@@ -33,7 +33,9 @@ fn typed<'a>(kind: EntryKind, entry: &'a Entry, payment: &'a str) -> TypedEntry<
     }
 }
 
-/// Reads the invoice of a new entry. With `even_if_unknown`, an id without a debt awaits one.
+/// Reads the invoice of a new entry. With `even_if_unknown`, an id that is unknown or has no debt
+/// is returned as one that waits for its debt. That fails in a cluster whose upgrade is not
+/// finished.
 pub async fn read_invoice(
     cluster: &Cluster,
     invoice_id: &str,
@@ -74,6 +76,7 @@ pub fn with_advice_for_unknown(failure: Failure) -> Problem {
     }
 }
 
+/// Records a credit note, as [`record`] describes.
 pub async fn credit(context: Context<'_, '_>, credit: Credit) -> Result<Exit, Problem> {
     let invoice_id = &credit.entry.invoice_id;
     let state = read_invoice(context.cluster, invoice_id, credit.even_if_unknown).await?;
@@ -81,7 +84,8 @@ pub async fn credit(context: Context<'_, '_>, credit: Credit) -> Result<Exit, Pr
     record(context, &state, typed, &credit.entry.zone).await
 }
 
-/// Prints the invoice that gets the part, and says what both invoices still need.
+/// Gives a part of a payment to another invoice. Prints that invoice, and says what both invoices
+/// still need.
 pub async fn split(mut context: Context<'_, '_>, split: Split) -> Result<Exit, Problem> {
     let from = &split.invoice_id;
     let to = &split.to;
@@ -119,6 +123,8 @@ pub async fn split(mut context: Context<'_, '_>, split: Split) -> Result<Exit, P
     Ok(Exit::Done)
 }
 
+/// Records a refund of `--payment`, or of the invoice's only payment. Moves no money. Refuses a
+/// payment at Stripe without `--outside-stripe`.
 pub async fn refunded(context: Context<'_, '_>, refunded: Refunded) -> Result<Exit, Problem> {
     let invoice_id = &refunded.entry.invoice_id;
     let state = context.cluster.invoice(invoice_id).await?;
@@ -146,7 +152,8 @@ pub async fn refunded(context: Context<'_, '_>, refunded: Refunded) -> Result<Ex
 }
 
 /// Records the entry that the operator typed, and prints the result. `before` is the invoice as it
-/// was just read.
+/// was just read. If a worker must now cancel an open charge, the outcome is unknown, unless the
+/// entry is a refund.
 pub async fn record(
     mut context: Context<'_, '_>,
     before: &InvoiceFacts,

@@ -13,8 +13,9 @@ use crate::failure::{Exit, Problem};
 /// The longest wait that the cluster accepts in one request.
 const TURN_MAX: Duration = Duration::from_millis(WAIT_MS_MAX);
 
-/// Calls `acquire` with parts of `wait`, while another holder has the lease or the cluster is down.
-/// `waited` returns the time so far. Each call joins the queue at its end.
+/// Calls `acquire` again and again while another holder has the lease or the cluster is down, until
+/// `wait` is over. Each call waits at most [`TURN_MAX`], and joins the queue at its end. `waited`
+/// returns the time so far.
 pub async fn wait_in_turns<T>(
     wait: Duration,
     waited: impl Fn() -> Duration,
@@ -41,7 +42,8 @@ fn is_temporary(failure: &Failure) -> bool {
     }
 }
 
-/// The problem for a refused acquire. `conflict_exit_code` applies only to "held by another".
+/// Turns a refused acquire into a problem. If another holder has the lease, it prints the refusal
+/// itself, and the exit code is `conflict_exit_code`.
 pub fn refused(
     context: &mut Context<'_, '_>,
     rejection: Rejection,

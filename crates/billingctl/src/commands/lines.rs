@@ -104,6 +104,7 @@ impl<'a> Reporter<'a> {
         }
     }
 
+    /// Reports a refused line with its advice, as [`Reporter::line`] does.
     pub fn refused(&mut self, refused: &RefusedLine) {
         let text = match refused.next.as_str() {
             "" => refused.reason.clone(),
@@ -112,6 +113,8 @@ impl<'a> Reporter<'a> {
         self.line(refused.line, &text);
     }
 
+    /// Prints `FILE:LINE: text` to stderr, for the first [`LINES_REPORTED_MAX`] lines. Prints
+    /// nothing with JSON output.
     pub fn line(&mut self, line: u64, text: &str) {
         self.reported += 1;
         if !self.prints || self.reported > LINES_REPORTED_MAX + 1 {

@@ -21,6 +21,8 @@ use crate::{
     output::{InvoiceFacts, InvoiceRow, invoice::last_decline},
 };
 
+/// Prints the invoices that match the filters. Reads from the audit log when they became PAID, if a
+/// filter or the output needs that.
 pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Problem> {
     let List {
         mut filter,

@@ -17,6 +17,7 @@ const HELP_COLUMNS: &str = "70";
 /// A longer line that ends with a colon is a sentence.
 const HEADING_WORDS_MAX: usize = 3;
 
+/// Creates `folder`, and writes a page for each of the four programs and each subcommand.
 pub fn write(folder: &Path) -> Result<Exit, Problem> {
     let programs = billing_env::find_programs(OTHER_PROGRAMS)?;
     let write = || {

@@ -24,6 +24,7 @@ fn unknown_to_members(failure: Failure) -> Problem {
     Problem::from(failure).if_unknown(next)
 }
 
+/// Asks every member for its status, and prints them. Warns if no leader answers.
 pub async fn members(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
     let survey = read(&context).await?;
     print_members(&mut context.printer(), &survey)?;
@@ -41,6 +42,7 @@ async fn read(context: &Context<'_, '_>) -> Result<Survey, Problem> {
     }
 }
 
+/// Adds a learner. With `--wait`, waits until it has copied the log as it is now.
 pub async fn add(mut context: Context<'_, '_>, add: Add) -> Result<Exit, Problem> {
     let Add {
         node_id,
@@ -131,6 +133,7 @@ async fn wait_until_copied(
     }
 }
 
+/// Makes a learner a voter. If it replaces one, asks first on a terminal, unless `--yes` is given.
 pub async fn promote(mut context: Context<'_, '_>, promote: Promote) -> Result<Exit, Problem> {
     let Promote {
         node_id,
@@ -150,6 +153,7 @@ pub async fn promote(mut context: Context<'_, '_>, promote: Promote) -> Result<E
     context.print(changed(promoted.map_err(unknown_to_members)?))
 }
 
+/// Removes a member. Asks first on a terminal, unless `--yes` is given.
 pub async fn remove(mut context: Context<'_, '_>, remove: Remove) -> Result<Exit, Problem> {
     let Remove { node_id, consent } = remove;
     // The cluster refuses to remove a node that is no member: no question is needed.

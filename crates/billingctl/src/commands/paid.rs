@@ -85,6 +85,8 @@ impl Report {
     }
 }
 
+/// Records a transfer for one invoice, for the invoices of a filter, or for each line of a file.
+/// Only the transfer for one invoice can have an amount. The others pay all that is open.
 pub async fn run(context: Context<'_, '_>, paid: Paid) -> Result<Exit, Problem> {
     let Paid {
         selection,
@@ -120,7 +122,7 @@ pub async fn run(context: Context<'_, '_>, paid: Paid) -> Result<Exit, Problem> 
 }
 
 /// Refuses a reference that has paid another invoice: that is more often a typing error than one
-/// payment for several invoices.
+/// payment for several invoices. Accepts it if `invoice_id` has it too, as after a split.
 pub async fn refuse_used_reference(
     cluster: &Cluster,
     invoice_id: &str,

@@ -41,7 +41,8 @@ impl PaymentDates {
         }
     }
 
-    /// Sets `paid_at` in the rows of PAID invoices.
+    /// Sets `paid_at` in the rows of PAID invoices, from the audit log. Without `for_all`, skips
+    /// the rows that have a payment date.
     pub async fn fill(&mut self, rows: &mut [InvoiceRow]) -> Result<(), Problem> {
         let paid: Vec<_> = rows
             .iter_mut()

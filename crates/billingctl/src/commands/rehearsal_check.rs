@@ -17,6 +17,9 @@ use crate::{
     text::quoted,
 };
 
+/// Succeeds only if the node has the ledger `expected`, and nothing in it may be real money: no
+/// live attempt, and no payment or transfer outside test mode. Also refuses a ledger that is too
+/// old to record the mode, or that does not allow charges yet.
 pub async fn run(context: Context<'_, '_>, expected: &LedgerId) -> Result<Exit, Problem> {
     let client = context.cluster.client().await?;
     let stale_ok = quorum_has_left(&Survey::take(context.cluster, &context.env).await)?;

@@ -44,6 +44,9 @@ struct Plan {
     valid_for: Duration,
 }
 
+/// Creates a CA, the operator's files and the bundles, and prints the next steps. With `--join`,
+/// only adds bundles, with the CA and the tokens in `--dir`. Writes nothing if one of the files
+/// exists.
 pub fn run(mut context: Context<'_, '_>, setup: &Setup) -> Result<Exit, Problem> {
     let dir = &setup.options.dir;
     let now = now(&context)?;

@@ -228,7 +228,9 @@ fn add_to(totals: &mut Totals, invoice: &v1::Invoice) {
     }
 }
 
-/// Runs `invoice submit FILE`.
+/// Runs `invoice submit FILE`: reads the whole file, submits it in batches, and prints a report. If
+/// the file seems to need more flags, asks for a confirmation first. Submits nothing in a dry run,
+/// if the total is not `--expect-total`, or if `--company-currency` is needed.
 pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Problem> {
     let now = context.now_in(&args.sheet.zone);
     let streams = &mut *context.streams;

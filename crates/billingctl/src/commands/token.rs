@@ -13,6 +13,7 @@ use crate::{
     output::{self, Printer},
 };
 
+/// Creates, lists or revokes tokens in the file of hashes. A new token is printed only this once.
 pub fn run(
     verb: Token,
     format: Format,

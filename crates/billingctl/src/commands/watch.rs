@@ -17,6 +17,8 @@ use crate::{
     text::quoted,
 };
 
+/// Prints events until a signal, `--count` or an error ends the watch. With `--list`, prints the
+/// current leases first.
 pub async fn run(mut context: Context<'_, '_>, watch: Watch) -> Result<Exit, Problem> {
     let mut signals = Signals::listen()?;
     // As for the server, an empty id means all invoices.

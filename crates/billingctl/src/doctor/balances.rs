@@ -22,6 +22,7 @@ pub struct TestPayments {
 }
 
 impl TestPayments {
+    /// Warns if an invoice counts a test payment, or if not all invoices could be searched.
     pub fn check(&self) -> Check {
         let all = "all of them have test in the column mode: billingctl invoice list -o csv";
         let Some((first, payment)) = self.named.first() else {
@@ -63,6 +64,8 @@ pub struct ObjectsToClose {
 }
 
 impl ObjectsToClose {
+    /// Warns if one of the first objects has waited for a minute or more, or if not all objects
+    /// could be read.
     pub fn check(&self) -> Check {
         let late: Vec<_> = self
             .waited_ms

@@ -37,6 +37,7 @@ impl Certificate {
 pub struct Expiries(pub Vec<(Certificate, Result<i64, String>)>);
 
 impl Expiries {
+    /// Warns of each certificate that expires within 14 days, or could not be read.
     pub fn check(&self, now_ms: u64) -> Check {
         let mut found = Findings::default();
         let mut first_ms = u64::MAX;

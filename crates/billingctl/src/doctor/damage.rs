@@ -4,8 +4,9 @@ use billing_proto::v1::GetDamageResponse;
 
 use super::check::{Check, Findings};
 
-/// Checks whether a node has found a damaged file. Returns `None` if no node has answered, as nodes
-/// of earlier releases do not.
+/// Warns of a damaged file that a node repairs or has repaired, and fails if the node names an
+/// `obstacle`: something that an operator must do first. Returns `None` if no node has answered, as
+/// nodes of earlier releases do not.
 pub fn damage_check(answers: &[(u64, GetDamageResponse)]) -> Option<Check> {
     let mut found = Findings::default();
     for (node, answer) in answers {

@@ -24,7 +24,8 @@ pub struct FailedInvoices {
 }
 
 impl FailedInvoices {
-    /// Counts one FAILED invoice.
+    /// Counts one FAILED invoice, as declined by a bank or not. Keeps the id and the cause of the
+    /// first few that were not.
     pub fn add(&mut self, invoice: &InvoiceFacts) {
         let cause = match last_decline(invoice) {
             // The newest decline may be older than that payment.
@@ -44,6 +45,7 @@ impl FailedInvoices {
         }
     }
 
+    /// Warns if an invoice is FAILED without a bank's decline, or if not all could be read.
     pub fn check(&self) -> Check {
         let list = "billingctl invoice list --status failed";
         let Some((first, _)) = self.named.first() else {

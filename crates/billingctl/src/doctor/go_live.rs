@@ -16,6 +16,7 @@ const PAID_OR_DUE: [ReportGroup; 4] = [
     ReportGroup::InDoubt,
 ];
 
+/// Fails unless billingctl reaches the nodes over TLS.
 pub fn security(has_tls: bool) -> Check {
     if has_tls {
         Check::ok("security", "TLS and roles are on")
@@ -28,6 +29,7 @@ pub fn security(has_tls: bool) -> Check {
     }
 }
 
+/// Warns if the client addresses of two members have the same host.
 pub fn machines(members: &[&v1::Member]) -> Check {
     let mut hosts = members
         .iter()
@@ -44,6 +46,7 @@ pub fn machines(members: &[&v1::Member]) -> Check {
     }
 }
 
+/// Fails if the ledger has only ever charged in test mode, or counts a test payment.
 pub fn test_money(ledger: &v1::GetLedgerResponse, report: &v1::GetReportResponse) -> Check {
     let is_in_test = !sums(report, &[ReportGroup::CollectedInTest]).is_empty();
     let name = "rehearsal";
@@ -59,7 +62,8 @@ pub fn test_money(ledger: &v1::GetLedgerResponse, report: &v1::GetReportResponse
     }
 }
 
-/// Passes if billingd has collected real money for this invoice.
+/// Returns a passed check if billingd has collected real money for this invoice, and otherwise
+/// `None`.
 pub fn trial_of(invoice: &InvoiceFacts) -> Option<Check> {
     let payment = invoice.receipts().find(|entry| entry.own && !entry.test)?;
     let amount = invoice.amount_text(payment.amount.cast_signed());
@@ -71,6 +75,7 @@ pub fn trial_of(invoice: &InvoiceFacts) -> Option<Check> {
     Some(Check::ok("trial", said))
 }
 
+/// The failed check for a ledger in which no invoice passes [`trial_of`].
 pub fn no_trial() -> Check {
     Check::fail(
         "trial",
@@ -79,7 +84,8 @@ pub fn no_trial() -> Check {
     )
 }
 
-/// Checks that paid plus due in the ledger equals `books`, the operator's own totals.
+/// Checks that paid plus due in the ledger equals `books`, the operator's own totals. Fails if
+/// there are none.
 pub fn total(report: &v1::GetReportResponse, books: &[Money]) -> Check {
     let ledger = sums(report, &PAID_OR_DUE);
     let mut books: Vec<_> = books

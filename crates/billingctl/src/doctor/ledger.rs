@@ -25,6 +25,9 @@ const LAG_ENTRIES_WARN: u64 = 10_000;
 /// The share of a limit at which `doctor` warns.
 const NEAR_PERCENT: u64 = 80;
 
+/// Checks the ledger ids, the state hashes, the log and the lag. If a node has answered, also
+/// checks the load, the invoices in doubt or in REVIEW, and whether charges and leases are held
+/// back.
 pub fn checks(survey: &Survey, in_review: &Reviews) -> Vec<Check> {
     let mut checks = vec![ledger(survey), state(survey), log(survey), lag(survey)];
     if let Some(best) = survey.best() {

@@ -19,7 +19,8 @@ pub use damage::damage_check;
 pub use failed::FailedInvoices;
 pub use reviews::Reviews;
 
-/// All checks, for a survey in which at least one node has answered.
+/// Runs the checks of the nodes, of the ledger, and of the FAILED invoices. At least one node must
+/// have answered the survey.
 pub fn examine(survey: &Survey, reviews: &Reviews, failed: &FailedInvoices) -> Vec<Check> {
     let mut checks = nodes::checks(survey);
     checks.extend(ledger::checks(survey, reviews));

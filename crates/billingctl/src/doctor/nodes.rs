@@ -29,6 +29,8 @@ const DISK_FREE_WARN_PERCENT: u64 = 10;
 /// The shortest election timeout. A leader whose disk stalls for longer loses its leadership.
 const FSYNC_P99_FAIL_US: u64 = 1_000_000;
 
+/// Checks which nodes answer, the quorum, the leader, the versions, the clocks, the speed of the
+/// disks, and their free space.
 pub fn checks(survey: &Survey) -> Vec<Check> {
     vec![
         reach(survey),

@@ -1,5 +1,6 @@
-//! Checks of invoices in REVIEW, which wait for an operator. The ledger's count of charge alarms
-//! never falls, so an alarm counts here only while its invoice is in REVIEW.
+//! Checks of invoices in REVIEW, which wait for an operator. An *alarm* is an unexpected payment,
+//! such as a second one. The ledger's count of charge alarms never falls, so an alarm counts here
+//! only while its invoice is in REVIEW.
 
 use billing_proto::v1::{GetStatusResponse, InvoiceStatus};
 
@@ -15,6 +16,9 @@ const NAMED_MAX: usize = 3;
 /// The first invoices in REVIEW, or in one line why they could not be read.
 pub type Reviews = Result<Vec<InvoiceFacts>, String>;
 
+/// Returns two checks. `alarms` fails if an invoice is in REVIEW with a payment, or because of an
+/// entry. `review` warns of the other invoices in REVIEW. Both warn if the invoices could not be
+/// read.
 pub fn checks(status: &GetStatusResponse, reviews: &Reviews) -> [Check; 2] {
     let invoices = match reviews {
         Ok(invoices) => invoices,

@@ -31,6 +31,7 @@ impl Terms {
     }
 }
 
+/// Formats minor units with their currency, and with a minus sign if they are negative.
 pub fn signed_money(minor: i64, currency: Currency) -> String {
     let sign = if minor < 0 { "-" } else { "" };
     format!("{sign}{}", Money::new(minor.unsigned_abs(), currency))
@@ -75,6 +76,8 @@ impl Items {
         }
     }
 
+    /// Adds a further line of the invoice. Notes the first line whose terms differ, which
+    /// [`Items::invoice`] then refuses.
     pub fn add(&mut self, line: u64, terms: &Terms, amount: i64) {
         self.conflict = self
             .conflict
@@ -85,7 +88,8 @@ impl Items {
     }
 
     /// Combines the items into one invoice, or returns `None` if they add up to zero. The error is
-    /// the rest of a sentence that begins with "invoice ID".
+    /// the rest of a sentence that begins with "invoice ID". It says that the lines disagree, that
+    /// `rule` does not decide their amount, or that the amount is out of bounds.
     pub fn invoice(&self, invoice_id: &str, rule: Rule) -> Result<Option<v1::Invoice>, String> {
         let terms = &self.terms;
         let money = |minor| signed_money(minor, terms.currency);

@@ -51,7 +51,8 @@ enum Unit {
 
 impl Notation {
     /// Works out how the file writes its values, from the flags, the header and a sample of rows.
-    /// The error names all flags that are missing.
+    /// Also returns the flags that it has guessed, if any. The error names all flags that are
+    /// missing.
     pub fn of(
         header: &Header,
         sample: &[&Cells],
@@ -158,6 +159,7 @@ impl Notation {
         )
     }
 
+    /// Parses a currency code or `€`. An empty cell means `--currency`.
     pub fn currency(&self, text: &str) -> Result<Currency, String> {
         let code = match text {
             "" => {
@@ -226,6 +228,9 @@ impl Notation {
         }
     }
 
+    /// Parses a due date as the file writes it. A date means midnight in the file's zone, or else
+    /// in UTC. Refuses a time of day without a zone, or one that a change of the clocks makes
+    /// ambiguous.
     pub fn due_at(&self, text: &str) -> Result<prost_types::Timestamp, String> {
         let (local, zone) = match text.strip_suffix(" UTC") {
             Some(local) => (local, Some(TimeZone::UTC)),
@@ -303,7 +308,7 @@ pub fn due_at(text: &str, zone: &TimeZone) -> Result<prost_types::Timestamp, &'s
     Ok(wire_time(time))
 }
 
-/// The same time as the API has it.
+/// Converts a time to a protobuf timestamp.
 pub fn wire_time(time: Timestamp) -> prost_types::Timestamp {
     prost_types::Timestamp {
         seconds: time.as_second(),

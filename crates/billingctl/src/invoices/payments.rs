@@ -34,7 +34,8 @@ pub struct Payments {
 }
 
 /// Reads all lines. A second line for the same invoice with another reference is broken, because
-/// one of the two must be wrong.
+/// one of the two must be wrong. Refuses a file with a column for the amount or the status, since
+/// each line pays its whole invoice, and one with more than [`PAYMENTS_MAX`] lines.
 pub fn read_payments(input: impl Read, options: &Options) -> Result<Payments, Unreadable> {
     let mut read = Payments::default();
     let mut first_lines = HashMap::new();

@@ -201,7 +201,8 @@ impl<R: Read> InvoiceLines<R> {
         }
     }
 
-    /// Asks the questions that need all lines. Returns notes for the operator.
+    /// Makes the checks that need all lines. Refuses the file if an unread column seems to mark
+    /// credits, or if a line may be a total. Otherwise returns notes about the unread columns.
     pub(super) fn finish(&self) -> Result<Vec<String>, Unreadable> {
         let total = || {
             self.total_rows
@@ -214,7 +215,8 @@ impl<R: Read> InvoiceLines<R> {
         Ok(self.unread.notes().collect())
     }
 
-    /// Says why the amounts of the good lines may be in another currency than their invoices.
+    /// Says why the amounts of the good lines may be in another currency than their invoices. None:
+    /// there is no such doubt, or `--company-currency` has settled it.
     pub(super) fn currency_question(&self) -> Option<String> {
         let heading = quoted(self.table.header().heading(AMOUNT)?);
         self.lacks_company_currency.then(|| {

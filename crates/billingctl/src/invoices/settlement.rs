@@ -1,5 +1,6 @@
-//! Works out what a row still owes, from the columns that `--columns` does not name: payments,
-//! open amounts, and marks such as a date of payment. Columns that disagree raise a question.
+//! Works out what a row still owes, from the columns that `--columns` does not name: payments, open
+//! amounts, and marks such as a date of payment. Columns that disagree raise a *question*: the row
+//! is not charged until the operator corrects it or ignores the column.
 
 use billing_sheets::{Header, date, folded, is_one_of, quoted, split_time};
 
@@ -237,7 +238,8 @@ impl Settlement {
         })
     }
 
-    /// Whether any word in this column may pass, because it may not be a status after all.
+    /// Whether the column at this place is read as a further status. That includes any column with
+    /// an unknown heading.
     pub fn is_status(&self, place: usize) -> bool {
         self.columns
             .iter()
@@ -248,6 +250,7 @@ impl Settlement {
         self.columns.iter().any(|column| column.is_certainly(kind))
     }
 
+    /// Whether the heading of the amount says that it is what remains to be paid.
     pub fn amount_is_open(&self) -> bool {
         matches!(self.amount_kind, Some(Kind::Open | Kind::Due))
     }
@@ -258,7 +261,8 @@ impl Settlement {
         self.amount_is_open() || kinds.into_iter().any(|kind| self.has(kind))
     }
 
-    /// Whether the items have a column of their own beside the invoice's open amount.
+    /// Whether each line of an invoice repeats its whole amount. That is so if the items have a
+    /// column of their own, and the file also has the invoice's open amount.
     pub fn repeats_invoice_amount(&self) -> bool {
         let is_total = self.amount_kind == Some(Kind::Total);
         self.has(Kind::Item)

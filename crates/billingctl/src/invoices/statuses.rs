@@ -34,12 +34,14 @@ const MARK_PAIRS: &str = "d/c dr/cr debit/credit s/h soll/haben d/k debet/kredit
     re/gs f/a facture/avoir factura/abono fattura/notadicredito factuur/creditnota \
     faktura/kreditnota outinvoice/outrefund 380/381 借/贷 借方/貸方";
 
+/// Returns each known pair of a debit mark and a credit mark, such as `d` and `c`.
 pub fn mark_pairs() -> impl Iterator<Item = (&'static str, &'static str)> {
     MARK_PAIRS
         .split(' ')
         .filter_map(|pair| pair.split_once('/'))
 }
 
+/// Whether the cell is this mark, whatever its letter case, accents and punctuation.
 pub fn is_mark(mark: &str, cell: &str) -> bool {
     cell == mark || is_one_of(mark, cell)
 }

@@ -1,5 +1,8 @@
 //! Finds a total that looks like an invoice, in any language. Read as an invoice, `Razem 2026` with
 //! 130 below `FV 1` with 80 and `FV 2` with 50 would take 260.
+//!
+//! A *series* is the ids with the same letters, such as `FV 1` and `FV 2`. A total begins a new
+//! one.
 
 use billing_core::Currency;
 use billing_sheets::quoted;
@@ -27,6 +30,8 @@ pub struct TotalRows {
 }
 
 impl TotalRows {
+    /// Records a line. If it is owed, begins a series and has an id like a label,
+    /// [`TotalRows::question`] will test whether it is a total.
     pub fn add(&mut self, line: u64, id: &str, amount: Option<(i64, Currency)>, is_owed: bool) {
         let is_text = id.contains(' ') || !id.is_ascii();
         let is_word = !is_text && !id.contains(char::is_numeric);
@@ -55,6 +60,7 @@ impl TotalRows {
         });
     }
 
+    /// Records a line whose amount is unknown.
     pub fn add_broken(&mut self) {
         self.rows.push(Row {
             series: SERIES_MAX,

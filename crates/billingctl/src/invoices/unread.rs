@@ -38,6 +38,8 @@ struct Column {
 pub struct UnreadColumns(Vec<Column>);
 
 impl UnreadColumns {
+    /// Starts the sums for the first [`COLUMNS_MAX`] of these columns, each given by its place and
+    /// heading.
     pub fn new<'a>(headings: impl Iterator<Item = (usize, &'a String)>) -> UnreadColumns {
         let columns = headings.take(COLUMNS_MAX).map(|(place, heading)| Column {
             place,
@@ -48,6 +50,7 @@ impl UnreadColumns {
         UnreadColumns(columns.collect())
     }
 
+    /// Counts a line and its amount under the value that it has in each column.
     pub fn add(&mut self, row: &[String], sum_minor: i64, currency: Currency) {
         for column in &mut self.0 {
             let value = Some(row.get(column.place).cloned().unwrap_or_default());
@@ -74,7 +77,7 @@ impl UnreadColumns {
         ))
     }
 
-    /// One text for each column that tells the lines apart.
+    /// Returns the sums by value of each column that has more than one value.
     pub fn notes(&self) -> impl Iterator<Item = String> {
         self.0
             .iter()

@@ -49,7 +49,8 @@ fn id_hash(invoice_id: &str) -> IdHash {
 #[derive(Default)]
 struct Group {
     items: Option<Box<Items>>,
-    /// The first line that is not an item, and what it is.
+    /// The first line with this id that is not an item, and what it is. It keeps the whole invoice
+    /// out.
     obstacle: Option<(u64, &'static str)>,
 }
 
@@ -67,7 +68,8 @@ pub struct Invoices {
 
 impl Invoices {
     /// Reads the whole file before any invoice is returned, to find the lines that share an id.
-    /// `progress` receives the number of a line now and then.
+    /// `progress` receives the number of a line now and then. Refuses a file with too many broken
+    /// lines, with a line that may be a total, or with an unread column that seems to mark credits.
     pub fn read(
         mut lines: InvoiceLines<impl Read>,
         mut progress: impl FnMut(u64),

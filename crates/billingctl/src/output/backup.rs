@@ -31,7 +31,8 @@ impl Row for Snapshot {
     }
 }
 
-/// A complete backup. `ledger`: its contents, when they were read.
+/// Returns the card for a complete backup: its header, size and hashes. With `ledger`, it also
+/// counts the contents.
 pub fn backup(file: String, whole: &Whole, ledger: Option<&Ledger>) -> Card {
     let header = whole.header.clone();
     let wall_time = header.wall_time.as_ref().map(time);

@@ -132,7 +132,7 @@ pub fn by_status(invoices: Vec<(String, u64)>) -> Json {
     Json::Object(fields.collect())
 }
 
-/// The status of an invoice after a command has changed it.
+/// Returns the card with an invoice's id and its status after a command has changed it.
 pub fn changed(invoice_id: String, now: impl Into<i32>) -> Card {
     let status = status(now);
     Card {
@@ -142,8 +142,9 @@ pub fn changed(invoice_id: String, now: impl Into<i32>) -> Card {
     }
 }
 
-/// An invoice on which an operator recorded an entry. Its customer and sums show a mistyped id.
-/// `state` is None when it could not be read.
+/// Returns the card for an invoice on which an operator has recorded an entry. It has the customer
+/// and the sums, so that the operator notices a mistyped id. `state` is None if the invoice could
+/// not be read, and then `now` is its status.
 pub fn with_entry(
     invoice_id: String,
     now: InvoiceStatus,

@@ -123,7 +123,8 @@ fn answers(nodes: &[Node]) -> impl Iterator<Item = (&str, &GetStatusResponse)> {
         .filter_map(|node| Some((node.endpoint.as_str(), node.answer.as_ref().ok()?)))
 }
 
-/// The ledger, as the node sees it that has applied most. Empty when no node answered.
+/// Returns the labelled values below the table: the ledger as the node sees it that has applied
+/// most, the state of an upgrade, and the disks. Empty when no node answered.
 pub fn ledger_lines(nodes: &[Node]) -> Vec<(&'static str, String)> {
     let Some((_, status)) = answers(nodes).max_by_key(|(_, status)| status.applied_index) else {
         return Vec::new();

@@ -187,6 +187,8 @@ pub struct Listing<'p, 'a, R> {
 }
 
 impl<R: Row> Listing<'_, '_, R> {
+    /// Adds a row. Rows of a table or of CSV are collected, and printed [`LAID_OUT_ROWS`] at a
+    /// time.
     pub fn row(&mut self, row: R) -> io::Result<()> {
         match self.printer.format {
             Format::Table => self.waiting.push(row.cells()),
@@ -215,7 +217,8 @@ impl<R: Row> Listing<'_, '_, R> {
         self.flush()
     }
 
-    /// Fails if the rows printed so far could not be written.
+    /// Flushes stdout, but prints no collected rows. Fails if the rows printed so far could not be
+    /// written.
     pub fn flush(&mut self) -> io::Result<()> {
         self.printer.out.flush()
     }

@@ -31,6 +31,9 @@ impl Layout {
         }
     }
 
+    /// Prints the next rows, the first time with the headers. If the first rows are too wide for
+    /// the terminal, every row becomes a block of labelled lines. Panics unless each row has a cell
+    /// for every header.
     pub fn print(&mut self, out: &mut dyn Write, rows: &[Vec<String>]) -> io::Result<()> {
         let mut table = empty_table();
         if self.parts == 0 {

@@ -17,6 +17,7 @@ impl Row for TokenEntry {
     }
 }
 
+/// Returns the card for a new token, which shows the secret itself.
 pub fn created(token: String, entry: TokenEntry) -> Card {
     Card {
         lines: vec![("id", entry.id()), ("token", token.clone())],

@@ -64,7 +64,8 @@ enum ChangeOutcome {
 }
 
 impl Action<'_> {
-    /// Refuses a text that the cluster would refuse for each invoice.
+    /// Refuses a reason or reference that the cluster would refuse for each invoice. An empty
+    /// reason is allowed.
     pub fn check(self) -> Result<(), Problem> {
         let (flag, error) = match self {
             Action::Cancel("") | Action::Requeue("") => return Ok(()),
@@ -79,7 +80,8 @@ impl Action<'_> {
         })
     }
 
-    /// Makes the change for one invoice.
+    /// Makes the change for one invoice. A cancellation withdraws an open attempt, and `MarkPaid`
+    /// records a transfer of all that is open.
     pub async fn send(self, client: &Client, invoice_id: &str) -> Result<InvoiceStatus, Failure> {
         match self {
             Action::Cancel(reason) => cancellation::send(client, invoice_id, reason).await,
@@ -123,8 +125,9 @@ impl Change {
     }
 }
 
-/// Applies the action to the selected invoices, and prints the results. `wait` is how long workers
-/// may take to cancel all open payments.
+/// Plans the action for the selected invoices, has the operator confirm it, applies it, and prints
+/// the results. A dry run prints only the plan. `wait` is how long workers may take to cancel all
+/// open payments.
 pub async fn run(
     mut context: Context<'_, '_>,
     selection: &Selection,

@@ -17,7 +17,8 @@ use crate::{
     text::counted,
 };
 
-/// One change for each id, in the same order.
+/// Reads each invoice, and plans one change for each id, in the same order. The change of an
+/// unknown id is refused.
 pub async fn by_id<'a>(
     context: &mut Context<'_, '_>,
     wanted: Vec<(String, Action<'a>)>,
@@ -42,7 +43,9 @@ pub async fn by_id<'a>(
     ended.map(|()| changes)
 }
 
-/// One change for each matching invoice whose status suits the action.
+/// Plans one change for each matching invoice. Without `--status`, skips those whose status does
+/// not suit the action, and says how many. Refuses an empty `--customer`, and more than
+/// [`INVOICES_MAX`] invoices.
 pub async fn by_filter(
     context: &mut Context<'_, '_>,
     filter: &Filter,
@@ -167,7 +170,8 @@ fn predict(action: Action<'_>, state: &InvoiceFacts) -> ChangeOutcome {
     }
 }
 
-/// Whether this payment waits for its invoice with an amount, and not as a payment in full.
+/// Whether the invoice has an entry with this reference and an amount. While the debt is not
+/// stated, that is a part payment: a payment in full has no amount yet.
 pub fn is_early_part(state: &InvoiceFacts, reference: &str) -> bool {
     state
         .entries
@@ -175,6 +179,7 @@ pub fn is_early_part(state: &InvoiceFacts, reference: &str) -> bool {
         .any(|entry| entry.id.as_str() == reference && entry.amount > 0)
 }
 
+/// Returns the reason why a bulk change refuses a struck reference.
 pub fn was_struck(reference: &str) -> String {
     format!("payment {reference} was struck, and a bulk change does not restore it")
 }

@@ -81,8 +81,8 @@ impl Row for &Change {
     }
 }
 
-/// The number of invoices with this outcome, and with their open amounts in words:
-/// `3 invoices, 37.50 EUR`.
+/// Counts the invoices with this outcome. Also returns that count in words, with the open amounts
+/// by currency: `3 invoices, 37.50 EUR`.
 pub(super) fn total(changes: &[Change], outcome: &ChangeOutcome) -> (u64, String) {
     let mut count = 0;
     let mut sums = BTreeMap::<&str, u128>::new();
@@ -100,8 +100,9 @@ pub(super) fn total(changes: &[Change], outcome: &ChangeOutcome) -> (u64, String
     (count, words.join(", "))
 }
 
-/// Prints the result of a bulk change, and returns the exit code. `broken_lines` are the lines of a
-/// file that led to no change.
+/// Prints the result of a bulk change. Then fails as unknown if an outcome is not known, or as
+/// refused if an invoice was refused or a line was broken. `broken_lines` are the lines of a file
+/// that led to no change.
 pub fn print(
     context: &mut Context<'_, '_>,
     changes: &[Change],

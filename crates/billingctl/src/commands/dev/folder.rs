@@ -46,7 +46,10 @@ pub struct Folder {
 }
 
 impl Folder {
-    /// Opens or creates the folder. Fails if it does not fit the arguments, or a port is in use.
+    /// Opens or creates the folder, locks it, and reserves its ports. With `--source` and no
+    /// `--data`, it is temporary. Deletes the nodes' data of a first start with a worker that never
+    /// got ready. Fails if the folder is in use or does not fit the arguments, or if a port is in
+    /// use.
     pub fn open(args: &Dev, env: &Env) -> Result<Folder, Problem> {
         // A rehearsal on an earlier one's ledger would find its rows paid already.
         let temporary = (args.data.is_none() && args.source.is_some())
@@ -96,10 +99,12 @@ impl Folder {
         self.temporary.is_some()
     }
 
+    /// Returns the path of a node's data folder.
     pub fn of_node(&self, id: usize) -> PathBuf {
         node_folder(&self.path, id)
     }
 
+    /// Saves that the cluster is bootstrapped, so that no later start bootstraps it again.
     pub fn record_bootstrap(&mut self) -> Result<(), Problem> {
         if self.setup.bootstrapped {
             return Ok(());

@@ -16,7 +16,8 @@ type StatusLine = [u8; 12];
 const OK: StatusLine = *b"HTTP/1.1 200";
 const BAD_REQUEST: StatusLine = *b"HTTP/1.1 400";
 
-/// The status of a node that is the leader. A follower may lag behind.
+/// Asks each endpoint in turn, and returns the status of the first that is the leader. A follower
+/// may lag behind.
 pub async fn leader_status(client: &Client) -> Option<v1::GetStatusResponse> {
     for endpoint in client.endpoints() {
         match client.status_of(&endpoint).await {

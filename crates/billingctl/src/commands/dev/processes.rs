@@ -58,7 +58,8 @@ pub struct ExitedProcess {
 }
 
 impl ExitedProcess {
-    /// Whether somebody ended it with a signal. Otherwise it would probably fail again.
+    /// Whether it exited with 0, or was ended by SIGTERM or SIGKILL. Otherwise it would probably
+    /// fail again.
     pub fn was_stopped(&self) -> bool {
         let signals = [Signal::KILL, Signal::TERM].map(|signal| Some(signal.as_raw()));
         self.status.success() || signals.contains(&self.status.signal())
@@ -88,7 +89,7 @@ pub struct Processes {
 }
 
 impl Processes {
-    /// Log files and process ids go to `folder`.
+    /// Starts the watchdog, and no other process yet. Log files and process ids go to `folder`.
     pub fn new(folder: &Path, logs: Logs) -> Result<Processes, Problem> {
         let watchdog = Watchdog::start()
             .map_err(|error| Problem::failed(format!("cannot run /bin/sh: {error}"), ""))?;
@@ -100,6 +101,8 @@ impl Processes {
         })
     }
 
+    /// Spawns `command` in the watchdog's group, and writes its pid file. With [`Logs::Files`], its
+    /// output is appended to its log.
     pub fn start(&mut self, role: Role, mut command: Command) -> Result<(), Problem> {
         let mut start = || -> io::Result<()> {
             if let Some(log) = self.log(role) {
@@ -118,7 +121,8 @@ impl Processes {
         start().map_err(failed)
     }
 
-    /// Waits until any process ends. Cancel safe.
+    /// Waits until any process ends, and removes its pid file. Waits for ever if none runs. Cancel
+    /// safe.
     pub async fn next_end(&mut self) -> Result<ExitedProcess, Problem> {
         if self.running.is_empty() {
             return std::future::pending().await;
@@ -144,7 +148,8 @@ impl Processes {
         }
     }
 
-    /// Ends the worker first, which needs the others to finish its charges.
+    /// Ends all processes with SIGTERM, and with SIGKILL after [`STOP_WAIT_MAX`]. The worker goes
+    /// first, because it needs the others to finish its charges.
     pub async fn stop(mut self, clock: &dyn Clock) {
         let (worker, others): (Vec<_>, _) = std::mem::take(&mut self.running)
             .into_iter()

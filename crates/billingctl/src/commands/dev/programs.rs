@@ -24,6 +24,8 @@ pub struct Programs {
 }
 
 impl Programs {
+    /// Finds the programs' files, and chooses the provider's key. Unless `--nodes-only` is given,
+    /// refuses a key in the environment that is no test key.
     pub fn find(args: &Dev) -> Result<Programs, Problem> {
         if args.nodes_only {
             let [node] = billing_env::find_programs(["billingd"])?;
@@ -44,7 +46,8 @@ impl Programs {
         })
     }
 
-    /// Node `id`, from 1. It bootstraps the cluster unless the folder has recorded that.
+    /// The command that starts node `id`, from 1. It bootstraps the cluster unless the folder has
+    /// recorded that.
     pub fn node(&self, folder: &Folder, id: usize) -> Command {
         let setup = &folder.setup;
         let peers = (1..)
@@ -88,6 +91,8 @@ impl Programs {
         command
     }
 
+    /// The command that starts the worker, with its HTTP API on `api`. It charges through
+    /// `--provider-url`, or else through the sandbox.
     pub fn worker(&self, folder: &Folder, api: Port) -> Command {
         let ports = &folder.setup.ports;
         let provider_url = folder

@@ -23,6 +23,8 @@ pub struct Rehearsal {
 }
 
 impl Rehearsal {
+    /// Opens the database that `file` describes, for reading only. Refuses a file that still has a
+    /// question of `source init` in it.
     pub async fn open(file: &Path) -> Result<Rehearsal, Problem> {
         let source = Source::open_for_reading(Config::read(file)?).await?;
         if let Some(question) = source.config().questions().first() {
@@ -35,7 +37,8 @@ impl Rehearsal {
         Ok(Rehearsal { source, payers })
     }
 
-    /// Submits the rows that a worker with `--source` would charge now.
+    /// Submits the rows that a worker with `--source` would charge now. Leaves out those without a
+    /// payment method, and prints a summary.
     pub async fn submit(
         self,
         context: &mut Context<'_, '_>,

@@ -28,6 +28,7 @@ struct Descendant {
 
 impl Descendants {
     /// Makes this process a subreaper: an orphan below it becomes its child, and so stays below it.
+    /// The children that it has already are spared: they do not count as descendants.
     pub fn adopt() -> io::Result<Descendants> {
         let this = getpid();
         if fs::read_link("/proc/self")?.as_os_str() != this.as_raw_pid().to_string().as_str() {

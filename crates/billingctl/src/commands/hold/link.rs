@@ -17,7 +17,8 @@ pub struct Job {
     pub arguments: Vec<OsString>,
     /// The process group that the command joins. `None`: a new one.
     pub group: Option<i32>,
-    /// The name of a variable that only this command and its descendants have.
+    /// The name of an environment variable that only this command and its descendants have. The
+    /// backstop finds them by it.
     pub marker: String,
     pub ttl: Duration,
     /// As in [`WatchdogCommand::ValidUntil`].
@@ -88,8 +89,8 @@ impl Link {
         Ok(Link(BufReader::new(stream).lines()))
     }
 
-    /// Waits while the socket is full. Fails only if the other process is gone, which
-    /// [`Link::receive`] reports.
+    /// Sends a message, and waits while the socket is full. Ignores an error: it means that the
+    /// other process is gone, which [`Link::receive`] reports.
     pub async fn send(&mut self, message: &impl Serialize) {
         if let Ok(line) = serde_json::to_string(message) {
             let _ = self.0.get_mut().write_all((line + "\n").as_bytes()).await;

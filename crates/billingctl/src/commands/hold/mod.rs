@@ -28,6 +28,8 @@ use crate::{
 
 pub use self::watchdog::run_as_watchdog;
 
+/// Opens a session, waits for the lease, runs the command, and closes the session, which releases
+/// the lease. Returns the command's exit code, or an error if the lease was lost.
 pub async fn run(mut context: Context<'_, '_>, acquire: Acquire) -> Result<Exit, Problem> {
     let mut signals = Signals::listen()?;
     let holder = acquire.holder.clone().unwrap_or_else(default_holder);

@@ -48,8 +48,9 @@ impl Schedule {
         self.before_expiry(self.lead())
     }
 
-    /// When SIGKILL follows a SIGTERM at `now`. The client learns of a forced release within a third
-    /// of the TTL, so with half a TTL of grace the command is gone within one.
+    /// Returns when SIGKILL follows a SIGTERM at `now`: after half the TTL or [`GRACE_MAX`],
+    /// whichever is less, and at the latest shortly before the lease expires. The client learns of
+    /// a forced release within a third of the TTL, so the command is gone within one TTL.
     pub fn kill_at(&self, now: BootTime) -> BootTime {
         let latest = self.before_expiry(self.lead() / 5);
         latest.min(now + GRACE_MAX.min(self.ttl / 2))
@@ -64,7 +65,8 @@ impl Schedule {
     }
 }
 
-/// Runs the watchdog, if billingctl has started this process as one.
+/// Runs the watchdog, if billingctl has started this process as one. Returns its exit code, or
+/// `None` at once in any other process.
 pub fn run_as_watchdog() -> Option<ExitCode> {
     let mut arguments = std::env::args_os();
     arguments.next().filter(|name| name == NAME)?;

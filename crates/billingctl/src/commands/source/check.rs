@@ -15,6 +15,9 @@ use crate::{
     output::{self, Json, json::object},
 };
 
+/// Prints a summary of the rows that are due, or with `rows` each of them, and compares their sum
+/// with `expected`. Exits with 1 if a row is invalid or held back, the sums differ, the file still
+/// has a question of `source init`, or the database is a replica.
 pub async fn run(
     context: &mut Context<'_, '_>,
     file: &Path,
@@ -229,6 +232,7 @@ pub struct PayerCheck {
 }
 
 impl PayerCheck {
+    /// Reads the payers file, if the source names one.
     pub fn new(source: &Source) -> Result<PayerCheck, Problem> {
         let config = source.config();
         Ok(PayerCheck {
@@ -237,6 +241,8 @@ impl PayerCheck {
         })
     }
 
+    /// Whether the row names a payer, or the payers file lists the customer. Without such a file,
+    /// it is also true if the provider's default method or the test card is used.
     pub fn can_pay(&self, row: &Row, debt: &Debt) -> bool {
         row.names_payer()
             || match &self.listed {

@@ -20,6 +20,10 @@ use crate::{
 /// The last line of a draft with questions. A checksum of the lines before it follows.
 const SEAL: &str = "# Until you edit this draft, `billingctl source init` may replace it: ";
 
+/// Inspects the database, writes the file, and prints the SQL that prepares the database. Adds the
+/// result columns of a version 1 file to the table, with `--add-columns` or after a confirmation.
+/// Fails if questions remain, and names the command that answers them. Replaces only an unedited
+/// draft, unless `--force` is given.
 pub async fn run(context: &mut Context<'_, '_>, args: &SourceInit) -> Result<Exit, Problem> {
     let file = args.file.display().to_string();
     if args.file.exists() && !args.force && !is_unedited_draft(&args.file) {
