@@ -48,6 +48,16 @@ async fn charged(test: &TestBed) -> Result<Vec<u64>> {
 }
 
 #[tokio::test]
+async fn a_file_of_payments_never_advises_to_submit_a_paid_invoice_first() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    let file = test.write("paid.csv", "invoice_id,reference\nonly-leased,t1\n")?;
+    let paid = format!("lease acquire only-leased -- \"$0\" invoice paid --file {file} --yes 2>&1");
+    let printed = ctl(&test, &paid, 1, &["--even-if-unknown"])?;
+    assert!(!printed.contains("submit it first"), "{printed}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn money_waits_for_its_invoice_and_a_late_fee_keeps_the_id() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     for line in [

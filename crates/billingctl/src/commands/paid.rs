@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use billing_client::Rejection;
 use billing_explain::entry::TypedEntry;
 use billing_proto::v1::{EntryKind, InvoiceStatus};
 use futures::StreamExt;
@@ -225,6 +226,14 @@ async fn file(
             }
             (Ok(_), _) => {
                 let message = Message::new(PAYS_A_PART, "the rest needs a reference of its own");
+                report.refuse(&mut reporter, payment, message);
+            }
+            // The usual advice is to submit the invoice first. A worker could then charge it before
+            // this payment is recorded.
+            (Err(unknown @ Rejection::NotSubmitted { .. }), _) => {
+                let next = "if the id is right and its invoice comes later: billingctl invoice \
+                            paid ID --reference TEXT --even-if-unknown";
+                let message = Message::new(unknown.to_string(), next);
                 report.refuse(&mut reporter, payment, message);
             }
             (Err(rejection), _) => report.refuse(&mut reporter, payment, explained(&rejection)),
