@@ -251,8 +251,7 @@ impl InvoiceCase {
     pub fn advise(&self, finding: Finding, step: OperatorStep) -> Finding {
         let mut finding = finding.advise(step);
         if finding.next_step == self.ledger.advice() {
-            let invoice = self.ledger.message().clone().into();
-            finding.advice = Some(billing_explain::advice_for(&invoice));
+            finding.advice = Some(billing_explain::advice_for(&self.ledger));
         }
         finding
     }
