@@ -126,9 +126,9 @@ impl InvoiceFacts {
     }
 
     /// Returns the id of the payment that can cover the most of this step's refund, and that
-    /// amount. Without a payment in the invoice's currency, returns the step's own entry and
     /// amount. For example, if 50 are too much and no payment has more than 30 left, that is 30.
-    /// The next step then names the other 20.
+    /// The next step then names the other 20. Without a payment in the invoice's currency, returns
+    /// the step's own entry and amount.
     pub fn refund_for<'a>(&'a self, step: &'a StepFacts) -> (&'a str, i64) {
         let part = |entry: &EntryFacts| self.kept_minor(entry).min(step.amount.cast_signed());
         let receipts = self

@@ -455,8 +455,9 @@ fn entry_line(entry: &EntryFacts, zone: &TimeZone) -> String {
     parts.join(", ")
 }
 
-/// Returns `Test` if the newest attempt or a payment was in test mode, and otherwise `Live`. Empty
-/// without an attempt, or after a manual one, whose terms say nothing about its money.
+/// Returns `Test` if the newest attempt or a payment was in test mode, and otherwise `Live`.
+/// Instead of `Live`, it is empty without an attempt, or after a manual one, whose terms say
+/// nothing about its money.
 pub fn mode_name(state: &InvoiceFacts) -> &'static str {
     match state.newest_account() {
         _ if state.is_test() => "Test",

@@ -5,9 +5,9 @@ use billing_core::{AttemptNumber, IdempotencyKey, InvoiceId, InvoiceStatus, Ledg
 use crate::facts::InvoiceFacts;
 use crate::text::{local, span};
 
-/// Returns the idempotency key of the open attempt, or else of the last one. The ledger confirms an
-/// entry under any key of its invoice, so an invoice without an attempt gets that of the first.
-/// None: the ids make no valid key.
+/// Returns the idempotency key of the open attempt, or else of the last one. An invoice without an
+/// attempt gets the key that its first one would have: the ledger confirms an entry under any key
+/// of its invoice. None: the ids make no valid key.
 pub fn newest_key(state: &InvoiceFacts, ledger_id: &str) -> Option<String> {
     if let Some(attempt) = &state.open_attempt {
         return Some(attempt.idempotency_key.clone());

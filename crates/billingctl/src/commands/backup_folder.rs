@@ -51,8 +51,8 @@ impl<'a> BackupFolder<'a> {
         self.dir.join(&self.new_name)
     }
 
-    /// Lists the files that are older than the newest `keep` backups, also unfinished ones. A name
-    /// from the future does not count, so a wrong clock cannot make the new backup outdated.
+    /// Lists the files, finished or not, that are older than the newest `keep` finished backups. A
+    /// name from the future does not count, so a wrong clock cannot make the new backup outdated.
     pub fn outdated(&self, keep: NonZeroUsize) -> io::Result<Vec<PathBuf>> {
         let names = self.names_up_to(&self.new_name)?;
         let oldest_kept = names

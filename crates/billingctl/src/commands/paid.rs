@@ -87,7 +87,8 @@ impl Report {
 }
 
 /// Records a transfer for one invoice, for the invoices of a filter, or for each line of a file.
-/// Only the transfer for one invoice can have an amount. The others pay all that is open.
+/// Only the transfer for one invoice can have an amount. The others pay all that is open. Without
+/// `--other-reference`, refuses a reference that has paid another invoice.
 pub async fn run(context: Context<'_, '_>, paid: Paid) -> Result<Exit, Problem> {
     let Paid {
         selection,

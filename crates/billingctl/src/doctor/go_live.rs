@@ -46,7 +46,7 @@ pub fn machines(members: &[&v1::Member]) -> Check {
     }
 }
 
-/// Fails if the ledger has only ever charged in test mode, or counts a test payment.
+/// Fails if the ledger has test attempts and no live one, or counts a test payment.
 pub fn test_money(ledger: &v1::GetLedgerResponse, report: &v1::GetReportResponse) -> Check {
     let is_in_test = !sums(report, &[ReportGroup::CollectedInTest]).is_empty();
     let name = "rehearsal";
@@ -84,8 +84,8 @@ pub fn no_trial() -> Check {
     )
 }
 
-/// Checks that paid plus due in the ledger equals `books`, the operator's own totals. Fails if
-/// there are none.
+/// Checks that paid plus due in the ledger equals `books`, the operator's own totals. Fails if they
+/// differ, or if `books` is empty.
 pub fn total(report: &v1::GetReportResponse, books: &[Money]) -> Check {
     let ledger = sums(report, &PAID_OR_DUE);
     let mut books: Vec<_> = books

@@ -58,8 +58,8 @@ pub struct ExitedProcess {
 }
 
 impl ExitedProcess {
-    /// Whether it exited with 0, or was ended by SIGTERM or SIGKILL. Otherwise it would probably
-    /// fail again.
+    /// Whether it exited with 0, or was ended by SIGTERM or SIGKILL. After any other end, it would
+    /// probably fail again if it were restarted.
     pub fn was_stopped(&self) -> bool {
         let signals = [Signal::KILL, Signal::TERM].map(|signal| Some(signal.as_raw()));
         self.status.success() || signals.contains(&self.status.signal())

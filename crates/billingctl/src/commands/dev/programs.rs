@@ -46,8 +46,8 @@ impl Programs {
         })
     }
 
-    /// The command that starts node `id`, from 1. It bootstraps the cluster unless the folder has
-    /// recorded that.
+    /// The command that starts node `id`. Ids begin at 1. It bootstraps the cluster unless the
+    /// folder's setup says that this is done.
     pub fn node(&self, folder: &Folder, id: usize) -> Command {
         let setup = &folder.setup;
         let peers = (1..)

@@ -133,9 +133,9 @@ impl Supervised {
         })
     }
 
-    /// Passes signals and each extension of the lease on to the watchdog, until the command has
-    /// ended or must be stopped. A signal sets no time limit: the command may finish its work under
-    /// the lease, or go on as an editor does.
+    /// Passes signals and the lease's newest expiry on to the watchdog, until the command has ended
+    /// or must be stopped. A signal sets no time limit: the command may finish its work under the
+    /// lease, or go on as an editor does.
     pub async fn wait(
         &mut self,
         clock: &dyn Clock,
