@@ -471,8 +471,8 @@ impl Archivist {
     }
 
     /// Returns all archived invoices and then all audit chunks, up to those of this ledger, for a
-    /// backup. The iterator reads the disk and blocks. After damage it waits up to
-    /// `BACKUP_PATIENCE` for the repair, and reads once more.
+    /// backup. The iterator reads the disk and blocks. With [`Offload::Thread`], after damage it
+    /// waits up to `BACKUP_PATIENCE` for the repair, and reads once more.
     pub fn all(&self, ledger: &Ledger) -> impl Iterator<Item = std::io::Result<Archived>> + use<> {
         let archive = self.0.archive.clone();
         let invoices = ledger.archive_last();

@@ -39,9 +39,9 @@ pub struct AppliedState {
     pub ids_used: BTreeSet<u64>,
     /// The hashes at multiples of [`HASH_EVERY`], oldest first. An installed snapshot clears them.
     pub hashes: VecDeque<StateHash>,
-    /// How many attempts the ledger has begun since this process started, although its own check
-    /// afterwards found them wrong, for example for more than is due. Each is a bug. Not
-    /// replicated.
+    /// Counts the attempts that the ledger began and then found wrong in its own check, such as one
+    /// for more than is due. The count begins when this process starts. It is not replicated. Each
+    /// such attempt is a bug.
     pub failed_self_checks: u64,
     samples: VecDeque<StateHash>,
     noted: Option<u64>,

@@ -22,8 +22,9 @@ impl Transfers {
         Transfer(self.clone())
     }
 
-    /// Whether to put off the next snapshot: one is being sent, and the next one is overdue by
-    /// fewer than `LOG_HELD_MAX` log `entries`. Changes nothing.
+    /// Whether to put off the next snapshot: one is being sent, and `entries` is below
+    /// `LOG_HELD_MAX`. `entries` is the number of log entries by which the next one is overdue.
+    /// Changes nothing.
     pub fn hold(&self, entries: u64) -> bool {
         self.0.load(Ordering::SeqCst) > 0 && entries < LOG_HELD_MAX
     }

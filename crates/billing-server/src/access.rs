@@ -18,9 +18,9 @@ fn has_roles_without_tls(settings: &Settings) -> bool {
     (access.operator_token || access.token_hashes.is_some()) && !settings.tls.is_on()
 }
 
-/// Refuses the operator token together with TLS. Without TLS, refuses roles unless all addresses
-/// for nodes are loopback addresses; with the operator token, so must be the one for clients. The
-/// error has the wrong setting's key, and the reason.
+/// Refuses the operator token together with TLS. Without TLS, refuses roles unless all Raft
+/// addresses are loopback addresses. With the operator token, the address for clients must be one
+/// too. The error has the wrong setting's key, and the reason.
 pub(crate) fn check(settings: &Settings) -> Result<(), (&'static str, String)> {
     let operator_token = settings.access.operator_token;
     if operator_token && settings.tls.is_on() {

@@ -169,8 +169,9 @@ const LEADER_LEASE: Duration = Duration::from_millis(1_300);
 impl Settings {
     /// Returns how long a follower waits for a quiet leader before it campaigns:
     /// `--leader-timeout`, or its default. `None`: that time is not below `--election-timeout-max`,
-    /// so followers just wait for the latter. Also `None` if an operator has only raised
-    /// `--election-timeout-max`, because that operator wants a patient cluster.
+    /// so followers just wait for the latter. Also `None` if an operator has raised
+    /// `--election-timeout-max` and given no `--leader-timeout`, because that operator wants a
+    /// patient cluster.
     pub fn leader_timeout_in_force(&self) -> Option<Duration> {
         let default = (self.election_timeout_max <= LEADER_LEASE).then_some(LEADER_TIMEOUT);
         let timeout = self.leader_timeout.or(default);

@@ -64,8 +64,8 @@ impl Source {
         &self.config
     }
 
-    /// Returns the name of the table that has the invoices' ids, or `owed` if the query computes
-    /// them.
+    /// Returns the name of the table that has the invoices' ids, or the word `owed` if that query
+    /// computes them.
     pub fn name(&self) -> String {
         self.layout.name()
     }

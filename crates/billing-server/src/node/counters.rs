@@ -51,8 +51,8 @@ impl Node {
         &self.running.node.counters
     }
 
-    /// How many attempts the ledger has begun since this node started, although its own check
-    /// afterwards found them wrong. Each is a bug.
+    /// The number of attempts, since this node started, that the ledger began and then found wrong
+    /// in its own check. Each is a bug.
     pub fn failed_self_checks(&self) -> u64 {
         self.running.node.replica.state().failed_self_checks
     }

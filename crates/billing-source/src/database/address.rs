@@ -14,8 +14,8 @@ pub enum Address {
 }
 
 impl Address {
-    /// Parses the URL of a PostgreSQL or MySQL server or of an SQLite file. A text without `:` and
-    /// `=` is the path of an SQLite file. Does not connect.
+    /// Parses the URL of a PostgreSQL or MySQL server or of an SQLite file. A text with neither `:`
+    /// nor `=` is the path of an SQLite file. Does not connect.
     pub fn parse(url: &str) -> Result<Address, Error> {
         // Symfony may put the name of its driver before the scheme, and SQLAlchemy after it.
         let parts = url

@@ -271,8 +271,8 @@ impl Archive {
     }
 
     /// Like [`Archive::append`], for rows that follow `after`. Always stores the rows, but raises
-    /// the position only if the archive is complete up to `after`. It may not be once a repair has
-    /// begun.
+    /// the position only if the archive is complete up to `after`. Once a repair has begun, the
+    /// archive may end before `after`.
     pub fn append_after(
         &self,
         after: ArchivePosition,

@@ -16,8 +16,8 @@ use crate::error::is_lost;
 const LEAF: u8 = 1;
 
 /// Reads the block at `offset` as a redb leaf, and returns the key and the record of each value
-/// that looks like an archived row. Returns none if the block is unreadable or no leaf. Verifies no
-/// checksum.
+/// that looks like an archived row. The list is empty if the block is unreadable or is not a leaf.
+/// Verifies no checksum.
 pub(crate) fn rows_at(file: &dyn StorageBackend, offset: u64) -> io::Result<Vec<(u64, Vec<u8>)>> {
     let read = |from: usize, length: usize| {
         let mut bytes = vec![0; length];

@@ -70,9 +70,10 @@ pub(crate) async fn run(peers: Arc<Peers>, removal: Arc<RemovalWatch>) {
     }
 }
 
-/// Sends a hello to every other member. If a majority answers, corrects this node's stamps to their
-/// wall clock. If a member says that this node was removed, records that in `removal`. Ends this
-/// node if a majority, or all other members, refuse its id or data folder.
+/// Sends a hello to every other member. If a majority answers, compares the wall clocks, and
+/// corrects this node's stamps if its clock is off. If a member says that this node was removed,
+/// records that in `removal`. Ends this node if a majority, or all other members, refuse its id or
+/// data folder.
 pub(in crate::node) async fn hello_round(peers: &Peers, removal: &RemovalWatch) {
     let node = &*peers.node;
     let mut others = node.members();

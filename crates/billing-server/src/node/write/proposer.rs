@@ -59,7 +59,7 @@ impl EntriesInFlight {
         let _ = self.paused.subscribe().wait_for(|paused| !paused).await;
     }
 
-    /// Resolves when every proposed entry is answered. Returns all permits but one, which the
+    /// Resolves when every proposed entry is answered. Acquires all permits except the one that the
     /// paused proposer holds.
     pub async fn until_drained(&self) -> Result<SemaphorePermit<'_>, AcquireError> {
         let others = u32::try_from(ENTRIES_IN_FLIGHT_MAX - 1).unwrap_or(u32::MAX);
