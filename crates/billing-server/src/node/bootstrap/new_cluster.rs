@@ -23,8 +23,8 @@ const RETRY_EVERY: Duration = Duration::from_millis(250);
 /// Bootstraps the cluster, unless that was done before. First every initial member sends a hello to
 /// every other one, so that a machine which lost its disk is recognised by the members that knew
 /// its old folder. Then each initialises openraft with the same members, which openraft allows. If
-/// all members run this release, this node proposes `StartRelease`. Last, it proposes `Bootstrap`.
-/// Ends the node if a member refuses its id or data folder.
+/// all members run this release, this node proposes `StartRelease`. Last, it proposes the
+/// ledger's first command. Ends the node if a member refuses its id or data folder.
 pub(crate) async fn run(peers: Arc<Peers>, commands: Arc<Commands>, config: BootstrapConfig) {
     let node = &*peers.node;
     let initialized = match node.raft.is_initialized().await {
