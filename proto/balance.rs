@@ -166,8 +166,8 @@ fn report_row(row: v1::Row, source: SourceId) -> Result<ReportRow, OutOfBounds> 
 /// `entry_id` deducted. The report repeats the last open amount, and the payments that were counted
 /// before.
 ///
-/// Fails unless the invoice has an open row and is in REVIEW because of this payment. Refuses one
-/// of billingd's own payments, unless it is disputed.
+/// Fails unless the invoice has an open row. The row must count the payment already, or the payment
+/// must be in review. In review, one of billingd's own payments must also be disputed.
 pub fn row_counting(found: &v1::InvoiceBalance, entry_id: &str) -> Result<v1::Row, OutOfBounds> {
     if found.source.is_empty() || found.row_closed || found.row_open_minor == 0 {
         let bound = "that of an open row, in an upgraded cluster";

@@ -137,9 +137,9 @@ impl GateConfig {
         }
     }
 
-    /// Returns the rate limits that the gate keeps to. With `rate`, the profile's limit for each
-    /// operation is scaled in proportion. Without it, the profile's limits apply over TLS, and none
-    /// over plain HTTP.
+    /// Returns the rate limits that the gate keeps to. `rate` replaces the profile's total limit,
+    /// and scales its limit for each operation in proportion. Without it, the profile's limits
+    /// apply over TLS, and none over plain HTTP.
     pub(crate) fn rates(&self) -> Rates {
         let same = |rate| Rates {
             all: rate,

@@ -48,8 +48,8 @@ pub(crate) fn charge(provider: &dyn Provider, invoice: &str, currency: &str) -> 
     provider.params(&bill, &payer).expect("it can be made")
 }
 
-/// Interprets the bytes as the response to each call. Promise: `Charged` only for status 200, and
-/// for the requested object only in the requested currency. `Refused` only for 200, 400 and 402.
+/// Interprets the bytes as the response to each call. Promise: `Charged` only for status 200. If it
+/// names the requested object, it has the requested currency. `Refused` only for 200, 400 and 402.
 /// The text of `Unclear` can be shortened to the ledger's limit.
 pub fn answer(bytes: &[u8]) {
     let object = ObjectId::new("pi_1").expect("an id");

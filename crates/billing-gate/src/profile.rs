@@ -241,7 +241,8 @@ impl Profile {
     }
 
     /// Returns the largest amount that the operator allows, if there is one. It is in the
-    /// provider's unit. Ignores `AMOUNT_MAX_ONCE_SHIPPED`, an old default.
+    /// provider's unit. Ignores `AMOUNT_MAX_ONCE_SHIPPED`, an old default. The provider enforces
+    /// its own limits itself.
     pub fn amount_max(&self) -> Option<u64> {
         self.amount_max
             .filter(|max| *max != AMOUNT_MAX_ONCE_SHIPPED)

@@ -95,7 +95,7 @@ pub async fn wait_for_ledger(
 }
 
 /// Waits until the cluster answers, is upgraded and allows charges. Returns what still bars the
-/// worker. It does not wait after [`Barred::TestOnLiveLedger`], and fails at once if the cluster
+/// worker. It returns [`Barred::TestOnLiveLedger`] without a wait, and fails at once if the cluster
 /// denies access.
 ///
 /// With a `patience` it waits only that long, but at least `NEW_CLUSTER_WAIT` if the cluster

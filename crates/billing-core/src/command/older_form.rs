@@ -36,7 +36,7 @@ impl Command {
             }
             Self::HoldInvoice(hold) => Self::PostponeInvoice(hold.postpone),
             Self::RequestAmount(amount) => Self::RequestCharge(Box::new(amount.request)),
-            // The older releases refuse a transfer that comes before its invoice, and put such a
+            // If money comes before its invoice, the older releases refuse a transfer, and put a
             // payment into REVIEW.
             Self::RecordMoney(money) if money.other_invoices.is_empty() => {
                 Self::RecordEntry(Box::new(money.record)).in_release(release)?

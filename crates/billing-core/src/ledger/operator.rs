@@ -36,8 +36,8 @@ impl Ledger {
     }
 
     /// Refuses a command before the bootstrap, before a restore is complete, or before every node
-    /// understands the command. Tick and the commands of an upgrade always pass. So does a
-    /// bootstrap, and `Restore` passes on every ledger that has an id.
+    /// understands the command. Tick and the commands of an upgrade always pass. A bootstrap needs
+    /// only to be understood, and `Restore` also needs a ledger with an id.
     pub(super) fn check_accepts(&self, command: &Command) -> Result<(), Rejection> {
         let new = self.scalars.ledger_id.is_none();
         let allowed = match command {

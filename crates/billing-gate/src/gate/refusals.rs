@@ -42,8 +42,8 @@ impl RecentRefusals {
 
     /// Notes a refusal, and returns whether the provider would refuse other customers' charges too.
     /// That holds for an error of the account, and once `CUSTOMERS_IN_A_ROW_MAX` customers in a row
-    /// were rejected without an explanation. The count then starts again, as after a bank's
-    /// decline.
+    /// were rejected without an explanation. Only first attempts that no application has asked for
+    /// count. The count starts again at that limit, and after a bank's decline.
     ///
     /// Keeps the provider's error for `Gate::last_error` only if an application has asked for the
     /// charge.

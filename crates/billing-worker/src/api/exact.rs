@@ -29,8 +29,8 @@ const NEEDS_WHOLE_DEBT: &str = "this call does not say whether its amount is the
 
 /// Returns the debt under which the call continues: the recorded one if entries explain why the
 /// call asks for another amount, and otherwise `asked`. Fails if the invoice has entries, and is in
-/// review or has another amount due than the call's. Also fails if only payments or credits from
-/// outside wait for a debt that is not stated yet.
+/// REVIEW, or is PENDING or FAILED with another amount due than the call's. Also fails if only
+/// payments or credits from outside wait for a debt that is not stated yet.
 ///
 /// For example, an invoice of 80 has a deposit of 30. A call for 50 continues under the debt of 80,
 /// and a call for 80 is refused. If the call for 50 has stated the debt itself, 20 are due, so it

@@ -130,8 +130,9 @@ impl<'a> LostPayments<'a> {
 /// Checks that the database still has the last payment that this worker wrote. If not, searches for
 /// all lost payments, logs them, and records them in the state file.
 ///
-/// If the table has no paid row left, it assumes instead that the application archives paid rows.
-/// Fails if more than `LOST_MAX` payments are lost.
+/// If the results are columns of the user's table, and it has no paid row left, the worker assumes
+/// instead that the application archives paid rows. Fails if more than `LOST_MAX` payments are
+/// lost.
 ///
 /// Call it before each write of results, because that write replaces the payment to check.
 pub async fn notice_restore(

@@ -390,7 +390,8 @@ impl Ledger {
             self.decide_by_balance(invoice, MoneyChangeCause::Other);
         }
         if is_outdated {
-            // The attempt was withdrawn without a decline, so only the balance decides the status.
+            // The attempt was for an outdated amount and was not declined, so only the balance
+            // decides the status.
         } else if invoice.phase == Phase::Ready && is_cancelled {
             let what = AuditEvent::InvoiceCancelled { reason: None };
             self.close_invoice(invoice, Phase::Cancelled, what);

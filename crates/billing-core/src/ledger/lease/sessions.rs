@@ -22,7 +22,7 @@ use crate::reply::{Reply, SessionView};
 impl Ledger {
     /// Opens a session. A retry with the same holder and TTL extends it. Refuses the id of an ended
     /// session, and of an open one with other parameters. Also refuses a TTL above the cluster's
-    /// limit, and a session too many.
+    /// limit, and a new session while too many are open.
     pub(crate) fn open_session(&mut self, open: &OpenSession) -> Result<Reply, Rejection> {
         if self.ended.contains(&open.session) {
             return Err(Rejection::SessionEnded {

@@ -46,8 +46,9 @@ impl Invoice {
     }
 
     /// Converts a payment of a record that stores no entries into an entry of the balance. It
-    /// becomes a transfer if billingd has not made it and it names no amount. If the invoice is in
-    /// REVIEW for this payment, the entry is marked for review.
+    /// becomes a transfer if billingd has not made it and it names no amount. The entry is marked
+    /// for review if the invoice was never submitted, or is in REVIEW for `NotSubmitted`,
+    /// `OtherSum` or `AttemptNotOpen`.
     pub fn as_entry(&self, charge: &Charge) -> Entry {
         let terms = self
             .attempt(charge.number)

@@ -61,7 +61,8 @@ pub(super) struct PaymentMetadata {
 impl InvoiceKeys {
     /// Reads the invoice, the customer and the idempotency key from a payment's metadata.
     /// `customer` is Stripe's field of that name. The invoice is `invoice_id`, or else the value of
-    /// the second key. The idempotency key counts only if a ledger has issued it for that invoice.
+    /// the second key. The idempotency key counts only if it has the form of a ledger's key for
+    /// that invoice.
     pub(super) fn names(
         &self,
         metadata: &BTreeMap<String, String>,
