@@ -219,8 +219,8 @@ impl Client {
     }
 
     /// Submits the invoice if it is new, and asks for one attempt with this payment method. Returns
-    /// whether an attempt follows because of this call. None follows if the invoice is closed, is
-    /// being charged, or still waits after a decline of this method. Safe to repeat.
+    /// whether an attempt follows because of this call. No attempt follows if the invoice is
+    /// closed, is being charged, or still waits after a decline of this method. Safe to repeat.
     pub async fn request_charge(&self, request: v1::RequestChargeRequest) -> Result<bool, Failure> {
         let reply = self.call_upgraded(Repeat::Freely, request).await?;
         Ok(reply.value.requested)

@@ -237,9 +237,9 @@ impl LeaseGuard {
         })
     }
 
-    /// Renews a new lease if it has a `ttl` of its own and less than half of it is left. Otherwise
-    /// returns the guard unchanged. This happens after a long wait in the queue: the client does
-    /// not know the instant of the grant, and counts the TTL from the request.
+    /// Renews a new lease if it has a `ttl` of its own and less than half of it is left. So little
+    /// is left after a long wait in the queue: the client does not know the instant of the grant,
+    /// and counts the TTL from the request. Returns any other guard unchanged.
     pub(crate) async fn renewed_after_wait(
         mut self,
         ttl: Option<Duration>,

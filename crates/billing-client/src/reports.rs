@@ -15,8 +15,8 @@ crate::unary::unary! {
 }
 
 impl Client {
-    /// Lets the node at `address` (`host:port`) check its small files, and returns all damage that
-    /// it has found on its disk.
+    /// Lets the node at `address` (`host:port`) check its log's newest entries and small files,
+    /// such as the journal. Returns all damage that it has found on its disk.
     pub async fn damage_of(&self, address: &str) -> Result<v1::GetDamageResponse, Failure> {
         let damage = self.call_node(address, self.inner.attempt, v1::GetDamageRequest::default());
         damage.await.map_err(Failure::of_read)

@@ -6,9 +6,9 @@ use crate::{balances::out_of_bounds, client::Client, debts::check_accepted};
 
 impl Client {
     /// Records that the open amount of the invoice's row already counts this payment, and returns
-    /// the invoice's new status. If the row asks for 50 after a payment of 30, then 50 is due, not
-    /// 20. The source's `payments` query overrules this. Refused unless the row is open and the
-    /// invoice is in REVIEW because of this payment. Safe to repeat.
+    /// the invoice's new status. If the row asks for 50 after a payment of 30, then 50 is due
+    /// rather than 20. The source's `payments` query overrules this. Refused unless the row is open
+    /// and the invoice is in REVIEW because of this payment. Safe to repeat.
     pub async fn count_payment(
         &self,
         invoice_id: &str,

@@ -100,8 +100,8 @@ impl InvoiceModel {
     }
 
     /// The lease holder looks the unresolved attempt up at the provider, and finds no charge. Not
-    /// possible unless `shows_nothing` allows that result. The report to the ledger is a later
-    /// step.
+    /// possible unless `shows_nothing` allows that result. Before `in_flight_max` has passed, a
+    /// charge may still follow. The report to the ledger is a later step.
     pub fn look_up(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let who = state.workers[worker];
         let free = matches!(

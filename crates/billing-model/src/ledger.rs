@@ -300,7 +300,7 @@ impl InvoiceModel {
     }
 
     /// Records that the provider has cancelled the recorded object, and ends the unresolved attempt
-    /// without a charge.
+    /// without a charge: neither can succeed any more.
     pub fn cancel_reported(&self, state: &mut ProtocolState) -> Option<()> {
         let object = state.ledger.standing_object()?;
         only_if(state.objects[usize::from(object)] == Object::Cancelled)?;

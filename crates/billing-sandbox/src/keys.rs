@@ -93,7 +93,8 @@ impl Keys {
         }
     }
 
-    /// Forgets a key that `claim` has reserved, so that a retry is executed as a new request.
+    /// Forgets a key that `claim` has reserved for a request that was not executed. A retry then
+    /// counts as a new request.
     pub fn drop_claim(&mut self, account: &str, key: &str) {
         self.entries.remove(&(account.to_owned(), key.to_owned()));
     }

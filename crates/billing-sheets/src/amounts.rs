@@ -174,8 +174,9 @@ pub fn decimal_amount(
 
 /// Reads an amount that an operator has typed, such as `40.00`, `40,00` or `40 EUR`, and returns
 /// minor units. A bare `4000` is refused, because other flags and files mean minor units by it. A
-/// currency without decimal places allows it. Also refuses zero, and a number such as `1.500` whose
-/// mark may stand between thousands.
+/// currency without decimal places allows it. Also refuses zero. A number with two readings is read
+/// with a decimal point, and is refused unless that fits the currency: `1,500` is 1500 EUR, and
+/// `1.500` in EUR is refused.
 pub fn typed_amount(text: &str, currency: Currency) -> Result<u64, String> {
     let text = text.trim();
     if let (Ok(number), 1..) = (text.parse::<u64>(), currency.decimals()) {

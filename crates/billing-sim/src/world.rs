@@ -316,7 +316,8 @@ impl World {
         true_wall_ms(self.elapsed() + self.skipped)
     }
 
-    /// Checks the properties, then moves all clocks ahead by `time`. [`World::elapsed`] stays.
+    /// Checks the properties, then moves all clocks ahead by `time` while no process runs.
+    /// [`World::elapsed`] leaves that time out.
     pub fn skip(&mut self, time: Duration) -> Result<()> {
         self.check_properties()?;
         self.skipped += time;
@@ -347,7 +348,8 @@ impl World {
         &self.machines
     }
 
-    /// Advances all machines by one tick. Checks the properties every [`CHECK_EVERY`] ticks.
+    /// Advances all machines and the network by one tick. Checks the properties every
+    /// [`CHECK_EVERY`] ticks.
     pub fn step(&mut self) -> Result<()> {
         self.sim
             .step()
@@ -817,7 +819,7 @@ impl World {
 
     /// Rewinds the records, the replay and the properties to a backup of the first `kept` records,
     /// and marks the time since as lost. All nodes must be down, and none of their answers on the
-    /// way. The provider's books stay as they are.
+    /// way. The lost records' indexes are used again. The provider's books stay as they are.
     pub fn restored_at(&mut self, kept: u64) -> Result<()> {
         let kept_len = usize::try_from(kept)?;
         let lost = self.records.split_off(kept_len.min(self.records.len()));

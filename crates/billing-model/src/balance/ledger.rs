@@ -159,8 +159,8 @@ impl Ledger {
     }
 
     /// Opens an attempt for what is due or continues the open one, and returns its amount. Refused
-    /// unless the invoice is pending, if the attempt is withdrawn or waiting, and while the
-    /// recorded object must be cancelled.
+    /// if the invoice is not pending, or if the attempt is withdrawn or waiting. Opens no new
+    /// attempt while the recorded object must be cancelled.
     pub fn begin(&mut self) -> Option<u8> {
         (self.status == Status::Pending).then_some(())?;
         if let Some(attempt) = self.attempt {

@@ -107,8 +107,8 @@ fn text(value: &Value) -> Option<String> {
 }
 
 /// Returns the message of an `invalid_request_error`, which may mean that the sandbox lacks a
-/// request, a parameter or an object that Stripe has. `None` for other responses, and for an
-/// unexpected state or too small an amount, which Stripe refuses too.
+/// request, a parameter or an object that Stripe has, or refuses the key. `None` for other
+/// responses, and for an unexpected state or too small an amount, which Stripe refuses too.
 pub fn refusal(response: &Value) -> Option<&str> {
     let error = &response["error"];
     let refused = error["type"] == "invalid_request_error"

@@ -274,8 +274,8 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
     (Files, Prompt, &[Bill(ASKS), Work, Do(Act::CompleteChallenge), Work, Expect(Paid)]),
 ];
 
-/// Runs the story whose number is the seed, modulo the number of stories. Then ends the run as
-/// `shop` does. Fails if a check or a property fails.
+/// Runs the story whose number is the seed. Seed 1 is the first story, and the numbers wrap around.
+/// Then ends the run as `shop` does. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
     let number = usize::try_from(world.seed.wrapping_sub(1) % STORIES.len() as u64)?;
     let (keeping, webhooks, steps) = STORIES[number];

@@ -154,8 +154,8 @@ impl Table {
         self.update_columns(id)
     }
 
-    /// Inserts or replaces this payment of the invoice. With version 1, also updates the row's rest
-    /// and status. Returns false if the table had the payment with that amount already.
+    /// Inserts or replaces this payment of the invoice. With [`Mapping::Columns`], also updates the
+    /// row's rest and status. Returns false if the table had the payment with that amount already.
     pub fn book(&mut self, invoice: &str, reference: &str, amount: u64) -> Result<bool> {
         let values = format!("('{invoice}', '{reference}', {amount})");
         let same = format!(
