@@ -36,6 +36,11 @@ impl ReleasedPrograms {
             let folder = target.join("released").join(commit);
             let programs = PROGRAMS.map(|name| folder.join(name));
             if !programs.iter().all(|program| program.is_file()) {
+                // Cargo checks a cached crate against the files that it was built from. While
+                // another commit's files are still there, it takes that commit's crate for fresh.
+                if work.exists() {
+                    fs::remove_dir_all(&work)?;
+                }
                 let source = work.join(commit);
                 fs::create_dir_all(&source)?;
                 write_source(commit, &source)?;
