@@ -13,8 +13,9 @@ use crate::{selection::Selection, visit::Visit};
 /// Without it, Excel does not read the file as UTF-8.
 const BYTE_ORDER_MARK: &str = "\u{feff}";
 
-/// Streams all invoices that the query selects as `invoices.csv`. A file has no banner that could
-/// call it old, so the leader confirms each page. After an error the connection ends early, and the
+/// Streams all invoices that the query selects as `invoices.csv`. `visit` is the browser's request,
+/// with access to the cluster. A file cannot show a banner (a notice on a web page) to warn of
+/// stale data, so the leader confirms each page. After an error the connection ends early, and the
 /// browser reports a failed download.
 pub async fn invoices(visit: &Visit<'_>) -> Result<Response, Status> {
     let selection = Selection::parse(visit)?;

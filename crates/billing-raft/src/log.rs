@@ -53,7 +53,9 @@ struct Purging {
 }
 
 impl LogStore {
-    /// `folders` keeps the vote, in one record with the other nodes' folders.
+    /// Creates the store. It saves the Raft vote through `folders`, because the vote shares one
+    /// durable record with the ids of the members' data folders. `fail_stop` ends the node if the
+    /// disk fails or holds unreadable data.
     pub fn new(disk: Arc<dyn LogDisk>, folders: Folders, fail_stop: FailStop) -> LogStore {
         LogStore {
             disk,
@@ -90,7 +92,8 @@ impl LogStore {
                 None => (target.index, Some(target)),
             };
             let Some(marker) = marker.and_then(|id| codec::encode("purge marker", &id).ok()) else {
-                return Ok(()); // The fail-stop door is open.
+                // Purge no further. If the entry was unreadable, `decode` is ending the node.
+                return Ok(());
             };
             self.disk.purge_through(index, marker).await?;
         }

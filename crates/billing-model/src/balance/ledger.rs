@@ -2,6 +2,8 @@
 //! `None`. The ledger knows only what it is told.
 //!
 //! An *object* is a PaymentIntent, and `at` is the index of a payment.
+//!
+//! `OUTSIDE` is the index of the one payment that the customer makes outside billingd.
 
 use super::world::{AMOUNT, OUTSIDE};
 use crate::config::{MissingRules, Rule};
@@ -65,7 +67,8 @@ impl Ledger {
         }
     }
 
-    /// Whether this search keeps the rule.
+    /// Whether the safety rule is switched on. A model check may switch rules off, to show that
+    /// they are needed.
     pub fn has(&self, rule: Rule) -> bool {
         !self.missing.has(rule)
     }
@@ -186,8 +189,10 @@ impl Ledger {
         Some(amount)
     }
 
-    /// Records the object of the open attempt, and returns the amount that it was created for.
-    /// Refused if the attempt is withdrawn, or if an object is recorded already.
+    /// Records the object of the open attempt, and returns the attempt's amount. `None`: there is
+    /// no attempt, it is withdrawn, or an object was recorded already. In the last case the object
+    /// is replaced all the same, so the caller must discard the state, as the model does after each
+    /// refused step.
     pub fn attach(&mut self, object: u8) -> Option<u8> {
         let attempt = self.attempt.filter(|attempt| !attempt.withdrawn)?;
         self.object
@@ -283,6 +288,8 @@ impl Ledger {
     }
 
     /// Cancels the invoice: keeps a part payment and gives up the rest. Refused if nothing is due.
+    /// This withdraws the debt. An attempt is `withdrawn` by any change of the amount due,
+    /// including this one.
     pub fn withdraw(&mut self) -> Option<()> {
         (self.due() > 0).then(|| self.change(|ledger| ledger.kept = Some(ledger.held())))
     }

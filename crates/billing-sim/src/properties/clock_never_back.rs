@@ -1,4 +1,6 @@
 //! Invariant I4: ClusterTime never goes back, neither in the log nor on a node.
+//!
+//! `docs/internals/ledger.md` lists the numbered invariants.
 
 use std::collections::BTreeMap;
 

@@ -3,6 +3,8 @@
 //! provider, before and after the decline.
 //!
 //! A *closing* attempt was declined without proof that the decline is final.
+//!
+//! `docs/internals/ledger.md` lists the numbered invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 

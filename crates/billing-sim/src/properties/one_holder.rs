@@ -1,6 +1,8 @@
 //! Invariant I2: an invoice has one lease at a time in ClusterTime. While clocks keep the declared
 //! drift this holds in true time, too: no client *acts* (uses a lease that it believes to hold)
 //! after a client with a greater token did.
+//!
+//! `docs/internals/ledger.md` lists the numbered invariants.
 
 use std::collections::BTreeMap;
 

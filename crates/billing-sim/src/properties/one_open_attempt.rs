@@ -2,6 +2,8 @@
 //! allowed and the invoice is leased. An attempt that an operator withdrew is not continued.
 //!
 //! A *closing* attempt was declined without proof that the decline is final.
+//!
+//! `docs/internals/ledger.md` lists the numbered invariants.
 
 use billing_core::AuditEvent;
 

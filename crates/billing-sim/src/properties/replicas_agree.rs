@@ -1,5 +1,7 @@
 //! Invariant I7: the same log gives the same state on every node, also after crashes and snapshots.
 //! No node goes back to an earlier index.
+//!
+//! `docs/internals/ledger.md` lists the numbered invariants.
 
 use std::collections::BTreeMap;
 

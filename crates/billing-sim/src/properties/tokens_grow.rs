@@ -1,4 +1,6 @@
 //! Invariant I3: every lease has a greater token than all leases before it, whichever node leads.
+//!
+//! `docs/internals/ledger.md` lists the numbered invariants.
 
 use billing_core::AuditEvent;
 

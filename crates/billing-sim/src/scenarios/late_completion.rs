@@ -1,6 +1,10 @@
 //! A provider without single-use objects answers 500, and executes the charge up to a minute later.
 //! A look-up before that finds nothing, so it proves nothing. Each invoice is charged at most once,
 //! and attempts without an answer end in REVIEW.
+//!
+//! The providers here have only idempotency keys. `StickyKeys` stores a decline under its key, and
+//! `LooseKeys` does not. `JsonKeys` is like `LooseKeys` with a JSON API, and cannot list a
+//! customer's earlier payments.
 
 use std::time::Duration;
 

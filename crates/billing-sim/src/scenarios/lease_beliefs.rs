@@ -1,6 +1,10 @@
 //! Clients *act* on a lease (use it) for as long as the cluster's answers say that they hold it,
 //! while a rival waits for it. They rely on the time left in a read, on a grant that comes late,
 //! and on a guard that has reported no loss. `one_holder` and `holder_learns_of_end` check them.
+//!
+//! `hold_silently` takes a lease, and neither renews nor releases it. `insist` retries a request
+//! until it succeeds or time runs out. `broken` reports a violated property, and `missed` turns a
+//! failed wait into such a report.
 
 use std::time::Duration;
 

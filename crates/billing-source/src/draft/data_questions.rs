@@ -1,5 +1,10 @@
 //! The last step of a draft: reads the data, and asks about each column and table that the draft
 //! does not use but that may change what is owed.
+//!
+//! The *draft* is the `billing.toml` ("the file") that `source init` proposes, and `FileVersion` is
+//! its format: 1 maps columns, 2 has SQL statements. A *sign* is what a column's name and type
+//! suggest about the debt. `amount_is_open` means that the amount is what remains after earlier
+//! payments.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +27,8 @@ impl<'a> Drafter<'a> {
     /// Compares open and paid invoices, and adds a question for the operator about each unused
     /// column or table that may change what is owed. Also asks about a missing status or due date,
     /// drafts the statements for the application's table of payments, and adds notes and warnings.
+    /// Then rewrites the suggested answers, except in `MissingPart` questions: at most one
+    /// `--deduct` stays sure, and for a version 1 file each becomes a guessed `--ignore`.
     pub(super) async fn examine_data(&mut self) -> Result<(), Error> {
         let reading = self.reading().await?;
         let evidence = Evidence::read(&self.inspector, &self.findings.references, reading).await?;

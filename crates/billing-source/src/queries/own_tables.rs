@@ -184,7 +184,8 @@ impl OwnTables {
         Ok(())
     }
 
-    /// Returns the statement that adds the column `billingd_source`, or `None` if the table has it.
+    /// Returns the statement that adds the column `billingd_source`, or `None` if the last check
+    /// found it. Uses that cached result, and does not ask the database.
     pub fn add_source_column(&self) -> Option<String> {
         let alter = format!(
             "ALTER TABLE {} ADD COLUMN billingd_source text",
@@ -315,8 +316,10 @@ impl OwnTables {
         .map(|text| self.bind(&text, &values))
     }
 
-    /// Returns the UPDATE that stores an invoice's result. The times are unix seconds. A booked
-    /// payment keeps its date if `paid_at_s` is `None`.
+    /// Returns the UPDATE that stores an invoice's result. The times are unix seconds. In the state
+    /// `Paid`, the row gets the date `paid_at_s`, or keeps its date if that is `None`. Any other
+    /// state clears the date. The UPDATE neither stores nor checks `result.fence` and
+    /// `result.source`.
     pub fn store(
         &self,
         id: &str,

@@ -155,7 +155,8 @@ impl Statements {
     }
 
     /// Returns the query for the rows that the statements may change by this id. `None`: they
-    /// change none in the table from which `owed` takes its ids.
+    /// change none in the table from which `owed` takes its ids, that table is unknown, or
+    /// `find_in` could build no query for it.
     pub fn find_changed_rows(&self, id: &str) -> Option<Sql> {
         let is_changed = self
             .on_event
@@ -186,8 +187,9 @@ impl Statements {
         self.dialect != Dialect::Sqlite && self.has_statements()
     }
 
-    /// Returns the query that locks the invoice's row with `clause`, or `None` if no statement
-    /// needs a lock.
+    /// Returns the query that locks the invoice's row with `clause`. `id: None` binds NULL, for
+    /// checks that need no real row. Returns `None` if the row to lock is unknown, the file has no
+    /// statements, or the database is SQLite.
     pub fn lock(&self, id: Option<&str>, clause: &str) -> Option<Sql> {
         let mut sql = self.find_row.as_ref()?.bind_id(id);
         sql.text = format!("{} {clause}", sql.text);

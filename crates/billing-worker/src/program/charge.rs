@@ -1,5 +1,7 @@
 //! `billing-worker` without a subcommand, and `charge-one`: runs a worker, shows its progress, and
 //! turns its ending into an exit code.
+//!
+//! With `calls_only`, a worker charges only for calls of the HTTP API, and claims no due invoice.
 
 use std::io::Write;
 

@@ -1,5 +1,8 @@
 //! What the ledger and the provider know about one invoice, and the sums that follow from it. Does
 //! no I/O.
+//!
+//! A *running debit* is a bank debit that the provider still processes. A `doubtful` entry is one
+//! because of which the invoice is in REVIEW.
 
 use billing_core::{IdempotencyKey, InvoiceId, InvoiceStatus, Money};
 use billing_explain::facts::{EntryFacts, InvoiceFacts};
@@ -120,8 +123,8 @@ impl InvoiceCase {
         })
     }
 
-    /// Whether the invoice's open attempt has made this charge: by its object, or else by its
-    /// idempotency key.
+    /// Whether the invoice's open attempt has made this charge. A charge with an object must have
+    /// the attempt's object. The idempotency key is compared only for a charge without one.
     pub fn is_of_open_attempt(&self, charge: &ProviderCharge) -> bool {
         let Some(open) = &self.ledger.open_attempt else {
             return false;

@@ -30,7 +30,8 @@ const READ_MAX: usize = 100_000;
 const READY_WAIT_MAX: Duration = Duration::from_secs(1);
 const READY_ASK_EVERY: Duration = Duration::from_millis(200);
 
-/// Runs all checks, and prints them. Exits with 1 if one fails, and with 2 if no node answers.
+/// Runs the checks, and prints them. The go-live checks run only with `--go-live`. Exits with 1 if
+/// a check fails, and with 2 if no node answers.
 pub async fn run(mut context: Context<'_, '_>, args: &Doctor) -> Result<Exit, Problem> {
     let survey = take_survey(context.cluster, &context.env).await;
     if survey.best().is_none() {
@@ -95,7 +96,9 @@ async fn take_survey(cluster: &Cluster, env: &Env) -> Survey {
     survey
 }
 
-/// Reads with a quorum: an old answer must not start a run.
+/// Reads with a quorum: an old answer must not start a run. The *trial* is an invoice that billingd
+/// has charged with real money. `books` are the totals that the operator expects, from their own
+/// accounts.
 async fn go_live_checks(
     cluster: &Cluster,
     survey: &Survey,
@@ -142,7 +145,8 @@ async fn expiries(context: &Context<'_, '_>, survey: &Survey) -> Option<Expiries
     Some(Expiries(all))
 }
 
-/// The answers of the nodes that report their damage, by id.
+/// Asks each node which damage it has found in its stored data. Returns the answers by node id, and
+/// leaves out a node whose call fails.
 async fn damage(cluster: &Cluster, survey: &Survey) -> Vec<(u64, v1::GetDamageResponse)> {
     let answers = (survey.answers())
         .map(|(asked, answer)| (answer.status.node_id, &asked.address))

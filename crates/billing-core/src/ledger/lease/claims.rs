@@ -2,6 +2,8 @@
 //!
 //! Invoices in doubt come first, for at most half of a claim. The others follow by due date,
 //! priority and order of submission. A worker gets only invoices that it can charge.
+//!
+//! `wall_earliest` is the earliest wall time that may be right, given that clocks jump or disagree.
 
 use crate::command::{ClaimInvoices, ClaimWork};
 use crate::ids::{FencingToken, InvoiceId};
@@ -106,7 +108,8 @@ impl Ledger {
         next
     }
 
-    /// Builds the reply to a retried claim, from those of its leases that have not ended.
+    /// Builds the reply to a retried claim, from those of its leases that have not ended. If none
+    /// is left, the time to claim again covers all lanes, not only those of the claim.
     pub(super) fn claimed_view(&self, leases: &[(InvoiceId, FencingToken)]) -> Claimed {
         self.claimed_for(leases, &|_| true)
     }

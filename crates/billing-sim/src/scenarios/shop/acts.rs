@@ -1,6 +1,12 @@
 //! What customers, the shop, banks and operators do. Each such action is an *act*. A *chore* is a
 //! later consequence of one, such as booking a payment. A *debt* is passed as its index in
 //! `Shop::debts`.
+//!
+//! A debt's `Way` is how it reaches the ledger. Its *standing*, or `truth`, is its true sums,
+//! whatever the ledger says. Its *ending* puts those beside its invoice for the final checks.
+//! `gifts` are refunds beyond any overpayment. `price_least` is the lowest price that billingd may
+//! go by. To *mend* a worker is to restart it with the correct configuration. `VISIT` is the time
+//! that workers need to scan and charge after the clock has skipped ahead.
 
 use anyhow::Result;
 use billing_client::v1::EntryKind;
@@ -194,8 +200,11 @@ impl OutsideActors {
     }
 
     /// Performs the act on the debt, traces and counts it, and reads the provider's payments again.
-    /// An act that concerns only this debt clears its `undisturbed`. An operator's request is only
-    /// queued. Returns false if the act is impossible now.
+    /// An operator's request is only queued. Returns false if the act is impossible now.
+    ///
+    /// billingd must collect an `undisturbed` debt without an operator. An act that concerns only
+    /// this debt clears that flag. From the first database restore on, every act also clears it on
+    /// each debt that is in `Shop::lost`, or that billingd charged in its due second.
     pub fn act(&mut self, shop: &mut Shop, act: Act, debt: usize) -> Result<bool> {
         shop.read_books()?;
         let Some(done) = self.attempt(shop, act, debt) else {
