@@ -49,7 +49,7 @@ fn earlier() -> LogId {
     log_id_at(7)
 }
 
-fn entry(payload: EntryPayload<Proposal, u64, Peer>) -> Entry {
+fn entry(payload: EntryPayload<Proposal, openraft::Membership<u64, Peer>>) -> Entry {
     Entry {
         log_id: last(),
         payload,
