@@ -112,8 +112,7 @@ pub enum CreditKind {
 }
 
 /// `unresolved`: a charge is on its way, or its outcome is not known. `processing`: a bank debit is
-/// running. `failed`: no worker tries again. `awaiting_debt`: money waits or is on its way, without
-/// a debt.
+/// running. `failed`: no worker tries again. `awaiting_debt`: money waits or is on its way, without a debt.
 #[derive(Clone, Copy, PartialEq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Status {

@@ -224,9 +224,8 @@ async fn invoice(State(api): State<Api>, id: Id) -> Result<Response, Problem> {
 
 /// Lets the customer pay in your own payment form.
 ///
-/// Returns the client secret of the invoice's own PaymentIntent. Retries wait for 30 minutes after
-/// the last call. Then a worker cancels the PaymentIntent, unless it is paid or its debit is
-/// running.
+/// Returns the client secret of the invoice's own PaymentIntent. Retries wait for 30 minutes after the
+/// last call. Then a worker cancels the PaymentIntent, unless it is paid or its debit is running.
 #[utoipa::path(post, path = "/v1/invoices/{id}/pay-now", params(InvoicePath), responses(
     (status = 200, description = "The customer can pay.", body = PayNowResponse),
     (status = 404, description = "No invoice has this id.", body = Problem, content_type = "application/problem+json"),
