@@ -48,12 +48,11 @@ async fn charged(test: &TestBed) -> Result<Vec<u64>> {
 }
 
 #[tokio::test]
-async fn a_file_of_payments_never_advises_to_submit_a_paid_invoice_first() -> Result<()> {
+async fn a_file_of_payments_advises_to_record_a_payment_before_its_invoice() -> Result<()> {
     let test = TestBed::start(&[]).await?;
-    let file = test.write("paid.csv", "invoice_id,reference\nonly-leased,t1\n")?;
-    let paid = format!("lease acquire only-leased -- \"$0\" invoice paid --file {file} --yes 2>&1");
-    let printed = ctl(&test, &paid, 1, &["--even-if-unknown"])?;
-    assert!(!printed.contains("submit it first"), "{printed}");
+    let file = test.write("paid.csv", "invoice_id,reference\nlater,t1\n")?;
+    let paid = format!("invoice paid --file {file} --yes");
+    ctl(&test, &paid, 1, &["--reference TEXT --even-if-unknown"])?;
     Ok(())
 }
 

@@ -229,11 +229,11 @@ async fn file(
                 let message = Message::new(PAYS_A_PART, "the rest needs a reference of its own");
                 report.refuse(&mut reporter, payment, message);
             }
-            // The usual advice is to submit the invoice first. A worker could then charge it before
-            // this payment is recorded.
-            (Err(unknown @ Rejection::NotSubmitted { .. }), _) => {
-                let next = "if the id is right and its invoice comes later: billingctl invoice \
-                            paid ID --reference TEXT --even-if-unknown";
+            // If the invoice is submitted before this payment is recorded, a worker charges it.
+            (Err(unknown @ (Rejection::NotFound { .. } | Rejection::NotSubmitted { .. })), _) => {
+                let next = "look for it: billingctl invoice list; if the id is right and its \
+                            invoice comes later: billingctl invoice paid ID --reference TEXT \
+                            --even-if-unknown";
                 let message = Message::new(unknown.to_string(), next);
                 report.refuse(&mut reporter, payment, message);
             }
