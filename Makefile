@@ -4,17 +4,6 @@ SHELL := /bin/bash
 CARGO ?= cargo
 # The shipped binaries. A build of the whole workspace would give them the simulation's features.
 SHIPPED := -p billing-server -p billingctl -p billing-worker -p billing-sandbox
-# Optimized builds select the default members, so that they share their libraries. Only the node gains from
-# link-time optimization, and cargo cannot set that for one package. So the libraries keep their bitcode,
-# and the node's link gets the flag.
-OPTIMIZED := --release --locked --config 'build.rustflags=["-Cembed-bitcode=yes"]'
-# A RUSTFLAGS variable replaces build.rustflags, so it needs the flag too.
-ifdef RUSTFLAGS
-override RUSTFLAGS += -Cembed-bitcode=yes
-export RUSTFLAGS
-endif
-TOOLS := --bin billingctl --bin billing-worker --bin billing-sandbox
-NODE_WITH_LTO := --bin billingd -- -Clto=thin
 # Debug builds select the whole workspace, so that they all have the same features and compile each crate once.
 DEBUG_BUILD := $(CARGO) build --locked --workspace
 # cargo-nextest gives each test a process, a time limit and a printed duration. NEXTEST= runs without it.
@@ -42,8 +31,7 @@ PROGRAMS ?= target/release
 BUILD_PROGRAMS = $(if $(filter file,$(origin PROGRAMS)),build)
 VERSION = $(shell sed -n 's/^pub const VERSION: &str = "\(.*\)";/\1/p' crates/billing-env/src/lib.rs)
 PROFILED := target/profiled
-INSTRUMENTED := $(OPTIMIZED) --target-dir $(PROFILED) --config 'build.rustflags=["-Cprofile-generate=$(CURDIR)/$(PROFILED)/runs"]'
-WITH_PROFILE := $(OPTIMIZED) --target-dir $(PROFILED) --config 'build.rustflags=["-Cprofile-use=$(CURDIR)/$(PROFILED)/profile"]'
+PROFILED_BUILD := $(CARGO) build --release --locked --target-dir $(PROFILED)
 PROFDATA = $(dir $(shell rustc --print target-libdir))bin/llvm-profdata
 # The sim profile optimizes the hot crates. One build serves the sweeps and the canaries: every safety rule
 # is in force until a run switches it off.
@@ -55,8 +43,7 @@ help: ## this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: ## optimized binaries in target/release: billingd, billingctl, billing-worker, billing-sandbox
-	$(CARGO) build $(OPTIMIZED) $(TOOLS)
-	$(CARGO) rustc $(OPTIMIZED) $(NODE_WITH_LTO)
+	$(CARGO) build --release --locked $(SHIPPED)
 
 debug: ## the same binaries and billing-demo in target/debug, for the demo and the tests: built in minutes, slower, and not for production
 	$(DEBUG_BUILD) --bin billingd --bin billingctl --bin billing-worker --bin billing-sandbox --bin billing-demo
@@ -65,15 +52,14 @@ debug: ## the same binaries and billing-demo in target/debug, for the demo and t
 profiled: ## faster binaries in target/profiled/release: built, put under load, and built again by what ran (rustup component add llvm-tools)
 	@test -x '$(PROFDATA)' || { echo "llvm-profdata is missing: rustup component add llvm-tools" >&2; exit 1; }
 	rm -rf $(PROFILED)
-	$(CARGO) build $(INSTRUMENTED) --bin billingd --bin billing-bench
+	$(PROFILED_BUILD) --config 'build.rustflags=["-Cprofile-generate=$(CURDIR)/$(PROFILED)/runs"]' -p billing-server -p billing-bench
 	rm -rf $(PROFILED)/runs
 	$(PROFILED)/release/billing-bench pairs --rounds 1 --callers 1,256 --ways plain,unary,pipeline,batch
 	$(PROFILED)/release/billing-bench large --nodes 3 --paid 100000 --open 1000
 	$(PROFILED)/release/billing-bench join --rounds 1 --invoices 20000
 	'$(PROFDATA)' merge -o $(PROFILED)/profile $(PROFILED)/runs
 	rm -rf $(PROFILED)/release $(PROFILED)/runs
-	$(CARGO) build $(WITH_PROFILE) $(TOOLS) --bin billing-bench
-	$(CARGO) rustc $(WITH_PROFILE) $(NODE_WITH_LTO)
+	$(PROFILED_BUILD) --config 'build.rustflags=["-Cprofile-use=$(CURDIR)/$(PROFILED)/profile"]' $(SHIPPED) -p billing-bench
 
 deb: $(BUILD_PROGRAMS) ## a Debian package in target/deb (PROGRAMS=target/profiled/release, VERSION=0.5.0+local1)
 	@crates/billing-server/packaging/deb/build '$(PROGRAMS)' '$(VERSION)' target/deb
@@ -171,7 +157,7 @@ bench-join: build bench-binary ## a node that joins a cluster of a million invoi
 
 .PHONY: bench-binary
 bench-binary:
-	$(CARGO) build $(OPTIMIZED) --bin billing-bench
+	$(CARGO) build --release --locked -p billing-bench
 
 peers: ## fetch etcd and NATS for the benchmarks into target/peers, from Debian's packages
 	@crates/billing-bench/fetch-peers.sh
