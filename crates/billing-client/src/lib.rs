@@ -104,7 +104,7 @@ pub use session::{Claimed, ClaimedInvoice, Session, SessionOptions, WorkerSessio
 pub use watch::{WatchOptions, Watched};
 
 /// The types inside [`Terms`], [`AttemptOutcome`], [`Rejection`], [`Failure`] and the messages of
-/// [`v1`], and those that a few functions return.
+/// [`v1`], and the types that a few functions return.
 ///
 /// A text or a number with bounds is made with `new` or `parse`, which fail with
 /// [`OutOfBounds`](types::OutOfBounds).

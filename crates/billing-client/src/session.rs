@@ -272,10 +272,10 @@ impl Session {
         self.claim_for(max, None).await
     }
 
-    /// As [`Session::claim`], for the invoices that this worker can charge: those that come from no
-    /// table, or from the table `source`. Skips an invoice whose open attempt uses another provider
-    /// account than `account`. The `amount_minor` of each invoice is the amount that is due. Begin
-    /// its charge with [`LeaseGuard::begin_payment`].
+    /// As [`Session::claim`], for the invoices that this worker can charge: the invoices that come
+    /// from no table, or from the table `source`. Skips an invoice whose open attempt uses another
+    /// provider account than `account`. The `amount_minor` of each invoice is the amount that is
+    /// due. Begin its charge with [`LeaseGuard::begin_payment`].
     ///
     /// Fails until the `release` of [`Client::ledger`] is at least 3 and charges are allowed.
     pub async fn claim_work(

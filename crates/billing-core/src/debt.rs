@@ -119,9 +119,10 @@ pub enum NextStepKind {
     RecordLostEntries,
     /// Let the owner state the debt, or repeat its newest correction.
     StateDebt,
-    /// Say how much of the entry is for the other invoice. The amount is what is unpaid there.
+    /// Say how much of the entry is for the other invoice. The step's amount is the amount unpaid
+    /// there.
     SplitPayment,
-    /// Say how much of the other invoice's entry is for this one. The amount is what is unpaid
-    /// here.
+    /// Say how much of the other invoice's entry is for this one. The step's amount is the amount
+    /// unpaid here.
     TakeShare,
 }

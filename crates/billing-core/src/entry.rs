@@ -124,7 +124,7 @@ pub(crate) struct Closing {
     pub had_failed: bool,
 }
 
-/// A decision that sets what is owed, in place of the debt less its credit notes.
+/// A decision that sets the amount owed, in place of the debt less its credit notes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Decision {
     /// The merchant keeps the customer's earlier payments, and gives up the rest.

@@ -110,8 +110,8 @@ extension! {
         former_payers: Vec<FormerPayer> = 13, since 4;
         /// The newest charge request is for exactly this amount.
         only_amount: AmountMinor = 14, since 4;
-        /// A charge request has created the debt, and nobody has corrected it. The ledger removes
-        /// such a debt if the provider does not know its customer.
+        /// A charge request has created the debt, and no correction has followed. The ledger
+        /// removes such a debt if the provider does not know its customer.
         stated_by_request: () = 15, since 4;
         /// The payments that the merchant has kept at a cancellation. Their disputes lower what the
         /// cancelled invoice owes.

@@ -92,8 +92,8 @@ pub const WAITERS_PER_INVOICE_MAX: usize = 16_384;
 pub const WAITERS_PER_SESSION_MAX: usize = 10_000;
 /// Enough for a million leases without a session, and 200,000 sessions that clients have opened.
 pub const SESSIONS_OPEN_MAX: usize = 1_200_000;
-/// Ids of ended sessions. The limit applies once to those that clients have opened, and once to
-/// those that the ledger has opened for a single lease. The oldest one is forgotten.
+/// Ids of ended sessions. The limit applies once to the sessions that clients have opened, and once
+/// to the sessions that the ledger has opened for a single lease. The oldest id is forgotten.
 pub const SESSIONS_ENDED_MAX: usize = 1_000_000;
 /// How long the ledger refuses a `request_id` again after its lease has ended.
 pub const IMPLICIT_REMEMBERED_MS: u64 = 600_000;

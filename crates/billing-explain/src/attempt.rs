@@ -63,7 +63,7 @@ impl From<v1::ChargeAttempt> for Json {
 }
 
 /// Returns the name of the attempt's state, such as `OPEN`. A withdrawn attempt is `WITHDRAWN`,
-/// whatever its state.
+/// regardless of its state.
 pub fn attempt_state(attempt: &v1::ChargeAttempt) -> String {
     if attempt.withdrawn {
         return "WITHDRAWN".to_owned();

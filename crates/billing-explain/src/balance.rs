@@ -1,5 +1,5 @@
 //! What follows from the facts of an invoice for the texts and forms of `billingctl` and the web
-//! UI: what is open, what to refund, and which step an operator must take.
+//! UI: the open amount, the amount to refund, and which step an operator must take.
 //!
 //! Amounts are signed here, because a difference can be negative. Each sum of the facts was an
 //! `int64` on the wire, so no cast loses anything.
@@ -284,7 +284,7 @@ pub fn entry_amount(entry: &EntryFacts) -> String {
     }
 }
 
-/// Returns remarks on what is special about an entry, such as `of pi_1` and `test mode`.
+/// Returns remarks on an entry's special properties, such as `of pi_1` and `test mode`.
 pub fn entry_remarks(entry: &EntryFacts) -> Vec<String> {
     let mut remarks = Vec::new();
     if let Some(payment) = &entry.payment {

@@ -79,7 +79,7 @@ impl fmt::Display for Mistake {
 impl TypedEntry<'_> {
     /// Builds the request that records this entry. Refuses a malformed value, a date in the future,
     /// a reference that is recorded with other values, a struck reference with an amount, a credit
-    /// note above what is open, and a refund above what is left of its payment. `state` is the
+    /// note above the open amount, and a refund above the remainder of its payment. `state` is the
     /// invoice as it was just read. `now` has the time zone of the date.
     pub fn request(
         &self,

@@ -98,7 +98,7 @@ fn balance_json(state: &InvoiceFacts, payment_date: Option<Timestamp>) -> Json {
     }
 }
 
-/// The step as the node sent it, or else the one that is derived for an older node.
+/// The step as the node sent it, or else the step that is derived for an older node.
 fn step_message(state: &InvoiceFacts) -> Option<v1::NextStep> {
     state.message().next_step.clone().or_else(|| {
         let step = state.step()?;
@@ -386,8 +386,8 @@ pub fn customer_lines(state: &InvoiceFacts, reader: Reader) -> Vec<(&'static str
     }
 }
 
-/// Returns the amount and the sums of the balance as labelled texts. Leaves out those that are
-/// zero, and those that the others imply.
+/// Returns the amount and the sums of the balance as labelled texts. Leaves out the sums that are
+/// zero, and the sums that the others imply.
 pub fn sums(state: &InvoiceFacts) -> Vec<(&'static str, String)> {
     let amount = state.amount_minor();
     let is_untouched = state.entries.is_empty();

@@ -37,8 +37,8 @@ impl Event {
     }
 }
 
-/// Turns audit records into sentences, oldest first. Leaves out those that make no difference to
-/// the customer, and merges equal sentences in a row. `currency` is the invoice's.
+/// Turns audit records into sentences, oldest first. Leaves out the records that make no difference
+/// to the customer, and merges equal sentences in a row. `currency` is the invoice's.
 pub fn events(records: &[v1::AuditRecord], currency: &str, zone: &TimeZone) -> Vec<Event> {
     let mut events: Vec<Event> = Vec::new();
     for record in records {

@@ -367,8 +367,8 @@ impl Gate {
     /// Postpones the invoice if the customer has no payment method. If the open attempt must not be
     /// sent again, only looks it up, or cancels its payment if the attempt is withdrawn.
     ///
-    /// The bill's amount must be what is due. If [`ChargeOutcome::ended_the_lease`] is false, the
-    /// caller has to release the lease.
+    /// The bill's amount must be the amount due. If [`ChargeOutcome::ended_the_lease`] is false,
+    /// the caller has to release the lease.
     pub async fn charge<L: LedgerPort, H: HeldLease>(
         &self,
         ledger: &L,

@@ -226,8 +226,9 @@ impl RequestPace {
         state.all.used(Duration::ZERO, now) > 0.0
     }
 
-    /// Returns how many waiting charges keep the provider busy: those that one operation may send
-    /// in a second, and those that wait for a shared search. `usize::MAX` without a limit.
+    /// Returns how many waiting charges keep the provider busy: the charges that one operation may
+    /// send in a second, and the charges that wait for a shared search. `usize::MAX` without a
+    /// limit.
     pub fn backlog_wanted(&self) -> usize {
         let fraction = self.state.lock().allowance.at(self.env.clock.monotonic());
         let per_second = self.rates.each_operation * fraction;

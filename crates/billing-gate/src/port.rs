@@ -133,7 +133,7 @@ pub trait LedgerPort: Send + Sync {
         terms: &Terms,
     ) -> impl Future<Output = Result<BegunAttempt, Failure>> + Send;
 
-    /// Opens an attempt as `begin` does. The ledger refuses it unless `amount` is what is due.
+    /// Opens an attempt as `begin` does. The ledger refuses it unless `amount` is the amount due.
     fn begin_payment(
         &self,
         invoice: &InvoiceId,

@@ -1,5 +1,5 @@
 //! What operators do: resolve, requeue, back up, restore, allow charges. They report truthfully,
-//! but what they read in the provider's books (its list of charges) may be out of date. A step
+//! but their reading of the provider's books (its list of charges) may be out of date. A step
 //! returns `None` if it is not possible.
 
 use crate::config::Rule;

@@ -169,8 +169,8 @@ impl LeaderClock {
     }
 
     /// Records a comparison without a majority: the right correction is between `low_ms` and
-    /// `high_ms`. The node uses the one that is nearer to its correction so far. Each stamp also
-    /// carries the distance to the other one.
+    /// `high_ms`. The node uses the bound that is nearer to its correction so far. Each stamp also
+    /// carries the distance to the other bound.
     pub fn doubt_wall(&self, low_ms: i64, high_ms: i64, read: ClockReading) {
         let before = self.wall_correction_ms();
         if before.abs_diff(low_ms) <= before.abs_diff(high_ms) {

@@ -55,7 +55,7 @@ fn check_size(bytes: u64, bytes_max: u64, of: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Returns one sheet as tab-separated text: the one that `options` names, or the only visible one
+/// Returns one sheet as tab-separated text: the sheet that `options` names, or the only visible one
 /// with a value. Refuses a workbook that is damaged or too large, and a formula without a result.
 pub fn read(input: impl Read, options: &Options) -> Result<String, Unreadable> {
     let mut packed = Vec::new();

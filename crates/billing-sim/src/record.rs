@@ -243,7 +243,8 @@ impl RunRecord {
     }
 
     /// Marks the period from `from` until now as lost in a restore, with the leases of `tokens` and
-    /// those that were acknowledged in it. No answer of the lost nodes may arrive after this call.
+    /// the leases that were acknowledged in it. No answer of the lost nodes may arrive after this
+    /// call.
     pub fn forget(&self, from: Duration, tokens: impl IntoIterator<Item = u64>) {
         let now = self.now();
         let mut inner = self.inner();

@@ -21,7 +21,7 @@ pub struct DoubtColumns {
 }
 
 impl DoubtColumns {
-    /// Finds the readable columns of `table` that may change what is owed, and for which
+    /// Finds the readable columns of `table` that may change the amount owed, and for which
     /// `is_ignored` says that the file does not use them. Returns `None` if there is none.
     pub fn new(
         table: &TableSchema,

@@ -37,7 +37,7 @@ pub(crate) trait Layout: Send + Sync {
     /// Returns the SQL for each value of an invoice.
     fn invoice_columns(&self) -> &InvoiceColumns;
 
-    /// Returns the columns that the file does not use, and that may change what is owed.
+    /// Returns the columns that the file does not use, and that may change the amount owed.
     fn doubt_columns(&self) -> Option<&DoubtColumns>;
 
     /// The column that has the ids. `None`: the query computes them.

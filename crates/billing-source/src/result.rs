@@ -101,8 +101,8 @@ impl InvoiceResult {
     }
 
     /// Whether the row has the invoice's customer and currency, and its amount is the `unbooked`
-    /// payments, less their disputes, plus what is still due. For example, with an unbooked payment
-    /// of 30 and 50 due, the row must ask for 80.
+    /// payments, less their disputes, plus the amount still due. For example, with an unbooked
+    /// payment of 30 and 50 due, the row must ask for 80.
     ///
     /// After a dispute the whole debt fits too, because a table without part payments asks for all
     /// of it again.

@@ -96,8 +96,8 @@ impl Source {
         asked + &self.instance
     }
 
-    /// Returns the database's address and all settings that decide what is charged or written, as
-    /// one text. The worker discards its state file when this text changes.
+    /// Returns the database's address and all settings that decide the worker's charges or writes,
+    /// as one text. The worker discards its state file when this text changes.
     pub fn mapping(&self) -> String {
         self.layout.mapping() + self.config.time_zone().unwrap_or_default()
     }

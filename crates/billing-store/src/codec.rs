@@ -118,7 +118,7 @@ pub(crate) enum CheckedRecord<'a> {
     Newer(u32),
 }
 
-/// Verifies a record's checksum, version and kind, and returns its body or what is wrong with it.
+/// Verifies a record's checksum, version and kind, and returns its body or its defect.
 pub(crate) fn unseal<'a>(
     seed: FolderSeed,
     key: &[u8],

@@ -12,7 +12,7 @@ use rustls::{AlertDescription, CertificateError};
 pub struct CredentialsError(pub(crate) String);
 
 impl CredentialsError {
-    /// Creates an error that names the file and says what is wrong with it.
+    /// Creates an error that names the file and describes its defect.
     pub(crate) fn in_file(path: &Path, why: impl fmt::Display) -> CredentialsError {
         CredentialsError(format!("{}: {why}", path.display()))
     }

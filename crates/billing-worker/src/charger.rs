@@ -114,8 +114,8 @@ impl Charger {
         }
     }
 
-    /// Adds the invoice to those that wait for a payment method, or removes it, as the outcome
-    /// says.
+    /// Adds the invoice to the invoices that wait for a payment method, or removes it, as the
+    /// outcome says.
     fn note_payer(&self, bill: Bill, outcome: &ChargeOutcome) {
         match outcome {
             ChargeOutcome::Postponed { .. } => self.without_payer.add(bill.invoice, bill.customer),

@@ -37,7 +37,8 @@ pub struct InvoiceFacts {
     pub bill: Option<Bill>,
     /// The currency of the debt, or else of the first entry that has one.
     pub currency: Option<Currency>,
-    /// Who has stated the debt. `None`: nobody, or an owner that this version does not know.
+    /// The owner that has stated the debt. `None`: no owner has, or this version does not know the
+    /// owner.
     pub owner: Option<Owner>,
     /// 1 for the first statement of the debt, and one more for each correction. 0: not stated.
     pub revision: u32,

@@ -1,7 +1,7 @@
 //! Experiments that test how the provider treats idempotency keys.
 //!
 //! The *probe* sends the test requests. An experiment is skipped if the provider's profile does not
-//! promise what it tests.
+//! promise the tested behaviour.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

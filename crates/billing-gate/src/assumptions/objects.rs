@@ -2,7 +2,7 @@
 //! idempotency key of its own, so that only the object can prevent a second charge.
 //!
 //! The *probe* sends the test requests. An experiment is skipped if the provider's profile does not
-//! promise what it tests.
+//! promise the tested behaviour.
 
 use std::time::Duration;
 

@@ -408,8 +408,8 @@ impl Probe {
         test_mode::id_in(&response).ok_or_else(|| self.failed(&response))
     }
 
-    /// Cancels the open objects, refunds the payments and deletes the customer. Returns what it
-    /// could not remove, each with the reason. Only Stripe's payments can be refunded.
+    /// Cancels the open objects, refunds the payments and deletes the customer. Returns the items
+    /// that it could not remove, each with the reason. Only Stripe's payments can be refunded.
     pub async fn clean_up(&self) -> Vec<String> {
         let mut left = Vec::new();
         let open = std::mem::take(&mut self.created.lock().open);

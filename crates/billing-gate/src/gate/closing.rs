@@ -101,7 +101,7 @@ impl Gate {
     }
 
     /// Cancels the object as [`Gate::close_object`] does, even if it waits for a bank transfer of
-    /// which nothing has arrived. For a customer who has come back to pay the new amount.
+    /// which nothing has arrived. Use it when the customer has come back to pay the new amount.
     pub async fn replace_object(
         &self,
         ledger: &impl LedgerPort,

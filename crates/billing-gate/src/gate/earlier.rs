@@ -47,8 +47,8 @@ pub enum PayerPayments {
 
 impl Gate {
     /// Searches for the bill's payments by this customer of the provider, by a former payer or by a
-    /// guest, and records those that the ledger lacks. Needs no lease. Returns `Nothing` at once if
-    /// the gate does not check for earlier payments.
+    /// guest, and records the payments that the ledger lacks. Needs no lease. Returns `Nothing` at
+    /// once if the gate does not check for earlier payments.
     ///
     /// Call it before the invoice gets another payer. For example, Ana has just paid 80 in the
     /// shop. A charge of Ben does not list her payment, and would take the 80 again.
@@ -164,7 +164,7 @@ impl Gate {
         Ok((ours, checked))
     }
 
-    /// Searches for the invoice's other payments and records them. Fails if that changes what is
+    /// Searches for the invoice's other payments and records them. Fails if that changes the amount
     /// due, if one of them may still succeed, or if the search fails. The error is the finding to
     /// report. Does nothing if the check is off, or if the payer has no customer at the provider.
     ///

@@ -127,9 +127,9 @@ impl Gate {
             .await
     }
 
-    /// Whether the customer who has paid is a payer of the invoice, so that the payment counts for
-    /// it. Compares the ids that the ledger knows, then the id in the invoice's table row, and
-    /// those of our own payments of the invoice.
+    /// Whether the paying customer is a payer of the invoice, so that the payment counts for it.
+    /// Compares the ids that the ledger knows, then the id in the invoice's table row, and those of
+    /// our own payments of the invoice.
     ///
     /// For example, a merchant's job has charged 80 with a `customer_id` of its own, and only the
     /// row names Stripe's `cus_ana`. Once we have charged 80 too, that row is closed, but our
@@ -303,7 +303,7 @@ impl Gate {
     }
 
     /// Reads the refunds and disputes of each recorded payment that is not struck. Records the new
-    /// ones, and strikes those that have failed or were won since.
+    /// ones, and strikes the recorded ones that have failed or were won since.
     pub(super) async fn update_returns(
         &self,
         ledger: &impl LedgerPort,
@@ -357,9 +357,9 @@ impl Gate {
         }
     }
 
-    /// Records the charge's new refunds and lost disputes, and strikes those that have failed or
-    /// were won since. `payment` is the id under which the ledger has the charge. Returns the
-    /// invoice's new status, or None if nothing has changed.
+    /// Records the charge's new refunds and lost disputes, and strikes the recorded ones that have
+    /// failed or were won since. `payment` is the id under which the ledger has the charge. Returns
+    /// the invoice's new status, or None if nothing has changed.
     async fn record_returns(
         &self,
         ledger: &impl LedgerPort,

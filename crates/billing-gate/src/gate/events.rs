@@ -34,9 +34,9 @@ pub struct EventRecorder {
 }
 
 impl EventRecorder {
-    /// Verifies one webhook event, and records in the ledger what it proves: a payment, a refund, a
-    /// dispute, a failure or a cancellation. `signature` is the value of the header that
-    /// [`Gate::webhook_sender`] names. The future is safe to drop.
+    /// Verifies one webhook event, and records in the ledger the fact that the event proves: a
+    /// payment, a refund, a dispute, a failure or a cancellation. `signature` is the value of the
+    /// header that [`Gate::webhook_sender`] names. The future is safe to drop.
     ///
     /// Reads the payment's current state from the provider where the event may be out of date. For
     /// a failure it does so under the invoice's lease. Refuses an event of the other mode, live or

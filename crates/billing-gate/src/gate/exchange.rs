@@ -66,7 +66,7 @@ fn request_span(request: &HttpRequest) -> tracing::Span {
 }
 
 impl Gate {
-    /// Returns how many charges the worker should run at once: those that are needed to use up the
+    /// Returns how many charges the worker should run at once: the charges needed to use up the
     /// current rate limit, plus the requests that are on their way. Further ones would only wait,
     /// while their checks for earlier payments grow old. `usize::MAX`: there is no limit.
     pub fn concurrency_wanted(&self) -> usize {

@@ -20,8 +20,7 @@ pub(super) struct PaymentTarget {
     pub recorded: v1::InvoiceBalance,
     /// The other ids that the payment lists.
     pub others: Vec<InvoiceId>,
-    /// The provider's id of the customer who has paid. An invoice that is submitted later may name
-    /// it.
+    /// The provider's id of the paying customer. An invoice that is submitted later may name it.
     pub provider_customer: Option<CustomerId>,
 }
 
@@ -143,8 +142,8 @@ pub(super) async fn named_by_both(
 
 impl NamedCharge {
     /// If the charge names different ids under the two metadata keys, asks the ledger about both.
-    /// Then sets `invoice` to the one that the charge pays, or to a list of both. Clears the second
-    /// id, so a repeated call does nothing.
+    /// Then sets `invoice` to the invoice that the charge pays, or to a list of both. Clears the
+    /// second id, so a repeated call does nothing.
     pub async fn choose_invoice(&mut self, ledger: &impl LedgerPort) -> Result<(), Failure> {
         if let Some(second) = self.second_invoice.take()
             && let Some(named) = named_by_both(ledger, self.named(), &second).await?

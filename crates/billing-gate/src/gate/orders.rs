@@ -118,7 +118,7 @@ impl Gate {
 }
 
 /// Sets every field that has a client secret to null. The recursion is bounded, because serde_json
-/// limits the depth of what it parses.
+/// limits the depth of the parsed JSON.
 fn remove_secrets(value: &mut Value) {
     match value {
         Value::Object(fields) => {

@@ -92,8 +92,8 @@ impl Gate {
         Ok(returns)
     }
 
-    /// Returns the refunds of a charge. Leaves out the one that only releases an uncaptured rest.
-    /// Always asks the provider, because a charge does not show a refund that has failed.
+    /// Returns the refunds of a charge. Leaves out the refund that only releases an uncaptured
+    /// rest. Always asks the provider, because a charge does not show a refund that has failed.
     pub(super) async fn refunds_of(
         &self,
         charge: &ProviderCharge,

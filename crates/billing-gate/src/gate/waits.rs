@@ -91,7 +91,7 @@ impl Gate {
         history.is_ok_and(|history| refused_for(&history, &refusal.code) >= PAYER_AWAITED)
     }
 
-    /// Returns the wait for a customer who has no default payment method at the provider: a quarter
+    /// Returns the wait for a customer without a default payment method at the provider: a quarter
     /// of the time since the due date, between `WAIT_MIN` and `WAIT_MAX`.
     pub(super) fn default_method_wait(&self, bill: &Bill) -> Duration {
         (self.overdue(bill) / 4).clamp(WAIT_MIN, WAIT_MAX)

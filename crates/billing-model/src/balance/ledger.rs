@@ -161,9 +161,9 @@ impl Ledger {
         };
     }
 
-    /// Opens an attempt for what is due or continues the open one, and returns its amount. Refused
-    /// if the invoice is not pending, or if the attempt is withdrawn or waiting. Opens no new
-    /// attempt while the recorded object must be cancelled.
+    /// Opens an attempt for the amount due or continues the open one, and returns its amount.
+    /// Refused if the invoice is not pending, or if the attempt is withdrawn or waiting. Opens no
+    /// new attempt while the recorded object must be cancelled.
     pub fn begin(&mut self) -> Option<u8> {
         (self.status == Status::Pending).then_some(())?;
         if let Some(attempt) = self.attempt {

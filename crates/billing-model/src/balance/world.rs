@@ -115,7 +115,7 @@ impl World {
         }
     }
 
-    /// Whether the reported payments cover what is owed.
+    /// Whether the reported payments cover the amount owed.
     pub fn is_covered(&self) -> bool {
         self.covered() >= self.owed()
     }
@@ -132,7 +132,7 @@ impl World {
         self.reported().saturating_sub(self.owed() + refunded)
     }
 
-    /// Cancels the invoice. The merchant keeps what was paid, up to the debt.
+    /// Cancels the invoice. The merchant keeps the amount paid, up to the debt.
     pub fn cancel(&mut self) {
         self.kept = Some(self.covered().min(self.debt));
     }

@@ -13,7 +13,7 @@ use crate::form::split_invoices;
 use crate::visit::{Visit, invoice_url};
 
 /// Renders what happens next or what to do. An operator also gets a button for each action that
-/// fits, first those that answer the next step.
+/// fits, starting with the actions that answer the next step.
 pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
     let remedy = match state.api_status() {
         InvoiceStatus::Failed => "an operator can retry it.",

@@ -76,7 +76,7 @@ pub fn fact(name: &str, value: &str) -> Markup {
 
 /// Wraps a section that is slow to read in a large ledger. A refresh runs `read` only if `version`
 /// or the viewer's time zone has changed. Otherwise the section is sent empty, and the browser
-/// keeps what it shows.
+/// keeps the section's current content.
 pub async fn costly(
     visit: &Visit<'_>,
     version: &str,

@@ -153,7 +153,7 @@ impl Node {
     /// Calls `read` with the ledger. Returns its result and the applied index (0 before the first
     /// entry). A linearizable read first waits until a quorum has confirmed the leader and this
     /// node has caught up. The only error is `NotApplied`. `read` blocks applies, so it should copy
-    /// what it needs and return.
+    /// the data that it needs and return.
     pub async fn read<T>(
         &self,
         consistency: Consistency,

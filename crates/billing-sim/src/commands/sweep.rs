@@ -193,8 +193,8 @@ pub struct Sweep {
 
 impl Sweep {
     /// Runs the scenario under each seed, and prints the progress, each failure and a summary. With
-    /// `--resume`, skips the seeds in that file and adds those that pass. Returns true when every
-    /// seed passed.
+    /// `--resume`, skips the seeds in that file and adds the seeds that pass. Returns true when
+    /// every seed passed.
     pub fn run(&self) -> Result<bool> {
         ensure!(self.at_once > 0, "--at-once must be 1 or more");
         let mut done = match &self.resume {

@@ -116,8 +116,8 @@ impl FaultyPhase {
         self.submissions.at_once = true;
     }
 
-    /// Advances the simulation by `lasts`. Meanwhile it injects faults, ends those that are due,
-    /// and submits invoices. Calls `also` at each step. Faults may remain when it returns.
+    /// Advances the simulation by `lasts`. Meanwhile it injects faults, ends the faults that are
+    /// due, and submits invoices. Calls `also` at each step. Faults may remain when it returns.
     pub fn run_for(
         &mut self,
         world: &mut World,

@@ -1,5 +1,5 @@
 //! The last step of a draft: reads the data, and asks about each column and table that the draft
-//! does not use but that may change what is owed.
+//! does not use but that may change the amount owed.
 //!
 //! The *draft* is the `billing.toml` ("the file") that `source init` proposes, and `FileVersion` is
 //! its format: 1 maps columns, 2 has SQL statements. A *sign* is what a column's name and type
@@ -25,10 +25,10 @@ use crate::signs::ColumnSign;
 
 impl<'a> Drafter<'a> {
     /// Compares open and paid invoices, and adds a question for the operator about each unused
-    /// column or table that may change what is owed. Also asks about a missing status or due date,
-    /// drafts the statements for the application's table of payments, and adds notes and warnings.
-    /// Then rewrites the suggested answers, except in `MissingPart` questions: at most one
-    /// `--deduct` stays sure, and for a version 1 file each becomes a guessed `--ignore`.
+    /// column or table that may change the amount owed. Also asks about a missing status or due
+    /// date, drafts the statements for the application's table of payments, and adds notes and
+    /// warnings. Then rewrites the suggested answers, except in `MissingPart` questions: at most
+    /// one `--deduct` stays sure, and for a version 1 file each becomes a guessed `--ignore`.
     pub(super) async fn examine_data(&mut self) -> Result<(), Error> {
         let reading = self.reading().await?;
         let evidence = Evidence::read(&self.inspector, &self.findings.references, reading).await?;

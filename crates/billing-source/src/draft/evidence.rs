@@ -44,7 +44,7 @@ pub struct Evidence<'s, 'a> {
 
 /// The rows of a table that refer to invoices.
 pub struct ReferringRows<'a> {
-    /// The invoices that have such a row, and those that have none.
+    /// The invoices that have such a row, and the invoices that have none.
     pub with: InvoiceGroup,
     pub without: InvoiceGroup,
     /// The sum per invoice of each column that may be an amount, the likeliest first.

@@ -134,9 +134,9 @@ pub fn usual_columns<'a>(table: &'a TableSchema, field: &str) -> Vec<&'a Column>
 }
 
 impl<'a> Drafter<'a> {
-    /// Returns the columns that may hold `field`: the one that the operator has chosen, or else
-    /// those with a usual name. That leaves out the columns of `--ignore`. Fails if the chosen
-    /// column does not exist.
+    /// Returns the columns that may hold `field`: the column that the operator has chosen, or else
+    /// the columns with a usual name. That leaves out the columns of `--ignore`. Fails if the
+    /// chosen column does not exist.
     pub(super) fn candidates(&self, field: &str) -> Result<Vec<&'a Column>, Error> {
         let table = self.inspector.table;
         match self.choices.columns.get(field).map(String::as_str) {

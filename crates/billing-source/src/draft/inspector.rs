@@ -486,7 +486,7 @@ pub fn and(condition: Option<&str>) -> String {
     condition.map_or_else(String::new, |sql| format!(" AND {sql}"))
 }
 
-/// Whether the column's name suggests a time, whatever its type: `deleted_at`, `paidOn`,
+/// Whether the column's name suggests a time, regardless of its type: `deleted_at`, `paidOn`,
 /// `date_paid`.
 pub fn names_a_time(column: &Column) -> bool {
     let name = folded(&column.name);

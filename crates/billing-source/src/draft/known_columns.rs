@@ -1,5 +1,5 @@
 //! Goes through the remaining columns with a known name, and the rows to which an invoice refers.
-//! Each that may change what is owed becomes a condition, or a question for the operator.
+//! Each one that may change the amount owed becomes a condition, or a question for the operator.
 
 use super::inspector::{DistinctValues, names_a_time};
 use super::question::{Question, guess, option};

@@ -32,7 +32,7 @@ pub struct PaymentStatements<'a> {
 impl<'a> Drafter<'a> {
     /// Drafts the statements that list, record and undo a payment in the table of `sum`, by the
     /// example of its existing `rows`. They are incomplete if the table has a trigger, or if the
-    /// value for a column is unknown. Adds to `notes` what it cannot complete.
+    /// value for a column is unknown. Adds to `notes` the parts that it cannot complete.
     pub(super) async fn booking(
         &self,
         sum: &TableSum<'a>,
@@ -132,8 +132,8 @@ impl<'a> Drafter<'a> {
         })
     }
 
-    /// Returns the column for a payment's reference: the one that the operator has chosen, one that
-    /// holds PaymentIntent ids, or one with a usual name.
+    /// Returns the column for a payment's reference: the column that the operator has chosen, one
+    /// that holds PaymentIntent ids, or one with a usual name.
     fn reference_column(
         &self,
         sum: &TableSum<'a>,

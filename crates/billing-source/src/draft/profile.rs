@@ -122,7 +122,7 @@ pub struct AmountComparison {
     below_owed: InvoiceGroup,
     /// The number turns the total into the amount that the file charges.
     converts: InvoiceGroup,
-    /// The number is not 1. Its sums are those that the file charges.
+    /// The number is not 1. Its sums are the amounts that the file charges.
     pub not_one: InvoiceGroup,
 }
 

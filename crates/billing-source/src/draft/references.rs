@@ -68,8 +68,8 @@ impl TableSum<'_> {
 
 impl<'a> TableInspector<'a> {
     /// Finds the columns of all tables that refer to invoices, by a foreign key, their names or
-    /// their values. `id` is the invoices' id column. Those that are [`Reference::is_weak`] come
-    /// last.
+    /// their values. `id` is the invoices' id column. The references that are
+    /// [`Reference::is_weak`] come last.
     pub async fn references(&self, id: &'a Column) -> Result<Vec<Reference<'a>>, Error> {
         let invoices = self.newest(self.table).await?;
         let mut keys = Vec::new();

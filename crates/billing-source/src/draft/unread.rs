@@ -25,7 +25,7 @@ pub struct Unread {
     /// The rows that are due now or later.
     pub open: Totals,
     pub due_later: Totals,
-    /// Columns and tables that may change what is owed, with their sums. The most important is
+    /// Columns and tables that may change the amount owed, with their sums. The most important is
     /// first.
     pub candidates: Vec<String>,
     /// What the search has left out.
@@ -34,8 +34,8 @@ pub struct Unread {
 
 impl Unread {
     /// Adds up the open rows, and searches for columns and tables that the file does not use and
-    /// that may change what is owed. `folder` is for a temporary file. A failed search is no error,
-    /// and becomes a warning in `notes`.
+    /// that may change the amount owed. `folder` is for a temporary file. A failed search is no
+    /// error, and becomes a warning in `notes`.
     pub async fn find(source: &Source, folder: &Path) -> Result<Unread, Error> {
         let (unit, sql, lock) = match source.config() {
             Config::Queries(config) => {

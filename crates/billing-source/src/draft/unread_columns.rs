@@ -1,5 +1,6 @@
-//! Decides from its values whether a column that the file does not read may change what is owed. If
-//! so, it builds a question for the operator. A column's *profile* is the statistics of its values.
+//! Decides from its values whether a column that the file does not read may change the amount owed.
+//! If so, it builds a question for the operator. A column's *profile* is the statistics of its
+//! values.
 
 use super::evidence::Evidence;
 use super::profile::{AmountComparison, CODE_MAX, ColumnProfile, InvoiceGroup, is_set};

@@ -1,4 +1,4 @@
-//! Decides from its rows whether a table that refers to the invoices may change what is owed. If
+//! Decides from its rows whether a table that refers to the invoices may change the amount owed. If
 //! so, it builds a question for the operator.
 
 use super::evidence::{Evidence, ReferringRows};
@@ -15,7 +15,8 @@ use crate::signs::{ColumnSign, folded};
 const REFERENCES_MAX: usize = 100;
 
 impl<'a> Evidence<'_, 'a> {
-    /// Returns a question for each table that refers to the invoices and may change what is owed.
+    /// Returns a question for each table that refers to the invoices and may change the amount
+    /// owed.
     ///
     /// `is_unread` selects the references to examine, of which it scans the first
     /// [`REFERENCES_MAX`]. `is_in_condition` says that the operator has already dealt with one in a
@@ -94,7 +95,7 @@ impl<'a> Evidence<'_, 'a> {
         })
     }
 
-    /// Whether the data shows that the referring table does not change what is owed, so that it
+    /// Whether the data shows that the referring table does not change the amount owed, so that it
     /// needs no question.
     fn is_dismissed(&self, reference: Reference<'a>, rows: &ReferringRows<'a>) -> bool {
         let is_own = reference.table.name == self.inspector.table.name;

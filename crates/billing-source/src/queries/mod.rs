@@ -43,7 +43,7 @@ pub(crate) struct Queries {
 impl Queries {
     /// Connects, parses all statements, and has the database check the queries that read. Runs none
     /// of them. Also looks for billingd's tables, which may be missing, and for unused columns that
-    /// may change what is owed.
+    /// may change the amount owed.
     pub async fn open(config: &QueryConfig) -> Result<Queries, Error> {
         let mut address = config.database.address()?;
         if let Address::Sqlite(file) = &mut address {

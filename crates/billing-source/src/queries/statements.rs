@@ -268,8 +268,8 @@ fn by_id(name: &str, text: &str, dialect: Dialect) -> Result<Template, Error> {
     Ok(query)
 }
 
-/// Returns the query's result columns, and refuses those that are not `known`: a query that returns
-/// `due_date` for `due` would charge too early.
+/// Returns the query's result columns, and refuses the columns that are not `known`: a query that
+/// returns `due_date` for `due` would charge too early.
 async fn result_columns(
     name: &str,
     query: &Template,

@@ -649,7 +649,7 @@ impl Archive {
     }
 
     /// Returns a page of archived invoices whose names come after `after`, sorted by name. With
-    /// `key`, only the indexed ones that have it. With `tag`, only those that have it.
+    /// `key`, only the indexed invoices that have it. With `tag`, only the invoices that have it.
     ///
     /// The page ends after `max` records, or after 100,000 were read, so it may be short or empty.
     /// All records of one name stay on one page, even beyond `max`.

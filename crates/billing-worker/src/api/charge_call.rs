@@ -1,4 +1,4 @@
-//! What a caller passes to a charge call, and what it gets back.
+//! The arguments and the result of a charge call.
 
 use billing_client::v1;
 use billing_core::{

@@ -26,7 +26,7 @@ use super::next_step::{CallProgress, ChargeStep, next_step};
 /// result yet, as when the provider was not reached.
 const REQUESTS_MAX: u32 = 3;
 
-/// What a charge call holds, and what it has done so far.
+/// The permits that a charge call holds, and its progress so far.
 pub struct ChargeState {
     permits: ChargePermits,
     phase: ChargePhase,

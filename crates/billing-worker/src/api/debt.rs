@@ -1,4 +1,4 @@
-//! The calls that change what is owed and charge nothing: state or correct a debt, record a
+//! The calls that change the amount owed and charge nothing: state or correct a debt, record a
 //! transfer or credit note, cancel. The ledger decides each of them.
 
 use std::time::Duration;
@@ -60,7 +60,7 @@ impl RunningCall {
         if invoice.owner == Some(Owner::Source) {
             return Err(from_table().about(&invoice));
         }
-        // Checks that the provider knows a customer who is new to this invoice.
+        // Checks that the provider knows the customer, if that customer is new to this invoice.
         if invoice.owner != Some(Owner::Api) || bill_of_other_customer(&invoice, debt).is_some() {
             self.default_method(&debt.customer).await?;
         }

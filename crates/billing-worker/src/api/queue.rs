@@ -26,7 +26,7 @@ use crate::tally::Tally;
 /// at once.
 pub const CALLS_MAX: usize = 256;
 
-/// The kinds of call: those that need the provider, cancellations, and those that need only the
+/// The kinds of call: calls that need the provider, cancellations, and calls that need only the
 /// ledger. Each kind has its own limit, so that calls which wait for the provider keep no others
 /// out.
 #[derive(Clone, Copy)]

@@ -68,8 +68,8 @@ pub struct Repairer<'a> {
 }
 
 impl Repairer<'_> {
-    /// Makes one repair. Only logs a refusal, because the next comparison shows what is left. Any
-    /// other error ends the reconciliation.
+    /// Makes one repair. Only logs a refusal, because the next comparison shows the remaining
+    /// differences. Any other error ends the reconciliation.
     pub async fn apply(&self, action: &RepairAction<'_>) -> anyhow::Result<()> {
         let invoice = self.id;
         let client = self.client;

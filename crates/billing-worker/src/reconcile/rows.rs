@@ -81,7 +81,7 @@ pub async fn compare_rows(
     }
 }
 
-/// Brings the ledger in step with the rows of the findings `NotBooked` and `RowLost`: those that
+/// Brings the ledger in step with the rows of the findings `NotBooked` and `RowLost`: the rows that
 /// are gone, or lack their payment. No worker looks at the closed rows of paid invoices again, and
 /// a restore of the database may have undone the booking.
 pub async fn fix_rows(

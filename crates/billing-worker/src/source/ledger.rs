@@ -116,8 +116,8 @@ impl StatedInvoice {
             .sum()
     }
 
-    /// Returns the amount that the row should ask for: what is owed, less the payments that the row
-    /// has subtracted already. Zero after a cancellation.
+    /// Returns the amount that the row should ask for: the amount owed, less the payments that the
+    /// row has subtracted already. Zero after a cancellation.
     pub fn expected_in_row(&self) -> i64 {
         let counted = self.received(|payment| payment.counted_by_source);
         (self.facts.sums().owed.cast_signed() - counted).max(0)

@@ -6,7 +6,7 @@
 //!
 //! A *scan* reads the due rows and submits them. The *write-back* writes each invoice's *result*,
 //! such as its payment, to the database. The *mapping* is the database's identity and the part of
-//! `billing.toml` that decides what is charged and written. The worker is *barred* while the
+//! `billing.toml` that decides the worker's charges and writes. The worker is *barred* while the
 //! cluster lets it change nothing, as after a restore.
 
 pub(crate) mod error;

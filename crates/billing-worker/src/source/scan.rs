@@ -82,7 +82,7 @@ impl Source {
     ///    has lost, and checks each due row whose invoice is PAID or CANCELLED.
     /// 4. Lets the write-back try its unwritten rows again.
     ///
-    /// It logs the rows that need an operator, and passes those that lack their result to the
+    /// It logs the rows that need an operator, and passes the rows that lack their result to the
     /// write-back. The first scan also writes results between its batches.
     ///
     /// With `--limit` it ends after that many chargeable rows, so that a trial with a wrong mapping

@@ -61,7 +61,7 @@ impl SourceState {
     /// a new state.
     ///
     /// If it has another mapping or version, also returns a new state. That keeps only
-    /// `registered`, and what is needed to notice that the database has lost paid rows.
+    /// `registered`, and the fields needed to notice that the database has lost paid rows.
     pub fn read(path: &Path, mapping: String, now_ms: u64) -> Result<SourceState> {
         let mut bytes = Vec::new();
         match File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_end(&mut bytes)) {

@@ -59,9 +59,9 @@ impl Row for Retried {
     }
 }
 
-/// Retries the named invoices, or those that `--status` and `--customer` select, and says first
-/// which payment method each uses. A selection needs a confirmation, and skips FAILED invoices with
-/// a struck or disputed payment.
+/// Retries the named invoices, or the invoices that `--status` and `--customer` select, and says
+/// first which payment method each uses. A selection needs a confirmation, and skips FAILED
+/// invoices with a struck or disputed payment.
 pub async fn run(mut context: Context<'_, '_>, retry: Retry) -> Result<Exit, Problem> {
     let Retry {
         invoice_ids,

@@ -41,7 +41,7 @@ pub fn mark_pairs() -> impl Iterator<Item = (&'static str, &'static str)> {
         .filter_map(|pair| pair.split_once('/'))
 }
 
-/// Whether the cell is this mark, whatever its letter case, accents and punctuation.
+/// Whether the cell is this mark, regardless of its letter case, accents and punctuation.
 pub fn is_mark(mark: &str, cell: &str) -> bool {
     cell == mark || is_one_of(mark, cell)
 }

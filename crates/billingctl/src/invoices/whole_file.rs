@@ -49,8 +49,8 @@ fn id_hash(invoice_id: &str) -> IdHash {
 #[derive(Default)]
 struct Group {
     items: Option<Box<Items>>,
-    /// The first line with this id that is not an item, and what it is. With such a line, the
-    /// invoice is not submitted.
+    /// The first line with this id that is not an item, and a description of that line. With such a
+    /// line, the invoice is not submitted.
     obstacle: Option<(u64, &'static str)>,
 }
 

@@ -25,8 +25,8 @@ impl Ledger {
     /// Opens a charge attempt for the lease holder, or lets the holder continue the open one.
     /// Replies with the attempt and its idempotency key.
     ///
-    /// `amount` is what the holder will charge, and must be what is due. None stands for the
-    /// submitted amount.
+    /// `amount` is the amount that the holder will charge, and must equal the amount due. None
+    /// stands for the submitted amount.
     ///
     /// Refuses a stale token, an invoice that is not submitted or not due, and any charge while
     /// charges are paused or not allowed yet. Also refuses terms that differ from those of the open

@@ -14,7 +14,7 @@ use crate::reply::{AttemptState, AttemptViolation, FailedSelfCheck, Reply};
 /// What a command says about the attempt that it begins.
 struct Beginning<'a> {
     invoice: &'a InvoiceId,
-    /// None: the customer pays, and nobody holds a lease.
+    /// None: the customer pays, and no client holds a lease.
     token: Option<FencingToken>,
     /// The amount that the caller will charge, if the command names one.
     amount: Option<AmountMinor>,

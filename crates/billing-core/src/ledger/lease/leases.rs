@@ -466,7 +466,7 @@ impl Ledger {
     /// Ends a lease at its holder's request. A release with an old token succeeds and changes
     /// nothing, so a client can retry it.
     ///
-    /// `BySeq` gives up whatever that request got: a lease, the leases of a claim, or a place in a
+    /// `BySeq` gives up the grant of that request: a lease, the leases of a claim, or a place in a
     /// queue. If the request has not arrived yet, the ledger refuses it when it does.
     pub(crate) fn release_lease(&mut self, release: &ReleaseLease) -> Result<Reply, Rejection> {
         match release {
@@ -478,7 +478,7 @@ impl Ledger {
         }
     }
 
-    /// Gives up whatever the request `seq` got: a lease, the leases of a claim, or a place in a
+    /// Gives up the grant of the request `seq`: a lease, the leases of a claim, or a place in a
     /// queue. If the request has not arrived yet, the ledger refuses it when it does.
     fn release_by_seq(&mut self, id: SessionId, seq: Seq) -> Result<Reply, Rejection> {
         let Some(session) = self.session(id) else {

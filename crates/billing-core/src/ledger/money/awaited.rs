@@ -131,9 +131,9 @@ impl Ledger {
     }
 
     /// Compares the entries that arrived early with the debt that is now stated. Gives an amount to
-    /// those without one, marks for review those that do not fit, and records an unexplained
-    /// shortfall. Notes the outside payments among them, whose excess may be meant for other
-    /// invoices. `change_money` calls it once, after the first statement.
+    /// the entries without one, marks for review the entries that do not fit, and records an
+    /// unexplained shortfall. Notes the outside payments among them, whose excess may be meant for
+    /// other invoices. `change_money` calls it once, after the first statement.
     pub(super) fn match_early_entries(&mut self, invoice: &mut InvoiceHandle) {
         let changed = invoice.change();
         let Some(awaited) = changed.extension.awaited.take() else {
@@ -290,7 +290,8 @@ impl Invoice {
         }
     }
 
-    /// Records as the gap, which is never charged, what is still unpaid after our newest payment.
+    /// Records as the gap, which is never charged, the amount still unpaid after our newest
+    /// payment.
     ///
     /// Each payment of ours took all that was due then. If we charged 6 and the debt is 10, a
     /// restore has lost a transfer or credit note of 4. Those 4 are the gap.
@@ -322,8 +323,8 @@ impl Invoice {
             AmountMinor::new(self.sums().lacking().saturating_sub(lost_since)).ok();
     }
 
-    /// Lowers the gap, the unexplained shortfall, to what is still unpaid, and never raises it. A
-    /// transfer of 3 leaves 1 of a gap of 4. A later dispute does not widen it again.
+    /// Lowers the gap, the unexplained shortfall, to the amount still unpaid, and never raises it.
+    /// A transfer of 3 leaves 1 of a gap of 4. A later dispute does not widen it again.
     pub(super) fn narrow_gap(&mut self) {
         if let Some(gap) = self.extension.gap {
             self.extension.gap = AmountMinor::new(gap.get().min(self.sums().lacking())).ok();

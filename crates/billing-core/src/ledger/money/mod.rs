@@ -1,11 +1,11 @@
 //! Decides how much a customer owes on an invoice, and what follows when money moves.
 //!
-//! The debt is the invoice's total, with its currency and customer. Its owner, who is an operator,
-//! an application or a database table, *states* it: the owner creates the invoice or replaces its
-//! previous version. An entry is a payment, transfer, credit note, refund or dispute. To *strike*
-//! an entry is to void it. See docs/internals/balance.md and docs/internals/debts.md.
+//! The debt is the invoice's total, with its currency and customer. Its owner is an operator, an
+//! application or a database table. The owner *states* the debt: it creates the invoice or replaces
+//! its previous version. An entry is a payment, transfer, credit note, refund or dispute. To
+//! *strike* an entry is to void it. See docs/internals/balance.md and docs/internals/debts.md.
 //!
-//! - `balance.rs` and `cancellation.rs` compute what is owed, paid and due.
+//! - `balance.rs` and `cancellation.rs` compute the amounts owed, paid and due.
 //! - `entries.rs` records and strikes entries.
 //! - `rebalance.rs` brings the status and the open attempt in line with the balance.
 //! - `debts.rs` states and corrects debts. `awaited.rs` keeps what arrives before its debt.

@@ -212,8 +212,8 @@ impl Ledger {
         self.append_audit(AuditEvent::DebtTakenBack, id, FencingToken::NONE, None);
     }
 
-    /// Retries an invoice with the customer's default payment method, in place of the one that the
-    /// charge request named. For example, that card has expired, and the customer has a new
+    /// Retries an invoice with the customer's default payment method, in place of the method that
+    /// the charge request named. For example, that card has expired, and the customer has a new
     /// default.
     ///
     /// The method changes only between attempts: while one is unresolved, 80 may still come from

@@ -110,9 +110,9 @@ impl Ledger {
     /// Stores what the row of a submitted invoice shows. Ignores a report that changes nothing, and
     /// most reports of a PAID invoice: see `ignores`.
     ///
-    /// If the report can change what is due, marks for review the payments that the row may or may
-    /// not count, audits the change, and lets the balance decide the status. That may withdraw the
-    /// open attempt. Returns `reply`, or `Corrected` in place of "unchanged" in that case.
+    /// If the report can change the amount due, marks for review the payments that the row may or
+    /// may not count, audits the change, and lets the balance decide the status. That may withdraw
+    /// the open attempt. Returns `reply`, or `Corrected` in place of "unchanged" in that case.
     pub(crate) fn follow_row(
         &mut self,
         invoice: &mut InvoiceHandle,

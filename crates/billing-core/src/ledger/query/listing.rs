@@ -21,11 +21,11 @@ pub enum Group {
     Collected,
     /// The part of `Collected` that was paid in test mode.
     CollectedInTest,
-    /// What is due, and neither declined nor in doubt.
+    /// The amount that is due, and neither declined nor in doubt.
     Open,
-    /// What is due on FAILED invoices, and on PENDING ones after a decline.
+    /// The amount due on FAILED invoices, and on PENDING ones after a decline.
     Declined,
-    /// What is due on IN_DOUBT and REVIEW invoices.
+    /// The amount due on IN_DOUBT and REVIEW invoices.
     InDoubt,
     ToRefund,
     /// Unexplained shortfalls: see [`crate::Balance::gap`].

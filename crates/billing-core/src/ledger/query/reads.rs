@@ -33,7 +33,7 @@ pub struct InvoiceFilter {
 
 impl InvoiceFilter {
     /// Returns the key under which an index finds the candidates: the payment's id, or else the
-    /// customer, or else the group. Returns None if the filter has none of them.
+    /// customer, or else the group. Returns None if the filter has none of these three.
     #[must_use]
     pub fn key(&self) -> Option<SearchKey> {
         let reference = self.reference.clone().map(SearchKey::Reference);
@@ -251,8 +251,8 @@ impl Ledger {
         self.index.count(InvoiceStatus::Processing) + self.index.count(InvoiceStatus::Charging)
     }
 
-    /// Returns the number of open sessions, including those that the ledger has opened for a single
-    /// lease.
+    /// Returns the number of open sessions, including the sessions that the ledger has opened for a
+    /// single lease.
     #[must_use]
     pub fn sessions_count(&self) -> u64 {
         self.sessions.len() as u64

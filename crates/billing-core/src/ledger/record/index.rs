@@ -175,7 +175,7 @@ impl<K> Default for LaneQueues<K> {
 }
 
 impl<K: Ord + Clone> LaneQueues<K> {
-    /// Wraps the queues of a snapshot. None of them may be empty.
+    /// Wraps the queues of a snapshot. No queue may be empty.
     pub fn new(lanes: BTreeMap<Lane, CowMap<K, InvoiceId>>) -> Self {
         Self(lanes)
     }

@@ -10,7 +10,8 @@ use crate::dice::Dice;
 use crate::naive::{FinalStatus, Model};
 
 impl Deck {
-    /// Usually turns a command into the one that today's workers and gates send for that purpose.
+    /// Usually turns a command into the command that today's workers and gates send for that
+    /// purpose.
     pub(super) fn in_newer_form(&self, dice: &mut Dice, model: &Model, older: Command) -> Command {
         if dice.percent(15) {
             return older;

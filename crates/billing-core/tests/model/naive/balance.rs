@@ -1,4 +1,4 @@
-//! What is due on an invoice, and which status follows from that. From release 3 on.
+//! The amount due on an invoice, and which status follows from that. From release 3 on.
 //!
 //! Has only the money that can change an attempt: payments, transfers and credit notes. Refunds,
 //! disputes, rows and shared payments are left to `today` and `balances`.
@@ -119,7 +119,7 @@ impl Invoice {
         self.owed().min(self.debt()).saturating_sub(self.paid_sum())
     }
 
-    /// What is due once a cancellation is taken back.
+    /// The amount due once a cancellation is taken back.
     pub fn due_if_reopened(&self) -> u64 {
         if self.is_cancelled() {
             self.debt().saturating_sub(self.paid_sum())

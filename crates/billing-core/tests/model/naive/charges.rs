@@ -250,7 +250,7 @@ impl Model {
         Ok(Reply::Begun(Box::new(attempt)))
     }
 
-    /// Opens the next attempt, for what is due.
+    /// Opens the next attempt, for the amount due.
     pub fn open_new_attempt(&mut self, id: &InvoiceId, token: FencingToken, terms: &Terms) {
         if self.release >= 3 && terms.live && terms.provider.as_str() != "manual" {
             self.is_live = true;

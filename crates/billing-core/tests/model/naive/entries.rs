@@ -186,7 +186,8 @@ impl Model {
     }
 
     /// An operator has found a payment. A new or struck one is recorded. For a recorded one, the
-    /// operator accepts what was paid as what was owed, unless a part or a second payment is left.
+    /// operator accepts the amount paid as the amount owed, unless a part or a second payment is
+    /// left.
     pub fn confirm_payment(&mut self, resolve: &ResolveCharge, charged: &Charged) -> Expected {
         let id = &resolve.invoice;
         let invoice = self.invoices.entry(id.clone()).or_default();

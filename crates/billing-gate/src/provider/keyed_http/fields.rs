@@ -1,5 +1,5 @@
-//! Finds the fields in which a `keyed_http` provider repeats what it was asked to charge. Such a
-//! provider is a JSON API that its profile, a TOML table, describes.
+//! Finds the fields in which a `keyed_http` provider repeats the values of the charge request. Such
+//! a provider is a JSON API that its profile, a TOML table, describes.
 
 use serde_json::Value;
 

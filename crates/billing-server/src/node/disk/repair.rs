@@ -204,7 +204,7 @@ impl Fetcher<'_> {
 }
 
 /// How many of these ascending numbers are the current record of an invoice. A backup leaves out
-/// the other records, so a restored cluster has none of them.
+/// the other records, so a restored cluster has no such record.
 fn count_in_use(ledger: &Ledger, numbers: &[u64]) -> usize {
     let Some(last) = numbers.last() else {
         return 0;

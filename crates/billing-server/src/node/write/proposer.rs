@@ -59,8 +59,8 @@ impl EntriesInFlight {
         let _ = self.paused.subscribe().wait_for(|paused| !paused).await;
     }
 
-    /// Resolves when every proposed entry is answered. Acquires all permits except the one that the
-    /// paused proposer holds.
+    /// Resolves when every proposed entry is answered. Acquires all permits except the permit that
+    /// the paused proposer holds.
     pub async fn until_drained(&self) -> Result<SemaphorePermit<'_>, AcquireError> {
         let others = u32::try_from(ENTRIES_IN_FLIGHT_MAX - 1).unwrap_or(u32::MAX);
         self.permits.acquire_many(others).await
@@ -70,7 +70,7 @@ impl EntriesInFlight {
 /// Proposes batches while this node leads, and sends each command's answer to its caller. First
 /// refuses the commands that come before the bootstrap or restore, that a member cannot read, or
 /// for which disk or memory is lacking. Repeats a command that needs an archived record. When the
-/// node stops, it proposes what is queued and returns after the last answer.
+/// node stops, it proposes the queued commands and returns after the last answer.
 pub(crate) async fn run(
     node: Arc<RaftNode>,
     in_flight: Arc<EntriesInFlight>,

@@ -3,10 +3,10 @@
 //! `Shop::debts`.
 //!
 //! A debt's `Way` is how it reaches the ledger. Its *standing*, or `truth`, is its true sums,
-//! whatever the ledger says. Its *ending* puts those beside its invoice for the final checks.
-//! `gifts` are refunds beyond any overpayment. `price_least` is the lowest price that billingd may
-//! go by. To *mend* a worker is to restart it with the correct configuration. `VISIT` is the time
-//! that workers need to scan and charge after the clock has skipped ahead.
+//! regardless of the ledger's view. Its *ending* puts those beside its invoice for the final
+//! checks. `gifts` are refunds beyond any overpayment. `price_least` is the lowest price that
+//! billingd may go by. To *mend* a worker is to restart it with the correct configuration. `VISIT`
+//! is the time that workers need to scan and charge after the clock has skipped ahead.
 
 use anyhow::Result;
 use billing_client::v1::EntryKind;

@@ -316,8 +316,8 @@ impl InvoiceReview<'_, '_> {
         Ok(has_changed)
     }
 
-    /// Gives the other invoice its share of a payment, up to what is unpaid there. For example, the
-    /// customer has paid 130 and meant 50 of it for the other invoice.
+    /// Gives the other invoice its share of a payment, up to the amount unpaid there. For example,
+    /// the customer has paid 130 and meant 50 of it for the other invoice.
     fn split(&mut self, step: &v1::NextStep) -> Result<()> {
         let other = self.shop.debts[self.debt].sibling.context("no sibling")?;
         let (from, to) = match step.kind() {

@@ -108,7 +108,7 @@ pub struct DebtSums {
 }
 
 impl DebtSums {
-    /// The price less what was paid.
+    /// The price less the amount paid.
     pub fn unpaid(&self) -> u64 {
         self.price.saturating_sub(self.paid)
     }

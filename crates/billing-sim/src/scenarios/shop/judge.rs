@@ -39,8 +39,8 @@ pub struct ChargesWhatIsOwed {
 
 impl ChargesWhatIsOwed {
     /// Reads the workers' new confirmations of PaymentIntents from the trace, and queues them for
-    /// [`Self::check`]. Skips those that could no longer be paid in `before`, the provider's
-    /// payments before these requests.
+    /// [`Self::check`]. Skips the PaymentIntents that could no longer be paid in `before`, the
+    /// provider's payments before these requests.
     pub fn listen(&mut self, world: &World, before: &Payments) -> Result<()> {
         let lines = world.record.lines_after(self.lines_read);
         self.lines_read += lines.len();

@@ -50,7 +50,7 @@ const LOCAL_TYPES: [(&str, &[&str]); 7] = [
 struct Form {
     /// The name and value of each parameter that is not read yet.
     pairs: Vec<(String, String)>,
-    /// The name of each wrong parameter, and what is wrong with it.
+    /// The name of each wrong parameter, and the reason why it is wrong.
     faults: Vec<(String, String)>,
 }
 
@@ -231,7 +231,7 @@ impl Form {
         }
     }
 
-    /// Adds a parameter to those that the gate sends to Stripe, or notes why it may not.
+    /// Adds a parameter to the parameters that the gate sends to Stripe, or notes why it may not.
     fn pass_on(&mut self, details: &mut ChargeDetails, name: &str, value: &str) {
         if let Err(bad) = details.set(name, value) {
             self.fault(name, bad.why);

@@ -5,7 +5,7 @@
 //!
 //! - A row is *open* if it asks for money. Otherwise it is *closed*: paid, void, gone or hidden.
 //! - A *report* tells the ledger what the row shows. The first one submits the invoice.
-//! - *Our* payments are those that this ledger has started. All others are from *outside*.
+//! - *Our* payments are the payments that this ledger has started. All others are from *outside*.
 //! - A row *lists* an entry if the table names its id, or a worker has booked it there.
 //! - A row *counts* an entry if its amount has that entry subtracted already.
 //! - To *book* is to write a payment, or its return, into the database.

@@ -37,8 +37,9 @@ const RESTART_PAUSE: Duration = Duration::from_millis(500);
 /// The same for one of several nodes: long enough to watch the others elect a leader.
 const ELECTION_PAUSE: Duration = Duration::from_secs(5);
 
-/// Starts all processes, prints their addresses, and starts again those that somebody kills. With
-/// `--source`, also submits the due rows. Stops all processes at a signal, or when one fails.
+/// Starts all processes, prints their addresses, and restarts any process that is killed from
+/// outside. With `--source`, also submits the due rows. Stops all processes at a signal, or when
+/// one fails.
 pub async fn run(mut context: Context<'_, '_>, args: Dev) -> Result<Exit, Problem> {
     if args.exit_with_parent {
         set_parent_process_death_signal(Some(Signal::TERM))
