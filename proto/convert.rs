@@ -51,7 +51,8 @@ pub fn value_or_none<T>(
 }
 
 /// An enum of the ledger whose variants have the same names on the wire.
-pub(crate) trait WireEnum: Sized {
+#[doc(hidden)]
+pub trait WireEnum: Sized {
     /// Returns the variant's number on the wire.
     fn number(self) -> i32;
     /// `None` for `Unspecified`, and for a value that this build does not know.

@@ -12,8 +12,8 @@ use std::sync::LazyLock;
 
 use billing_core::{
     AttemptNumber, Awaited, Balance, Bill, Currency, DeclineCode, InvoiceId, InvoiceStatus,
-    MethodId, NextStepKind, ObjectId, Owner, ProviderAccount, Reference, SourceId, StopReason,
-    SubmitInvoice, WallTime,
+    MethodId, ObjectId, Owner, ProviderAccount, Reference, SourceId, StopReason, SubmitInvoice,
+    WallTime,
 };
 use billing_proto::v1::{self, EntryKind};
 
@@ -95,10 +95,8 @@ pub struct InvoiceFacts {
     /// Why a worker has cancelled or postponed the invoice. `None` also if a version before 0.4 has
     /// stored that only in `reason`.
     pub stop_reason: Option<StopReason>,
-    /// What the ledger asks an operator to do. A node older than 0.4 does not say.
-    pub next_step: Option<NextStepKind>,
-    /// That step with its entry and amount, even if this version does not know its kind.
-    /// [`InvoiceFacts::step`] also works for older nodes.
+    /// The step that the ledger asks an operator to take, even if this version does not know its
+    /// kind. A node older than 0.4 names none: [`InvoiceFacts::step`] also works for such a node.
     pub named_step: Option<StepFacts>,
     /// What an operator should know, in the ledger's words. May be empty.
     pub note: String,
@@ -294,6 +292,13 @@ impl InvoiceFacts {
     /// Whether the debt is not stated yet, and entries, a hold or a cancellation wait for it.
     pub fn awaits_debt(&self) -> bool {
         self.awaited.is_some()
+    }
+
+    /// Whether the node has named a next step of this kind. Derives none for an older node.
+    pub fn names_step(&self, kind: v1::NextStepKind) -> bool {
+        self.named_step
+            .as_ref()
+            .is_some_and(|step| step.kind == kind)
     }
 
     /// Returns the number of the newest attempt that has ended, or 0.

@@ -5,10 +5,10 @@
 //! - `attempt_outdated`: a worker must cancel the open attempt, because the amount due has changed.
 
 use billing_core::{
-    Awaited, Balance, Bill, Currency, NextStepKind, Owner, Priority, ProviderAccount, Reference,
-    StopReason, WallTime,
+    Awaited, Balance, Bill, Currency, Owner, Priority, ProviderAccount, Reference, StopReason,
+    WallTime,
 };
-use billing_proto::convert::{status_from_wire, wall_time};
+use billing_proto::convert::{WireEnum, status_from_wire, wall_time};
 use billing_proto::v1;
 use prost_types::Timestamp;
 use serde::de::{DeserializeOwned, IntoDeserializer, value};
@@ -24,7 +24,6 @@ impl From<v1::InvoiceBalance> for InvoiceFacts {
         let no_invoice = v1::GetInvoiceResponse::default();
         let invoice = message.invoice.as_ref().unwrap_or(&no_invoice);
         let entries = message.balance.iter().flat_map(|balance| &balance.entries);
-        let next_step = message.next_step.as_ref();
         InvoiceFacts {
             id: invoice
                 .invoice
@@ -33,7 +32,7 @@ impl From<v1::InvoiceBalance> for InvoiceFacts {
             status: status_from_wire(invoice.status).ok(),
             bill: invoice.invoice.as_ref().and_then(bill),
             currency: first_currency(&message),
-            owner: owner(message.owner()),
+            owner: Owner::from_number(message.owner),
             revision: message.revision,
             has_due_date: message.has_due_date,
             awaited: awaited(&message),
@@ -59,9 +58,8 @@ impl From<v1::InvoiceBalance> for InvoiceFacts {
             source: id_or_none(&message.source),
             row_open: minor(message.row_open_minor),
             row_closed: message.row_closed,
-            stop_reason: stop_reason(message.stop_reason()),
-            next_step: next_step.and_then(|step| next_step_kind(step.kind())),
-            named_step: next_step.map(StepFacts::from),
+            stop_reason: StopReason::from_number(message.stop_reason),
+            named_step: message.next_step.as_ref().map(StepFacts::from),
             note: invoice.note.clone(),
             reason: invoice.reason.clone(),
             message,
@@ -163,7 +161,7 @@ fn awaited(message: &v1::InvoiceBalance) -> Option<Awaited> {
         return Some(Awaited::default());
     };
     Some(Awaited {
-        owner: owner(awaited.owner()),
+        owner: Owner::from_number(awaited.owner),
         customer: id_or_none(&awaited.customer_id),
         provider_customer: id_or_none(&awaited.provider_customer_id),
     })
@@ -248,38 +246,5 @@ fn decline(decline: &v1::MethodDecline) -> DeclineFacts {
         counted: decline.counted,
         is_final: decline.is_final,
         retry_in_ms: decline.retry_in_ms,
-    }
-}
-
-fn owner(owner: v1::Owner) -> Option<Owner> {
-    match owner {
-        v1::Owner::Operator => Some(Owner::Operator),
-        v1::Owner::Api => Some(Owner::Api),
-        v1::Owner::Source => Some(Owner::Source),
-        _ => None,
-    }
-}
-
-fn stop_reason(reason: v1::StopReason) -> Option<StopReason> {
-    match reason {
-        v1::StopReason::RowClosed => Some(StopReason::RowClosed),
-        v1::StopReason::PaymentRunning => Some(StopReason::PaymentRunning),
-        v1::StopReason::RowRepeated => Some(StopReason::RowRepeated),
-        _ => None,
-    }
-}
-
-fn next_step_kind(kind: v1::NextStepKind) -> Option<NextStepKind> {
-    match kind {
-        v1::NextStepKind::ResolveAttempt => Some(NextStepKind::ResolveAttempt),
-        v1::NextStepKind::Refund => Some(NextStepKind::Refund),
-        v1::NextStepKind::ConfirmOrStrike => Some(NextStepKind::ConfirmOrStrike),
-        v1::NextStepKind::ListPayment => Some(NextStepKind::ListPayment),
-        v1::NextStepKind::CheckDispute => Some(NextStepKind::CheckDispute),
-        v1::NextStepKind::RecordLostEntries => Some(NextStepKind::RecordLostEntries),
-        v1::NextStepKind::StateDebt => Some(NextStepKind::StateDebt),
-        v1::NextStepKind::SplitPayment => Some(NextStepKind::SplitPayment),
-        v1::NextStepKind::TakeShare => Some(NextStepKind::TakeShare),
-        _ => None,
     }
 }

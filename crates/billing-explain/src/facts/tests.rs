@@ -1,6 +1,6 @@
 //! Answers of today's nodes, of older ones and of newer ones, and the facts that each gives.
 
-use billing_core::{Awaited, InvoiceStatus, NextStepKind, Owner, Reference, StopReason};
+use billing_core::{Awaited, InvoiceStatus, Owner, Reference, StopReason};
 use billing_proto::v1::{self, EntryKind};
 
 use super::InvoiceFacts;
@@ -115,8 +115,7 @@ fn each_known_enum_value_is_the_ledgers() {
     }
     for kind in (1..).map_while(|number| v1::NextStepKind::try_from(number).ok()) {
         message.next_step = Some(v1::NextStep::new(kind, "", 0));
-        let parsed = InvoiceFacts::from(message.clone()).next_step;
-        assert_eq!(parsed.map(NextStepKind::into), Some(kind));
+        assert!(InvoiceFacts::from(message.clone()).names_step(kind));
     }
 }
 
@@ -170,7 +169,7 @@ fn enum_values_of_a_newer_node_are_unknown_and_the_rest_is_read() {
     assert_eq!(facts.status, None);
     assert_eq!(facts.owner, None);
     assert_eq!(facts.stop_reason, None);
-    assert_eq!(facts.next_step, None);
+    assert!(!facts.names_step(v1::NextStepKind::Refund));
     assert_eq!(facts.step().unwrap().kind, v1::NextStepKind::Unspecified);
     assert_eq!(facts.api_status(), v1::InvoiceStatus::Unspecified);
     assert_eq!(facts.entries[0].kind, EntryKind::Unspecified);

@@ -2,7 +2,8 @@
 //! Each answer follows from its [`InvoiceFacts`] alone.
 
 use billing_client::v1::EntryKind;
-use billing_core::{Currency, InvoiceStatus, Money, NextStepKind, ObjectId, Reference};
+use billing_client::v1::NextStepKind;
+use billing_core::{Currency, InvoiceStatus, Money, ObjectId, Reference};
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::ProviderCharge;
 
@@ -106,7 +107,7 @@ impl ComparedInvoice for InvoiceFacts {
     }
 
     fn advises_refund(&self) -> bool {
-        self.next_step == Some(NextStepKind::Refund)
+        self.names_step(NextStepKind::Refund)
     }
 
     fn advice(&self) -> Option<OperatorStep> {

@@ -1,7 +1,8 @@
 //! Decides the step for a row that asks for money.
 
+use billing_client::v1::NextStepKind;
 use billing_client::v1::{self, EntryKind};
-use billing_core::{InvoiceStatus, NextStepKind, Reference, StopReason};
+use billing_core::{InvoiceStatus, Reference, StopReason};
 use billing_explain::facts::EntryFacts;
 use billing_source::{Debt, RowState};
 
@@ -36,7 +37,7 @@ impl InvoiceAndRow<'_> {
         }
         // The ledger cannot tell whether the row counts a payment from outside. For example, the
         // customer has paid 30 elsewhere, and the row asks for 50. Either 50 or 20 is owed.
-        if facts.next_step == Some(NextStepKind::ListPayment)
+        if facts.names_step(NextStepKind::ListPayment)
             && let Some(payment) = facts
                 .receipts()
                 .find(|payment| payment.doubtful && !payment.own)
