@@ -9,6 +9,7 @@ use billing_client::{AcquireOptions, Client, LeaseGuard, Session, SessionId, Ses
 use billing_testkit::harness::{
     Cluster, ClusterOptions, Finished, Output, Process, Provider, TEST_KEY, binary, run,
 };
+pub use billing_testkit::python_with;
 use futures::TryStreamExt;
 use tempfile::TempDir;
 
@@ -160,13 +161,6 @@ pub async fn restore(lost: &Cluster, name: &str) -> Result<Cluster> {
 pub fn certificate(host: &str) -> Result<[String; 2]> {
     let made = rcgen::generate_simple_self_signed([host.to_owned()])?;
     Ok([made.cert.pem(), made.signing_key.serialize_pem()])
-}
-
-/// The Python that `PYTHON` names, or `None` if it lacks these modules and the test is skipped.
-pub fn python_with(modules: &str) -> Option<String> {
-    let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    let import = format!("import {modules}");
-    billing_testkit::require_command(&python, &["-c", &import]).then_some(python)
 }
 
 /// A Python that imports the client from `proto/python`, or `None` if the test is skipped.

@@ -1,12 +1,12 @@
 //! Programs for a released Python client work with today's client, and the released client works
 //! with today's node. The release's folder has a copy of its client, and of that client's tests.
 
-use std::{env, path::Path, process::Command};
+use std::{path::Path, process::Command};
 
 use anyhow::{Context, Result, ensure};
 use billing_testkit::{
     harness::{Cluster, ClusterOptions, Output, Process, binary, run},
-    require_command,
+    python_with,
 };
 
 use crate::{
@@ -23,10 +23,9 @@ fn python_with_client(folder: &Path) -> Result<Option<Command>> {
     // Without this file, Python would silently import an installed client.
     let package = folder.join("billingd/__init__.py");
     ensure!(package.is_file(), "{} is missing", package.display());
-    let program = env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    if !require_command(&program, &["-c", "import grpc, google.protobuf"]) {
+    let Some(program) = python_with("grpc, google.protobuf") else {
         return Ok(None);
-    }
+    };
     let mut python = Command::new(program);
     python.arg("-B").env("PYTHONPATH", folder);
     Ok(Some(python))

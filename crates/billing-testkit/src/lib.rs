@@ -18,4 +18,4 @@ pub mod harness;
 pub mod http;
 mod require;
 
-pub use require::{report_skipped, require, require_command};
+pub use require::{python_with, report_skipped, require, require_command};

@@ -40,6 +40,15 @@ pub fn report_skipped(needed: &str) {
     written.expect("a skipped test can be reported");
 }
 
+/// The Python that `PYTHON` names, or `None` if it lacks these modules and the test is skipped.
+#[must_use]
+#[track_caller]
+pub fn python_with(modules: &str) -> Option<String> {
+    let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
+    let import = format!("import {modules}");
+    require_command(&python, &["-c", &import]).then_some(python)
+}
+
 /// [`require`] for a tool that is present if this command succeeds.
 #[must_use]
 #[track_caller]
