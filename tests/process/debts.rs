@@ -53,6 +53,11 @@ async fn a_file_of_payments_advises_to_record_a_payment_before_its_invoice() -> 
     let file = test.write("paid.csv", "invoice_id,reference\nlater,t1\n")?;
     let paid = format!("invoice paid --file {file} --yes");
     ctl(&test, &paid, 1, &["--reference TEXT --even-if-unknown"])?;
+    let advised = "invoice paid later --reference t1 --even-if-unknown";
+    ctl(&test, advised, 0, &[])?;
+    ctl(&test, &submit(&test, "later,ana,8000,EUR")?, 0, &[])?;
+    ctl(&test, "invoice get later", 0, &["PAID"])?;
+    assert!(charged(&test).await?.is_empty());
     Ok(())
 }
 
