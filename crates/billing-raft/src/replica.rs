@@ -39,7 +39,7 @@ pub struct AppliedState {
     pub ids_used: BTreeSet<u64>,
     /// The hashes at multiples of [`HASH_EVERY`], oldest first. An installed snapshot clears them.
     pub hashes: VecDeque<StateHash>,
-    /// Counts the attempts that the ledger began and then found wrong in its own check, such as one
+    /// Counts the commands whose attempt the ledger then found wrong in its own check, such as one
     /// for more than is due. The count begins when this process starts. It is not replicated. Each
     /// such attempt is a bug.
     pub failed_self_checks: u64,

@@ -105,7 +105,7 @@ fn add_counters(scrape: &mut Scrape, node: &Node) {
     );
     scrape.counter(
         "billingd_self_check_failures_total",
-        "Attempts that the ledger began although it should have refused them",
+        "Commands whose attempt failed the self-check, also repeated or replayed ones",
         node.failed_self_checks(),
     );
     scrape.counter(

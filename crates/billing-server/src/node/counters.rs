@@ -51,8 +51,8 @@ impl Node {
         &self.running.node.counters
     }
 
-    /// The number of attempts, since this node started, that the ledger began and then found wrong
-    /// in its own check. Each is a bug.
+    /// The number of commands, since this node started, whose attempt failed the ledger's own
+    /// check. A repeated or replayed command counts again.
     pub fn failed_self_checks(&self) -> u64 {
         self.running.node.replica.state().failed_self_checks
     }
