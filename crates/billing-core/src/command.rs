@@ -3,6 +3,7 @@
 
 mod debts;
 mod facts;
+mod journal;
 mod older_form;
 mod orders;
 mod table;
@@ -19,6 +20,7 @@ use crate::limits::RETRY_WAITS_MAX;
 
 pub use debts::{CancelDebt, HoldInvoice, RecordMoney, RegisterSource, SplitPayment, StateDebt};
 pub use facts::{NamesSessions, Sender, Work};
+pub use journal::{Act, Action, CorrectEntry, PaymentNews, ReportOnPayment, UndoAction};
 pub use orders::{
     CUSTOMER_FINGERPRINT, ORDER_FINGERPRINT_PREFIX, OpenCustomerAttempt, PaymentDetails,
     RequestAmount, RequestCharge, UNKNOWN_CUSTOMER,
@@ -91,6 +93,8 @@ pub enum Command {
     /// default.
     RetryWithDefaultMethod(RetryInvoice),
     RequestAmount(Box<RequestAmount>),
+    Act(Box<Act>),
+    ReportOnPayment(Box<ReportOnPayment>),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.

@@ -6,6 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{CustomerId, InvoiceId, Reference, SourceId};
 
+/// The reason of a cancellation that a closed row has caused. Workers of 0.2 and 0.3 compare it, so
+/// it never changes. Newer ones read [`StopReason`].
+pub const ROW_CLOSED: &str = "its row in the database is not open and due";
+
 /// Who says how much the customer owes. Only the owner corrects the debt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Owner {
@@ -75,7 +79,7 @@ pub struct Sharing {
     /// The payments that an operator must split before this invoice is charged, each with the
     /// invoice on which it is recorded.
     pub(crate) questions: Vec<(InvoiceId, Reference)>,
-    /// The invoice was FAILED before it began to wait for a split, and is so again afterwards.
+    /// Until release 4: the invoice was FAILED before it began to wait for a split.
     pub(crate) was_failed: bool,
     /// The payments of which this invoice has a share.
     pub(crate) received: Vec<(InvoiceId, Reference)>,
@@ -88,7 +92,7 @@ pub(crate) struct SharedPayment {
     /// The other invoices that the payment names, and that the ledger has put into REVIEW for it.
     /// None: the payment names one invoice.
     pub listed: Option<Vec<InvoiceId>>,
-    /// The amounts that an operator has given to other invoices.
+    /// Until release 4: the amounts that an operator has given to other invoices.
     pub shares: Vec<(InvoiceId, u64)>,
 }
 
@@ -125,4 +129,14 @@ pub enum NextStepKind {
     /// Say how much of the other invoice's entry is for this one. The step's amount is the amount
     /// unpaid here.
     TakeShare,
+    /// The entry is dated before the cancellation, and was reported after it. Confirm it to keep it,
+    /// or refund the amount.
+    KeepOrRefund,
+    /// Say whether the refund was a gift, or has returned an overpayment. The step's amount is the
+    /// part of the refund in question.
+    ExplainRefund,
+    /// Refund nothing until the bank has decided this dispute. The step's amount is the overpayment.
+    AwaitDispute,
+    /// Compare the sums from before an upgrade with today's, and accept today's.
+    AcceptNewRules,
 }

@@ -1,5 +1,5 @@
-//! The entries of an invoice's balance, and what else the ledger stores to compute it. The rules
-//! are in `ledger/money/balance.rs`.
+//! The entries of an invoice's balance, its sums, and its row in a user's table. `journal.rs` has
+//! what the ledger stores.
 //!
 //! A row *counts* a payment or dispute if the user's table has already taken it into account. A row
 //! is *closed* if it owes nothing.
@@ -7,6 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::currency::Currency;
+use crate::day::Day;
 use crate::ids::{AmountMinor, InvoiceId, Reference, SourceId, WallTime};
 
 /// What an entry records.
@@ -53,50 +54,6 @@ impl EntryKind {
     }
 }
 
-/// An entry as it is stored. Readers get an [`EntryView`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
-    pub(crate) id: Reference,
-    pub(crate) kind: EntryKind,
-    /// None: the amount of the invoice.
-    pub(crate) amount: Option<AmountMinor>,
-    /// None: the currency of the invoice.
-    pub(crate) currency: Option<Currency>,
-    pub(crate) at: Option<WallTime>,
-    pub(crate) test: bool,
-    /// This ledger has started the payment.
-    pub(crate) own: bool,
-    /// The entry is voided, and does not count.
-    pub(crate) struck: bool,
-    /// Set while an operator must review this entry.
-    pub(crate) question: Option<Question>,
-    /// The part of a refund that gave back an overpayment. That part has not paid the invoice.
-    pub(crate) excess: u64,
-    /// For a dispute or a struck payment: the row has changed since, so its amount includes the
-    /// loss.
-    pub(crate) loss_counted: bool,
-}
-
-/// Why an operator must review an entry, even if the sums fit. The entry is then *in question*.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Question {
-    /// It came before the invoice, so it may belong to another debt with the same id.
-    NotSubmitted,
-    /// The provider took another amount than the attempt's, or another currency.
-    OtherSum,
-    /// Its attempt had ended with proof that nothing was charged.
-    AttemptNotOpen,
-    /// The open amount of the invoice's row may or may not count this payment or dispute.
-    Uncounted,
-    /// This ledger charged less than is due, so a restore has lost a transfer or a credit note.
-    /// Ends when nothing is due.
-    Short,
-    /// The entry came before its debt, and expected another owner, customer or currency.
-    OtherDebt,
-    /// This ledger charged more than the debt, so a restore may have lost a correction.
-    AboveDebt,
-}
-
 /// What the user's table says about an invoice that comes from it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
@@ -122,27 +79,6 @@ pub(crate) struct Closing {
     pub is_void: bool,
     /// The invoice was FAILED. It is so again if the row comes back.
     pub had_failed: bool,
-}
-
-/// A decision that sets the amount owed, in place of the debt less its credit notes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Decision {
-    /// The merchant keeps the customer's earlier payments, and gives up the rest.
-    Cancelled {
-        kept: u64,
-        /// The row was closed, and no operator has cancelled the invoice.
-        by_row: bool,
-    },
-    /// An operator has accepted this sum as the whole payment.
-    Accepted { owed: u64 },
-}
-
-/// A payment or transfer that the merchant has kept at a cancellation.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeptPayment {
-    pub(crate) id: Reference,
-    /// The part that was kept, and its disputes, which the merchant may still win.
-    pub(crate) with_disputes: u64,
 }
 
 /// The sums of an invoice, in minor units of its currency. All are 0 if it was never submitted.
@@ -192,4 +128,23 @@ pub struct EntryView {
     pub moved: u64,
     /// For the share of a payment: the invoice on which that payment is recorded.
     pub split_from: Option<InvoiceId>,
+    /// The day that a person has typed for `at`.
+    pub day: Option<Day>,
+    /// Why it does not count. None for a payment that is `struck` only because of its disputes, and
+    /// until the cluster has release 5.
+    pub void: Option<VoidReason>,
+    /// The payment is a bank debit, which the customer's bank can return even after a refund.
+    pub is_debit: bool,
+    /// A person has recorded it, and the provider has not reported it.
+    pub is_typed: bool,
+}
+
+/// Why an entry does not count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VoidReason {
+    Struck,
+    /// An operator has undone its recording.
+    Undone,
+    /// The refund or the debit has failed, or the dispute was won.
+    Reversed,
 }

@@ -14,8 +14,10 @@ use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::debt::{Awaited, FormerPayer, RegisteredSource, Sharing, Stated, StopReason};
-use crate::entry::{Decision, Entry, KeptPayment, Row};
-use crate::ids::{AmountMinor, ObjectId, RetryInMs};
+use crate::entry::Row;
+use crate::ids::{AmountMinor, ClusterTime, ObjectId, RetryInMs};
+use crate::journal::{Fact, SuspendedSchedule};
+use crate::legacy_entry::{Decision, Entry, KeptPayment};
 use crate::order::{BeforeCustomer, EarlyAttempts, Order};
 
 /// Declares a struct of optional fields. A line is `name: Type = tag, since release;`.
@@ -116,6 +118,13 @@ extension! {
         /// The payments that the merchant has kept at a cancellation. Their disputes lower what the
         /// cancelled invoice owes.
         kept_payments: Vec<KeptPayment> = 16, since 4;
+        /// The facts about the invoice's money. With it, `entries`, `decision`, `gap` and
+        /// `kept_payments` are unset, and `row` is a copy.
+        journal: Vec<Fact> = 17, since 5;
+        /// Set while the invoice is closed, unless workers could simply charge it after an undo.
+        suspended: Box<SuspendedSchedule> = 18, since 5;
+        /// No attempt begins before this time, because an undo or a correction has made money due.
+        grace_until: ClusterTime = 19, since 5;
         #[cfg(test)]
         test_text: String = 1_000_001, since 2;
         #[cfg(test)]

@@ -554,6 +554,12 @@ impl fmt::Display for ClusterTime {
 pub struct WallTime(pub u64);
 
 impl WallTime {
+    /// Returns the unix time in whole seconds, as providers date their payments.
+    #[must_use]
+    pub fn second(self) -> u64 {
+        self.0 / 1_000
+    }
+
     #[must_use]
     pub fn plus(self, ms: u64) -> Self {
         Self(self.0.saturating_add(ms))

@@ -11,13 +11,17 @@ mod table;
 
 pub mod command;
 pub mod currency;
+pub mod day;
 pub mod debt;
 pub mod entry;
 pub mod extension;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 pub mod ids;
+pub mod journal;
+pub mod journal_view;
 pub mod ledger;
+pub mod legacy_entry;
 pub mod limits;
 pub mod money;
 pub mod order;
@@ -29,12 +33,17 @@ mod status;
 
 pub use command::*;
 pub use currency::Currency;
+pub use day::Day;
 pub use debt::{
     Awaited, FormerPayer, InvoiceNextStep, NextStepKind, Owner, RegisteredSource, Stated,
     StopReason,
 };
-pub use entry::{Balance, EntryKind, EntryView};
+pub use entry::{Balance, EntryKind, EntryView, VoidReason};
 pub use ids::*;
+pub use journal::{EntryDate, OpenDispute};
+pub use journal_view::{
+    ActionKind, JournalView, Movement, RuleChange, UndoWarning, UndoableAction,
+};
 pub use ledger::audit::{
     AuditEvent, AuditRecord, BrokenChain, CHAIN_START, ChainHash, chain_hash, verify_chain,
 };

@@ -104,6 +104,12 @@ pub const PROVIDERS_PAUSED_MAX: usize = 64;
 pub const CHARGES_PER_INVOICE_MAX: usize = 64;
 /// Entries of a balance, and payments that the report of a row lists.
 pub const ENTRIES_MAX: usize = CHARGES_PER_INVOICE_MAX;
+/// Facts in the journal of one invoice.
+pub const FACTS_MAX: usize = 256;
+/// The last places of a journal are for money that the provider reports.
+pub const FACTS_RESERVED: usize = 64;
+/// How long nothing is charged after an undo or a correction that makes money due.
+pub const CORRECTION_GRACE_MS: u64 = 3_600_000;
 /// Struck payments per invoice. The oldest one is forgotten, and a late report would add it again.
 pub const STRUCK_KEPT_MAX: usize = 64;
 /// Attempts per invoice. The oldest one that did not charge the customer is dropped.
@@ -112,6 +118,8 @@ pub const ATTEMPTS_KEPT_MAX: usize = 32;
 pub const SETTLED_KEPT_MAX: u32 = 50_000;
 /// An invoice with more attempts or payments stays in memory. One attempt has 1.5 KB at most.
 pub const ARCHIVED_ATTEMPTS_MAX: usize = 16;
+/// An invoice with more facts stays in memory. Each id that a row lists counts as one.
+pub const ARCHIVED_FACTS_MAX: usize = 48;
 /// Audit records in memory. Older ones are on disk.
 pub const AUDIT_RECORDS_MAX: usize = 1_000_000;
 pub const AUDIT_CHUNK_RECORDS: usize = 1_024;

@@ -33,11 +33,15 @@ const RELEASES: &[Formats] = &[
         log_entry: 6,
         ledger: 7,
     },
-    // 4: versions 0.4 and 0.5. Owners and corrections of debts, money before its debt, shared
-    // payments.
+    // 4: version 0.4. Owners and corrections of debts, money before its debt, shared payments.
     Formats {
         log_entry: 7,
         ledger: 8,
+    },
+    // 5: version 0.5. The journal, with undos, corrections and open disputes.
+    Formats {
+        log_entry: 8,
+        ledger: 9,
     },
 ];
 
@@ -46,6 +50,9 @@ pub const BALANCES: u32 = 3;
 
 /// The first release in which a debt has an owner.
 pub const DEBTS: u32 = 4;
+
+/// The first release in which an invoice's money is a journal.
+pub const JOURNAL: u32 = 5;
 
 /// The newest release that this program understands.
 pub const RELEASE: u32 = RELEASES.len() as u32;

@@ -3,7 +3,7 @@
 
 #[cfg(doc)]
 use super::Command;
-use super::{AcquireLease, ReleaseLease, RenewLease, Requester, SplitPayment};
+use super::{AcquireLease, Action, ReleaseLease, RenewLease, Requester, SplitPayment};
 use crate::ids::{InvoiceId, RequestId, SessionId};
 
 /// Who may send a command to a node that checks roles. An operator may send every command.
@@ -124,6 +124,15 @@ impl<'a> From<&'a InvoiceId> for Reads<'a> {
 impl<'a> From<&'a SplitPayment> for Reads<'a> {
     fn from(split: &'a SplitPayment) -> Self {
         Self([Some(&split.invoice), Some(&split.to)], &[], &[])
+    }
+}
+
+impl<'a> From<&'a Action> for Reads<'a> {
+    fn from(action: &'a Action) -> Self {
+        match action {
+            Action::Split { split, .. } => split.into(),
+            _ => action.invoice().into(),
+        }
     }
 }
 

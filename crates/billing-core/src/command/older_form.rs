@@ -2,8 +2,8 @@
 //! translated outcome never proves more than the original one.
 
 use super::{
-    AttemptOutcome, Charged, Command, Finality, MarkInvoicePaid, NotCharged, RecordEntry, Retry,
-    SettleCharge,
+    Action, AttemptOutcome, Charged, Command, Finality, MarkInvoicePaid, NotCharged, RecordEntry,
+    Retry, SettleCharge, StrikePayment,
 };
 use crate::entry::EntryKind;
 use crate::ids::Detail;
@@ -41,10 +41,43 @@ impl Command {
             Self::RecordMoney(money) if money.other_invoices.is_empty() => {
                 Self::RecordEntry(Box::new(money.record)).in_release(release)?
             }
+            // A version cannot be checked before the upgrade, and a form of that time names none.
+            Self::Act(act) if act.version.is_none() => {
+                act.action.in_release_4()?.in_release(release)?
+            }
+            Self::ReportOnPayment(report) => {
+                let (entry, evidence) = report.news.reversal(&report.payment)?;
+                Self::StrikePayment(StrikePayment {
+                    invoice: report.invoice.clone(),
+                    reference: entry.clone(),
+                    evidence,
+                })
+            }
             // Waiting is safe for every command.
             _ => return None,
         };
         (older.min_release() <= release).then_some(older)
+    }
+}
+
+impl Action {
+    /// Returns the command of release 4 that does the same, except that it stores no typed day.
+    fn in_release_4(self) -> Option<Command> {
+        match self {
+            Self::Record {
+                money,
+                even_if_paid: false,
+                ..
+            } => Some(Command::RecordMoney(Box::new(money))),
+            Self::Strike(strike) => Some(Command::StrikePayment(strike)),
+            Self::Cancel(debt) => Some(Command::CancelDebt(debt)),
+            Self::Resolve(resolve) => Some(Command::ResolveCharge(Box::new(resolve))),
+            Self::Split {
+                split,
+                even_if_unknown: false,
+            } => Some(Command::SplitPayment(split)),
+            _ => None,
+        }
     }
 }
 

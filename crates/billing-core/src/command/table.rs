@@ -227,4 +227,15 @@ command_table! {
         release: 4, work: New, calls: [],
         token: NONE, reads: exact.request.submit.invoice, sessions: (),
     }
+    // A worker records the transfers and credit notes of its HTTP API.
+    Act(act) {
+        release: 5, work: Ongoing,
+        calls: ["Act" => NamedGate, "Act without record_entry" => Operator],
+        token: NONE, reads: act.action, sessions: (),
+    }
+    ReportOnPayment(report) {
+        release: 5, work: Ongoing,
+        calls: ["ReportOnPayment" => Gate, "ReportOnPayment of a reversal" => NamedGate],
+        token: NONE, reads: report.invoice, sessions: (),
+    }
 }

@@ -25,12 +25,14 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::command::{Command, StateDebt};
+use crate::day::Day;
 use crate::debt::Owner;
 use crate::extension::LedgerExtension;
 use crate::ids::{
     Actor, AttemptNumber, ClusterTime, Evidence, FencingToken, IdempotencyKey, InvoiceId, LedgerId,
     ProviderId, Reference, Seq, SessionId, Stamp, TtlMs, WallTime,
 };
+use crate::journal::Origin;
 use crate::limits::{
     ANSWERS_KEPT_MAX, AUDIT_RECORDS_MAX, DOUBT_BACKOFF_MS_MAX, DOUBT_BACKOFF_MS_MIN,
     FULL_CHECK_EVERY, LEASES_PER_SESSION_MAX, RETRIES_MAX, RETRY_BACKOFF_MS_MAX,
@@ -38,7 +40,7 @@ use crate::limits::{
     WAITERS_PER_SESSION_MAX,
 };
 use crate::rejection::Rejection;
-use crate::release::{DEBTS, Formats};
+use crate::release::{Formats, JOURNAL};
 use crate::reply::{Alarm, Applied, ArchivedAudit, ArchivedInvoice, Reply, WaiterAnswer};
 use crate::rule;
 use crate::table::Table;
@@ -51,7 +53,7 @@ use record::index::Index;
 use record::snapshot::FORMAT_OLDEST;
 use record::state::{EndedSession, IndexEntries, Invoice, Request, Session};
 
-pub use money::rebalance::ROW_CLOSED;
+pub use crate::debt::ROW_CLOSED;
 pub use query::listing::{Group, Listing, SearchKey, Sums, Total};
 pub use query::reads::InvoiceFilter;
 pub use record::audit;
@@ -167,6 +169,11 @@ struct Scalars {
 struct ApplyContext {
     actor: Actor,
     ledger_actor: Actor,
+    /// Who tells the facts of the current command.
+    origin: Origin,
+    act: ActContext,
+    /// For the audit log: why the current change of money voids a payment.
+    evidence: Option<Evidence>,
     answers: Vec<WaiterAnswer>,
     alarms: Vec<Alarm>,
     /// Changed records, whose invariants are checked in debug builds.
@@ -187,12 +194,23 @@ struct ApplyContext {
     scratch: Vec<u8>,
 }
 
+/// What the current [`Command::Act`] adds to the rule that it runs.
+#[derive(Clone, Default)]
+struct ActContext {
+    confirmed: bool,
+    day: Option<Day>,
+    even_if_paid: bool,
+}
+
 impl ApplyContext {
     fn new() -> Self {
         let ledger_actor = Actor::ledger();
         Self {
             actor: ledger_actor.clone(),
             ledger_actor,
+            origin: Origin::Program,
+            act: ActContext::default(),
+            evidence: None,
             answers: Vec::new(),
             alarms: Vec::new(),
             invoices: Vec::new(),
@@ -326,10 +344,13 @@ impl Ledger {
         if self.needs_record(command) {
             return Ok(Reply::RecordNeeded);
         }
-        if self.release < DEBTS {
+        if self.release < JOURNAL {
             return self.run_as_released(command);
         }
         let result = self.run_rule(command);
+        self.context.origin = Origin::Program;
+        self.context.act = ActContext::default();
+        self.context.evidence = None;
         self.follow_shared_payments();
         result
     }
@@ -352,7 +373,7 @@ impl Ledger {
             Command::RecordEntry(record) => self.record_entry(record),
             Command::ReportRow(report) => self.report_row(report),
             Command::RecordMoney(money) => self.record_money(money),
-            Command::SplitPayment(split) => self.split_payment(split),
+            Command::SplitPayment(split) => self.split_payment(split, false),
             Command::RegisterSource(register) => self.register_source(register),
             Command::StateDebt(debt) => self.state_debt(debt),
             Command::SubmitInvoice(submit) => self.submit(submit),
@@ -377,8 +398,10 @@ impl Ledger {
             Command::WithdrawInvoice(cancel) => {
                 self.on_invoice(&cancel.invoice, &cancel.into(), Self::withdraw_invoice)
             }
-            Command::StrikePayment(strike) => {
-                self.on_invoice(&strike.invoice, strike, Self::strike_entry)
+            Command::StrikePayment(strike) => self.strike(strike),
+            Command::Act(act) => self.act(act),
+            Command::ReportOnPayment(report) => {
+                self.on_invoice(&report.invoice, &**report, Self::report_on_payment)
             }
             Command::ForgetObject(forget) => {
                 self.on_invoice(&forget.invoice, forget, Self::forget_object)

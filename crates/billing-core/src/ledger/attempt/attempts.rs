@@ -119,7 +119,7 @@ impl Ledger {
             invoice: begin.invoice.clone(),
             due_in_ms,
         };
-        let next_try_in_ms = self.scalars.now.ms_until(invoice.next_try);
+        let next_try_in_ms = self.scalars.now.ms_until(invoice.chargeable_from());
         match invoice.unresolved_attempt() {
             Some(attempt)
                 if !rule!(WithdrawnAttemptNeverSent)
@@ -304,6 +304,7 @@ impl Ledger {
             changed.cancel_object();
         }
         changed.doubts = 0;
+        changed.extension.suspended = None;
         changed.end_hold();
         changed.add_attempt(attempt);
         Ok(number)
@@ -394,7 +395,7 @@ impl Ledger {
     /// Returns how long until a look-up that finds no payment can end this attempt. The look-up
     /// must run under a lease that is granted after that time, by both the cluster time and the
     /// wall clock.
-    pub(super) fn look_up_in_ms(&self, attempt: &Attempt) -> u64 {
+    pub(crate) fn look_up_in_ms(&self, attempt: &Attempt) -> u64 {
         let cluster = self.scalars.now.ms_until(attempt.in_flight_until().plus(1));
         cluster.max(
             self.wall_earliest()

@@ -1,15 +1,10 @@
-//! The commands with which workers and operators intervene: postpone an invoice, retry it now, mark
-//! it paid, cancel it at the provider, strike (void) a payment, and forget a lost provider object.
+//! The commands with which workers and operators intervene: postpone an invoice, retry it now, and
+//! forget a lost provider object. Also what a withdrawal or a strike does to the attempts.
 //! None opens an attempt that can charge, or ends one without evidence.
 
-use crate::command::{
-    CancelDebt, ForgetObject, MarkInvoicePaid, PostponeInvoice, RecordEntry, RequeueInvoice,
-    RetryInvoice,
-};
-use crate::entry::EntryKind;
+use crate::command::{ForgetObject, PostponeInvoice, RequeueInvoice, RetryInvoice};
 use crate::ids::{AttemptNumber, Evidence, FencingToken, Reference};
 use crate::ledger::Ledger;
-use crate::ledger::money::rebalance::MoneyChangeCause;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase, Proof};
@@ -90,7 +85,12 @@ impl Ledger {
                 next_try: now,
             });
         }
-        let waits = invoice.next_try > now || invoice.waiting_until.is_some();
+        // Only an operator ends the hour after an undo.
+        let ends_grace = !retry.only_waiting && invoice.extension.grace_until > Some(now);
+        if ends_grace {
+            invoice.change().extension.grace_until = None;
+        }
+        let waits = invoice.next_try > now || invoice.waiting_until.is_some() || ends_grace;
         if waits && invoice.lease.is_none() {
             let changed = invoice.change();
             changed.next_try = now;
@@ -105,85 +105,10 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    /// Records that the customer has paid the rest in another way. The payment is a transfer, and
-    /// takes the next attempt number. A repeat with the same reference changes nothing. Refused
-    /// while an attempt is unresolved or payments are in REVIEW, and for a PAID invoice without a
-    /// gap.
-    pub(crate) fn mark_paid(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        mark: &MarkInvoicePaid,
-    ) -> Result<Reply, Rejection> {
-        let id = &mark.invoice;
-        let reference = &mark.reference;
-        let mut paid_by = invoice.charges.iter().map(|charge| &charge.reference);
-        if invoice.phase == Phase::Paid && paid_by.any(|recorded| recorded == reference) {
-            return invoice.status_reply();
-        }
-        if invoice.balance().gap == 0 || invoice.phase != Phase::Paid {
-            Self::check_not_charged(invoice)?;
-        }
-        self.record_transfer(
-            invoice,
-            &RecordEntry::new(id, reference, EntryKind::Transfer),
-        )
-    }
-
-    /// Cancels an invoice, even while an attempt is open. Refused while the attempt is `Closing`:
-    /// declined, but not proven final. Without an attempt to withdraw, refuses what `cancel`
-    /// refuses.
-    ///
-    /// If no payment can still succeed, the invoice is CANCELLED at once. Otherwise the attempt is
-    /// withdrawn: the next holder cancels the payment at the provider, and the invoice then becomes
-    /// CANCELLED. If the charge succeeds first, the invoice goes to REVIEW, or is PAID before
-    /// release 3. If only the provider object of an ended attempt can still be paid, the ledger
-    /// adds a withdrawn attempt for it.
-    pub(crate) fn withdraw_invoice(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        withdraw: &CancelDebt,
-    ) -> Result<Reply, Rejection> {
-        let id = &withdraw.cancel.invoice;
-        if invoice.unresolved_attempt().is_none()
-            && let Some(withdrawn) = self.new_withdrawal(invoice)?
-        {
-            let number = withdrawn.number;
-            let changed = invoice.change();
-            changed.add_attempt(withdrawn);
-
-            return self.request_withdrawal(invoice, withdraw, number);
-        }
-        let Some(attempt) = invoice
-            .unresolved_attempt()
-            .filter(|_| invoice.phase == Phase::Ready)
-        else {
-            return self.cancel(invoice, withdraw);
-        };
-        let number = attempt.number;
-        match attempt.state {
-            AttemptState::Withdrawn if invoice.is_cancelled() => {
-                return invoice.status_reply();
-            }
-            AttemptState::Open | AttemptState::Withdrawn => {}
-            AttemptState::Closing
-            | AttemptState::Settled
-            | AttemptState::Declined
-            | AttemptState::Cancelled => {
-                return Err(Rejection::Closing {
-                    invoice: id.clone(),
-                    number,
-                    look_up_in_ms: self.look_up_in_ms(attempt),
-                });
-            }
-        }
-        invoice.change_attempt().state = AttemptState::Withdrawn;
-        self.request_withdrawal(invoice, withdraw, number)
-    }
-
     /// Returns a new, withdrawn attempt under which a worker cancels the invoice's provider object,
     /// or None if there is no such object. The customer could otherwise still complete the payment
     /// of an earlier attempt in the browser.
-    fn new_withdrawal(&self, invoice: &Invoice) -> Result<Option<Attempt>, Rejection> {
+    pub(crate) fn new_withdrawal(&self, invoice: &Invoice) -> Result<Option<Attempt>, Rejection> {
         let last = invoice
             .attempts
             .iter()
@@ -211,28 +136,6 @@ impl Ledger {
             proof: None,
             extension,
         }))
-    }
-
-    /// Records the cancellation, and makes the invoice due at once so that a worker cancels the
-    /// payment.
-    fn request_withdrawal(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        withdraw: &CancelDebt,
-        number: AttemptNumber,
-    ) -> Result<Reply, Rejection> {
-        let id = &withdraw.cancel.invoice;
-        let now = self.scalars.now;
-        let changed = invoice.change();
-        changed.cancel_rest(withdraw.stop_reason, self.wall_latest());
-        changed.phase = Phase::Ready;
-        changed.end_waits(now);
-        let what = AuditEvent::WithdrawalAsked {
-            reason: withdraw.cancel.reason.clone(),
-        };
-        self.append_audit(what, Some(id), FencingToken::NONE, Some(number));
-        self.review_if_unanswered(invoice);
-        invoice.status_reply()
     }
 
     /// Marks the recorded provider object as cancelled, because an operator has found that it does
@@ -263,7 +166,7 @@ impl Ledger {
         if invoice.lease.is_some() {
             return Err(self.held_by_other(invoice));
         }
-        let is_payable = invoice.has_entries() && invoice.payable_object().is_some();
+        let is_payable = invoice.has_balance() && invoice.payable_object().is_some();
         if let Some(charge) = invoice.charges.first().filter(|_| !is_payable) {
             return Err(Rejection::ChargeRecorded {
                 invoice: id.clone(),
@@ -295,8 +198,8 @@ impl Ledger {
             evidence: forget.evidence.clone(),
         };
         self.append_audit(what, Some(id), FencingToken::NONE, number);
-        if invoice.has_entries() {
-            self.decide_by_balance(invoice, MoneyChangeCause::Other);
+        if invoice.has_balance() {
+            self.decide_by_balance(invoice);
         } else if withdrawn {
             // The payment that was to be cancelled does not exist any more.
             let what = AuditEvent::InvoiceCancelled { reason: None };
@@ -313,25 +216,6 @@ impl Invoice {
         AttemptNumber::new(u64::from(self.number_last) + 1).map_err(|_| Rejection::AttemptsUsedUp {
             invoice: self.id.clone(),
         })
-    }
-
-    /// Forgets that the payment was struck (voided), so that it can be recorded again. Removes its
-    /// struck entry, with its refunds and disputes. Does nothing for a share of another invoice's
-    /// payment.
-    pub fn unstrike(&mut self, reference: &Reference) {
-        // The money of a struck share has gone back to the bank, or to the invoice of its payment.
-        if self.split_from(reference).is_some() {
-            return;
-        }
-        if self.struck(reference)
-            && let Some(entries) = &mut self.extension.entries
-        {
-            entries
-                .retain(|entry| entry.id != *reference && entry.kind.payment() != Some(reference));
-        }
-        if let Some(notes) = &mut self.notes {
-            notes.struck.retain(|struck| struck != reference);
-        }
     }
 
     /// Voids a recorded payment, and marks the attempt and the provider object that made it as

@@ -1,18 +1,15 @@
-//! Stores, cancels, requeues and closes invoices. Never opens or ends a charge attempt.
+//! Stores and closes invoices. Never opens or ends a charge attempt.
 //!
 //! An invoice's *phase* is its status without regard to leases and attempts: see [`Phase`].
 
-use crate::command::{CancelDebt, RequeueInvoice, SubmitInvoice};
-use crate::debt::Owner;
+use crate::command::SubmitInvoice;
 use crate::ids::{FencingToken, WallTime};
 use crate::ledger::Ledger;
-use crate::ledger::money::rebalance::MoneyChangeCause;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase, Submission};
-use crate::rejection::{Rejection, invalid};
-use crate::reply::{InvoiceStatus, Reply, ReviewReason};
-use crate::rule;
+use crate::rejection::Rejection;
+use crate::reply::{Reply, ReviewReason};
 
 /// Refuses a submission whose amount, currency, customer or due date differs from the recorded one,
 /// and names the first such field. With `due_at` None, any due date is accepted.
@@ -93,116 +90,6 @@ impl Ledger {
         };
         self.append_audit(what, Some(&submit.invoice), FencingToken::NONE, None);
         known.map_or(Reply::Submitted { unchanged: false }, |_| Reply::Corrected)
-    }
-
-    /// Cancels the unpaid rest of an invoice, ends its lease, and asks the workers to cancel a
-    /// provider object that can still be paid. A repeat changes nothing. Refused while an attempt
-    /// is unresolved, if the invoice is PAID, or if its payments are in REVIEW.
-    pub(crate) fn cancel(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        debt: &CancelDebt,
-    ) -> Result<Reply, Rejection> {
-        let cancel = &debt.cancel;
-        if invoice.phase == Phase::Cancelled {
-            return Ok(Reply::Status {
-                status: InvoiceStatus::Cancelled,
-            });
-        }
-        Self::check_not_charged(invoice)?;
-        let changed = invoice.change();
-        changed.cancel_rest(debt.stop_reason, self.wall_latest());
-        changed.set_phase(Phase::Cancelled);
-        self.close_object(invoice);
-        let what = AuditEvent::InvoiceCancelled {
-            reason: cancel.reason.clone(),
-        };
-        self.append_audit(what, Some(&cancel.invoice), FencingToken::NONE, None);
-        self.end_lease_by_command(invoice);
-        Ok(Reply::Status {
-            status: InvoiceStatus::Cancelled,
-        })
-    }
-
-    /// Makes a FAILED, CANCELLED or REVIEW invoice PENDING again, with a fresh retry schedule.
-    /// Refused while an attempt is unresolved or payments are in REVIEW, or if nothing would be
-    /// due. A CANCELLED invoice loses its charge request, if any, and the operator then owns its
-    /// debt.
-    ///
-    /// If the review is only about disputes, the requeue confirms that the amount of the invoice's
-    /// row includes them. If nothing is then due or the row is closed, the balance decides the
-    /// status.
-    pub(crate) fn requeue(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        requeue: &RequeueInvoice,
-    ) -> Result<Reply, Rejection> {
-        let now = self.scalars.now;
-        let is_checked = match invoice.unresolved_attempt() {
-            Some(_) => rule!(RequeueWaitsForAttempt),
-            None => !invoice.questions_only_disputes(),
-        };
-        if is_checked {
-            Self::check_not_charged(invoice)?;
-        }
-        if invoice.submission.is_none() {
-            return Err(Rejection::NotSubmitted {
-                invoice: requeue.invoice.clone(),
-            });
-        }
-        match invoice.phase {
-            Phase::Failed | Phase::Cancelled | Phase::Review(_) => {}
-            Phase::Ready | Phase::Paid => {
-                return Err(Rejection::WrongStatus {
-                    invoice: requeue.invoice.clone(),
-                    status: invoice.status(),
-                    wanted: "FAILED, CANCELLED or REVIEW".into(),
-                });
-            }
-        }
-        let mut owed = Invoice::clone(invoice);
-        owed.owe_again();
-        // Only a dispute can be marked for review here. The row's amount then decides.
-        for entry in owed.extension.entries.iter_mut().flatten() {
-            entry.loss_counted |= entry.question.take().is_some();
-        }
-        let is_settled = owed.has_entries() && owed.balance().due == 0;
-        let what = AuditEvent::Requeued {
-            reason: requeue.reason.clone(),
-        };
-        let is_answer = invoice.questions_only_disputes() && !invoice.is_of_release_3();
-        if is_answer && (is_settled || invoice.has_closed_row()) {
-            self.append_audit(what, Some(&requeue.invoice), FencingToken::NONE, None);
-            self.change_money(invoice, MoneyChangeCause::Answer, |_, invoice| {
-                invoice.change().count_disputes_in_question();
-            });
-            return invoice.status_reply();
-        }
-        if is_settled {
-            return Err(invalid(
-                "invoice_id",
-                "an invoice on which something is due",
-            ));
-        }
-        let changed = invoice.change();
-        *changed = owed;
-        // Cancel and requeue is how an operator drops a charge request for a wrong customer or
-        // account. The cancellation has removed the request's details already.
-        if changed.phase == Phase::Cancelled
-            && changed.extension.order.take().is_some()
-            && let Some(stated) = &mut changed.extension.stated
-        {
-            stated.owner = Owner::Operator;
-        }
-        changed.phase = Phase::Ready;
-        if !rule!(RequeueWaitsForAttempt) {
-            changed.attempts.retain(|attempt| !attempt.is_unresolved());
-        }
-        changed.restart_schedule(now);
-        self.append_audit(what, Some(&requeue.invoice), FencingToken::NONE, None);
-        Ok(Reply::Status {
-            status: InvoiceStatus::Pending,
-        })
     }
 
     /// Refuses a command if an attempt is unresolved, the invoice is PAID, or an operator must

@@ -9,11 +9,13 @@
 //! - `attempts.rs` begins and continues attempts, and records their provider object.
 //! - `self_check.rs` checks each attempt that has begun, before the gate hears of it.
 //! - `settle.rs` records outcomes, and ends attempts.
-//! - `invoices.rs` stores, cancels, requeues and closes invoices.
+//! - `payments.rs` ties a reported payment to its attempt and object.
+//! - `invoices.rs` stores and closes invoices.
 //! - `corrections.rs` has the commands with which workers and operators intervene.
 
 pub(super) mod attempts;
 mod corrections;
 pub(super) mod invoices;
+pub(super) mod payments;
 mod self_check;
 mod settle;

@@ -6,16 +6,14 @@ use crate::command::{
     AttemptOutcome, Charged, Finality, NotCharged, Resolution, ResolveCharge, Retry, SettleCharge,
 };
 use crate::digest::{Tag, digest};
-use crate::entry::Question;
 use crate::ids::{
     AttemptNumber, ClusterTime, FencingToken, IdempotencyKey, InvoiceId, ObjectId, Reference,
     RetryInMs, WallTime,
 };
 use crate::ledger::Ledger;
+use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::lease::leases::backoff_ms;
 use crate::ledger::legacy::Addition;
-use crate::ledger::money::entries::ReportedAttempt;
-use crate::ledger::money::rebalance::MoneyChangeCause;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Decline, Invoice, LastSettlement, Phase, Proof};
@@ -369,7 +367,7 @@ impl Ledger {
             config.retry_backoff_ms_max,
             invoice.retries,
         );
-        let is_cancelled = withdrawn && !invoice.has_entries();
+        let is_cancelled = withdrawn && !invoice.has_balance();
         let is_outdated = withdrawn && !is_cancelled && declined.is_none();
         let (wait, counted) = match next {
             _ if is_outdated || by_customer => (0, false),
@@ -386,8 +384,8 @@ impl Ledger {
             None => !retryable || invoice.retries >= config.retries_max,
             Some(next) => next.retry_in.is_none(),
         };
-        if invoice.has_entries() {
-            self.decide_by_balance(invoice, MoneyChangeCause::Other);
+        if invoice.has_balance() {
+            self.decide_by_balance(invoice);
         }
         if is_outdated {
             // The attempt was for an outdated amount and was not declined, so only the balance
@@ -486,45 +484,6 @@ impl Ledger {
         }
     }
 
-    /// Records a payment that an operator has found. If it is recorded already, the operator
-    /// thereby confirms that it pays the invoice.
-    fn resolve_charged(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        resolve: &ResolveCharge,
-        charged: &Charged,
-    ) -> Result<Reply, Rejection> {
-        let id = &resolve.invoice;
-        invoice.change().unstrike(&charged.reference);
-        let confirmed = invoice.has_charge(&charged.reference);
-        let what = AuditEvent::Resolved {
-            verdict: resolve.verdict.clone(),
-            evidence: resolve.evidence.clone(),
-        };
-        let early = invoice.entry(&charged.reference);
-        if let Some(entry) =
-            early.filter(|entry| entry.question == Some(Question::OtherDebt) && !entry.struck)
-        {
-            self.confirm_early_entry(invoice, &entry)?;
-            self.append_audit(what, Some(id), FencingToken::NONE, None);
-            return invoice.status_reply();
-        }
-        if !confirmed {
-            let reply =
-                self.record_charge(invoice, resolve.key.number, FencingToken::NONE, charged)?;
-            self.append_audit(what, Some(id), FencingToken::NONE, Some(resolve.key.number));
-            return Ok(reply);
-        }
-        self.append_audit(what, Some(id), FencingToken::NONE, Some(resolve.key.number));
-        let payable = matches!(invoice.phase, Phase::Review(_))
-            && invoice.unresolved_attempt().is_none()
-            && invoice.submission.is_some();
-        if payable {
-            self.accept_payments(invoice);
-        }
-        invoice.status_reply()
-    }
-
     /// Ends the unresolved attempt because an operator has found no payment. Refused while the
     /// invoice is leased, a request may be in flight, or the provider needs time, because the
     /// payment could still appear.
@@ -566,9 +525,9 @@ impl Ledger {
             at: now,
             evidence: resolve.evidence.clone(),
         });
-        if invoice.has_entries() {
+        if invoice.has_balance() {
             invoice.change().waiting_until = None;
-            self.decide_by_balance(invoice, MoneyChangeCause::Other);
+            self.decide_by_balance(invoice);
             if invoice.phase == Phase::Ready {
                 self.close_invoice(invoice, Phase::Failed, AuditEvent::Failed);
             }

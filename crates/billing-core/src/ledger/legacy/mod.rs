@@ -1,19 +1,24 @@
-//! The rules of releases 1 to 3, where they differ from today's. A release is a version of the
+//! The rules of releases 1 to 4, where they differ from today's. A release is a version of the
 //! cluster's rules and formats. Nodes replay old log entries with these rules, and use them until
 //! an upgrade is finished. Never change their effect.
+//!
+//! `conversion.rs` gives their records a journal, and `either.rs` reads a record with or without one.
 //!
 //! All other rules are shared. Where an earlier release lacks one step in the middle of a shared
 //! rule, that step is an [`Addition`].
 
+mod conversion;
+mod either;
 mod records;
 mod release_2;
 mod release_3;
+mod release_4;
 
 use super::Ledger;
 use crate::command::Command;
 use crate::extension::LedgerExtension;
 use crate::rejection::Rejection;
-use crate::release::{BALANCES, DEBTS};
+use crate::release::{BALANCES, DEBTS, JOURNAL};
 use crate::reply::Reply;
 
 /// A feature that a later release has added to a shared rule. [`Ledger::has`] says whether it is
@@ -39,10 +44,26 @@ pub(super) enum Addition {
 }
 
 impl Ledger {
-    /// Runs a command under the rules of release 3, or of releases 1 and 2, whichever is in use. If
-    /// the command is the upgrade to release 3 or later, also works out whether the ledger has
-    /// charged in live or test mode.
+    /// Runs a command under the rules of the earlier release that is in use. If the command is the
+    /// upgrade to release 5 or later, also gives the unsettled invoices their journals.
     pub(super) fn run_as_released(&mut self, command: &Command) -> Result<Reply, Rejection> {
+        let result = if self.release >= DEBTS {
+            let result = self.run_release_4(command);
+            self.follow_shared_payments_v4();
+            result
+        } else {
+            self.run_before_debts(command)
+        };
+        if self.release >= JOURNAL {
+            self.convert_unsettled();
+        }
+        result
+    }
+
+    /// Runs a command under the rules of release 3, or of releases 1 and 2. If the command is the
+    /// upgrade to release 3 or later, also works out whether the ledger has charged in live or test
+    /// mode.
+    fn run_before_debts(&mut self, command: &Command) -> Result<Reply, Rejection> {
         let had_balances = self.release >= BALANCES;
         let result = if had_balances {
             self.run_release_3(command)

@@ -1,10 +1,11 @@
 //! Reads the records and commands of earlier releases in today's terms.
 
 use crate::command::{CancelDebt, CancelInvoice};
-use crate::debt::{Owner, Stated, StopReason};
-use crate::entry::{Decision, Entry, EntryKind, Question};
-use crate::ledger::money::rebalance::ROW_CLOSED;
-use crate::ledger::record::state::{Charge, Invoice, Phase};
+use crate::debt::{Owner, ROW_CLOSED, Stated, StopReason};
+use crate::entry::EntryKind;
+use crate::ids::AttemptNumber;
+use crate::ledger::record::state::{Attempt, Charge, Invoice, Phase, Proof};
+use crate::legacy_entry::{Decision, Entry, Question};
 use crate::reply::ReviewReason;
 
 /// Gives the cancellation a typed reason. Workers of 0.2 and 0.3 give theirs as a sentence.
@@ -83,12 +84,24 @@ impl Invoice {
         }
     }
 
+    /// Returns the attempt number under which a struck payment was recorded, or else that of the
+    /// newest attempt that has ended.
+    pub fn number_of_struck(&self, entry: &Entry) -> Option<AttemptNumber> {
+        let has_made_it = |attempt: &&Attempt| matches!(&attempt.proof, Some(Proof::Struck { reference, .. }) if *reference == entry.id);
+        let settled = |attempt: &&Attempt| !attempt.is_unresolved();
+        let attempt =
+            (self.attempts.iter().find(has_made_it)).or(self.attempts.iter().rfind(settled));
+        attempt
+            .filter(|_| entry.kind.is_money_in())
+            .map(|attempt| attempt.number)
+    }
+
     /// Infers from the status of a record that stores no entries whether it was cancelled, or an
     /// operator accepted another sum as its payment.
     pub fn decision_of_release_2(&self) -> Option<Decision> {
         let cancelled = Some(Decision::Cancelled {
             kept: 0,
-            by_row: self.closing().is_some(),
+            by_row: self.closing_v4().is_some(),
         });
         match self.phase {
             Phase::Cancelled | Phase::Review(ReviewReason::WasCancelled) => cancelled,

@@ -111,7 +111,7 @@ impl Ledger {
         charged: &Charged,
     ) -> Result<Reply, Rejection> {
         let number = resolve.key.number;
-        invoice.change().unstrike(&charged.reference);
+        invoice.change().unstrike_v4(&charged.reference);
         let confirmed = invoice.has_charge(&charged.reference);
         if !confirmed {
             self.record_whole(invoice, number, FencingToken::NONE, charged)?;
@@ -153,7 +153,7 @@ impl Ledger {
         };
         changed.charges.push(Charge::new(&charged, number));
         changed.settle_attempt(number, reference);
-        changed.unstrike(reference);
+        changed.unstrike_v4(reference);
         let what = AuditEvent::MarkedPaid {
             reference: reference.clone(),
         };

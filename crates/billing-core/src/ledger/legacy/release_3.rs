@@ -1,9 +1,9 @@
 //! Submissions up to release 3: a debt has no owner, and is fixed from its first attempt on.
 
+use super::release_4::check_bounds;
 use crate::command::{Command, ReportRow, SubmitInvoice};
 use crate::debt::Owner;
 use crate::ledger::attempt::invoices::check_same_bill;
-use crate::ledger::money::rows::check_bounds;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::{Ledger, UNCHANGED};
 use crate::rejection::Rejection;
@@ -33,7 +33,7 @@ impl Ledger {
                     Ok(ledger.place_order(invoice, request))
                 })
             }
-            _ => self.run_rule(command),
+            _ => self.run_release_4(command),
         }
     }
 
@@ -47,12 +47,12 @@ impl Ledger {
         if report.closed {
             invoice.check_source(&report.source)?;
         }
-        let reply = if invoice.follows_row(report)? {
+        let reply = if invoice.follows_row_v4(report)? {
             UNCHANGED
         } else {
             self.submit_or_correct(invoice, &report.submit)?
         };
-        Ok(self.follow_row(invoice, report, reply))
+        Ok(self.follow_row_v4(invoice, report, reply))
     }
 
     fn submit_once(
@@ -79,7 +79,7 @@ impl Ledger {
         let same = check_same_bill(known, submit, submit.due_at.as_ref());
         // The same id for another customer is a mistake: two systems may use the same numbers.
         let fixed = invoice.number_last > 0
-            || invoice.has_entries()
+            || invoice.has_entries_v4()
             || invoice.extension.order.is_some()
             || known.customer != submit.customer;
         match same {

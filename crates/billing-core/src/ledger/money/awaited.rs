@@ -3,14 +3,16 @@
 //! owed.
 //!
 //! Such an entry is *early*. A *hold* is a postponement with a typed reason. [`Awaited`] names the
-//! owner and the customer that the debt is expected to have. A [`Question`] is the reason why an
-//! operator must review an entry.
+//! owner and the customer that the debt is expected to have.
 
-use super::rebalance::MoneyChangeCause;
+use super::account::Account;
+use super::book::Line;
+use super::status::MoneyChangeCause;
 use crate::command::{CancelDebt, HoldInvoice, RecordEntry};
 use crate::debt::{Awaited, Owner, StopReason};
-use crate::entry::{Entry, EntryKind, Question};
-use crate::ids::{AmountMinor, CustomerId};
+use crate::entry::EntryKind;
+use crate::ids::{AmountMinor, CustomerId, Reference};
+use crate::journal::{Doubt, FactKind, Origin};
 use crate::ledger::Ledger;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
@@ -20,7 +22,7 @@ use crate::rule;
 
 impl Awaited {
     /// Whether both can mean the same debt: neither names another owner or customer than the other.
-    fn fits(&self, other: &Self) -> bool {
+    pub(crate) fn fits(&self, other: &Self) -> bool {
         let has_customer = self.customer.is_none()
             || other.customer.is_none()
             || self
@@ -56,21 +58,29 @@ impl Ledger {
         self.check_entry(record)?;
         self.on_invoice_or_new(&record.invoice, record, |ledger, invoice, record| {
             let before = invoice.extension.awaited.clone();
+            let is_new = invoice.account().book.line(&record.id).is_none();
             invoice.change().await_debt(awaited);
             if let Err(refused) = ledger.record_kind(invoice, record) {
                 invoice.change().extension.awaited = before;
                 return Err(refused);
             }
             let fits = before.is_none_or(|before| before.fits(awaited));
-            ledger.change_money(invoice, MoneyChangeCause::Other, |_, invoice| {
-                let is_cancelled = invoice.is_given_up();
-                let entries = invoice.change().entries_mut().iter_mut();
-                for entry in entries.filter(|entry| entry.id == record.id && !is_cancelled) {
-                    // A webhook may have reported the payment first, as an unexpected one.
-                    entry.question = (!fits).then_some(Question::OtherDebt);
-                }
-            });
-            invoice.status_reply()
+            let account = invoice.account();
+            let doubt = account.book.line(&record.id).and_then(|line| line.doubt);
+            let entry = record.id.clone();
+            let fact = match doubt {
+                _ if account.is_given_up() => None,
+                Some((Doubt::OtherDebt, _)) => None,
+                _ if !fits && (is_new || doubt.is_some()) => Some(FactKind::Doubted {
+                    entry,
+                    doubt: Doubt::OtherDebt,
+                }),
+                // A webhook has reported the payment first, as an unexpected one.
+                Some(_) => Some(FactKind::Confirmed { entry }),
+                None => None,
+            };
+            ledger.context.origin = Origin::Ledger;
+            ledger.append_facts(invoice, MoneyChangeCause::Other, fact)
         })
     }
 
@@ -92,7 +102,7 @@ impl Ledger {
     /// Refuses a new charge with `NotDue` while the invoice is postponed because a payment from
     /// before a restore is still running. For example, while such a debit of 80 is running, a call
     /// must not take 80 from a card.
-    pub(super) fn check_no_running_payment(&self, invoice: &Invoice) -> Result<(), Rejection> {
+    pub(crate) fn check_no_running_payment(&self, invoice: &Invoice) -> Result<(), Rejection> {
         let due_in_ms = self.scalars.now.ms_until(invoice.next_try);
         if invoice.extension.stop_reason == Some(StopReason::PaymentRunning) && due_in_ms > 0 {
             let invoice = invoice.id.clone();
@@ -111,7 +121,7 @@ impl Ledger {
         }
         self.on_invoice(id, debt, |ledger, invoice, debt| {
             // A worker's reason must not replace an operator's decision.
-            let was_open = invoice.phase != Phase::Cancelled && !invoice.is_given_up();
+            let was_open = invoice.phase != Phase::Cancelled && !invoice.account().is_given_up();
             let reply = ledger.withdraw_invoice(invoice, debt)?;
             if was_open {
                 invoice.change().extension.stop_reason = debt.stop_reason;
@@ -123,7 +133,7 @@ impl Ledger {
     /// Ends the invoice's wait for its debt, which has just been stated. If entries have arrived
     /// before, the balance decides the status. Does nothing if the invoice did not wait.
     pub(super) fn admit_early_entries(&mut self, invoice: &mut InvoiceHandle) {
-        match (invoice.extension.awaited.is_some(), invoice.has_entries()) {
+        match (invoice.extension.awaited.is_some(), invoice.has_balance()) {
             (true, true) => self.change_money(invoice, MoneyChangeCause::Answer, |_, _| {}),
             (true, false) => invoice.change().extension.awaited = None,
             (false, _) => {}
@@ -131,48 +141,70 @@ impl Ledger {
     }
 
     /// Compares the entries that arrived early with the debt that is now stated. Gives an amount to
-    /// the entries without one, marks for review the entries that do not fit, and records an
-    /// unexplained shortfall. Notes the outside payments among them, whose excess may be meant for
-    /// other invoices. `change_money` calls it once, after the first statement.
+    /// an entry for the rest, and doubts the entries that do not fit. Notes the outside payments,
+    /// whose excess may be meant for other invoices. `change_money` calls it once, after the first
+    /// statement.
     pub(super) fn match_early_entries(&mut self, invoice: &mut InvoiceHandle) {
-        let changed = invoice.change();
-        let Some(awaited) = changed.extension.awaited.take() else {
+        let Some(awaited) = invoice.change().extension.awaited.take() else {
             return;
         };
-        changed.size_entries_for_the_rest();
-        changed.question_early_entries(&awaited);
-        changed.open_gap();
-        for entry in invoice.entries().iter() {
-            self.note_money_in(invoice, entry);
+        if let Some(sized) = self.size_entry_for_the_rest(invoice) {
+            self.append_from(Origin::Ledger, invoice, sized);
         }
+        let account = invoice.account();
+        for line in &account.book.lines {
+            let entry = line.id().clone();
+            if let Some(doubt) = invoice.doubt_about_early(&account, &awaited, line) {
+                self.append_from(Origin::Ledger, invoice, FactKind::Doubted { entry, doubt });
+            }
+            if line.is_from_outside() {
+                self.note_money_in(invoice, line.id());
+            }
+        }
+    }
+
+    /// Returns the fact that sets the first early entry without an amount to what the other entries
+    /// leave unpaid. For example, "the rest was transferred" came after a payment of 30. For a debt
+    /// of 80 that transfer is 50.
+    fn size_entry_for_the_rest(&self, invoice: &Invoice) -> Option<FactKind> {
+        let account = invoice.account();
+        let mut rests = (account.book.lines.iter())
+            .filter(|line| line.posting.amount.is_none() && line.counts && !line.posting.own);
+        let without = rests.clone().map(|line| {
+            let entry = line.id().clone();
+            self.fact(invoice, FactKind::Retracted { entry })
+        });
+        let lacking = invoice.account_after(without).sums.lacking();
+        let first = rests.next()?;
+        Some(FactKind::Corrected {
+            entry: first.id().clone(),
+            amount: AmountMinor::new(lacking).ok()?,
+            date: first.posting.date,
+        })
     }
 
     /// Counts an early entry that is in review, because an operator says that it belongs to this
     /// debt. A transfer of 30 then leaves 50 of 80 due. Refused unless the debt is stated, and the
     /// entry has an amount in its currency.
-    pub(crate) fn confirm_early_entry(
+    pub(super) fn confirm_early_entry(
         &mut self,
         invoice: &mut InvoiceHandle,
-        entry: &Entry,
-    ) -> Result<(), Rejection> {
-        let currency = invoice
-            .submission
-            .as_ref()
-            .map(|submission| submission.currency);
-        if currency.is_none() || entry.amount.is_none() || entry.currency.or(currency) != currency {
+        account: &Account,
+        id: &Reference,
+    ) -> Result<Reply, Rejection> {
+        let book = &account.book;
+        let fits = |line: &Line| line.posting.amount.is_some() && book.has_currency(line);
+        if book.debt().is_none() || !book.line(id).is_some_and(fits) {
             let bound = "that of an entry with an amount in the currency of a stated debt";
             return Err(invalid("reference", bound));
         }
-        self.change_money(invoice, MoneyChangeCause::Answer, |_, invoice| {
-            let changed = invoice.change();
-            for known in changed.entries_mut().iter_mut() {
-                known.question.take_if(|_| known.id == entry.id);
-            }
-            if entry.own {
-                changed.open_gap();
-            }
-        });
-        Ok(())
+        invoice.check_room()?;
+        let entry = id.clone();
+        self.append_facts(
+            invoice,
+            MoneyChangeCause::Answer,
+            [FactKind::Confirmed { entry }],
+        )
     }
 }
 
@@ -185,7 +217,7 @@ impl Invoice {
 
     /// Notes which owner and customer the debt is expected to have, unless it is stated already.
     /// The first value of each stays.
-    fn await_debt(&mut self, awaited: &Awaited) {
+    pub(super) fn await_debt(&mut self, awaited: &Awaited) {
         if self.submission.is_none() {
             let known = self.extension.awaited.get_or_insert_default();
             known.owner = known.owner.or(awaited.owner);
@@ -198,136 +230,44 @@ impl Invoice {
         }
     }
 
-    /// Sets the first early entry that has no amount to what the other entries leave unpaid. For
-    /// example, "the rest was transferred" came after a payment of 30. For a debt of 80 that
-    /// transfer is 50.
-    fn size_entries_for_the_rest(&mut self) {
-        let is_rest = |entry: &Entry| entry.amount.is_none() && !entry.struck && !entry.own;
-        let mut others = self.clone();
-        others.entries_mut().retain(|entry| !is_rest(entry));
-        let mut rest = AmountMinor::new(others.sums().lacking()).ok();
-        for entry in self.entries_mut().iter_mut().filter(|entry| is_rest(entry)) {
-            entry.amount = rest.take();
-        }
-    }
-
-    /// Marks for review each early entry that may belong to another debt, or exceeds this one.
+    /// Returns what an early entry contradicts, now that the debt is stated.
     ///
     /// For example, an application has recorded 30 for its invoice 17, and a table states its own
     /// invoice 17. Only a person knows whether that is one debt.
-    fn question_early_entries(&mut self, awaited: &Awaited) {
-        let Some(submission) = self.submission.clone() else {
-            return;
-        };
+    fn doubt_about_early(
+        &self,
+        account: &Account,
+        awaited: &Awaited,
+        line: &Line,
+    ) -> Option<Doubt> {
+        let submission = self.submission.as_ref()?;
         let owner = self.owner();
-        let customer = Some(submission.customer);
         let is_expected = awaited.fits(&Awaited {
             owner,
-            customer,
+            customer: Some(submission.customer.clone()),
             provider_customer: None,
         });
         // A row's amount may count a credit note already.
         let takes_credit =
-            owner != Some(Owner::Source) && self.balance().credited <= submission.amount.get();
-        let entries = self.entries().into_owned();
-        for (nth, entry) in entries.iter().enumerate() {
-            // No worker charges a row before it is due. So an earlier payment of ours means that a
-            // restored table has given the id to a new debt.
-            let is_older = owner == Some(Owner::Source)
-                && self.stated().and_then(|stated| stated.has_due_date) == Some(true)
-                && entry.own
-                && !self.is_counted(&entry.id)
-                && entry
-                    .at
-                    .is_some_and(|at| at.plus(1_000) < submission.due_at);
-            let fits = is_expected
-                && !is_older
-                && (entry.amount.is_some() || entry.own)
-                && entry
-                    .currency
-                    .is_none_or(|named| named == submission.currency)
-                && (entry.kind != EntryKind::CreditNote || takes_credit);
-            if entry.kind.payment().is_none() && !fits {
-                self.entries_mut()[nth].question = Some(Question::OtherDebt);
-            } else if self.is_above_debt(entry) {
-                self.entries_mut()[nth].question = Some(Question::AboveDebt);
-            }
-        }
-    }
-
-    /// Whether this entry is a payment of ours for more than the debt explains. An operator must
-    /// then look at it before anything is refunded.
-    ///
-    /// For example, we charged 55 after a deposit of 30, and the debt says 80. A restore may have
-    /// lost its correction to 85, so the 5 may not be an excess. The same holds for our payment of
-    /// a cancelled invoice, whose requeue may be lost.
-    pub(super) fn is_above_debt(&self, entry: &Entry) -> bool {
-        if !entry.own {
-            return false;
-        }
-        let (Some(stated), Some(submission)) = (self.extension.stated, &self.submission) else {
-            return false;
-        };
-        let amount = self.amount_of(entry);
-        if stated.owner == Owner::Source {
-            return amount > submission.amount.get().max(self.sums().whole);
-        }
-        let mut before = self.clone();
-        before
-            .entries_mut()
-            .retain(|other| other.id != entry.id && other.at <= entry.at);
-        self.is_given_up()
-            || (amount != submission.amount.get() && amount > before.sums().lacking())
-    }
-
-    /// Ends the review of our payments above the debt, because the owner has repeated the debt on
-    /// purpose. An excess is then to be refunded.
-    pub(super) fn confirm_debt(&mut self) {
-        for entry in self.entries_mut() {
-            entry
-                .question
-                .take_if(|question| *question == Question::AboveDebt);
-        }
-    }
-
-    /// Records as the gap, which is never charged, the amount still unpaid after our newest
-    /// payment.
-    ///
-    /// Each payment of ours took all that was due then. If we charged 6 and the debt is 10, a
-    /// restore has lost a transfer or credit note of 4. Those 4 are the gap.
-    fn open_gap(&mut self) {
-        let entries = self.entries();
-        let Some(last) = entries
-            .iter()
-            .filter(|entry| {
-                let is_mistake = entry.struck && self.taken_from(&entries, entry).1 == 0;
-                entry.own && !is_mistake && entry.question != Some(Question::OtherDebt)
-            })
-            .max_by_key(|entry| entry.at)
-            .filter(|_| rule!(GapNeverCharged))
-        else {
-            return;
-        };
-        // That payment has made up for the disputes before it. The others are owed again.
-        let lost_since = entries
-            .iter()
-            .filter(|entry| match &entry.kind {
-                EntryKind::Dispute { payment } => {
-                    !entry.struck && (*payment == last.id || entry.at > last.at)
-                }
-                _ => false,
-            })
-            .map(|entry| self.amount_of(entry))
-            .sum();
-        self.extension.gap =
-            AmountMinor::new(self.sums().lacking().saturating_sub(lost_since)).ok();
-    }
-
-    /// Lowers the gap, the unexplained shortfall, to the amount still unpaid, and never raises it.
-    /// A transfer of 3 leaves 1 of a gap of 4. A later dispute does not widen it again.
-    pub(super) fn narrow_gap(&mut self) {
-        if let Some(gap) = self.extension.gap {
-            self.extension.gap = AmountMinor::new(gap.get().min(self.sums().lacking())).ok();
+            owner != Some(Owner::Source) && account.balance.credited <= submission.amount.get();
+        // No worker charges a row before it is due. So an earlier payment of ours means that a
+        // restored table has given the id to a new debt.
+        let is_older = owner == Some(Owner::Source)
+            && self.stated().and_then(|stated| stated.has_due_date) == Some(true)
+            && line.posting.own
+            && !account.is_listed(line.id())
+            && line
+                .at()
+                .is_some_and(|at| at.plus(1_000) < submission.due_at);
+        let fits = is_expected
+            && !is_older
+            && (line.posting.amount.is_some() || line.posting.own)
+            && account.book.has_currency(line)
+            && (*line.kind() != EntryKind::CreditNote || takes_credit);
+        if line.kind().payment().is_none() && !fits {
+            Some(Doubt::OtherDebt)
+        } else {
+            (line.posting.own && line.doubt.is_none()).then_some(Doubt::Unexpected)
         }
     }
 }

@@ -1,410 +1,198 @@
-//! Computes how much the customer owes, has paid and must still pay on one invoice. Changes
-//! nothing.
+//! The sums of an invoice, once it is known what each refund was for.
+//!
+//! ```text
+//! owed      = debt - credit notes, or what a cancellation or an operator has left of that
+//! paid      = payments and transfers - lost disputes - shares of other invoices
+//! covered   = paid - the refunds that returned an overpayment
+//! due       = owed - covered - gap
+//! to refund = paid - all refunds - owed
+//! ```
+//!
+//! So a refund that was a gift is never due again. A table's row may leave open how much is owed.
+//! Then the least is charged, and only money above the most is refunded.
 
-use std::borrow::Cow;
-
+use super::book::{Book, Cancellation, Line, Returned, standing_facts};
+use super::row_debt::{RowDebt, RowHistory};
 use crate::currency::Currency;
-use crate::entry::{Balance, Closing, Decision, Entry, EntryKind, EntryView, Question, Row};
-use crate::ids::{AmountMinor, Reference, WallTime};
-use crate::ledger::record::state::{Attempt, Invoice, ProviderObject};
-use crate::reply::{AttemptState, ReviewReason};
+use crate::entry::{Balance, EntryKind};
+use crate::journal::{Doubt, Fact};
 use crate::rule;
+use crate::status::InvoiceStatus;
+
+/// The facts that count, with the history of the invoice's row if it has one.
+#[derive(Clone, Default)]
+pub(crate) struct Reading {
+    pub book: Book,
+    pub row: Option<RowHistory>,
+}
 
 /// A [`Balance`] with the sums that only the rules need.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct BalanceSums {
+#[derive(Clone, Default)]
+pub(crate) struct Sums {
     pub balance: Balance,
     /// What would be owed without a cancellation or an operator's decision.
     pub whole: u64,
     /// `Balance::paid` without the overpayments that were refunded.
-    pub kept: u64,
+    pub covered: u64,
+    /// The gap, also if a cancellation has given it up.
+    pub shortfall: u64,
+    pub row: Option<RowDebt>,
 }
 
-impl BalanceSums {
+impl Sums {
     /// The part of the whole debt that no money covers.
     pub fn lacking(&self) -> u64 {
-        self.whole.saturating_sub(self.kept)
+        self.whole.saturating_sub(self.covered)
+    }
+
+    /// The money above the least that is owed. Unlike the sum to refund, it includes payments that
+    /// a row may count.
+    pub fn excess(&self) -> u64 {
+        let balance = &self.balance;
+        balance.paid.saturating_sub(balance.refunded + balance.owed)
     }
 }
 
-impl Entry {
-    pub(crate) fn is_money_in(&self, currency: Currency) -> bool {
-        self.kind.is_money_in() && self.currency.is_none_or(|named| named == currency)
+impl Reading {
+    /// Reads the facts whose position `is_known` selects.
+    pub(super) fn new(
+        journal: &[Fact],
+        currency: Option<Currency>,
+        is_known: impl Fn(usize) -> bool,
+    ) -> Self {
+        let facts = standing_facts(journal, is_known);
+        let book = Book::new(&facts, currency);
+        let row = RowHistory::new(&facts, &book);
+        Self { book, row }
     }
 
-    /// The part of this payment that was refunded because it was too much.
-    pub(super) fn refunded_excess(&self, entries: &[Entry]) -> u64 {
-        entries
-            .iter()
-            .filter(|entry| !entry.struck)
-            .filter(|entry| entry.kind.payment() == Some(&self.id))
-            .map(|entry| entry.excess)
-            .sum()
-    }
-}
-
-impl Invoice {
-    /// Whether the rules of balances have changed this record. Until then its entries and its
-    /// decision follow from the fields of release 2.
-    pub fn has_entries(&self) -> bool {
-        self.extension.entries.is_some()
-    }
-
-    /// The oldest first. The payments and transfers that are not struck are those of `charges`.
-    pub fn entries(&self) -> Cow<'_, [Entry]> {
-        match &self.extension.entries {
-            Some(entries) => Cow::Borrowed(entries),
-            None => self
-                .charges
-                .iter()
-                .map(|charge| self.as_entry(charge))
-                .collect(),
-        }
-    }
-
-    pub fn decision(&self) -> Option<Decision> {
-        if self.has_entries() {
-            return self.extension.decision;
-        }
-        self.decision_of_release_2()
-    }
-
-    pub fn has_withdrawn_attempt(&self) -> bool {
-        let attempt = self.unresolved_attempt();
-        attempt.is_some_and(|attempt| attempt.state == AttemptState::Withdrawn)
-    }
-
-    /// Whether an operator or the table has given up the unpaid rest.
-    pub fn is_given_up(&self) -> bool {
-        self.is_cancelled() || self.closed_by().is_some()
-    }
-
-    /// Whether the last report has said that the row owes nothing.
-    pub fn has_closed_row(&self) -> bool {
-        let row = self.extension.row.as_ref();
-        row.is_some_and(|row| row.closed_by.is_some())
-    }
-
-    pub(crate) fn closing(&self) -> Option<Closing> {
-        self.extension.row.as_ref()?.closing
-    }
-
-    /// The payments that the closed row counts. None: it is open, or it is paid by money that has
-    /// gone back without its knowledge. Then the debt stands.
-    pub(super) fn closed_by(&self) -> Option<&[Reference]> {
-        let ids = self.extension.row.as_ref()?.closed_by.as_deref()?;
-        let is_uncounted_loss = |entry: &Entry| match &entry.kind {
-            _ if entry.loss_counted => false,
-            EntryKind::Dispute { payment } => {
-                !entry.struck && ids.contains(payment) && !ids.contains(&entry.id)
-            }
-            EntryKind::Payment | EntryKind::Transfer => entry.struck && ids.contains(&entry.id),
-            EntryKind::CreditNote | EntryKind::Refund { .. } => false,
+    /// All sums are 0 until the debt is stated.
+    pub(super) fn sums(&self, returned: &Returned) -> Sums {
+        let book = &self.book;
+        let Some(debt) = book.debt() else {
+            return Sums::default();
         };
-        let is_stale = self.closing().is_none_or(|closing| !closing.is_void)
-            && self.entries().iter().any(is_uncounted_loss)
-            && rule!(StaleRowKeepsDebt);
-        (!is_stale).then_some(ids)
-    }
+        let credited: u64 = book.credit_notes().map(|note| note.amount).sum();
+        let paid: u64 = book.payments().map(Line::worth).sum();
+        let refunded: u64 = book.payments().map(|payment| payment.refunded).sum();
+        let covered = paid.saturating_sub(book.refunds().map(|refund| returned.by(refund)).sum());
+        let kept = book
+            .cancellation
+            .map(|cancellation| kept_by(book, cancellation, returned));
 
-    /// Whether the row may have taken this payment just before it was closed, or before its first
-    /// report. No amount that the ledger has seen would show that.
-    ///
-    /// A row of 80 is paid by 50 and by a debit of 30 that is dated later. Only a void row proves
-    /// by the date that the 30 were not owed.
-    fn may_have_closed_with(&self, payment: &Entry) -> bool {
-        let second = |time: WallTime| time.0 / 1_000;
-        // Providers date payments by the second. Release 3 took that of the closing for a later
-        // one.
-        let until = |closing: Closing| second(closing.at) + u64::from(!self.is_of_release_3());
-        let is_before = |closing: Closing| payment.at.map(second) < Some(until(closing));
-        let is_paid = |closing: Closing| !closing.is_void && !self.is_of_release_3();
-        let row = self.extension.row.as_ref();
-        // A dispute of any payment opens the row again. The shop may then book our 80 by hand.
-        let is_dispute =
-            |entry: &Entry| matches!(entry.kind, EntryKind::Dispute { .. }) && !entry.struck;
-        let is_part = Some(self.amount_of(payment)) < self.row_open().map(AmountMinor::get);
-        let may_be_unlisted = |row: &Row| {
-            if payment.own {
-                !self.is_of_release_3() && self.entries().iter().any(is_dispute)
-            } else {
-                // The shop books 2 on a row of 95, and voids the rest before a worker has read the
-                // 93.
-                row.remainder || (is_part && !self.is_of_release_3())
+        let row = (self.row.as_ref()).map(|row| row.debt(book, returned, credited, covered, kept));
+        let (whole, least, most) = match &row {
+            Some(row) => (row.whole, row.least, row.most),
+            None => {
+                let whole = debt.saturating_sub(credited);
+                let given_up = kept.map(|kept| kept.min(whole).min(covered));
+                let owed = book.accepted.or(given_up).unwrap_or(whole);
+                (whole, owed, owed)
             }
         };
-        row.is_some_and(|row| may_be_unlisted(row) && row.closed_by.is_some())
-            && self
-                .closing()
-                .is_some_and(|closing| is_before(closing) || is_paid(closing))
-            && rule!(NoRefundByGuess)
-    }
 
-    /// Whether the table counts this payment.
-    pub fn is_counted(&self, payment: &Reference) -> bool {
-        let row = self.extension.row.as_ref();
-        row.is_some_and(|row| {
-            row.closed_by
-                .as_ref()
-                .unwrap_or(&row.counted)
-                .contains(payment)
-        })
-    }
-
-    /// In the entry's own currency.
-    pub fn amount_of(&self, entry: &Entry) -> u64 {
-        let invoiced = self.submission.as_ref().map(|submission| submission.amount);
-        entry.amount.or(invoiced).map_or(0, AmountMinor::get)
-    }
-
-    /// What refunds and what disputes have taken from this payment.
-    pub fn taken_from(&self, entries: &[Entry], payment: &Entry) -> (u64, u64) {
-        let mut refunded = 0;
-        let mut disputed = 0;
-        for entry in entries.iter().filter(|entry| !entry.struck) {
-            match &entry.kind {
-                EntryKind::Refund { payment: id } if *id == payment.id => {
-                    refunded += self.amount_of(entry);
-                }
-                EntryKind::Dispute { payment: id } if *id == payment.id => {
-                    disputed += self.amount_of(entry);
-                }
-                _ => {}
-            }
-        }
-        let amount = self.amount_of(payment);
-        (refunded.min(amount), disputed.min(amount))
-    }
-
-    /// A payment less its disputes and the shares of other invoices.
-    pub(super) fn net_paid(&self, entries: &[Entry], payment: &Entry) -> u64 {
-        let disputed = if rule!(DisputeIsOwedAgain) {
-            self.taken_from(entries, payment).1
-        } else {
-            0
-        };
-        (self.amount_of(payment) - disputed).saturating_sub(self.moved_from(&payment.id))
-    }
-
-    pub fn balance(&self) -> Balance {
-        self.sums().balance
-    }
-
-    pub(crate) fn sums(&self) -> BalanceSums {
-        let Some(submission) = &self.submission else {
-            return BalanceSums::default();
-        };
-        let entries = self.entries();
-        let row = self.extension.row.as_deref();
-        let mut balance = Balance::default();
-        let closed_by = self.closed_by();
-        let is_given_up = self.is_given_up();
-        let mut kept = 0;
-        let mut counted = 0;
-        let mut counted_at_close = 0;
-        let mut counted_excess = 0;
-        let mut perhaps_owed = 0;
-        let mut perhaps_closed_with = 0;
-        let mut is_debt_unsure = false;
-        let mut unbooked_disputes = 0;
-        for entry in entries.iter() {
-            let amount = self.amount_of(entry);
-            if entry.kind == EntryKind::CreditNote && !entry.struck {
-                balance.credited += amount;
-                is_debt_unsure |= entry.question.is_some();
-            }
-            // The table has subtracted a payment that it counts, and not added this part again yet.
-            if let EntryKind::Dispute { payment } = &entry.kind
-                && !(entry.struck || entry.loss_counted)
-                && row.is_some_and(|row| row.counted.contains(payment))
-            {
-                counted += amount;
-                unbooked_disputes += amount;
-            }
-            if !entry.is_money_in(submission.currency) {
-                continue;
-            }
-            let (refunded, disputed) = self.taken_from(&entries, entry);
-            balance.disputed += disputed;
-            let paid = self.net_paid(&entries, entry);
-            let excess = if rule!(RefundIsNotOwedAgain) {
-                entry.refunded_excess(&entries)
-            } else {
-                refunded
-            };
-            // The table has subtracted it, so it is no part of the open amount.
-            if row.is_some_and(|row| row.counted.contains(&entry.id))
-                && !(entry.struck && entry.loss_counted)
-                && rule!(CountedPaymentNotSubtractedAgain)
-            {
-                counted += paid.saturating_sub(excess);
-                counted_excess += paid.min(excess);
-            }
-            if entry.struck {
-                continue;
-            }
-            balance.paid += paid;
-            balance.refunded += refunded;
-            kept += paid.saturating_sub(excess);
-            if closed_by.is_some_and(|ids| ids.contains(&entry.id)) {
-                counted_at_close += paid;
-            }
-            // If the row counts it, it was owed. A refund must not rest on a guess.
-            if entry.question == Some(Question::Uncounted) {
-                if self.may_have_closed_with(entry) {
-                    perhaps_closed_with += paid;
-                } else {
-                    perhaps_owed += paid;
-                }
-            } else if matches!(
-                entry.question,
-                Some(Question::OtherDebt | Question::AboveDebt)
-            ) {
-                is_debt_unsure = true;
-            } else if !is_given_up && self.is_counted(&entry.id) {
-                // `counted` lacks this part, and it must not be refunded twice.
-                perhaps_owed += excess;
-            }
-        }
-        let open = row
-            .and_then(|row| row.open)
-            .unwrap_or(submission.amount)
-            .get();
-        let whole = (open + counted).saturating_sub(balance.credited);
-        // 30 of 80 were paid when the rest was given up, so 30 were owed. That is never more than
-        // the debt, and never more than the money that has stayed.
-        let owed_with = |counted: u64| {
-            let whole = (open + counted).saturating_sub(balance.credited);
-            let given_up = |at_most: u64| at_most.max(counted_at_close).min(whole).min(kept);
-            match self.decision() {
-                Some(Decision::Accepted { owed }) => owed,
-                // The row still counts a kept payment of 33, although a bank has taken 11 of it.
-                Some(Decision::Cancelled { kept, .. })
-                    if self.extension.kept_payments.is_some() =>
-                {
-                    given_up(kept.max(counted - unbooked_disputes))
-                }
-                Some(Decision::Cancelled { kept, .. }) => given_up(kept.max(counted)),
-                None if closed_by.is_some() => given_up(0),
-                None => whole,
-            }
-        };
-        let owed_most = owed_with(counted + counted_excess);
-        balance.owed = owed_with(counted);
         // An accepted sum never makes more due than the invoice or its row does.
-        let at_most = if closed_by.is_some() { 0 } else { whole };
-        let uncovered = balance.owed.min(at_most).saturating_sub(kept);
-        balance.gap = uncovered.min(self.extension.gap.map_or(0, AmountMinor::get));
-        balance.due = uncovered - balance.gap;
-        if is_given_up {
-            // Only the sum by which the row has fallen can be a payment that it took.
-            perhaps_owed = perhaps_owed.min(submission.amount.get().saturating_sub(open + counted));
-            // A row was open with 15 after a payment of 28, and 53 more have closed it. A refund of
-            // 2 from the 28 leaves 36 to refund, not 38.
-            if !self.is_of_release_3() {
-                perhaps_owed += owed_most - balance.owed;
-            }
-        }
-        let not_to_refund = balance.refunded + balance.owed + perhaps_owed + perhaps_closed_with;
-        if !is_debt_unsure {
-            balance.to_refund = balance.paid.saturating_sub(not_to_refund);
-        }
-        BalanceSums {
-            balance,
+        let is_closed = row.as_ref().is_some_and(|row| row.is_closed);
+        let collectable = if is_closed { 0 } else { least.min(whole) };
+        let uncovered = collectable.saturating_sub(covered);
+        let shortfall = shortfall(book, returned, whole);
+        let gap = uncovered.min(shortfall);
+        Sums {
+            balance: Balance {
+                owed: least,
+                credited,
+                paid,
+                refunded,
+                disputed: book.payments().map(|payment| payment.lost).sum(),
+                due: uncovered - gap,
+                to_refund: paid.saturating_sub(refunded + most),
+                gap,
+            },
             whole,
-            kept,
+            covered,
+            shortfall,
+            row,
         }
     }
+}
 
-    /// Why an operator must decide about the money of this invoice. None: no need.
-    pub fn review_reason(&self, balance: &Balance) -> Option<ReviewReason> {
-        let entries = self.entries();
-        let question = entries
-            .iter()
-            .find_map(|entry| entry.question.filter(|_| !entry.struck));
-        let overpaid = balance.to_refund > 0 && rule!(OverpaymentReviewed);
-        match question {
-            _ if overpaid && self.is_given_up() => Some(ReviewReason::WasCancelled),
-            _ if overpaid && self.charges.len() > 1 => Some(ReviewReason::SecondCharge),
-            Some(Question::NotSubmitted | Question::OtherDebt) => Some(ReviewReason::NotSubmitted),
-            Some(Question::AttemptNotOpen) => Some(ReviewReason::AttemptNotOpen),
-            Some(
-                Question::OtherSum | Question::Uncounted | Question::Short | Question::AboveDebt,
-            ) => Some(ReviewReason::OtherSum),
-            None => (overpaid || self.share_question().is_some()).then_some(ReviewReason::OtherSum),
+/// What the merchant keeps at a cancellation: the payments that the ledger knew then, less what
+/// banks take from them at any time.
+///
+/// An invoice of 86 is cancelled with 33 paid, and 53 more arrive. If a bank then takes 11 of the
+/// 33 back, 22 are owed, and all 53 are to be refunded.
+fn kept_by(book: &Book, cancellation: Cancellation, returned: &Returned) -> u64 {
+    let is_earlier = |line: &&Line| line.position < cancellation.position;
+    let kept = book
+        .payments()
+        .filter(|payment| is_earlier(payment) || payment.is_kept);
+    let given_back = book.refunds().filter(is_earlier);
+    kept.map(Line::worth)
+        .sum::<u64>()
+        .saturating_sub(given_back.map(|refund| returned.by(refund)).sum())
+}
+
+/// The gap: what stays unpaid after a payment of ours that came before the debt was stated, or
+/// before a PAID invoice was corrected. Both happen only after a restore.
+///
+/// Each payment of ours took all that was due. If we charged 6 and the debt is 10, the restore has
+/// lost a transfer or credit note of 4. Those 4 are never charged.
+fn shortfall(book: &Book, returned: &Returned, whole: u64) -> u64 {
+    let statements = &book.statements;
+    let nth = statements
+        .iter()
+        .rposition(|statement| statement.status == InvoiceStatus::Paid)
+        .unwrap_or(0);
+    let is_foreign = |line: &Line| {
+        matches!(
+            line.doubt,
+            Some((Doubt::OtherDebt | Doubt::NotSubmitted, _))
+        )
+    };
+    let ours = book
+        .payments()
+        .filter(|line| line.posting.own && !is_foreign(line))
+        .filter(|line| line.position < statements[nth].position)
+        .max_by_key(|line| line.at());
+    // A later rise of the debt is due.
+    let lowest = statements[nth..].iter().map(|later| later.amount).min();
+    let rise = book.debt().unwrap_or(0) - lowest.unwrap_or(0);
+    match ours {
+        Some(payment) if rule!(GapNeverCharged) => {
+            least_unpaid_since(book, returned, payment, whole.saturating_sub(rise))
         }
+        _ => 0,
     }
+}
 
-    /// Whether all that is unclear is if the row's amount counts a dispute.
-    pub fn questions_only_disputes(&self) -> bool {
-        let entries = self.extension.entries.as_deref().unwrap_or_default();
-        let mut in_question = entries
-            .iter()
-            .filter(|entry| entry.question.is_some() && !entry.struck);
-        in_question.clone().next().is_some()
-            && in_question.all(|entry| entry.kind.payment().is_some())
-            && self.share_question().is_none()
-            && self.balance().to_refund == 0
-    }
-
-    /// Whether the bank has taken money back, or an operator has struck an entry.
-    pub fn has_lost_money(&self) -> bool {
-        self.balance().disputed > 0 || self.entries().iter().any(|entry| entry.struck)
-    }
-
-    /// The amount of the unresolved attempt, or else of the next one. None: nothing is due.
-    pub fn amount_to_charge(&self) -> Option<AmountMinor> {
-        match self.unresolved_attempt() {
-            Some(attempt) => self.amount_of_attempt(attempt),
-            None => AmountMinor::new(self.balance().due).ok(),
+/// The least that was unpaid of `whole` at any date from this payment on. So later money lowers it,
+/// and a later dispute does not raise it again.
+pub(super) fn least_unpaid_since(
+    book: &Book,
+    returned: &Returned,
+    payment: &Line,
+    whole: u64,
+) -> u64 {
+    let effect = |line: &Line| match line.kind() {
+        EntryKind::Payment | EntryKind::Transfer => {
+            line.amount.saturating_sub(line.moved).cast_signed()
         }
-    }
+        EntryKind::CreditNote => line.amount.cast_signed(),
+        EntryKind::Refund { .. } => -returned.by(line).cast_signed(),
+        EntryKind::Dispute { .. } => -line.amount.cast_signed(),
+    };
+    let is_later =
+        |line: &&Line| line.at() > payment.at() || line.kind().payment() == Some(payment.id());
+    let (mut later, earlier): (Vec<_>, Vec<_>) = book.counted().partition(is_later);
+    later.sort_by_key(|line| (line.at(), effect(line) < 0));
 
-    pub fn amount_of_attempt(&self, attempt: &Attempt) -> Option<AmountMinor> {
-        let invoiced = self.submission.as_ref().map(|submission| submission.amount);
-        attempt.extension.amount.or(invoiced)
+    let credited: u64 = book.credit_notes().map(|note| note.amount).sum();
+    let mut unpaid =
+        (whole + credited).cast_signed() - earlier.into_iter().map(effect).sum::<i64>();
+    let mut least = unpaid;
+    for line in later {
+        unpaid -= effect(line);
+        least = least.min(unpaid);
     }
-
-    /// Whether this payment was made through the recorded object.
-    pub fn is_object(&self, payment: &Reference) -> bool {
-        let object = self.object.as_ref();
-        object.is_some_and(|object| object.id.as_str() == payment.as_str())
-    }
-
-    /// The recorded object, if it can still be paid.
-    pub fn payable_object(&self) -> Option<&ProviderObject> {
-        let is_paid = self
-            .charges
-            .iter()
-            .any(|charge| self.is_object(&charge.reference));
-        self.uncancelled_object().filter(|_| !is_paid)
-    }
-
-    /// The object that a worker must cancel before the invoice is charged again or archived.
-    pub fn object_to_close(&self) -> Option<&ProviderObject> {
-        let marked = self.extension.object_to_close.as_ref()?;
-        self.payable_object().filter(|object| object.id == *marked)
-    }
-
-    pub fn entry_views(&self) -> Vec<EntryView> {
-        let invoiced = self
-            .submission
-            .as_ref()
-            .map(|submission| submission.currency);
-        let view = |entry: &Entry| EntryView {
-            id: entry.id.clone(),
-            kind: entry.kind.clone(),
-            amount: self.amount_of(entry),
-            currency: entry.currency.or(invoiced),
-            at: entry.at,
-            test: entry.test,
-            own: entry.own,
-            struck: entry.struck,
-            in_question: entry.question.is_some() && !entry.struck,
-            moved: self.moved_from(&entry.id),
-            split_from: self.split_from(&entry.id),
-            counted_by_source: self.is_counted(&entry.id),
-        };
-        self.entries().iter().map(view).collect()
-    }
+    least.max(0).unsigned_abs()
 }

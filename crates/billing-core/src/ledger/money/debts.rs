@@ -2,11 +2,12 @@
 //! to create the invoice with its customer, amount and currency, or to replace that version by a
 //! newer one. Each version is a *statement*. See docs/internals/debts.md.
 
-use super::rebalance::MoneyChangeCause;
+use super::account::Question;
+use super::status::MoneyChangeCause;
 use crate::command::{StateDebt, SubmitInvoice};
 use crate::debt::{FormerPayer, Owner, Stated};
-use crate::entry::Question;
 use crate::ids::{AmountMinor, CustomerId, DeclineCode};
+use crate::journal::FactKind;
 use crate::ledger::attempt::invoices::check_same_bill;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -43,20 +44,36 @@ impl Ledger {
         self.on_invoice_or_new(&debt.submit.invoice, debt, |ledger, invoice, debt| {
             let reply = ledger.apply_statement(invoice, debt)?;
             ledger.admit_early_entries(invoice);
-            let is_asked = invoice
-                .entries()
-                .iter()
-                .any(|entry| entry.question == Some(Question::AboveDebt));
-            if is_asked && invoice.stated().is_some_and(|stated| debt.replaces(stated)) {
-                ledger.change_money(invoice, MoneyChangeCause::Other, |_, invoice| {
-                    invoice.change().confirm_debt()
-                });
+            if invoice.has_journal() && invoice.stated().is_some_and(|stated| debt.replaces(stated))
+            {
+                ledger.confirm_debt(invoice);
             }
             if debt.owner == Owner::Api && !invoice.is_settled() {
                 invoice.adopt(Owner::Api);
             }
             Ok(reply)
         })
+    }
+
+    /// Ends the review of our payments above the debt, because the owner has repeated the debt on
+    /// purpose. An overpayment is then to be refunded.
+    fn confirm_debt(&mut self, invoice: &mut InvoiceHandle) {
+        let account = invoice.account();
+        let confirmed: Vec<_> = (account.asked(Question::AboveDebt).cloned())
+            .map(|entry| FactKind::Confirmed { entry })
+            .collect();
+        if !confirmed.is_empty() {
+            let _ = self.append_facts(invoice, MoneyChangeCause::Other, confirmed);
+        }
+    }
+
+    /// Stores a version of the debt, also in the journal if the invoice has one.
+    fn store_debt(&mut self, invoice: &mut InvoiceHandle, submit: &SubmitInvoice) -> Reply {
+        if invoice.has_balance() {
+            let amount = submit.amount;
+            self.append_fact(invoice, FactKind::Debt { amount });
+        }
+        self.store_submission(invoice, submit)
     }
 
     /// Creates an invoice for an operator, and never corrects one. A repeat changes nothing, and
@@ -90,7 +107,7 @@ impl Ledger {
                 has_due_date: Some(submit.due_at.is_some()),
             });
             self.context.stated.push(invoice.id.clone());
-            return Ok(self.store_submission(invoice, submit));
+            return Ok(self.store_debt(invoice, submit));
         };
         invoice.check_owner(debt.owner)?;
         let is_free =
@@ -106,6 +123,7 @@ impl Ledger {
             Ok(()) if known.priority == submit.priority => return Ok(UNCHANGED),
             Ok(()) => {}
         }
+        invoice.check_room()?;
         let before = known.clone();
         if before.customer != submit.customer {
             let former = invoice.former_payers_after(&submit.customer)?;
@@ -123,7 +141,7 @@ impl Ledger {
             ..stated
         });
         if invoice.is_untouched() {
-            return Ok(self.store_submission(invoice, &submit));
+            return Ok(self.store_debt(invoice, &submit));
         }
         self.correct_late(invoice, &before, &submit);
         Ok(Reply::Corrected)
@@ -147,7 +165,8 @@ impl Ledger {
         // A PAID invoice accepts a correction that changes only its unexplained shortfall
         // (`Balance::gap`). For example, we charged 60 after 80 was corrected to 60, and a restore
         // has lost that correction. Nothing is due, so a higher amount only widens the gap.
-        let gap = invoice.balance().gap;
+        let account = invoice.account();
+        let gap = account.balance.gap;
         let changes_gap = is_same_payer && gap > 0 && fall <= gap;
         // While a charge runs, the amount may only fall. Raising 80 to 85 would leave a rest of 5.
         let is_running = invoice.unresolved_attempt().is_some();
@@ -159,7 +178,7 @@ impl Ledger {
         if is_late && self.scalars.charges_allowed {
             Self::check_not_charged(invoice)?;
         }
-        let is_cancelled = invoice.phase == Phase::Cancelled || invoice.is_given_up();
+        let is_cancelled = invoice.phase == Phase::Cancelled || account.is_given_up();
         if is_cancelled && (debt.owner == Owner::Api || !invoice.is_untouched()) {
             return Err(Rejection::WrongStatus {
                 invoice: invoice.id.clone(),
@@ -174,7 +193,7 @@ impl Ledger {
         // An invoice with money keeps its customer and currency. If Ana has paid 30 of 80, Ben's
         // debt must not fall to 50 by her money. The exception is a new customer after a restore:
         // the 30 may be Ben's own, from the time after the lost correction.
-        let has_money = !invoice.entries().is_empty()
+        let has_money = !account.book.lines.is_empty()
             || invoice.share_question().is_some()
             || self.check_no_running_payment(invoice).is_err();
         let is_repeat = !self.scalars.charges_allowed && known.currency == submit.currency;
@@ -198,19 +217,20 @@ impl Ledger {
         self.end_request(invoice);
         self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
             invoice.change().pin_amounts(before.amount);
-            invoice.change().extension.decision = None;
-            if invoice.phase == Phase::Paid && invoice.entries().iter().any(|entry| entry.own) {
-                // `narrow_gap` lowers it to the part that no entry covers.
-                invoice.change().extension.gap = Some(submit.amount);
-            }
-            ledger.store_submission(invoice, submit);
+            ledger.store_debt(invoice, submit);
             ledger.withdraw_outdated(invoice);
             ledger.close_object(invoice);
         });
+        let has_charged = invoice
+            .account()
+            .book
+            .lines
+            .iter()
+            .any(|line| line.posting.own);
         let changed = invoice.change();
         // If we have charged nothing yet, the application may ask again. For example, a deposit of
         // 50 had overpaid a debt of 30, which is now 80. The next call gets the 30.
-        if changed.entries().iter().all(|entry| !entry.own) {
+        if !has_charged {
             changed.reopen_order();
         }
         if before.customer != submit.customer {
@@ -254,7 +274,7 @@ impl Ledger {
 impl StateDebt {
     /// Whether this command is a deliberate correction of `stated`. An application must name the
     /// current revision. An operator must set `correct_attempted`, and own the debt.
-    fn replaces(&self, stated: Stated) -> bool {
+    pub(crate) fn replaces(&self, stated: Stated) -> bool {
         match self.owner {
             // The revision stops a delayed copy. If 80 became 85 and then 70, a late copy of the
             // first correction must not charge 85.
@@ -330,18 +350,32 @@ impl Invoice {
         Ok(former)
     }
 
-    /// Whether the invoice has never had an attempt, and has no entry and no charge request.
+    /// Whether the invoice has never had an attempt, and has no charge request and no fact about
+    /// its money other than a cancellation.
     pub(super) fn is_untouched(&self) -> bool {
-        self.number_last == 0 && !self.has_entries() && self.extension.order.is_none()
+        let is_about_money = |kind: &FactKind| match kind {
+            FactKind::Entry(_) => true,
+            FactKind::RowReported(row) => row.closed_by.is_some(),
+            _ => false,
+        };
+        let has_money = match &self.extension.journal {
+            Some(journal) => journal.iter().any(|fact| is_about_money(&fact.kind)),
+            None => self.has_balance(),
+        };
+        let extension = &self.extension;
+        self.number_last == 0
+            && !has_money
+            && extension.order.is_none()
+            && extension.sharing.is_none()
     }
 
     /// Whether the invoice is PAID or CANCELLED.
-    pub(super) fn is_settled(&self) -> bool {
+    pub(crate) fn is_settled(&self) -> bool {
         matches!(self.phase, Phase::Paid | Phase::Cancelled)
     }
 
-    /// Writes `amount` into the attempts and entries that have none, and so stand for the invoice's
-    /// amount. A payment of 80 must stay 80 when the debt becomes 85.
+    /// Writes `amount` into the attempts that have none, and so stand for the invoice's amount. An
+    /// attempt for 80 must stay at 80 when the debt becomes 85.
     fn pin_amounts(&mut self, amount: AmountMinor) {
         for attempt in self
             .attempts
@@ -349,9 +383,6 @@ impl Invoice {
             .filter(|attempt| attempt.terms.is_some())
         {
             attempt.extension.amount.get_or_insert(amount);
-        }
-        for entry in self.entries_mut() {
-            entry.amount.get_or_insert(amount);
         }
     }
 }

@@ -1,145 +1,82 @@
-//! Records and strikes the entries of a balance. Money that has moved is always recorded, and an id
+//! Records payments, transfers and credit notes. Money that has moved is always recorded, and an id
 //! that is known changes nothing.
 
-use super::balance::BalanceSums;
-use super::rebalance::MoneyChangeCause;
-use crate::command::{Charged, RecordEntry, StrikePayment};
-use crate::entry::{Decision, Entry, EntryKind, Question};
-use crate::ids::{AmountMinor, AttemptNumber, Detail, Evidence, FencingToken, Reference};
+use super::account::{Account, Question};
+use super::book::Line;
+use super::status::MoneyChangeCause;
+use crate::command::{Charged, MarkInvoicePaid, RecordEntry};
+use crate::entry::{EntryKind, VoidReason};
+use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Reference};
+use crate::journal::{Doubt, EntryDate, FactKind, Posting};
 use crate::ledger::Ledger;
-use crate::ledger::legacy::Addition;
+use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Charge, Invoice, Phase};
-use crate::limits::ENTRIES_MAX;
+use crate::limits::{ENTRIES_MAX, FACTS_MAX};
 use crate::money::Money;
 use crate::rejection::{Bound, Rejection, invalid};
 use crate::reply::{AttemptState, Reply, ReviewReason};
-use crate::rule;
 
-/// The attempt under whose key a payment is reported.
-#[derive(Clone, Copy)]
-pub(crate) struct ReportedAttempt {
-    pub number: AttemptNumber,
-    pub token: FencingToken,
-    /// The report claims to be the outcome of that attempt, as SettleCharge does. A payment that
-    /// does not fit the attempt is then in question.
-    pub as_outcome: bool,
+impl Account {
+    /// The amount of an entry that names none: the amount due, or else the gap.
+    fn rest(&self) -> u64 {
+        if self.balance.due > 0 {
+            self.balance.due
+        } else {
+            self.balance.gap
+        }
+    }
 }
 
 impl Invoice {
-    pub(crate) fn entry(&self, id: &Reference) -> Option<Entry> {
-        self.entries().iter().find(|entry| entry.id == *id).cloned()
+    /// A void entry makes room for a new one, until the journal is full.
+    pub(super) fn check_entry_limit(&self, account: &Account) -> Result<(), Rejection> {
+        let lines = &account.book.lines;
+        let standing = lines.iter().filter(|line| line.void.is_none()).count();
+        Bound::ChargesPerInvoice.check(standing, ENTRIES_MAX)?;
+        Bound::ChargesPerInvoice.check(self.journal().len(), FACTS_MAX)
     }
 
-    /// A struck entry makes room for a new one.
-    pub(super) fn check_entry_limit(&self) -> Result<(), Rejection> {
-        let standing = self.entries().iter().filter(|entry| !entry.struck).count();
-        Bound::ChargesPerInvoice.check(standing, ENTRIES_MAX)
-    }
-
-    fn push_entry(&mut self, entry: Entry) {
-        let entries = self.entries_mut();
-        if entries.len() >= ENTRIES_MAX
-            && let Some(oldest) = entries.iter().position(|entry| entry.struck)
-        {
-            entries.remove(oldest);
-        }
-        entries.reserve_exact(1);
-        entries.push(entry);
-    }
-
-    /// Whether the row's amount may count this payment of another program without saying so.
-    fn may_be_counted(&self, entry: &Entry) -> bool {
-        let Some(row) = self.extension.row.as_deref() else {
-            return false;
-        };
-        let is_remainder = row.remainder || row.open.is_some();
-        let is_part = self.amount_of(entry) < self.balance().due;
-        // A row of 20 may be what a deposit of 60 has left.
-        let is_above = Some(self.amount_of(entry)) > self.row_open().map(AmountMinor::get);
-        !self.is_counted(&entry.id)
-            && (is_part || is_remainder || (is_above && !self.is_of_release_3()))
-            && rule!(UncountedPaymentReviewed)
-    }
-
-    /// The amount of an entry that names none: the amount due, or else the gap.
-    fn rest(&self) -> u64 {
-        let balance = self.balance();
-        if balance.due > 0 {
-            balance.due
-        } else {
-            balance.gap
-        }
-    }
-
-    fn end_entry_questions(&mut self) {
-        for entry in self.entries_mut() {
-            entry.question = None;
-        }
-    }
-
-    /// The unresolved attempt that has made this payment. After a restore, a payment through another
-    /// object can have the same key.
-    fn attempt_paid_by(
+    /// Returns what a new payment contradicts, if anything. `made_by`: the attempt that has made
+    /// it, if the ledger expected it.
+    fn doubt_about(
         &self,
-        id: &Reference,
-        keyed: Option<ReportedAttempt>,
-    ) -> Option<AttemptNumber> {
-        let unresolved = self.unresolved_attempt()?.number;
-        let object = self.uncancelled_object();
-        let by_key = |keyed: ReportedAttempt| {
-            keyed.number == unresolved && (keyed.as_outcome || object.is_none())
-        };
-        ((object.is_some() && self.is_object(id)) || keyed.is_some_and(by_key))
-            .then_some(unresolved)
-    }
-
-    fn is_held_by(&self, keyed: Option<ReportedAttempt>) -> bool {
-        keyed.is_some_and(|keyed| {
-            keyed.token != FencingToken::NONE && keyed.token == self.lease_token()
-        })
-    }
-
-    /// `made_by`: the attempt that has made the payment, if the ledger expected it.
-    fn question_about(
-        &self,
-        entry: &Entry,
+        account: &Account,
+        payment: &Posting,
         keyed: Option<ReportedAttempt>,
         made_by: Option<AttemptNumber>,
-    ) -> Option<Question> {
+    ) -> Option<Doubt> {
         let Some(submission) = &self.submission else {
-            return (!self.awaits_debt() || self.is_given_up()).then_some(Question::NotSubmitted);
+            return (!self.awaits_debt() || account.is_given_up()).then_some(Doubt::NotSubmitted);
         };
         let as_outcome = keyed.is_some_and(|keyed| keyed.as_outcome);
         let is_outcome = as_outcome || (made_by.is_some() && self.is_held_by(keyed));
-        let last = self
+        let by_object = self
             .attempts
             .iter()
-            .rfind(|attempt| attempt.terms.is_some());
-        let by_object = last
-            .filter(|_| self.is_object(&entry.id))
+            .rfind(|attempt| attempt.terms.is_some())
+            .filter(|_| self.is_object(&payment.id))
             .map(|attempt| attempt.number);
         let attempt = made_by.or(by_object).or(keyed.map(|keyed| keyed.number));
         let asked = attempt.and_then(|number| self.attempt(number)?.extension.amount);
-        let is_as_asked = self.amount_of(entry) == asked.unwrap_or(submission.amount).get();
+        let is_as_asked = payment.amount == Some(asked.unwrap_or(submission.amount));
+        let has_currency = payment
+            .currency
+            .is_none_or(|paid| paid == submission.currency);
         let awaits_operator =
             matches!(self.phase, Phase::Review(_)) && self.unresolved_attempt().is_none();
-        let is_expected = made_by.is_some() || awaits_operator || self.is_object(&entry.id);
-        if entry
-            .currency
-            .is_some_and(|currency| currency != submission.currency)
-            || (is_outcome && !is_as_asked)
-        {
-            Some(Question::OtherSum)
-        } else if as_outcome && !is_expected && self.charges.is_empty() && !self.is_given_up() {
-            Some(Question::AttemptNotOpen)
-        } else if (!is_as_asked || !(is_expected || as_outcome)) && self.is_above_debt(entry) {
-            Some(Question::AboveDebt)
-        } else if entry.own {
-            (!is_as_asked).then_some(Question::Short)
+        let is_expected = made_by.is_some() || awaits_operator || self.is_object(&payment.id);
+        if !has_currency || (is_outcome && !is_as_asked) {
+            Some(Doubt::OtherSum)
+        } else if as_outcome && !is_expected && self.charges.is_empty() && !account.is_given_up() {
+            Some(Doubt::AttemptNotOpen)
+        } else if !payment.own {
+            None
+        } else if !is_as_asked {
+            Some(Doubt::UnexplainedAmount)
         } else {
-            self.may_be_counted(entry).then_some(Question::Uncounted)
+            (!is_expected && !as_outcome).then_some(Doubt::Unexpected)
         }
     }
 }
@@ -155,33 +92,6 @@ impl Ledger {
         }
     }
 
-    /// Refuses a wrong key, and a test payment on a live ledger.
-    pub(super) fn check_entry(&self, record: &RecordEntry) -> Result<(), Rejection> {
-        let id = &record.invoice;
-        let is_payment = record.kind == EntryKind::Payment;
-        match &record.key {
-            Some(_) if !is_payment => {
-                return Err(invalid("idempotency_key", "empty, except for a payment"));
-            }
-            Some(key) => self.check_key(id, key)?,
-            None => {}
-        }
-        if record.test && is_payment && self.is_live() {
-            // A rehearsal on a copy of this ledger has the same keys.
-            let attempt = record
-                .key
-                .as_ref()
-                .and_then(|key| self.invoice(id)?.attempt(key.number));
-            if attempt
-                .and_then(|attempt| attempt.terms.as_ref())
-                .is_none_or(|terms| terms.live)
-            {
-                return Err(invalid("test", "false: this ledger charges real money"));
-            }
-        }
-        Ok(())
-    }
-
     pub(super) fn record_kind(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -192,24 +102,27 @@ impl Ledger {
             EntryKind::Transfer => self.record_transfer(invoice, record),
             EntryKind::CreditNote => self.record_credit_note(invoice, record),
             EntryKind::Refund { .. } | EntryKind::Dispute { .. } => {
-                self.record_loss(invoice, record, false)
+                self.record_return(invoice, record, false)
             }
         }
     }
 
-    fn new_entry(&self, record: &RecordEntry, amount: Option<AmountMinor>) -> Entry {
-        Entry {
+    /// Builds the entry of a command. Without a date, the money has moved now.
+    pub(super) fn posting(&self, record: &RecordEntry) -> Posting {
+        Posting {
             id: record.id.clone(),
             kind: record.kind.clone(),
-            amount,
+            amount: record.amount,
             currency: record.currency,
-            at: Some(record.at.unwrap_or(self.wall_earliest())),
+            date: Some(EntryDate {
+                at: record.at.unwrap_or(self.wall_earliest()),
+                day: self.context.act.day,
+            }),
             test: record.test,
             own: false,
-            struck: false,
-            question: None,
-            excess: 0,
-            loss_counted: false,
+            pays_rest: false,
+            number: None,
+            share_of: None,
         }
     }
 
@@ -223,8 +136,7 @@ impl Ledger {
             token: record.token,
             as_outcome: false,
         });
-        let entry = self.new_entry(record, record.amount);
-        self.record_money_in(invoice, entry, keyed)?;
+        self.record_money_in(invoice, self.posting(record), keyed)?;
         if let Some(lost) = &record.dispute {
             let payment = record.id.clone();
             let kind = EntryKind::Dispute { payment };
@@ -232,7 +144,7 @@ impl Ledger {
             dispute.amount = Some(lost.amount);
             dispute.at = lost.at;
             // The payment is recorded, so the command cannot be refused any more.
-            let _ = self.record_loss(invoice, &dispute, true);
+            let _ = self.record_return(invoice, &dispute, true);
         }
         invoice.status_reply()
     }
@@ -245,22 +157,24 @@ impl Ledger {
         charged: &Charged,
     ) -> Result<Reply, Rejection> {
         let mut record = RecordEntry::new(&invoice.id, &charged.reference, EntryKind::Payment);
+        record.amount = charged.amount;
         record.currency = charged.currency;
-        let entry = self.new_entry(&record, charged.amount);
-        self.record_money_in(invoice, entry, Some(keyed))
+        self.record_money_in(invoice, self.posting(&record), Some(keyed))
     }
 
-    fn record_money_in(
+    /// Records a payment or a transfer. It settles the unresolved attempt if that has made it.
+    pub(super) fn record_money_in(
         &mut self,
         invoice: &mut InvoiceHandle,
-        mut entry: Entry,
+        mut payment: Posting,
         keyed: Option<ReportedAttempt>,
     ) -> Result<Reply, Rejection> {
-        let made_by = invoice.attempt_paid_by(&entry.id, keyed);
-        if invoice.has_charge(&entry.id) || invoice.entry(&entry.id).is_some() {
-            return self.repeat_money_in(invoice, &entry.id, keyed, made_by);
+        let account = invoice.account();
+        let made_by = invoice.attempt_paid_by(&payment.id, keyed);
+        if account.book.line(&payment.id).is_some() || account.book.is_void(&payment.id) {
+            return self.repeat_money_in(invoice, &account, &payment, keyed, made_by);
         }
-        invoice.check_entry_limit()?;
+        invoice.check_entry_limit(&account)?;
         let unresolved = invoice.unresolved_attempt().map(|attempt| attempt.number);
         let ended = keyed
             .map(|keyed| keyed.number)
@@ -269,41 +183,40 @@ impl Ledger {
             Some(number) => number,
             None => invoice.next_number()?,
         };
-        let is_the_rest = entry.kind == EntryKind::Transfer && entry.amount.is_none();
-        entry.own = keyed.is_some() || invoice.is_object(&entry.id);
         let attempt = invoice.attempt(number);
-        entry.test |=
-            attempt.is_some_and(|attempt| attempt.terms.as_ref().is_some_and(|terms| !terms.live));
-        entry.amount = entry.amount.or_else(|| match (attempt, keyed) {
+        let invoiced = invoice.submission.as_ref().map(|debt| debt.amount);
+        let implied = match (attempt, keyed) {
             (Some(attempt), _) => attempt.extension.amount,
             (None, Some(_)) => None,
-            (None, None) => AmountMinor::new(invoice.rest()).ok(),
-        });
-        if self.has(Addition::StoredOwners)
-            && let Some(owner) = invoice.owner()
-        {
-            // Today's rules apply to a record of an earlier release too.
-            invoice.adopt(owner);
-        }
-        entry.question = invoice
-            .question_about(&entry, keyed, made_by)
-            .filter(|_| !is_the_rest);
-        let cause = match entry.question {
-            Some(Question::Uncounted | Question::Short | Question::AboveDebt) | None => {
-                MoneyChangeCause::Payment
-            }
+            (None, None) => AmountMinor::new(account.rest()).ok(),
+        };
+        payment.number = Some(number);
+        payment.amount = payment.amount.or(implied).or(invoiced);
+        payment.own = keyed.is_some() || invoice.is_object(&payment.id);
+        payment.test |=
+            attempt.is_some_and(|attempt| attempt.terms.as_ref().is_some_and(|terms| !terms.live));
+        let doubt = invoice
+            .doubt_about(&account, &payment, keyed, made_by)
+            .filter(|_| !payment.pays_rest);
+        let cause = match doubt {
+            Some(Doubt::Unexpected | Doubt::UnexplainedAmount) | None => MoneyChangeCause::Payment,
             Some(_) => MoneyChangeCause::Contradiction,
         };
         let token = keyed.map_or(FencingToken::NONE, |keyed| keyed.token);
         let ends_lease = made_by.is_some() && invoice.is_held_by(keyed);
         self.change_money(invoice, cause, |ledger, invoice| {
-            let reference = entry.id.clone();
+            let reference = payment.id.clone();
+            ledger.append_fact(invoice, FactKind::Entry(Box::new(payment.clone())));
+            if let Some(doubt) = doubt {
+                let entry = reference.clone();
+                ledger.append_fact(invoice, FactKind::Doubted { entry, doubt });
+            }
             let changed = invoice.change();
             changed.charges.push(Charge {
                 reference: reference.clone(),
                 number,
-                amount: entry.amount,
-                currency: entry.currency,
+                amount: payment.amount,
+                currency: payment.currency,
             });
             changed.settle_attempt(number, &reference);
             if made_by.is_some() {
@@ -314,24 +227,20 @@ impl Ledger {
                     changed.cancel_object();
                 }
             }
-            let what = match entry.kind {
+            if payment.own {
+                changed.end_hold();
+            } else {
+                ledger.note_money_in(invoice, &reference);
+            }
+            let what = match payment.kind {
                 EntryKind::Transfer => AuditEvent::MarkedPaid { reference },
                 _ => AuditEvent::Charged { reference },
             };
             ledger.append_audit(what, Some(&invoice.id), token, Some(number));
-            let invoiced = invoice
-                .submission
-                .as_ref()
-                .map(|submission| submission.amount.get());
-            let is_whole = Some(invoice.amount_of(&entry)) == invoiced;
-            if !is_whole || !(entry.own || entry.kind == EntryKind::Transfer) {
-                ledger.audit_entry(invoice, &entry);
+            let is_whole = invoiced.is_some() && payment.amount == invoiced;
+            if !is_whole || !(payment.own || payment.kind == EntryKind::Transfer) {
+                ledger.audit_entry(invoice, &payment);
             }
-            ledger.note_money_in(invoice, &entry);
-            if entry.own {
-                invoice.change().end_hold();
-            }
-            invoice.change().push_entry(entry);
         });
         if ends_lease {
             self.end_lease_by_command(invoice);
@@ -339,16 +248,34 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    /// A known payment changes no sum, but it can be news about the unresolved attempt.
+    /// A known payment changes no sum, but it can be news about the unresolved attempt. Only a
+    /// debit that had failed counts again, because its object has succeeded since.
     fn repeat_money_in(
         &mut self,
         invoice: &mut InvoiceHandle,
-        id: &Reference,
+        account: &Account,
+        payment: &Posting,
         keyed: Option<ReportedAttempt>,
         made_by: Option<AttemptNumber>,
     ) -> Result<Reply, Rejection> {
+        let id = &payment.id;
         let by_holder = invoice.is_held_by(keyed);
-        if invoice.struck(id) {
+        let line = account
+            .book
+            .line(id)
+            .filter(|line| line.kind().is_money_in());
+        let has_failed = |line: &&Line| {
+            line.void
+                .is_some_and(|void| void.reason == VoidReason::Reversed)
+        };
+        if let Some(failed) = line.filter(has_failed) {
+            self.change_money(invoice, MoneyChangeCause::Payment, |ledger, invoice| {
+                ledger.count_again(invoice, failed, payment.date);
+                if let Some(number) = made_by {
+                    invoice.change().settle_attempt(number, id);
+                }
+            });
+        } else if invoice.struck(id) {
             // The provider shows as the attempt's result what an operator has struck.
             if by_holder && (made_by.is_some() || keyed.is_some_and(|keyed| keyed.as_outcome)) {
                 self.put_in_review(invoice, ReviewReason::AttemptNotOpen);
@@ -357,25 +284,15 @@ impl Ledger {
             && invoice
                 .attempt(number)
                 .is_some_and(|attempt| attempt.state != AttemptState::Open)
-            && invoice
-                .entry(id)
-                .is_some_and(|entry| entry.kind.is_money_in() && !entry.own)
+            && line.is_some_and(Line::is_from_outside)
         {
             // It was recorded without its key, and that has withdrawn its own attempt.
             self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
+                let payment = id.clone();
+                ledger.append_fact(invoice, FactKind::Claimed { payment });
                 let changed = invoice.change();
                 changed.settle_attempt(number, id);
                 changed.end_waits(ledger.scalars.now);
-                for entry in changed
-                    .entries_mut()
-                    .iter_mut()
-                    .filter(|entry| entry.id == *id)
-                {
-                    entry.own = true;
-                    entry
-                        .question
-                        .take_if(|question| *question == Question::Uncounted);
-                }
                 let reference = id.clone();
                 let what = AuditEvent::Charged { reference };
                 let none = FencingToken::NONE;
@@ -384,337 +301,169 @@ impl Ledger {
             if by_holder {
                 self.end_lease_by_command(invoice);
             }
+        } else if let Some(line) = line.filter(|_| payment.kind == EntryKind::Payment) {
+            self.verify(invoice, account, line);
         }
         invoice.status_reply()
     }
 
-    fn audit_entry(&mut self, invoice: &Invoice, entry: &Entry) {
-        let invoiced = invoice.submission.as_ref();
+    pub(super) fn audit_entry(&mut self, invoice: &Invoice, entry: &Posting) {
         let what = AuditEvent::EntryRecorded {
             id: entry.id.clone(),
             kind: entry.kind.clone(),
-            amount: invoice.amount_of(entry),
-            currency: entry
-                .currency
-                .or(invoiced.map(|submission| submission.currency)),
+            amount: entry.amount.map_or(0, AmountMinor::get),
+            currency: entry.currency.or(invoice.currency()),
         };
         self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
     }
 
-    /// For entries that a person types. True: this one is recorded already, and counts.
-    fn check_by_hand(invoice: &Invoice, record: &RecordEntry) -> Result<bool, Rejection> {
-        let currency = invoice
-            .submission
-            .as_ref()
-            .map(|submission| submission.currency);
+    /// Checks a transfer or credit note. Returns true if it is a repeat, also of an amount that was
+    /// corrected since. Refuses the id of another entry, and of one that was struck or undone.
+    fn is_typed_again(
+        invoice: &Invoice,
+        account: &Account,
+        record: &RecordEntry,
+    ) -> Result<bool, Rejection> {
+        let currency = invoice.currency();
         match currency {
             None if !invoice.awaits_debt() => {
                 let invoice = invoice.id.clone();
                 return Err(Rejection::NotSubmitted { invoice });
             }
             Some(currency) if record.currency.is_some_and(|named| named != currency) => {
-                return Err(invalid(
-                    "currency",
-                    format!("{currency}, that of the invoice"),
-                ));
+                let bound = format!("{currency}, that of the invoice");
+                return Err(invalid("currency", bound));
             }
             Some(_) | None => {}
         }
-        let known = invoice.entry(&record.id);
-        if invoice.struck(&record.id) || known.as_ref().is_some_and(|known| known.struck) {
-            // Only the word that the invoice is paid brings a struck payment back.
-            let is_paid = record.kind == EntryKind::Transfer && record.amount.is_none();
-            let is_share = invoice.split_from(&record.id).is_some();
-            return if is_paid && !is_share && invoice.struck(&record.id) {
-                Ok(false)
-            } else {
-                Err(invalid("entry_id", "new: an entry with this id was struck"))
-            };
+        if account.book.is_void(&record.id) || invoice.struck(&record.id) {
+            return Err(invalid("entry_id", "new: an entry with this id was struck"));
         }
-        let Some(known) = known else {
-            return Ok(false);
+        let Some(known) = account.book.line(&record.id) else {
+            return invoice.check_room().map(|()| false);
         };
-        let amount = invoice.amount_of(&known);
-        let same_kind =
-            known.kind == record.kind || (known.kind.is_money_in() && record.kind.is_money_in());
-        let same_amount = match record.amount {
-            Some(presented) => presented.get() == amount,
-            None => invoice.balance().due == 0,
+        let is_same_kind = *known.kind() == record.kind
+            || (known.kind().is_money_in() && record.kind.is_money_in());
+        let is_same_amount = match record.amount {
+            Some(amount) => amount.get() == known.amount || invoice.had_amount(&record.id, amount),
+            None => account.balance.due == 0,
         };
-        if same_kind && same_amount {
+        if is_same_kind && is_same_amount {
             return Ok(true);
         }
-        let amount = currency.map_or(amount.to_string(), |currency| {
-            Money::new(amount, currency).to_string()
+        let amount = currency.map_or(known.amount.to_string(), |currency| {
+            Money::new(known.amount, currency).to_string()
         });
-        let kind = known.kind.word();
-        Err(invalid(
-            "entry_id",
-            format!("new: it names a {kind} of {amount}"),
-        ))
+        let bound = format!("new: it names a {} of {amount}", known.kind().word());
+        Err(invalid("entry_id", bound))
     }
 
-    /// Without an amount, the operator says that the invoice is paid.
-    pub(crate) fn record_transfer(
+    /// Records that the customer has paid the rest in another way. The payment is a transfer, and
+    /// takes the next attempt number. A repeat with the same reference changes nothing. Refused
+    /// while an attempt is unresolved or payments are in REVIEW, and for a PAID invoice without a
+    /// gap.
+    pub(crate) fn mark_paid(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        mark: &MarkInvoicePaid,
+    ) -> Result<Reply, Rejection> {
+        let reference = &mark.reference;
+        let mut paid_by = invoice.charges.iter().map(|charge| &charge.reference);
+        if invoice.phase == Phase::Paid && paid_by.any(|recorded| recorded == reference) {
+            return invoice.status_reply();
+        }
+        if invoice.balance().gap == 0 || invoice.phase != Phase::Paid {
+            Self::check_not_charged(invoice)?;
+        }
+        let record = RecordEntry::new(&mark.invoice, reference, EntryKind::Transfer);
+        self.record_transfer(invoice, &record)
+    }
+
+    /// Without an amount, the operator says that the invoice is paid. The transfer then pays all
+    /// that is missing of the whole debt, also of a cancelled invoice.
+    fn record_transfer(
         &mut self,
         invoice: &mut InvoiceHandle,
         record: &RecordEntry,
     ) -> Result<Reply, Rejection> {
-        if Self::check_by_hand(invoice, record)? {
+        if Self::is_typed_again(invoice, &invoice.account(), record)? {
             return invoice.status_reply();
         }
-        let entry = self.new_entry(record, record.amount);
-        if record.amount.is_some() {
-            return self.record_money_in(invoice, entry, None);
+        let mut transfer = self.posting(record);
+        if record.amount.is_none() {
+            let owed = invoice.account_after([self.fact(invoice, FactKind::Requeued)]);
+            let is_amount_unknown =
+                owed.rule_change.is_some() || owed.asked(Question::RefundPurpose).next().is_some();
+            if (owed.rest() == 0 && !invoice.awaits_debt()) || is_amount_unknown {
+                Self::check_not_charged(invoice)?;
+                let bound = if is_amount_unknown {
+                    "set: it is not clear how much is due"
+                } else {
+                    "set: nothing is due on this invoice"
+                };
+                return Err(invalid("amount_minor", bound));
+            }
+            transfer.amount = AmountMinor::new(owed.rest()).ok();
+            transfer.pays_rest = true;
         }
-        let mut paid = Invoice::clone(invoice);
-        paid.entries_mut();
-        paid.owe_again();
-        paid.unstrike(&record.id);
-        paid.end_entry_questions();
-        if paid.rest() == 0 && !paid.awaits_debt() {
-            Self::check_not_charged(invoice)?;
-            return Err(invalid(
-                "amount_minor",
-                "set: nothing is due on this invoice",
-            ));
-        }
-        paid.check_entry_limit()?;
-        paid.next_number()?;
-        *invoice.change() = paid;
-        self.record_money_in(invoice, entry, None)
+        self.record_money_in(invoice, transfer, None)
     }
 
+    /// A credit note is at most what is due. If the request says that it is meant, it may also
+    /// lower what is paid already, and so make a sum to refund.
     fn record_credit_note(
         &mut self,
         invoice: &mut InvoiceHandle,
         record: &RecordEntry,
     ) -> Result<Reply, Rejection> {
-        if Self::check_by_hand(invoice, record)? {
+        let account = invoice.account();
+        if Self::is_typed_again(invoice, &account, record)? {
             return invoice.status_reply();
         }
+        let mut note = self.posting(record);
+        note.amount = note.amount.or(AmountMinor::new(account.rest()).ok());
+        self.check_credit(invoice, &account, note.amount.map(AmountMinor::get))?;
+        invoice.check_entry_limit(&account)?;
+        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
+            ledger.audit_entry(invoice, &note);
+            ledger.append_fact(invoice, FactKind::Entry(Box::new(note)));
+        });
+        invoice.status_reply()
+    }
+
+    /// Refuses to lower the debt by `amount` more, unless the invoice and the request allow that.
+    pub(super) fn check_credit(
+        &self,
+        invoice: &Invoice,
+        account: &Account,
+        amount: Option<u64>,
+    ) -> Result<(), Rejection> {
         if invoice.extension.row.is_some() {
             let bound = "an invoice that comes from no table: lower the amount of its row instead";
             return Err(invalid("invoice_id", bound));
         }
-        let balance = invoice.balance();
-        let due = balance.due + balance.gap;
-        let amount = record.amount.or(AmountMinor::new(invoice.rest()).ok());
-        if amount.is_none_or(|amount| amount.get() > due) && !invoice.awaits_debt() {
+        let (most, what) = if self.context.act.even_if_paid {
+            (account.sums.whole, "is left of the debt")
+        } else {
+            (account.balance.due + account.balance.gap, "is due")
+        };
+        if amount.is_none_or(|amount| amount > most) && !invoice.awaits_debt() {
             return Err(invalid(
                 "amount_minor",
-                format!("at most {due}, which is due"),
+                format!("at most {most}, which {what}"),
             ));
         }
-        invoice.check_entry_limit()?;
-        let entry = self.new_entry(record, amount);
-        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
-            ledger.audit_entry(invoice, &entry);
-            let changed = invoice.change();
-            if let Some(Decision::Accepted { owed }) = &mut changed.extension.decision {
-                *owed -= amount.map_or(0, AmountMinor::get);
-            }
-            changed.push_entry(entry);
-        });
-        invoice.status_reply()
+        Ok(())
     }
+}
 
-    /// Records a refund or a dispute.
-    /// `is_old`: the ledger has only just heard of the payment, so a row may know more.
-    fn record_loss(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        record: &RecordEntry,
-        is_old: bool,
-    ) -> Result<Reply, Rejection> {
-        let id = record.kind.payment();
-        let payment = id.and_then(|id| invoice.entry(id));
-        let Some(payment) = payment.filter(|payment| payment.kind.is_money_in()) else {
-            return if id.is_some_and(|id| invoice.struck(id)) {
-                invoice.status_reply()
-            } else {
-                Err(invalid("payment_id", "that of a recorded payment"))
-            };
-        };
-        match invoice.entry(&record.id) {
-            Some(known) if known.kind == record.kind => return invoice.status_reply(),
-            Some(known) => {
-                return Err(invalid(
-                    "entry_id",
-                    format!("new: it names a {}", known.kind.word()),
-                ));
-            }
-            None => {}
-        }
-        let currency = payment.currency.or(invoice
-            .submission
-            .as_ref()
-            .map(|submission| submission.currency));
-        if record
-            .currency
-            .zip(currency)
-            .is_some_and(|(presented, paid)| presented != paid)
-        {
-            return Err(invalid("currency", "that of the payment"));
-        }
-        let is_dispute = matches!(record.kind, EntryKind::Dispute { .. });
-        let (refunded, disputed) = invoice.taken_from(&invoice.entries(), &payment);
-        let taken = if is_dispute { disputed } else { refunded };
-        if invoice.amount_of(&payment) == 0 {
-            let invoice = invoice.id.clone();
-            return Err(Rejection::NotSubmitted { invoice });
-        }
-        let left = invoice.amount_of(&payment) - taken;
-        let amount = record.amount.map_or(left, |amount| amount.get().min(left));
-        let Ok(amount) = AmountMinor::new(amount) else {
-            return invoice.status_reply();
-        };
-        invoice.check_entry_limit()?;
-        let mut entry = self.new_entry(record, Some(amount));
-        entry.currency = payment.currency;
-        entry.test = payment.test;
-        // A PAID invoice becomes FAILED, so an operator looks at it anyway.
-        let is_open = (is_old || invoice.phase != Phase::Paid)
-            && !invoice.is_given_up()
-            && !invoice.has_closed_row();
-        let has_fallen = invoice.extension.row.iter().any(|row| row.open.is_some());
-        let may_be_counted = invoice.is_counted(&payment.id)
-            || (has_fallen && payment.question == Some(Question::Uncounted));
-        // A worker books the disputes of our own payments.
-        if is_dispute
-            && is_open
-            && !payment.own
-            && may_be_counted
-            && rule!(UncountedPaymentReviewed)
-        {
-            entry.question = Some(Question::Uncounted);
-        }
-        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
-            ledger.audit_entry(invoice, &entry);
-            invoice.change().push_entry(entry);
-            if !is_dispute || payment.struck {
-                return;
-            }
-
-            let taken = currency
-                .map(|currency| Money::new(amount.get(), currency).to_string())
-                .unwrap_or_else(|| amount.to_string());
-            let why = format!(
-                "the bank took back {taken} of {} in {}",
-                payment.id, record.id
-            );
-            invoice.change().notes_mut().reason = Detail::new(&why).ok();
-            if amount.get() == left
-                && rule!(DisputeIsOwedAgain)
-                && let Ok(evidence) = Evidence::new(&why)
-            {
-                ledger.remove_entry(invoice, &payment.id, &evidence);
-            }
-        });
-        invoice.status_reply()
-    }
-
-    /// The entry no longer counts, and the others decide the status.
-    pub(crate) fn strike_entry(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        strike: &StrikePayment,
-    ) -> Result<Reply, Rejection> {
-        match invoice.entry(&strike.reference) {
-            Some(entry) if entry.struck => {}
-            // The payment would stay struck, and a retry would charge its amount again.
-            Some(Entry {
-                kind: EntryKind::Dispute { payment },
-                ..
-            }) if invoice.struck(&payment) => {
-                let bound = format!(
-                    "no dispute of a struck payment: if {payment} stands, mark the invoice as paid with it"
-                );
-                return Err(invalid("reference", bound));
-            }
-            Some(_) => self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
-                ledger.remove_entry(invoice, &strike.reference, &strike.evidence);
-                // Its disputes no longer count, so they must not lower a cancellation's sum.
-                if let Some(kept) = &mut invoice.change().extension.kept_payments {
-                    kept.retain(|payment| payment.id != strike.reference);
-                }
-            }),
-            None if invoice.struck(&strike.reference) => {}
-            None => {
-                let bound = "that of a payment which is recorded for the invoice";
-                return Err(invalid("reference", bound));
-            }
-        }
-        invoice.status_reply()
-    }
-
-    pub(super) fn remove_entry(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        id: &Reference,
-        evidence: &Evidence,
-    ) {
-        let changed = invoice.change();
-        // No worker reports the row of a PAID invoice, and an open one is charged what its row says.
-        let waits_for_row = changed.phase != Phase::Paid;
-        for entry in changed
-            .entries_mut()
-            .iter_mut()
-            .filter(|entry| entry.id == *id)
-        {
-            entry.struck = true;
-            entry.loss_counted = waits_for_row;
-        }
-        let number = changed.strike(id, evidence);
-        if let (Some(Decision::Accepted { owed }), Some(_)) = (changed.decision(), number)
-            && (changed.charges.is_empty() || changed.sums().kept < owed)
-        {
-            changed.extension.decision = None;
-        }
-        let what = AuditEvent::PaymentStruck {
-            reference: id.clone(),
-            evidence: evidence.clone(),
-        };
-        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, number);
-    }
-
-    /// An operator has looked at the payments of an invoice in REVIEW, and they pay it. A second
-    /// payment too many must still be refunded or struck, and a part payment stays a part.
-    pub(crate) fn accept_payments(&mut self, invoice: &mut InvoiceHandle) {
-        let balance = invoice.balance();
-        let is_part =
-            |entry: &Entry| matches!(entry.question, Some(Question::Uncounted | Question::Short));
-        let is_early = |entry: &Entry| entry.question == Some(Question::OtherDebt) && !entry.struck;
-        // A confirmation answers neither question, and would give up the rest.
-        if invoice.share_question().is_some() || invoice.entries().iter().any(is_early) {
-            return;
-        }
-        // A paid row may list our 30 and 50 under other references. Only the operator can know.
-        let is_asked = !invoice.is_of_release_3()
-            && invoice.has_closed_row()
-            && invoice
-                .entries()
-                .iter()
-                .any(|entry| entry.question == Some(Question::Uncounted));
-        let has_rest = balance.due > 0 && invoice.entries().iter().any(is_part);
-        if (has_rest || (invoice.charges.len() > 1 && balance.to_refund > 0)) && !is_asked {
-            return;
-        }
-        self.change_money(invoice, MoneyChangeCause::Other, |_, invoice| {
-            let changed = invoice.change();
-            changed.end_entry_questions();
-            if has_rest {
-                return;
-            }
-            changed.owe_again();
-            if !changed.is_of_release_3() {
-                // We charged 80 for a row of 10, and 70 are refunded. The row gets the 10.
-                changed.assign_refunds();
-            }
-            let BalanceSums { kept, whole, .. } = changed.sums();
-            // Without a decision, the invoice still follows its row. A closed row would ask again.
-            changed.extension.decision =
-                (kept != whole || is_asked).then_some(Decision::Accepted { owed: kept });
-        });
+impl Invoice {
+    /// Whether the entry has had this amount at any time.
+    pub(super) fn had_amount(&self, id: &Reference, wanted: AmountMinor) -> bool {
+        self.journal().iter().any(|fact| match &fact.kind {
+            FactKind::Entry(posting) => posting.id == *id && posting.amount == Some(wanted),
+            FactKind::Corrected { entry, amount, .. } => entry == id && *amount == wanted,
+            _ => false,
+        })
     }
 }

@@ -1,26 +1,43 @@
 //! Decides how much a customer owes on an invoice, and what follows when money moves.
 //!
-//! The debt is the invoice's total, with its currency and customer. Its owner is an operator, an
-//! application or a database table. The owner *states* the debt: it creates the invoice or replaces
-//! its previous version. An entry is a payment, transfer, credit note, refund or dispute. To
-//! *strike* an entry is to void it. See docs/internals/balance.md and docs/internals/debts.md.
+//! An invoice's money is a *journal*: a list of facts that only grows. The balance is a pure
+//! function of it. An entry is a payment, transfer, credit note, refund or dispute. The debt is the
+//! invoice's total, which its owner *states*: an operator, an application or a database table. See
+//! docs/internals/balance.md and docs/internals/debts.md.
 //!
-//! - `balance.rs` and `cancellation.rs` compute the amounts owed, paid and due.
-//! - `entries.rs` records and strikes entries.
-//! - `rebalance.rs` brings the status and the open attempt in line with the balance.
+//! These files compute, and change nothing. Read them in this order:
+//! - `book.rs`: which facts count.
+//! - `balance.rs`: the sums. `row_debt.rs` has the debt of a table's row.
+//! - `refunds.rs`: whether a refund has returned an overpayment, or was a gift.
+//! - `account.rs`: the whole function, with the questions for an operator.
+//! - `next_step.rs`, `movements.rs`, `views.rs`: what readers see.
+//!
+//! These files check a command, and append its facts:
+//! - `entries.rs`: payments, transfers and credit notes. `returns.rs`: refunds and disputes.
+//! - `decisions.rs`: an operator cancels, requeues, or answers a question.
+//! - `undo.rs`: an operator strikes, corrects or undoes.
 //! - `debts.rs` states and corrects debts. `awaited.rs` keeps what arrives before its debt.
-//! - `shares.rs` allocates one payment to several invoices.
+//! - `shares.rs` allocates one payment to several invoices. `splits.rs` has the operator's part.
 //! - `rows.rs` follows the rows of a user's table.
 //! - `orders.rs` handles the charge requests of applications, which the code calls orders.
-//! - `next_step.rs` says what a person must do about an invoice.
+//! - `status.rs` then brings the status and the open attempt in line with the balance.
 
+pub(super) mod account;
 mod awaited;
 mod balance;
-mod cancellation;
+mod book;
 mod debts;
-pub(super) mod entries;
+mod decisions;
+mod entries;
+mod movements;
 mod next_step;
 mod orders;
-pub(super) mod rebalance;
-pub(super) mod rows;
+mod refunds;
+mod returns;
+mod row_debt;
+mod rows;
 mod shares;
+mod splits;
+pub(super) mod status;
+mod undo;
+mod views;

@@ -1,102 +1,148 @@
-//! Says what a person must do next about an invoice. A refund comes last, because each entry that
-//! is still in review can change its sum. Changes nothing.
+//! Says what a person must do next about an invoice. A refund comes last, because each open
+//! question can change its sum. Changes nothing.
 
+use std::cmp::Reverse;
+
+use super::account::{Account, Question};
+use super::book::Line;
 use crate::debt::{InvoiceNextStep, NextStepKind};
-use crate::entry::Question;
-use crate::ids::{InvoiceId, Reference};
+use crate::entry::EntryKind;
+use crate::ids::Reference;
 use crate::ledger::Ledger;
 use crate::ledger::record::state::{Invoice, Phase};
+
+fn step(kind: NextStepKind, entry: Option<&Reference>, amount: u64) -> InvoiceNextStep {
+    InvoiceNextStep {
+        kind,
+        entry: entry.cloned(),
+        amount,
+        other_invoice: None,
+    }
+}
 
 impl Ledger {
     /// Returns what a person must do next about the invoice, or None if it needs no decision.
     /// Outside REVIEW, that is only to state a missing debt, or to record the entries that explain
-    /// a gap. In REVIEW, the order is: state the debt, resolve the attempt, split a payment, decide
-    /// about an entry, refund.
-    pub(crate) fn next_step(&self, invoice: &Invoice) -> Option<InvoiceNextStep> {
-        let step = |kind, entry: Option<&Reference>, amount, other: Option<&InvoiceId>| {
-            let entry = entry.cloned();
-            let other_invoice = other.cloned();
-            Some(InvoiceNextStep {
-                kind,
-                entry,
-                amount,
-                other_invoice,
-            })
-        };
+    /// a gap. In REVIEW, the order is: state the debt, resolve the attempt, choose between the sums
+    /// of two releases, split a payment, decide about an entry, wait for a dispute, refund.
+    pub(crate) fn next_step(
+        &self,
+        invoice: &Invoice,
+        account: &Account,
+    ) -> Option<InvoiceNextStep> {
         let is_in_review = matches!(invoice.phase, Phase::Review(_));
         let is_awaited = invoice.awaits_debt() && invoice.phase == Phase::Ready;
         if is_awaited || (is_in_review && invoice.submission.is_none()) {
-            return step(NextStepKind::StateDebt, None, 0, None);
+            return Some(step(NextStepKind::StateDebt, None, 0));
         }
         if !is_in_review {
-            let gap = invoice.extension.gap.map(|_| invoice.balance().gap);
-            return step(
-                NextStepKind::RecordLostEntries,
-                None,
-                gap.filter(|gap| *gap > 0)?,
-                None,
-            );
+            let gap = account.balance.gap;
+            return (gap > 0).then(|| step(NextStepKind::RecordLostEntries, None, gap));
         }
         if invoice.unresolved_attempt().is_some() {
-            return step(NextStepKind::ResolveAttempt, None, 0, None);
+            return Some(step(NextStepKind::ResolveAttempt, None, 0));
         }
+        if account.rule_change.is_some() {
+            return Some(step(NextStepKind::AcceptNewRules, None, 0));
+        }
+        self.step_about_shares(invoice, account)
+            .or_else(|| step_about_entry(account))
+            .or_else(|| Some(step_about_overpayment(account)))
+    }
+
+    fn step_about_shares(&self, invoice: &Invoice, account: &Account) -> Option<InvoiceNextStep> {
         for offer in invoice.offers() {
             if let Some(other) = self.invoices_awaiting_split(invoice, &offer.id).next() {
-                let lacking = other.sums().lacking();
-                return step(
-                    NextStepKind::SplitPayment,
-                    Some(&offer.id),
-                    lacking,
-                    Some(&other.id),
-                );
+                let lacking = other.account().sums.lacking();
+                return Some(InvoiceNextStep {
+                    other_invoice: Some(other.id.clone()),
+                    ..step(NextStepKind::SplitPayment, Some(&offer.id), lacking)
+                });
             }
         }
-        let sums = invoice.sums();
-        let entries = invoice.entries();
-        if let Some((holder, payment)) = invoice.share_question() {
-            return step(
+        let (holder, payment) = invoice.share_question()?;
+        Some(InvoiceNextStep {
+            other_invoice: Some(holder.clone()),
+            ..step(
                 NextStepKind::TakeShare,
                 Some(payment),
-                sums.lacking(),
-                Some(holder),
-            );
-        }
-        let is_void =
-            invoice.has_closed_row() && invoice.closing().is_some_and(|closing| closing.is_void);
-        let to_refund = sums.balance.to_refund;
-        let asked = entries
-            .iter()
-            .filter(|entry| !entry.struck)
-            .filter_map(|entry| Some((entry, entry.question?)));
-        // The answer about a dispute is a requeue, so it comes after all others.
-        if let Some((entry, question)) = asked.min_by_key(|asked| asked.0.kind.payment().is_some())
-        {
-            let amount = invoice.amount_of(entry);
-            let (kind, amount) = match question {
-                Question::Short => (NextStepKind::RecordLostEntries, sums.balance.due),
-                Question::AboveDebt if invoice.is_given_up() || invoice.extension.row.is_some() => {
-                    (NextStepKind::ConfirmOrStrike, amount)
-                }
-                Question::Uncounted if is_void && to_refund > 0 => {
-                    (NextStepKind::Refund, to_refund)
-                }
-                Question::AboveDebt => (NextStepKind::StateDebt, amount),
-                Question::Uncounted if entry.kind.is_money_in() => {
-                    (NextStepKind::ListPayment, amount)
-                }
-                Question::Uncounted => (NextStepKind::CheckDispute, amount),
-                Question::NotSubmitted
-                | Question::OtherSum
-                | Question::AttemptNotOpen
-                | Question::OtherDebt => (NextStepKind::ConfirmOrStrike, amount),
-            };
-            return step(kind, Some(&entry.id), amount, None);
-        }
-        let newest = invoice.charges.last().map(|charge| &charge.reference);
-        match (to_refund, newest) {
-            (0, None) => step(NextStepKind::ResolveAttempt, None, 0, None),
-            (0, Some(_)) => step(NextStepKind::ConfirmOrStrike, newest, sums.kept, None),
-            (amount, _) => step(NextStepKind::Refund, newest, amount, None),
-        }
+                account.sums.lacking(),
+            )
+        })
     }
+}
+
+fn step_about_entry(account: &Account) -> Option<InvoiceNextStep> {
+    let asked = account.questions.iter().filter_map(|(id, question)| {
+        let is_moot = *question == Question::PaidBeforeCancellation && account.awaits_dispute();
+        Some((account.book.line(id).filter(|_| !is_moot)?, *question))
+    });
+    // Payments come first. The answer about a dispute is a requeue, so it comes last.
+    let (line, question) = asked.min_by_key(|(line, _)| (line.is_dispute(), line.is_refund()))?;
+    let to_refund = account.balance.to_refund;
+    let is_void = (account.row())
+        .is_some_and(|row| row.closed_by.is_some() && row.closing.is_some_and(|row| row.is_void));
+    let (kind, amount) = match question {
+        Question::Short => (NextStepKind::RecordLostEntries, account.balance.due),
+        Question::AboveDebt if account.is_given_up() || account.row.is_some() => {
+            (NextStepKind::ConfirmOrStrike, line.amount)
+        }
+        Question::AboveDebt => (NextStepKind::StateDebt, line.amount),
+        Question::Uncounted if is_void && account.awaits_dispute() => return None,
+        Question::Uncounted if is_void && to_refund > 0 => (NextStepKind::Refund, to_refund),
+        Question::Uncounted if line.is_dispute() => (NextStepKind::CheckDispute, line.amount),
+        Question::Uncounted => (NextStepKind::ListPayment, line.amount),
+        Question::PaidBeforeCancellation => (NextStepKind::KeepOrRefund, to_refund),
+        Question::RefundPurpose => {
+            let (least, most) = &account.returned;
+            (
+                NextStepKind::ExplainRefund,
+                most.by(line).abs_diff(least.by(line)),
+            )
+        }
+        Question::NotSubmitted
+        | Question::OtherSum
+        | Question::AttemptNotOpen
+        | Question::OtherDebt => (NextStepKind::ConfirmOrStrike, line.amount),
+    };
+    Some(step(kind, Some(line.id()), amount))
+}
+
+fn step_about_overpayment(account: &Account) -> InvoiceNextStep {
+    let to_refund = account.balance.to_refund;
+    if let Some(dispute) = (account.book.open_disputes.first()).filter(|_| account.awaits_dispute())
+    {
+        let excess = account.sums.balance.to_refund;
+        return step(NextStepKind::AwaitDispute, Some(&dispute.id), excess);
+    }
+    if to_refund > 0 {
+        let payment = safest_to_refund(account, to_refund).map(Line::id);
+        return step(NextStepKind::Refund, payment, to_refund);
+    }
+    match account.received().last() {
+        Some(newest) => step(
+            NextStepKind::ConfirmOrStrike,
+            Some(newest.id()),
+            account.sums.covered,
+        ),
+        None => step(NextStepKind::ResolveAttempt, None, 0),
+    }
+}
+
+/// Returns the payment from which `amount` is best refunded.
+///
+/// A bank can return a debit even after its refund, so the merchant would lose it twice. Stripe
+/// refunds no disputed payment. Of the others, one that is large enough comes first. Then a card
+/// goes before a transfer, because its refund also rules out its dispute. Last, the newest wins.
+fn safest_to_refund(account: &Account, amount: u64) -> Option<&Line> {
+    let refundable = account.book.payments().filter(|payment| payment.left() > 0);
+    refundable.min_by_key(|payment| {
+        (
+            payment.is_debit,
+            payment.lost > 0,
+            payment.left() < amount,
+            *payment.kind() == EntryKind::Transfer,
+            Reverse(payment.position),
+        )
+    })
 }

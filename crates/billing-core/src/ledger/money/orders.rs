@@ -125,7 +125,9 @@ impl Ledger {
             .as_ref()
             .map(|submission| submission.due_at)
             .map_or(0, |at| self.wall_earliest().ms_until(at));
-        if due_in_ms > 0 && order.is_none() {
+        let grace_ms = (invoice.extension.grace_until).map_or(0, |until| now.ms_until(until));
+        let due_in_ms = grace_ms.max(if order.is_none() { due_in_ms } else { 0 });
+        if due_in_ms > 0 {
             let invoice = id.clone();
             return Err(Rejection::NotDue { invoice, due_in_ms });
         }
@@ -182,6 +184,7 @@ impl Ledger {
         }
         changed.phase = Phase::Ready;
         changed.next_try = self.scalars.now;
+        changed.extension.suspended = None;
         let id = Some(&invoice.id);
         self.append_audit(AuditEvent::ChargeRequested, id, FencingToken::NONE, None);
         Reply::Submitted { unchanged: false }
@@ -485,7 +488,7 @@ impl Invoice {
                 .iter()
                 .any(|order| order.stage == OrderStage::Charging)
             && object.is_none()
-            && !self.has_entries()
+            && !self.has_balance()
             && !self.has_withdrawn_attempt()
     }
 
@@ -546,7 +549,7 @@ impl Invoice {
 
     /// Lets the application request a charge again after a review, if the invoice is open and no
     /// money went back.
-    pub(super) fn reopen_order(&mut self) {
+    pub(crate) fn reopen_order(&mut self) {
         if matches!(self.phase, Phase::Ready | Phase::Failed)
             && !self.has_lost_money()
             && let Some(order) = &mut self.extension.order

@@ -1,15 +1,16 @@
 //! Follows the invoices that come from a user's database table, which is called their source.
 //!
 //! A worker reports each row: its open amount, and the payments that it *counts*, which means that
-//! the table has already taken them into account. The ledger never guesses whether it counts
-//! another payment, and marks that entry for review with a [`Question`]. A *loss* is a dispute or a
-//! struck payment. A row is *closed* if it owes nothing.
+//! the table has already taken them into account. A report that says something new is a fact of the
+//! journal, and `row_debt.rs` works out what it means. A row is *closed* if it owes nothing.
 
-use super::rebalance::MoneyChangeCause;
+use super::row_debt::disputed_outside_payment;
+use super::status::MoneyChangeCause;
 use crate::command::{RegisterSource, ReportRow, StateDebt, SubmitInvoice};
 use crate::debt::{Owner, RegisteredSource};
-use crate::entry::{Closing, Decision, Entry, EntryKind, Question, Row};
+use crate::entry::{Closing, Row};
 use crate::ids::{AmountMinor, FencingToken, Reference, SourceId, WallTime};
+use crate::journal::FactKind;
 use crate::ledger::attempt::invoices::check_same_bill;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -21,7 +22,7 @@ use crate::reply::Reply;
 use crate::rule;
 
 /// Refuses a report that lists more than [`ENTRIES_MAX`] payments.
-pub(crate) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
+fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
     if report.counted.len() > ENTRIES_MAX {
         return Err(invalid("counted_payment_ids", "at most 64 ids"));
     }
@@ -82,6 +83,10 @@ impl Ledger {
                 invoice.check_source(&report.source)?;
             }
             let follows_row = invoice.follows_row(report)?;
+            let row = invoice.row_after(report, ledger.wall_latest());
+            if invoice.extension.row.as_deref() != Some(&row) {
+                invoice.check_room()?;
+            }
             let reply = if follows_row {
                 UNCHANGED
             } else {
@@ -110,63 +115,40 @@ impl Ledger {
     /// Stores what the row of a submitted invoice shows. Ignores a report that changes nothing, and
     /// most reports of a PAID invoice: see `ignores`.
     ///
-    /// If the report can change the amount due, marks for review the payments that the row may or
-    /// may not count, audits the change, and lets the balance decide the status. That may withdraw
-    /// the open attempt. Returns `reply`, or `Corrected` in place of "unchanged" in that case.
-    pub(crate) fn follow_row(
+    /// If the report can change the amount due, audits it, and lets the balance decide the status.
+    /// That may withdraw the open attempt. Returns `reply`, or `Corrected` in place of "unchanged"
+    /// in that case.
+    fn follow_row(
         &mut self,
         invoice: &mut InvoiceHandle,
         report: &ReportRow,
         reply: Reply,
     ) -> Reply {
-        let submit = &report.submit;
         let is_fixed = !invoice.is_untouched() || report.closed;
-        let row = invoice.row_after(report, self.wall_latest());
-        let known = invoice.extension.row.as_deref();
-        if known == Some(&row) || invoice.ignores(&row) {
+        let row = Box::new(invoice.row_after(report, self.wall_latest()));
+        let known = invoice.extension.row.as_ref();
+        if known == Some(&row) || self.ignores(invoice, &row) {
             return reply;
         }
         let is_same_debt = known.map_or(row.open.is_none() && !report.closed, |known| {
             (known.open, &known.closed_by, known.closing) == (row.open, &row.closed_by, row.closing)
         });
-        let has_payments = invoice
-            .entries()
-            .iter()
-            .any(|entry| entry.kind.is_money_in());
+        let has_payments = invoice.has_balance()
+            && (invoice.account().book.lines.iter()).any(|line| line.kind().is_money_in());
         if (is_same_debt || !is_fixed) && !has_payments {
-            invoice.change().extension.row = Some(Box::new(row));
+            if invoice.has_journal() {
+                self.append_fact(invoice, FactKind::RowReported(row.clone()));
+            }
+            invoice.change().extension.row = Some(row);
             return reply;
         }
-        let has_new_amount = known.and_then(|known| known.open) != row.open;
-        let has_new_sums = has_new_amount
-            || invoice.has_closed_row()
-            || known.is_none_or(|known| known.counted != row.counted);
+        let open = if report.closed {
+            0
+        } else {
+            report.submit.amount.get()
+        };
         self.change_money(invoice, MoneyChangeCause::Answer, |ledger, invoice| {
-            let changed = invoice.change();
-            let whole_before = changed.sums().whole;
-            changed.extension.row = Some(Box::new(row));
-            if !report.closed {
-                changed.note_counted_losses(report, has_new_sums, whole_before);
-            }
-            let is_short = |entry: &Entry| {
-                entry.question == Some(Question::Short) && report.counted.contains(&entry.id)
-            };
-            if report.closed && !report.void && changed.entries().iter().any(is_short) {
-                // A restore has lost why less was due. The row shows that our payment was the rest.
-                let owed = changed.balance().owed;
-                changed
-                    .extension
-                    .decision
-                    .get_or_insert(Decision::Accepted { owed });
-            }
-            for entry in changed.entries_mut() {
-                entry.compare_with(report, has_new_amount);
-            }
-            let open = if report.closed {
-                0
-            } else {
-                submit.amount.get()
-            };
+            ledger.append_fact(invoice, FactKind::RowReported(row));
             let what = AuditEvent::RowChanged { open };
             ledger.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
         });
@@ -175,33 +157,27 @@ impl Ledger {
             reply => reply,
         }
     }
-}
 
-impl Entry {
-    /// Marks this entry for review if the row may or may not count it, and clears the mark once the
-    /// report settles that.
-    fn compare_with(&mut self, report: &ReportRow, has_new_amount: bool) {
-        match &self.kind {
-            EntryKind::Dispute { .. } => {
-                if self.loss_counted || report.closed {
-                    self.question = None;
-                }
-            }
-            EntryKind::Payment | EntryKind::Transfer if report.counted.contains(&self.id) => {
-                self.question.take_if(|question| {
-                    !matches!(
-                        question,
-                        Question::OtherSum | Question::OtherDebt | Question::AboveDebt
-                    )
-                });
-            }
-            EntryKind::Payment | EntryKind::Transfer => {
-                if (!self.own || has_new_amount) && rule!(UncountedPaymentReviewed) {
-                    self.question.get_or_insert(Question::Uncounted);
-                }
-            }
-            EntryKind::CreditNote | EntryKind::Refund { .. } => {}
+    /// Whether the invoice is PAID and this row must not change it.
+    ///
+    /// A row shows payments and disputes only some time after the ledger. So it changes a PAID
+    /// invoice only if it says that a payment was not owed, or that it had counted a lost one.
+    fn ignores(&self, invoice: &Invoice, row: &Row) -> bool {
+        if invoice.phase != Phase::Paid {
+            return false;
         }
+        let assumed = FactKind::RowAssumed(Box::new(row.clone()));
+        let after = invoice.account_after([self.fact(invoice, assumed)]);
+        let balance = after.sums.balance;
+        let is_overpaid = balance.to_refund > 0
+            && after
+                .received()
+                .any(|payment| !after.is_listed(payment.id()));
+        let asks_for_loss = row.closed_by.is_none()
+            && balance.due > 0
+            && (after.book.counted())
+                .any(|line| disputed_outside_payment(&after.book, line).is_some());
+        !(is_overpaid || asks_for_loss)
     }
 }
 
@@ -229,7 +205,7 @@ impl Invoice {
     ///
     /// In that case it refuses another customer or currency, and another amount while the invoice
     /// has credit notes.
-    pub(crate) fn follows_row(&self, report: &ReportRow) -> Result<bool, Rejection> {
+    fn follows_row(&self, report: &ReportRow) -> Result<bool, Rejection> {
         let is_fixed = !self.is_untouched() || report.closed;
         let Some(known) = self.submission.as_ref().filter(|_| is_fixed) else {
             return Ok(false);
@@ -247,70 +223,6 @@ impl Invoice {
         Ok(true)
     }
 
-    /// Notes which disputes and struck payments the amount of an open row includes. After any
-    /// change of the row's sums it includes them all, except a loss on our own payment: a worker
-    /// may have failed to write that to the table, so the row must list it.
-    fn note_counted_losses(&mut self, report: &ReportRow, has_new_sums: bool, whole_before: u64) {
-        let entries = self.entries_mut();
-        let own: Vec<_> = entries
-            .iter()
-            .filter(|entry| entry.own && !entry.struck)
-            .map(|entry| entry.id.clone())
-            .collect();
-        let own_payment = |entry: &Entry| own.iter().find(|id| entry.kind.payment() == Some(id));
-        let is_listed = |id: &Reference| report.counted.contains(id);
-        for entry in entries {
-            entry.loss_counted = match own_payment(entry) {
-                Some(payment) => is_listed(payment) && (entry.loss_counted || is_listed(&entry.id)),
-                None => entry.loss_counted || has_new_sums,
-            };
-        }
-        // The row's total has risen, so the application has written the loss to the table itself.
-        if self.sums().whole > whole_before {
-            for entry in self.entries_mut() {
-                entry.loss_counted |= own_payment(entry).is_some_and(is_listed);
-            }
-        }
-    }
-
-    /// Returns the payment that this entry disputes, if billingd has not made that payment and the
-    /// dispute is not struck.
-    fn outside_payment_disputed_by<'a>(&self, entry: &'a Entry) -> Option<&'a Reference> {
-        let EntryKind::Dispute { payment } = &entry.kind else {
-            return None;
-        };
-        let is_outside = self
-            .entries()
-            .iter()
-            .any(|entry| entry.id == *payment && !entry.own);
-        (is_outside && !entry.struck).then_some(payment)
-    }
-
-    /// Marks the dispute of another program's payment for review if the sums of a closed row may
-    /// include it already. Clears the mark otherwise.
-    ///
-    /// For example, a row of 80 is paid, and then asks for 50 again, which a transfer pays. Only
-    /// now does the ledger hear of a dispute of 50. The row's sums exceed the stated debt, so they
-    /// may include it.
-    pub(super) fn question_disputes_of_paid_row(&mut self) {
-        if !self.has_closed_row() || self.is_of_release_3() {
-            return;
-        }
-        let sums = self.sums();
-        let stated = self.submission.as_ref();
-        let is_unclear = sums.balance.due > 0
-            && stated.is_some_and(|submission| submission.amount.get() < sums.whole);
-        for (nth, entry) in self.entries().into_owned().iter().enumerate() {
-            if let Some(payment) = self.outside_payment_disputed_by(entry) {
-                let mut row = self.extension.row.iter();
-                let is_asked = is_unclear
-                    && !entry.loss_counted
-                    && row.any(|row| row.counted.contains(payment));
-                self.entries_mut()[nth].question = is_asked.then_some(Question::Uncounted);
-            }
-        }
-    }
-
     /// Returns the row to store after this report. A closed row keeps its last open amount, which
     /// says whether its payments cover it.
     fn row_after(&self, report: &ReportRow, now: WallTime) -> Row {
@@ -321,7 +233,8 @@ impl Invoice {
         counted.dedup();
         let source = report.source.clone();
         let remainder = report.remainder;
-        let earlier = self.closing().filter(|_| self.has_closed_row());
+        let last_closing = known.and_then(|row| row.closing);
+        let earlier = last_closing.filter(|_| self.has_closed_row());
         let closing = Closing {
             at: earlier.map_or(now, |closing| closing.at),
             is_void: report.void,
@@ -343,31 +256,8 @@ impl Invoice {
                 remainder,
                 counted,
                 closed_by: None,
-                closing: self.closing(),
+                closing: last_closing,
             }
         }
-    }
-
-    /// Whether the invoice is PAID and this row must not change it.
-    ///
-    /// A row shows payments and disputes only some time after the ledger. So it changes a PAID
-    /// invoice only if it says that a payment was not owed, or that it had counted a lost one.
-    fn ignores(&self, row: &Row) -> bool {
-        if self.phase != Phase::Paid {
-            return false;
-        }
-        let mut after = self.clone();
-        after.entries_mut();
-        after.extension.row = Some(Box::new(row.clone()));
-        let is_uncounted = |entry: &Entry| {
-            entry.kind.is_money_in() && !entry.struck && !after.is_counted(&entry.id)
-        };
-        let balance = after.balance();
-        let is_overpaid = balance.to_refund > 0 && after.entries().iter().any(is_uncounted);
-        let is_outside_loss = |entry: &Entry| self.outside_payment_disputed_by(entry).is_some();
-        let asks_for_loss = row.closed_by.is_none()
-            && balance.due > 0
-            && self.entries().iter().any(is_outside_loss);
-        !(is_overpaid || asks_for_loss)
     }
 }

@@ -1,4 +1,5 @@
-//! Allocates one payment to several invoices. The part that goes to another invoice is a *share*.
+//! Finds the invoices that one payment may be meant for. The part that goes to another invoice is a
+//! *share*, and `splits.rs` moves it.
 //!
 //! The ledger puts the invoices that a payment could be meant for into REVIEW, and only an operator
 //! splits the payment. An *offer* is such a payment, as its own invoice stores it. A *question* is
@@ -7,14 +8,13 @@
 //!
 //! In this file, `holder` is the invoice on which a payment is recorded, and not a lease holder.
 
-use super::rebalance::MoneyChangeCause;
-use crate::command::{RecordEntry, RecordMoney, SplitPayment};
+use super::account::Account;
+use super::status::MoneyChangeCause;
+use crate::command::RecordMoney;
 use crate::debt::{SharedPayment, Sharing};
-use crate::entry::{Entry, EntryKind};
-use crate::ids::{AmountMinor, Evidence, FencingToken, InvoiceId, Reference};
+use crate::ids::{InvoiceId, Reference};
 use crate::ledger::Ledger;
 use crate::ledger::query::listing::SearchKey;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::limits::{ENTRIES_MAX, LISTED_ASKED_MAX, LISTED_INVOICES_MAX};
@@ -23,7 +23,7 @@ use crate::reply::Reply;
 use crate::rule;
 
 /// The invoice on which a payment is recorded, and the payment's id.
-type RecordedPayment = (InvoiceId, Reference);
+pub(super) type RecordedPayment = (InvoiceId, Reference);
 
 impl Ledger {
     /// Records an entry that may arrive before its debt, or name several invoices. If a payment
@@ -85,25 +85,31 @@ impl Ledger {
     }
 
     /// Notes a transfer or another program's payment for `follow_shared_payments`, because it may
-    /// overpay its invoice. Ignores other entries.
-    pub(super) fn note_money_in(&mut self, invoice: &Invoice, entry: &Entry) {
-        if entry.is_from_outside() {
-            let payment = (invoice.id.clone(), entry.id.clone());
-            self.context.money_in.push(payment);
-        }
+    /// overpay its invoice.
+    pub(super) fn note_money_in(&mut self, invoice: &Invoice, payment: &Reference) {
+        let payment = (invoice.id.clone(), payment.clone());
+        self.context.money_in.push(payment);
     }
 
     /// Notes for `follow_shared_payments` that the money of an invoice with shared payments has
-    /// changed.
-    pub(super) fn note_shared_change(&mut self, invoice: &Invoice) {
-        if let Some(sharing) = &invoice.extension.sharing {
-            let holders = sharing
-                .received
-                .iter()
-                .chain(&sharing.questions)
-                .map(|payment| &payment.0)
-                .chain([&invoice.id]);
-            self.context.sharing.extend(holders.cloned());
+    /// changed. Ends its wait for the shares of other invoices once nothing is unpaid: a transfer
+    /// of 50 may have paid this invoice of 50 meanwhile.
+    pub(super) fn follow_shared_change(&mut self, invoice: &mut InvoiceHandle, account: &Account) {
+        let Some(sharing) = &invoice.extension.sharing else {
+            return;
+        };
+        let holders = sharing
+            .received
+            .iter()
+            .chain(&sharing.questions)
+            .map(|payment| &payment.0)
+            .chain([&invoice.id]);
+        self.context.sharing.extend(holders.cloned());
+        if invoice.share_question().is_some() && account.sums.lacking() == 0 {
+            let id = invoice.id.clone();
+            invoice
+                .change()
+                .change_sharing(|sharing| sharing.questions.retain(|(holder, _)| *holder == id));
         }
     }
 
@@ -126,7 +132,7 @@ impl Ledger {
                 .and_then(|invoice| invoice.extension.sharing.clone());
             for offer in sharing.into_iter().flat_map(|sharing| sharing.offered) {
                 let payment = (holder.clone(), offer.id.clone());
-                self.follow_losses(&payment, &offer.shares);
+                self.update_shares(&payment, MoneyChangeCause::Other);
                 self.end_idle_questions(&payment, offer.listed.is_some());
             }
         }
@@ -138,7 +144,7 @@ impl Ledger {
     fn review_covered_invoices(&mut self, payment: &RecordedPayment) {
         let others = self
             .invoice(&payment.0)
-            .filter(|invoice| invoice.excess() > 0)
+            .filter(|invoice| invoice.account().sums.excess() > 0)
             .into_iter()
             .flat_map(|invoice| self.related_invoices(invoice));
         for other in others.map(|other| other.id.clone()).collect::<Vec<_>>() {
@@ -152,9 +158,15 @@ impl Ledger {
         let (Some(paid), Some(open)) = (self.invoice(holder), self.invoice(other)) else {
             return;
         };
-        let excess = paid.excess().min(paid.left_of(id));
+        let account = paid.account();
+        let excess = account.sums.excess().min(paid.left_of(id));
         let is_covered = open.currency() == paid.currency() && open.balance().due <= excess;
-        if is_covered && rule!(SharedPaymentReviewed) && self.review_for_split(other, payment) {
+        let is_decided = account.book.share(id, other).is_some();
+        if is_covered
+            && !is_decided
+            && rule!(SharedPaymentReviewed)
+            && self.review_for_split(other, payment)
+        {
             self.with_existing_invoice(holder, |_, invoice| {
                 invoice.change().offer_mut(id);
             });
@@ -190,14 +202,16 @@ impl Ledger {
                 .as_ref()
                 .map(|submission| submission.amount.get());
             for entry in paid
-                .entries()
+                .account()
+                .book
+                .lines
                 .iter()
-                .filter(|entry| entry.is_from_outside())
+                .filter(|line| line.is_from_outside())
             {
-                let fits_its_invoice = Some(paid.amount_of(entry)) == invoiced;
-                let was_due = has_due_date && Some(bill.due_at) <= entry.at;
-                if (was_due || !fits_its_invoice) && new.entry(&entry.id).is_none() {
-                    payments.push((paid.id.clone(), entry.id.clone()));
+                let fits_its_invoice = Some(entry.amount) == invoiced;
+                let was_due = has_due_date && Some(bill.due_at) <= entry.at();
+                if (was_due || !fits_its_invoice) && new.account().book.line(entry.id()).is_none() {
+                    payments.push((paid.id.clone(), entry.id().clone()));
                 }
             }
         }
@@ -233,13 +247,13 @@ impl Ledger {
             .filter(move |invoice| invoice.awaits_split(&payment))
     }
 
-    fn offer(&self, holder: &InvoiceId, id: &Reference) -> Option<&SharedPayment> {
+    pub(super) fn offer(&self, holder: &InvoiceId, id: &Reference) -> Option<&SharedPayment> {
         self.invoice(holder)?.offers().find(|offer| offer.id == *id)
     }
 
     /// Puts an invoice into REVIEW until an operator splits this payment. Returns false, and
     /// changes nothing, if the invoice is unknown or nothing is due on it.
-    fn review_for_split(&mut self, id: &InvoiceId, payment: &RecordedPayment) -> bool {
+    pub(super) fn review_for_split(&mut self, id: &InvoiceId, payment: &RecordedPayment) -> bool {
         if self
             .invoice(id)
             .is_none_or(|invoice| invoice.balance().due == 0)
@@ -248,9 +262,7 @@ impl Ledger {
         }
         self.with_existing_invoice(id, |ledger, invoice| {
             ledger.change_money(invoice, MoneyChangeCause::Other, |_, invoice| {
-                let has_failed = invoice.has_failed();
                 let sharing = invoice.change().extension.sharing.get_or_insert_default();
-                sharing.was_failed |= has_failed;
                 if !sharing.questions.contains(payment) && sharing.questions.len() < ENTRIES_MAX {
                     sharing.questions.push(payment.clone());
                 }
@@ -261,24 +273,16 @@ impl Ledger {
 
     /// Ends the invoice's wait for the split of this payment. An invoice that is still open goes on
     /// as before the review.
-    fn end_split_review(&mut self, invoice: &mut InvoiceHandle, payment: &RecordedPayment) {
-        if !invoice.awaits_split(payment) {
-            return;
+    pub(super) fn end_split_review(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        payment: &RecordedPayment,
+    ) {
+        if invoice.awaits_split(payment) {
+            self.change_money(invoice, MoneyChangeCause::SplitDecided, |_, invoice| {
+                invoice.change().stop_awaiting(payment);
+            });
         }
-        let extension = &invoice.extension;
-        let stays_failed = extension.sharing.iter().any(|sharing| sharing.was_failed)
-            || extension.order.iter().any(|order| order.caller_retries);
-        let cause = if stays_failed {
-            MoneyChangeCause::Other
-        } else {
-            MoneyChangeCause::Answer
-        };
-        self.change_money(invoice, cause, |_, invoice| {
-            invoice
-                .change()
-                .change_sharing(|sharing| sharing.questions.retain(|question| question != payment));
-        });
-        invoice.change().reopen_order();
     }
 
     /// Ends the reviews for a payment that has nothing left to split, or that no other invoice
@@ -292,7 +296,9 @@ impl Ledger {
             .invoices_awaiting_split(paid, id)
             .map(|invoice| invoice.id.clone())
             .collect();
-        if !asked.is_empty() && paid.left_of(id) > 0 && (lists_others || paid.excess() > 0) {
+        let has_excess = paid.account().sums.excess() > 0;
+        let has_shares = !paid.recipients_of(id).is_empty();
+        if !asked.is_empty() && paid.left_of(id) > 0 && (lists_others || has_excess) {
             return;
         }
         for other in asked.iter().chain([holder]) {
@@ -301,211 +307,11 @@ impl Ledger {
             });
         }
         self.with_existing_invoice(holder, |_, invoice| {
-            let is_needed =
-                |offer: &SharedPayment| offer.id != *id || lists_others || !offer.shares.is_empty();
+            let is_needed = |offer: &SharedPayment| offer.id != *id || lists_others || has_shares;
             invoice
                 .change()
                 .change_sharing(|sharing| sharing.offered.retain(is_needed));
         });
-    }
-
-    /// Moves a part of a payment to another invoice, as an operator has decided, and ends that
-    /// invoice's wait for the split. For example, 50 of a payment of 130 go to the other invoice,
-    /// as a transfer with the payment's id.
-    ///
-    /// Without an amount, only the wait ends. A repeat changes nothing. Refuses a payment that
-    /// billingd has made, another currency, and more than is left of the payment or unpaid on the
-    /// other invoice. Replies with the other invoice's status.
-    pub(crate) fn split_payment(&mut self, split: &SplitPayment) -> Result<Reply, Rejection> {
-        let payment = (split.invoice.clone(), split.payment.clone());
-        let share = self.share_to_record(split)?;
-        let amount = split.amount.map_or(0, AmountMinor::get);
-        if share.is_some()
-            || self
-                .invoice(&split.to)
-                .is_some_and(|invoice| invoice.awaits_split(&payment))
-        {
-            let payment = split.payment.clone();
-            let to = split.to.clone();
-            let what = AuditEvent::PaymentSplit {
-                payment,
-                to,
-                amount,
-            };
-            self.append_audit(what, Some(&split.invoice), FencingToken::NONE, None);
-        }
-        if share.is_some() {
-            self.with_existing_invoice(&split.invoice, |ledger, invoice| {
-                ledger.change_money(invoice, MoneyChangeCause::Answer, |_, invoice| {
-                    let offer = invoice.change().offer_mut(&split.payment);
-                    offer.shares.push((split.to.clone(), amount));
-                });
-            });
-        }
-        self.context.sharing.insert(split.invoice.clone());
-        self.with_existing_invoice(&split.to, |ledger, invoice| {
-            ledger.end_split_review(invoice, &payment);
-            if let Some(share) = &share {
-                ledger.record_kind(invoice, share)?;
-
-                invoice
-                    .change()
-                    .change_sharing(|sharing| sharing.received.push(payment.clone()));
-            }
-            invoice.status_reply()
-        })
-    }
-
-    /// Checks a split, and returns the transfer to record on the receiving invoice. Returns None if
-    /// the split moves no money, or is a repeat.
-    fn share_to_record(&self, split: &SplitPayment) -> Result<Option<RecordEntry>, Rejection> {
-        let invoice = split.invoice.clone();
-        let id = &split.payment;
-        let from = self
-            .invoice(&split.invoice)
-            .ok_or(Rejection::NotFound { invoice })?;
-        let entry = from
-            .entry(id)
-            .filter(Entry::is_from_outside)
-            .ok_or_else(|| {
-                invalid(
-                    "entry_id",
-                    "that of a transfer, or of a payment that billingd has not made",
-                )
-            })?;
-        let to = self
-            .invoice(&split.to)
-            .filter(|to| to.id != from.id && to.submission.is_some())
-            .ok_or_else(|| invalid("to_invoice_id", "that of another invoice"))?;
-        let given = self
-            .offer(&from.id, id)
-            .into_iter()
-            .flat_map(|offer| &offer.shares)
-            .find(|share| share.0 == to.id)
-            .map_or(0, |share| share.1);
-        let amount = split.amount.map_or(0, AmountMinor::get);
-        if amount == given {
-            return Ok(None);
-        }
-        if given > 0 || to.has_charge(id) || to.entry(id).is_some() {
-            return Err(invalid(
-                "to_invoice_id",
-                "that of an invoice that never had this payment",
-            ));
-        }
-        if entry.currency.or(from.currency()) != to.currency() {
-            return Err(invalid(
-                "to_invoice_id",
-                "that of an invoice in the payment's currency",
-            ));
-        }
-        let most = from.left_of(id).min(to.sums().lacking());
-        if amount > most {
-            let bound = format!("at most {most}, by the payment's rest and the other invoice's");
-            return Err(invalid("amount_minor", bound));
-        }
-        to.check_entry_limit()?;
-        to.next_number()?;
-        let mut share = RecordEntry::new(&to.id, id, EntryKind::Transfer);
-        share.amount = split.amount;
-        share.at = entry.at;
-        share.test = entry.test;
-        Ok(Some(share))
-    }
-
-    /// Passes the disputes of a split payment on to its shares. The payment's own invoice loses its
-    /// part first. A share that an operator has struck returns to that invoice.
-    ///
-    /// For example, the bank takes 100 of 130 back, of which 50 went to another invoice. The first
-    /// invoice loses its 80, and the other one 20.
-    fn follow_losses(&mut self, (holder, id): &RecordedPayment, shares: &[(InvoiceId, u64)]) {
-        let Some(paid) = self.invoice(holder) else {
-            return;
-        };
-        let entries = paid.entries();
-        let mut left = paid
-            .entry(id)
-            .filter(|entry| !entry.struck)
-            .map_or(0, |entry| {
-                paid.amount_of(&entry) - paid.taken_from(&entries, &entry).1
-            });
-        let kind = EntryKind::Dispute {
-            payment: id.clone(),
-        };
-        let disputes: Vec<_> = entries
-            .iter()
-            .filter(|entry| entry.kind == kind)
-            .cloned()
-            .collect();
-        for (to, amount) in shares {
-            let lost = amount.saturating_sub(left);
-            left = left.saturating_sub(*amount);
-            let has_share = self.with_existing_invoice(to, |ledger, invoice| {
-                ledger.lower_share(invoice, id, lost, &disputes)
-            });
-            if !has_share && lost == 0 {
-                self.with_existing_invoice(holder, |ledger, invoice| {
-                    ledger.change_money(invoice, MoneyChangeCause::Other, |_, invoice| {
-                        invoice
-                            .change()
-                            .offer_mut(id)
-                            .shares
-                            .retain(|share| share.0 != *to);
-                    });
-                });
-            }
-        }
-    }
-
-    /// Records disputes on a share until they add up to `lost`, or strikes the share if it cannot.
-    /// Returns false if the share was struck before.
-    fn lower_share(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        id: &Reference,
-        lost: u64,
-        disputes: &[Entry],
-    ) -> bool {
-        let Some(share) = invoice.entry(id).filter(|entry| !entry.struck) else {
-            return false;
-        };
-        for won in disputes.iter().filter(|dispute| dispute.struck) {
-            self.strike_with_payment(invoice, &won.id);
-        }
-        let dispute = disputes.iter().rfind(|dispute| !dispute.struck);
-        let recorded = invoice.taken_from(&invoice.entries(), &share).1;
-        let Ok(more) = AmountMinor::new(lost.saturating_sub(recorded)) else {
-            return true;
-        };
-        let is_recorded = dispute
-            .filter(|dispute| invoice.entry(&dispute.id).is_none())
-            .is_some_and(|dispute| {
-                let mut record = RecordEntry::new(&invoice.id, &dispute.id, dispute.kind.clone());
-                record.amount = Some(more);
-                record.at = dispute.at;
-                self.record_kind(invoice, &record).is_ok()
-            });
-        if !is_recorded {
-            self.strike_with_payment(invoice, id);
-        }
-        true
-    }
-
-    fn strike_with_payment(&mut self, invoice: &mut InvoiceHandle, id: &Reference) {
-        if invoice.entry(id).is_some_and(|entry| !entry.struck)
-            && let Ok(evidence) = Evidence::new("it no longer counts on the invoice of its payment")
-        {
-            self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
-                ledger.remove_entry(invoice, id, &evidence);
-            });
-        }
-    }
-}
-
-impl Entry {
-    /// Whether it is a transfer, or a payment that billingd has not made.
-    fn is_from_outside(&self) -> bool {
-        self.kind.is_money_in() && !self.own
     }
 }
 
@@ -516,34 +322,6 @@ impl Invoice {
         self.extension.sharing.as_ref()?.questions.first()
     }
 
-    /// Ends the invoice's wait for shares of other invoices' payments once nothing is unpaid. For
-    /// example, a transfer of 50 has paid this invoice of 50 meanwhile.
-    pub(super) fn end_idle_share_questions(&mut self) {
-        if self.share_question().is_some() && self.sums().lacking() == 0 {
-            let id = self.id.clone();
-            self.change_sharing(|sharing| sharing.questions.retain(|(holder, _)| *holder == id));
-        }
-    }
-
-    /// Returns how much of this payment an operator has given to other invoices.
-    pub fn moved_from(&self, id: &Reference) -> u64 {
-        self.offers()
-            .filter(|offer| offer.id == *id)
-            .flat_map(|offer| &offer.shares)
-            .map(|share| share.1)
-            .sum()
-    }
-
-    /// Returns the invoice that has the whole payment, if the entry `id` is a share of one.
-    pub fn split_from(&self, id: &Reference) -> Option<InvoiceId> {
-        self.extension
-            .sharing
-            .iter()
-            .flat_map(|sharing| &sharing.received)
-            .find(|payment| payment.1 == *id)
-            .map(|payment| payment.0.clone())
-    }
-
     /// Returns this invoice's payments that are, or may be, shared with other invoices.
     pub(super) fn offers(&self) -> impl Iterator<Item = &SharedPayment> {
         self.extension
@@ -552,43 +330,23 @@ impl Invoice {
             .flat_map(|sharing| &sharing.offered)
     }
 
-    fn awaits_split(&self, payment: &RecordedPayment) -> bool {
+    pub(super) fn awaits_split(&self, payment: &RecordedPayment) -> bool {
         self.extension
             .sharing
             .iter()
             .any(|sharing| sharing.questions.contains(payment))
     }
 
-    fn currency(&self) -> Option<crate::Currency> {
-        self.submission
-            .as_ref()
-            .map(|submission| submission.currency)
-    }
-
-    /// Whether the invoice has money above its debt that is neither refunded nor given to another
-    /// invoice. False for a PAID or CANCELLED invoice.
-    pub(crate) fn has_undecided_excess(&self) -> bool {
-        !self.charges.is_empty() && !self.is_settled() && self.excess() > 0
-    }
-
-    /// Returns the money above the debt. Unlike the sum to refund, it includes payments in review.
-    fn excess(&self) -> u64 {
-        let balance = self.balance();
-        balance.paid.saturating_sub(balance.refunded + balance.owed)
-    }
-
     /// Returns how much of this payment was not refunded, disputed or given to another invoice.
     fn left_of(&self, id: &Reference) -> u64 {
-        self.entry(id)
-            .filter(|entry| !entry.struck)
-            .map_or(0, |entry| {
-                let (refunded, disputed) = self.taken_from(&self.entries(), &entry);
-                self.amount_of(&entry)
-                    .saturating_sub(refunded + disputed + self.moved_from(id))
-            })
+        self.account().book.line(id).map_or(0, |line| line.left())
     }
 
-    fn offer_mut(&mut self, id: &Reference) -> &mut SharedPayment {
+    pub(super) fn stop_awaiting(&mut self, payment: &RecordedPayment) {
+        self.change_sharing(|sharing| sharing.questions.retain(|question| question != payment));
+    }
+
+    pub(super) fn offer_mut(&mut self, id: &Reference) -> &mut SharedPayment {
         let offered = &mut self.extension.sharing.get_or_insert_default().offered;
         let at = offered
             .iter()
@@ -606,10 +364,9 @@ impl Invoice {
 
     /// Changes the invoice's [`Sharing`], and removes it if it is then empty. An empty one would
     /// keep the invoice out of the archive.
-    fn change_sharing(&mut self, change: impl FnOnce(&mut Sharing)) {
+    pub(super) fn change_sharing(&mut self, change: impl FnOnce(&mut Sharing)) {
         let sharing = self.extension.sharing.get_or_insert_default();
         change(sharing);
-        sharing.was_failed &= !sharing.questions.is_empty();
         self.extension
             .sharing
             .take_if(|sharing| **sharing == Sharing::default());

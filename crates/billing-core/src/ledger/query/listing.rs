@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cow::CowMap;
 use crate::currency::Currency;
+use crate::entry::EntryView;
 use crate::ids::{CustomerId, InvoiceId, Reference};
 use crate::ledger::record::state::Invoice;
 use crate::reply::InvoiceStatus;
@@ -132,7 +133,7 @@ impl Listing {
                 .as_ref()
                 .map(|submission| submission.customer.clone()),
             references: references.cloned().collect(),
-            has_undecided_excess: invoice.has_undecided_excess(),
+            has_undecided_excess: has_undecided_excess(invoice),
             amounts: amounts(invoice).or_else(|| awaiting(invoice)),
         }
     }
@@ -217,36 +218,39 @@ fn amounts(invoice: &Invoice) -> Option<(Currency, [u64; Group::ALL.len()])> {
 }
 
 fn awaiting(invoice: &Invoice) -> Option<(Currency, [u64; Group::ALL.len()])> {
-    let entries = invoice
-        .extension
-        .entries
-        .as_ref()
-        .filter(|_| invoice.awaits_debt())?;
+    if !invoice.awaits_debt() || !invoice.has_balance() {
+        return None;
+    }
+    let entries = invoice.entry_views();
     let waiting = entries
         .iter()
         .filter(|entry| !entry.struck && entry.kind.payment().is_none());
     let currency = waiting.clone().find_map(|entry| entry.currency)?;
     let waiting = waiting.filter(|entry| entry.currency.is_none_or(|named| named == currency));
     let mut amounts = [0; Group::ALL.len()];
-    amounts[Group::Awaiting as usize] = waiting.map(|entry| invoice.amount_of(entry)).sum();
+    amounts[Group::Awaiting as usize] = waiting.map(|entry| entry.amount).sum();
     Some((currency, amounts))
 }
 
 fn collected_in_test(invoice: &Invoice, currency: Currency) -> u64 {
-    let entries = invoice.entries();
-    entries
-        .iter()
-        .filter(|entry| {
-            let counts = !entry.struck && entry.currency.is_none_or(|named| named == currency);
-            entry.test && entry.kind.is_money_in() && counts
-        })
-        .map(|payment| {
-            let (refunded, disputed) = invoice.taken_from(&entries, payment);
-            invoice
-                .amount_of(payment)
-                .saturating_sub(refunded + disputed + invoice.moved_from(&payment.id))
-        })
-        .sum()
+    let mut entries = invoice.entry_views();
+    entries.retain(|entry| !entry.struck && entry.currency == Some(currency));
+    let left_of = |payment: &EntryView| {
+        let returns = (entries.iter()).filter(|entry| entry.kind.payment() == Some(&payment.id));
+        let gone = payment.moved + returns.map(|entry| entry.amount).sum::<u64>();
+        payment.amount.saturating_sub(gone)
+    };
+    let payments = (entries.iter()).filter(|entry| entry.test && entry.kind.is_money_in());
+    payments.map(left_of).sum()
+}
+
+/// Whether the invoice has money above its debt that is neither refunded nor given to another
+/// invoice. False for a PAID or CANCELLED invoice.
+fn has_undecided_excess(invoice: &Invoice) -> bool {
+    !invoice.charges.is_empty() && !invoice.is_settled() && {
+        let balance = invoice.balance();
+        balance.paid > balance.refunded + balance.owed
+    }
 }
 
 /// The listings of all invoices in memory.

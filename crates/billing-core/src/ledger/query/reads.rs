@@ -479,6 +479,7 @@ impl Ledger {
             .find_map(|attempt| attempt.decline.as_ref());
         let references = invoice.charges.iter().map(|charge| &charge.reference);
         let notes = invoice.notes.as_deref();
+        let money = self.money_view(invoice);
         InvoiceView {
             invoice: invoice.id.clone(),
             bill: self.bill_view(invoice),
@@ -491,7 +492,7 @@ impl Ledger {
             struck_references: notes.map_or_else(Vec::new, |notes| notes.struck.clone()),
             attempts: invoice.number_last,
             waiters: invoice.queue.len() as u64,
-            next_try_in_ms: self.scalars.now.ms_until(invoice.next_try),
+            next_try_in_ms: self.scalars.now.ms_until(invoice.chargeable_from()),
             review,
             declined: declined.map(|decline| decline.code.clone()),
             reason: notes.and_then(|notes| notes.reason.clone()),
@@ -500,19 +501,21 @@ impl Ledger {
                 .unresolved_attempt()
                 .map(|attempt| attempt.extension.clone())
                 .unwrap_or_default(),
-            balance: invoice.balance(),
-            entries: invoice.entry_views(),
+            balance: money.balance,
+            entries: money.entries,
+            journal: money.journal,
+            movements: invoice.movements(),
             source: invoice.extension.row.as_ref().map(|row| row.source.clone()),
             row_closed: invoice.has_closed_row(),
             object: invoice.payable_object().map(|object| object.id.clone()),
             closing_object: invoice.object_to_close().is_some(),
-            attempt_outdated: invoice.has_withdrawn_attempt() && !invoice.is_cancelled(),
+            attempt_outdated: invoice.has_withdrawn_attempt() && !money.is_cancelled,
             order: self.order_view(invoice),
             stated: invoice.stated(),
             awaits_debt: invoice.awaits_debt(),
-            stop_reason: invoice.stop_reason(),
+            stop_reason: money.stop_reason,
             row_open: invoice.row_open(),
-            next_step: self.next_step(invoice),
+            next_step: money.next_step,
             customer_wait_ms: invoice.has_customer_attempt().then(|| {
                 let until = invoice.waiting_until;
                 until.map_or(0, |until| self.scalars.now.ms_until(until))

@@ -12,6 +12,8 @@ use crate::ids::{
     HolderId, IdempotencyKey, InvoiceId, LedgerId, ObjectId, ProviderId, Reference, RetryInMs,
     SessionId, SourceId, WallTime,
 };
+use crate::journal_view::ActionKind;
+use crate::money::Money;
 use crate::reply::{LeaseEventKind, ReviewReason};
 
 pub type ChainHash = [u8; 32];
@@ -328,6 +330,40 @@ pub enum AuditEvent {
     /// The ledger has removed the debt, because the provider does not know the customer of the call
     /// that created it.
     DebtTakenBack,
+    /// A customer disputes a payment, and the bank has not decided yet.
+    DisputeOpened {
+        id: Reference,
+        payment: Reference,
+        amount: AmountMinor,
+        currency: Option<crate::currency::Currency>,
+    },
+    /// The merchant has won a dispute. If it was lost before, a `PaymentStruck` with its id comes
+    /// first.
+    DisputeWon {
+        id: Reference,
+    },
+    /// An operator has undone an action. For a transfer, a `PaymentStruck` follows.
+    Undone {
+        action: ActionKind,
+        entry: Option<Reference>,
+        reason: Option<Evidence>,
+    },
+    /// An entry has this amount now, and counts again if it was void.
+    EntryCorrected {
+        id: Reference,
+        amount: AmountMinor,
+        currency: Option<crate::currency::Currency>,
+        reason: Option<Evidence>,
+    },
+    /// An operator has said how much of a refund was a gift, and how much has returned an
+    /// overpayment.
+    RefundExplained {
+        refund: Reference,
+        gift: u64,
+        returned: u64,
+    },
+    /// An operator has accepted that an upgrade changes the invoice's sums.
+    NewRulesAccepted,
 }
 
 impl AuditEvent {
@@ -384,6 +420,12 @@ impl AuditEvent {
             | Self::DebtTakenBack
             | Self::PaymentSplit { .. }
             | Self::SourceRegistered { .. }
+            | Self::DisputeOpened { .. }
+            | Self::DisputeWon { .. }
+            | Self::Undone { .. }
+            | Self::EntryCorrected { .. }
+            | Self::RefundExplained { .. }
+            | Self::NewRulesAccepted
             | Self::CustomerAttemptOpened => None,
         }
     }
@@ -443,6 +485,12 @@ impl AuditEvent {
             Self::SourceRegistered { .. } => "source registered",
             Self::DefaultMethodChosen => "default method chosen",
             Self::DebtTakenBack => "debt taken back",
+            Self::DisputeOpened { .. } => "dispute opened",
+            Self::DisputeWon { .. } => "dispute won",
+            Self::Undone { .. } => "undone",
+            Self::EntryCorrected { .. } => "entry corrected",
+            Self::RefundExplained { .. } => "refund explained",
+            Self::NewRulesAccepted => "new rules accepted",
         }
     }
 
@@ -568,6 +616,44 @@ impl AuditEvent {
                     .map_or(String::new(), |payment| format!(" of {payment}"));
                 format!("{} {id}{of}: {amount}{currency}", kind.word())
             }
+            Self::DisputeOpened {
+                id,
+                payment,
+                amount,
+                currency,
+            } => {
+                format!("{id} of {payment}: {}", sum(*amount, *currency))
+            }
+            Self::DisputeWon { id } => id.to_string(),
+            Self::Undone {
+                action,
+                entry,
+                reason,
+            } => {
+                let entry = entry
+                    .as_ref()
+                    .map_or(String::new(), |entry| format!(" {entry}"));
+                format!("{}{entry}{}", action.word(), because(reason.as_ref()))
+            }
+            Self::EntryCorrected {
+                id,
+                amount,
+                currency,
+                reason,
+            } => {
+                format!(
+                    "{id} to {}{}",
+                    sum(*amount, *currency),
+                    because(reason.as_ref())
+                )
+            }
+            Self::RefundExplained {
+                refund,
+                gift,
+                returned,
+            } => {
+                format!("{refund}: {gift} minor units as a gift, {returned} of an overpayment")
+            }
             Self::RowChanged { open: 0 } => "closed".to_owned(),
             Self::RowChanged { open } => format!("{open} open"),
             Self::Begun
@@ -579,9 +665,21 @@ impl AuditEvent {
             | Self::ChargeRequested
             | Self::DefaultMethodChosen
             | Self::DebtTakenBack
+            | Self::NewRulesAccepted
             | Self::CustomerAttemptOpened => String::new(),
         }
     }
+}
+
+fn sum(amount: AmountMinor, currency: Option<crate::currency::Currency>) -> String {
+    match currency {
+        Some(currency) => Money::new(amount.get(), currency).to_string(),
+        None => format!("{amount} minor units"),
+    }
+}
+
+fn because(reason: Option<&Evidence>) -> String {
+    reason.map_or(String::new(), |reason| format!(": {reason}"))
 }
 
 impl fmt::Display for AuditEvent {

@@ -12,8 +12,9 @@ use crate::ids::{
     AccountId, ClusterTime, FencingToken, InvoiceId, ProviderId, Seq, SessionId, SourceId, TtlMs,
     WallTime,
 };
+use crate::journal::Fact;
 use crate::ledger::query::listing::Listings;
-use crate::limits::ARCHIVED_ATTEMPTS_MAX;
+use crate::limits::{ARCHIVED_ATTEMPTS_MAX, ARCHIVED_FACTS_MAX};
 use crate::recent::RecentSet;
 use crate::reply::{AttemptState, InvoiceStatus};
 use crate::table::hash_bytes;
@@ -247,7 +248,17 @@ impl Invoice {
         });
         let payers = self.extension.former_payers.as_ref().map_or(0, Vec::len);
         let kept = self.extension.kept_payments.as_ref().map_or(0, Vec::len);
-        self.attempts.len() <= ARCHIVED_ATTEMPTS_MAX
+        let facts = self
+            .extension
+            .journal
+            .iter()
+            .flatten()
+            .map(Fact::ids)
+            .sum::<usize>();
+        let declines =
+            (self.extension.suspended.as_ref()).map_or(0, |before| before.declines.len());
+        self.attempts.len() + declines <= ARCHIVED_ATTEMPTS_MAX
+            && facts <= ARCHIVED_FACTS_MAX
             && entries + counted + payers + kept <= ARCHIVED_ATTEMPTS_MAX
             && self.charges.len() + struck <= ARCHIVED_ATTEMPTS_MAX
             && self.unresolved_attempt().is_none()
@@ -267,7 +278,7 @@ impl Invoice {
             }
             (None, None) => 0,
         };
-        let is_part = self.has_entries()
+        let is_part = self.has_balance()
             && self.amount_to_charge()
                 != self.submission.as_ref().map(|submission| submission.amount);
         Lane {
@@ -305,8 +316,8 @@ impl Invoice {
         };
         match status {
             InvoiceStatus::Pending => {
-                if self.next_try > now {
-                    entries.deadline = Some(self.next_try);
+                if self.chargeable_from() > now {
+                    entries.deadline = Some(self.chargeable_from());
                 } else if let Some(submission) = &self.submission
                     && !entries.closing
                     && !self.waits_for_order()

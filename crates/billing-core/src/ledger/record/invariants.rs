@@ -223,7 +223,7 @@ impl Ledger {
             .iter()
             .filter(|attempt| attempt.state == AttemptState::Settled)
             .count();
-        if invoice.has_entries() {
+        if invoice.has_balance() {
             check_balance(invoice)?;
         } else if invoice.phase == Phase::Paid {
             must!(
@@ -367,18 +367,20 @@ impl Ledger {
 fn check_balance(invoice: &Invoice) -> Result<(), Broken> {
     let id = &invoice.id;
     let balance = invoice.balance();
-    let entries = invoice.entries();
-    let payments = entries
+    let entries = invoice.entry_views();
+    let payments: BTreeSet<_> = entries
         .iter()
-        .filter(|entry| entry.kind.is_money_in() && !entry.struck);
+        .filter(|entry| entry.kind.is_money_in() && !entry.struck)
+        .map(|entry| &entry.id)
+        .collect();
     let charges = invoice.charges.iter().map(|charge| &charge.reference);
     must!(
-        payments.map(|entry| &entry.id).eq(charges),
+        payments.len() == invoice.charges.len() && payments == charges.collect(),
         "I10",
         "the entries of {id} differ from its payments"
     );
     let attempt = invoice.unresolved_attempt();
-    let needs_no_review = invoice.review_reason(&balance).is_none();
+    let needs_no_review = !invoice.needs_review();
     let agrees = match (invoice.phase, attempt) {
         (Phase::Review(_), _) => true,
         (Phase::Ready, Some(attempt)) => {

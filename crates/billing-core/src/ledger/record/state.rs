@@ -663,6 +663,16 @@ impl Invoice {
         self.next_try = now;
     }
 
+    /// Returns when a worker may begin or continue an attempt. The hour after an undo delays only a
+    /// new one.
+    pub fn chargeable_from(&self) -> ClusterTime {
+        let grace_until = self
+            .extension
+            .grace_until
+            .filter(|_| self.unresolved_attempt().is_none());
+        self.next_try.max(grace_until.unwrap_or_default())
+    }
+
     pub fn attempt(&self, number: AttemptNumber) -> Option<&Attempt> {
         self.attempts
             .iter()

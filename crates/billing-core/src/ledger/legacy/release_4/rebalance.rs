@@ -1,20 +1,17 @@
 //! What follows when the money of an invoice changes: an attempt for the old amount is withdrawn,
 //! its provider object is marked for cancellation, and the balance decides the status.
 
-use crate::debt::StopReason;
-use crate::entry::{Closing, Decision, Entry, EntryKind, Question};
-use crate::ids::{AmountMinor, Evidence, FencingToken, InvoiceId, Reference, WallTime};
+use crate::debt::{ROW_CLOSED, StopReason};
+use crate::entry::{Closing, EntryKind};
+use crate::ids::{AmountMinor, Evidence, FencingToken, WallTime};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
-use crate::reply::{Alarm, AttemptState, ReviewReason};
+use crate::legacy_entry::{Decision, Entry, Question};
+use crate::reply::{AttemptState, ReviewReason};
 use crate::rule;
-
-/// The reason of a cancellation that a closed row has caused. Workers of 0.2 and 0.3 compare it, so
-/// it never changes. Newer ones read [`StopReason`].
-pub const ROW_CLOSED: &str = "its row in the database is not open and due";
 
 /// What has changed the money of an invoice.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,16 +27,16 @@ pub(crate) enum MoneyChangeCause {
 impl Invoice {
     /// The stored entries. The first call stores what followed from the fields of release 2, so a
     /// rule must make it before it changes a payment, the phase or an attempt.
-    pub fn entries_mut(&mut self) -> &mut Vec<Entry> {
-        if !self.has_entries() {
-            self.extension.decision = self.decision();
-            self.extension.entries = Some(self.entries().into_owned());
+    pub fn entries_mut_v4(&mut self) -> &mut Vec<Entry> {
+        if !self.has_entries_v4() {
+            self.extension.decision = self.decision_v4();
+            self.extension.entries = Some(self.entries_v4().into_owned());
         }
         self.extension.entries.get_or_insert_default()
     }
 
     /// Ends each question about a dispute with the answer that the row's amount includes it.
-    pub(crate) fn count_disputes_in_question(&mut self) {
+    pub(crate) fn count_disputes_in_question_v4(&mut self) {
         let entries = self.extension.entries.iter_mut().flatten();
         for entry in entries.filter(|entry| !entry.kind.is_money_in()) {
             entry.loss_counted |= entry.question.take().is_some();
@@ -47,7 +44,7 @@ impl Invoice {
     }
 
     /// The whole amount is owed again, after a cancellation or a closed row.
-    pub fn owe_again(&mut self) {
+    pub fn owe_again_v4(&mut self) {
         // A worker must see that an operator has overruled its suspicion of a repeat.
         self.extension
             .stop_reason
@@ -62,26 +59,19 @@ impl Invoice {
     }
 
     /// Why a worker has cancelled or postponed the invoice.
-    pub fn stop_reason(&self) -> Option<StopReason> {
-        match self.decision() {
+    pub fn stop_reason_v4(&self) -> Option<StopReason> {
+        match self.decision_v4() {
             Some(Decision::Cancelled { by_row: true, .. }) => Some(StopReason::RowClosed),
             _ => self.extension.stop_reason,
         }
     }
 
-    /// Forgets that a payment from before a restore was running.
-    pub fn end_hold(&mut self) {
-        self.extension
-            .stop_reason
-            .take_if(|reason| *reason == StopReason::PaymentRunning);
-    }
-
     /// Gives up the rest. [`StopReason::RowClosed`] also closes the row as a report does.
-    pub fn cancel_rest(&mut self, reason: Option<StopReason>, at: WallTime) {
+    pub fn cancel_rest_v4(&mut self, reason: Option<StopReason>, at: WallTime) {
         let had_failed = self.has_failed();
         let by_row = reason == Some(StopReason::RowClosed) && self.extension.row.is_some();
         self.extension.stop_reason = None;
-        self.give_up_rest(by_row);
+        self.give_up_rest_v4(by_row);
         // The row may be closed because the customer has paid its 80 in the shop. Until a report
         // says so or not, that payment is no sum to refund.
         let may_be_paid = !self.is_of_release_3();
@@ -98,13 +88,13 @@ impl Invoice {
 
     /// An invoice whose row is open again stays CANCELLED until a worker requeues it. It is owed at
     /// once if money has come for it, or if only an operator may charge it again.
-    fn follow_reopened_row(&mut self) {
-        let decision = self.decision();
-        if self.closed_by().is_none()
+    fn follow_reopened_row_v4(&mut self) {
+        let decision = self.decision_v4();
+        if self.closed_by_v4().is_none()
             && matches!(decision, Some(Decision::Cancelled { by_row: true, .. }))
             && (self.phase != Phase::Cancelled
-                || self.needs_operator()
-                || self.review_reason(&self.balance()).is_some())
+                || self.needs_operator_v4()
+                || self.review_reason_v4(&self.balance_v4()).is_some())
         {
             self.extension.decision = None;
             self.extension.stop_reason = None;
@@ -112,19 +102,19 @@ impl Invoice {
     }
 
     /// Makes the change unless something would be due or to review afterwards.
-    fn if_it_stays_settled(&mut self, change: impl FnOnce(&mut Invoice)) {
+    fn if_it_stays_settled_v4(&mut self, change: impl FnOnce(&mut Invoice)) {
         let before = self.extension.clone();
         change(self);
-        let balance = self.balance();
-        if balance.due > 0 || self.review_reason(&balance).is_some() {
+        let balance = self.balance_v4();
+        if balance.due > 0 || self.review_reason_v4(&balance).is_some() {
             self.extension = before;
         }
     }
 
     /// Ends the questions that make no difference, because nothing is due either way.
-    fn end_idle_entry_questions(&mut self) {
-        let sums = self.sums();
-        let entries = self.entries().into_owned();
+    fn end_idle_entry_questions_v4(&mut self) {
+        let sums = self.sums_v4();
+        let entries = self.entries_v4().into_owned();
         let currency = self
             .submission
             .as_ref()
@@ -137,16 +127,16 @@ impl Invoice {
         let unsure: u64 = entries
             .iter()
             .filter(is_unsure)
-            .map(|entry| self.amount_of(entry))
+            .map(|entry| self.amount_of_v4(entry))
             .sum();
         let is_overpaid = sums.balance.paid > sums.balance.refunded + sums.balance.owed;
         for (nth, entry) in entries.iter().enumerate() {
-            let amount = self.amount_of(entry);
-            let is_refunded = amount > 0 && self.taken_from(&entries, entry).0 == amount;
+            let amount = self.amount_of_v4(entry);
+            let is_refunded = amount > 0 && self.taken_from_v4(&entries, entry).0 == amount;
 
             let is_idle = match entry.question {
                 Some(Question::Short) => sums.balance.due == 0,
-                Some(Question::AboveDebt) => !is_overpaid || !self.is_above_debt(entry),
+                Some(Question::AboveDebt) => !is_overpaid || !self.is_above_debt_v4(entry),
                 // We charged 80, and the row asks for 30 again. That is owed only if the bank took
                 // 30 back, or if all 80 were refunded as too much.
                 Some(Question::Uncounted) if entry.own && sums.balance.disputed == 0 => {
@@ -159,17 +149,17 @@ impl Invoice {
                 None => false,
             };
             if is_idle && currency.is_some() {
-                self.entries_mut()[nth].question = None;
+                self.entries_mut_v4()[nth].question = None;
             }
         }
     }
 
     /// Refunds give back an overpayment first. Otherwise a dispute of the other payment would leave
     /// the invoice PAID by money that the customer has got back.
-    pub(super) fn assign_refunds(&mut self) {
-        let sums = self.sums();
+    pub(super) fn assign_refunds_v4(&mut self) {
+        let sums = self.sums_v4();
         let mut overpaid = sums.kept.saturating_sub(sums.balance.owed);
-        let entries = self.entries().into_owned();
+        let entries = self.entries_v4().into_owned();
         if overpaid == 0
             || entries
                 .iter()
@@ -185,8 +175,8 @@ impl Invoice {
                     .iter()
                     .any(|charge| charge.reference == *payment)
             {
-                let excess = overpaid.min(self.amount_of(refund).saturating_sub(refund.excess));
-                self.entries_mut()[nth].excess += excess;
+                let excess = overpaid.min(self.amount_of_v4(refund).saturating_sub(refund.excess));
+                self.entries_mut_v4()[nth].excess += excess;
                 overpaid -= excess;
             }
         }
@@ -194,22 +184,22 @@ impl Invoice {
 
     /// We charged 9 of 34, and the shop has booked a transfer of 25 that only its table knows. The
     /// row is paid and counts our 9, so the invoice is PAID. Release 3 cancelled it.
-    fn is_paid_by_row(&self) -> bool {
-        let is_ours = |entry: &Entry| entry.own && !entry.struck && self.is_counted(&entry.id);
+    fn is_paid_by_row_v4(&self) -> bool {
+        let is_ours = |entry: &Entry| entry.own && !entry.struck && self.is_counted_v4(&entry.id);
         !self.is_of_release_3()
-            && self.closed_by().is_some()
-            && self.closing().is_some_and(|closing| !closing.is_void)
-            && self.entries().iter().any(is_ours)
+            && self.closed_by_v4().is_some()
+            && self.closing_v4().is_some_and(|closing| !closing.is_void)
+            && self.entries_v4().iter().any(is_ours)
     }
 
     /// Whether it was FAILED when its row was closed, and no operator has requeued it since.
-    fn had_failed(&self) -> bool {
-        self.closing().is_some_and(|closing| closing.had_failed)
+    fn had_failed_v4(&self) -> bool {
+        self.closing_v4().is_some_and(|closing| closing.had_failed)
     }
 
     /// Whether the last attempt or a dispute has left the next charge to an operator. So has a
     /// payment of ours, because it was for all that was due.
-    fn needs_operator(&self) -> bool {
+    fn needs_operator_v4(&self) -> bool {
         let decline = self
             .attempts
             .iter()
@@ -217,60 +207,50 @@ impl Invoice {
             .find_map(|attempt| attempt.decline.as_ref());
         let is_dispute = |entry: &Entry| matches!(entry.kind, EntryKind::Dispute { .. });
         decline.is_some_and(|decline| !decline.retryable && self.retries > 0)
-            || self.had_failed()
+            || self.had_failed_v4()
             || self
-                .entries()
+                .entries_v4()
                 .iter()
                 .any(|entry| entry.own || entry.struck || is_dispute(entry))
     }
 }
 
 impl Ledger {
-    /// Asks the workers to cancel the invoice's provider object, if it can still be paid.
-    pub(crate) fn close_object(&self, invoice: &mut InvoiceHandle) {
-        if self.has(Addition::ClosingObjects)
-            && rule!(ClosedInvoiceClosesObject)
-            && let Some(object) = invoice.payable_object()
-        {
-            invoice.change().extension.object_to_close = Some(object.id.clone());
-        }
-    }
-
     /// Runs `change` on the invoice's money, and then everything that follows from it.
-    pub(crate) fn change_money(
+    pub(crate) fn change_money_v4(
         &mut self,
         invoice: &mut InvoiceHandle,
         cause: MoneyChangeCause,
         change: impl FnOnce(&mut Self, &mut InvoiceHandle),
     ) {
-        invoice.change().entries_mut();
+        invoice.change().entries_mut_v4();
         if self.has(Addition::KeptPayments) {
-            invoice.change().name_kept_payments();
+            invoice.change().name_kept_payments_v4();
         }
-        let due_before = invoice.balance().due;
-        let disputed_before = invoice.kept_and_disputed();
+        let due_before = invoice.balance_v4().due;
+        let disputed_before = invoice.kept_and_disputed_v4();
         change(self, invoice);
-        invoice.change().follow_kept_disputes(disputed_before);
+        invoice.change().follow_kept_disputes_v4(disputed_before);
         let is_first_statement = invoice.awaits_debt() && invoice.submission.is_some();
         if is_first_statement {
-            self.match_early_entries(invoice);
+            self.match_early_entries_v4(invoice);
         }
-        invoice.change().narrow_gap();
-        invoice.change().follow_reopened_row();
-        invoice.change().question_disputes_of_paid_row();
-        invoice.change().end_idle_entry_questions();
-        self.note_shared_change(invoice);
-        invoice.change().end_idle_share_questions();
-        invoice.change().assign_refunds();
-        let balance = invoice.balance();
+        invoice.change().narrow_gap_v4();
+        invoice.change().follow_reopened_row_v4();
+        invoice.change().question_disputes_of_paid_row_v4();
+        invoice.change().end_idle_entry_questions_v4();
+        self.note_shared_change_v4(invoice);
+        invoice.change().end_idle_share_questions_v4();
+        invoice.change().assign_refunds_v4();
+        let balance = invoice.balance_v4();
         let is_outdated = balance.due != due_before
-            || invoice.has_closed_row()
-            || invoice.review_reason(&balance).is_some();
+            || invoice.has_closed_row_v4()
+            || invoice.review_reason_v4(&balance).is_some();
         if is_outdated && rule!(ChangedAmountWithdrawsAttempt) {
-            self.withdraw_outdated(invoice);
+            self.withdraw_outdated_v4(invoice);
             self.close_object(invoice);
         }
-        self.decide_by_balance(invoice, cause);
+        self.decide_by_balance_v4(invoice, cause);
         // The bank took our 80 back before the debt was stated again. Only an operator charges
         // anew.
         if is_first_statement && invoice.phase == Phase::Ready && balance.disputed > 0 {
@@ -287,7 +267,7 @@ impl Ledger {
         }
     }
 
-    pub(super) fn withdraw_outdated(&mut self, invoice: &mut InvoiceHandle) {
+    pub(super) fn withdraw_outdated_v4(&mut self, invoice: &mut InvoiceHandle) {
         let Some(attempt) = invoice
             .unresolved_attempt()
             .filter(|attempt| attempt.state == AttemptState::Open)
@@ -303,18 +283,18 @@ impl Ledger {
 
     /// Sets the status of an invoice with entries. An unresolved attempt may still charge, so the
     /// decision waits for its end.
-    pub(crate) fn decide_by_balance(
+    pub(crate) fn decide_by_balance_v4(
         &mut self,
         invoice: &mut InvoiceHandle,
         cause: MoneyChangeCause,
     ) {
-        let sums = invoice.sums();
+        let sums = invoice.sums_v4();
         let balance = sums.balance;
         let phase = invoice.phase;
         let is_unresolved = invoice.unresolved_attempt().is_some();
-        match invoice.review_reason(&balance) {
+        match invoice.review_reason_v4(&balance) {
             Some(reason) if !is_unresolved || cause == MoneyChangeCause::Contradiction => {
-                return self.review_money(invoice, reason, cause);
+                return self.review_money_v4(invoice, reason, cause);
             }
             None if invoice.has_withdrawn_attempt()
                 && phase != Phase::Review(ReviewReason::Unanswered) =>
@@ -332,41 +312,46 @@ impl Ledger {
             Some(_) | None if is_unresolved => return self.review_if_unanswered(invoice),
             Some(_) | None => {}
         }
-        let is_covered = match invoice.decision() {
+        let is_covered = match invoice.decision_v4() {
             Some(Decision::Accepted { owed }) => sums.kept >= owed.min(sums.whole),
             Some(Decision::Cancelled { .. }) | None => {
                 let gap = invoice.extension.gap.map_or(0, AmountMinor::get);
-                balance.owed > 0 && (balance.owed + gap >= sums.whole || invoice.is_paid_by_row())
+                balance.owed > 0
+                    && (balance.owed + gap >= sums.whole || invoice.is_paid_by_row_v4())
             }
         };
         let is_closed = balance.due == 0 && invoice.submission.is_some();
         let (next, what) = match phase {
-            _ if invoice.awaits_debt() && invoice.is_given_up() => (
+            _ if invoice.awaits_debt() && invoice.is_given_up_v4() => (
                 Phase::Cancelled,
                 AuditEvent::InvoiceCancelled { reason: None },
             ),
             _ if invoice.awaits_debt() => (Phase::Ready, AuditEvent::Requeued { reason: None }),
             _ if is_closed && is_covered && !invoice.charges.is_empty() => {
-                invoice.change().if_it_stays_settled(Invoice::owe_again);
+                invoice
+                    .change()
+                    .if_it_stays_settled_v4(Invoice::owe_again_v4);
                 (Phase::Paid, AuditEvent::Paid)
             }
             _ if is_closed => {
-                let by_row = match invoice.decision() {
+                let by_row = match invoice.decision_v4() {
                     Some(Decision::Cancelled { by_row, .. }) => by_row,
-                    Some(Decision::Accepted { .. }) | None => invoice.is_given_up(),
+                    Some(Decision::Accepted { .. }) | None => invoice.is_given_up_v4(),
                 };
                 let reason = Evidence::new(ROW_CLOSED).ok().filter(|_| by_row);
                 invoice
                     .change()
-                    .if_it_stays_settled(|invoice| invoice.give_up_rest(by_row));
+                    .if_it_stays_settled_v4(|invoice| invoice.give_up_rest_v4(by_row));
                 (Phase::Cancelled, AuditEvent::InvoiceCancelled { reason })
             }
             // No worker charges a row that says it is paid, or an invoice that had failed.
-            Phase::Ready if invoice.has_closed_row() || invoice.had_failed() => {
+            Phase::Ready if invoice.has_closed_row_v4() || invoice.had_failed_v4() => {
                 (Phase::Failed, AuditEvent::Failed)
             }
             Phase::Ready | Phase::Failed => return,
-            Phase::Review(_) if cause == MoneyChangeCause::Answer && !invoice.needs_operator() => {
+            Phase::Review(_)
+                if cause == MoneyChangeCause::Answer && !invoice.needs_operator_v4() =>
+            {
                 (Phase::Ready, AuditEvent::Requeued { reason: None })
             }
             // Money that was there is gone. Only an operator starts another charge.
@@ -379,7 +364,7 @@ impl Ledger {
         }
     }
 
-    fn review_money(
+    fn review_money_v4(
         &mut self,
         invoice: &mut InvoiceHandle,
         reason: ReviewReason,
@@ -395,19 +380,5 @@ impl Ledger {
         if is_news || invoice.phase != Phase::Review(reason) {
             self.put_in_review(invoice, reason);
         }
-    }
-
-    pub(crate) fn raise_alarm(
-        &mut self,
-        id: &InvoiceId,
-        payment: &Reference,
-        reason: ReviewReason,
-    ) {
-        self.scalars.charge_alarms += 1;
-        self.context.alarms.push(Alarm {
-            invoice: id.clone(),
-            reference: payment.clone(),
-            reason,
-        });
     }
 }

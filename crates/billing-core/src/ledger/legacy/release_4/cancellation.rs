@@ -4,21 +4,21 @@
 //! An invoice of 86 is cancelled with 33 paid, and 53 more arrive. If a bank then takes 11 of the
 //! 33 back, 22 are owed, and all 53 are to be refunded. If the merchant wins, 33 are owed again.
 
-use crate::entry::{Decision, Entry, KeptPayment};
 use crate::ids::AmountMinor;
 use crate::ledger::record::state::Invoice;
+use crate::legacy_entry::{Decision, Entry, KeptPayment};
 use crate::limits::AMOUNT_MINOR_MAX;
 
 impl Invoice {
-    pub fn is_cancelled(&self) -> bool {
-        matches!(self.decision(), Some(Decision::Cancelled { .. }))
+    pub fn is_cancelled_v4(&self) -> bool {
+        matches!(self.decision_v4(), Some(Decision::Cancelled { .. }))
     }
 
     /// Records that the merchant waives the unpaid rest. For a record without entries, the caller
     /// sets the phase or withdraws the attempt instead.
-    pub fn give_up_rest(&mut self, by_row: bool) {
-        if self.has_entries() {
-            let sums = self.sums();
+    pub fn give_up_rest_v4(&mut self, by_row: bool) {
+        if self.has_entries_v4() {
+            let sums = self.sums_v4();
             let kept = if self.awaits_debt() {
                 self.charges
                     .iter()
@@ -27,21 +27,21 @@ impl Invoice {
             } else {
                 sums.kept.min(sums.balance.owed)
             };
-            if !self.is_cancelled() {
+            if !self.is_cancelled_v4() {
                 self.extension.kept_payments = None;
             }
             self.extension.decision = Some(Decision::Cancelled { kept, by_row });
             // Nothing is charged, whether the row counts a dispute or not.
-            self.count_disputes_in_question();
+            self.count_disputes_in_question_v4();
         }
     }
 
     /// Stores which payments make up the kept sum. Runs before each change of money, so it also
     /// serves an invoice that release 3 has cancelled. If more than that sum has come already,
     /// nothing shows which payments were kept, and none are named.
-    pub(super) fn name_kept_payments(&mut self) {
+    pub(super) fn name_kept_payments_v4(&mut self) {
         let (Some(Decision::Cancelled { kept, .. }), Some(bill)) =
-            (self.decision(), &self.submission)
+            (self.decision_v4(), &self.submission)
         else {
             self.extension.kept_payments = None;
             return;
@@ -51,7 +51,7 @@ impl Invoice {
         }
         // Release 3 has let 11 of a late payment make up for a dispute, and advised a refund of the
         // other 42. So after a dispute, refunded money has come too.
-        let sums = self.sums();
+        let sums = self.sums_v4();
         let has_come = match sums.balance.disputed {
             0 => sums.kept,
             _ => sums.balance.paid,
@@ -59,13 +59,13 @@ impl Invoice {
         if has_come > kept {
             return;
         }
-        let entries = self.entries();
+        let entries = self.entries_v4();
         let as_kept = |payment: &Entry| {
-            let worth = self.net_paid(&entries, payment);
+            let worth = self.net_paid_v4(&entries, payment);
             let part = worth.saturating_sub(payment.refunded_excess(&entries));
             (part > 0).then(|| KeptPayment {
                 id: payment.id.clone(),
-                with_disputes: part + self.taken_from(&entries, payment).1,
+                with_disputes: part + self.taken_from_v4(&entries, payment).1,
             })
         };
         self.extension.kept_payments = Some(
@@ -78,11 +78,11 @@ impl Invoice {
     }
 
     /// What banks have taken from the kept payments.
-    pub(super) fn kept_and_disputed(&self) -> u64 {
-        let entries = self.entries();
+    pub(super) fn kept_and_disputed_v4(&self) -> u64 {
+        let entries = self.entries_v4();
         let disputed = |kept: &KeptPayment| {
             let payment = entries.iter().find(|entry| entry.id == kept.id)?;
-            let (refunded, disputed) = self.taken_from(&entries, payment);
+            let (refunded, disputed) = self.taken_from_v4(&entries, payment);
             // The balance leaves out the refunds of a struck payment. A customer who has got 33
             // back by a refund and again by a dispute must not get them a third time.
             let left_out = if payment.struck { refunded } else { 0 };
@@ -96,9 +96,9 @@ impl Invoice {
             .sum()
     }
 
-    /// Changes the kept sum by the disputes since [`Self::kept_and_disputed`] was `before`.
-    pub(super) fn follow_kept_disputes(&mut self, before: u64) {
-        let now = self.kept_and_disputed();
+    /// Changes the kept sum by the disputes since [`Self::kept_and_disputed_v4`] was `before`.
+    pub(super) fn follow_kept_disputes_v4(&mut self, before: u64) {
+        let now = self.kept_and_disputed_v4();
         if let Some(Decision::Cancelled { kept, .. }) = &mut self.extension.decision
             && self.extension.kept_payments.is_some()
         {

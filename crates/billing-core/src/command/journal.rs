@@ -1,0 +1,138 @@
+//! The commands that need an invoice's journal: an operator's actions on money, and a gate's news
+//! about a payment. See docs/internals/balance.md.
+
+use serde::{Deserialize, Serialize};
+
+use super::{CancelDebt, RecordMoney, ResolveCharge, SplitPayment, StrikePayment};
+use crate::day::Day;
+use crate::ids::*;
+use crate::journal::EntryDate;
+
+/// An operator's action on an invoice's money. Safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Act {
+    pub action: Action,
+    /// The [`crate::JournalView::version`] that the operator has seen. The ledger refuses another
+    /// one, so two forms for the same state count once. None: any version.
+    pub version: Option<u32>,
+    /// The operator has answered the ledger's refusal with the field `confirmed`.
+    pub confirmed: bool,
+}
+
+/// What an operator does. The log stores a variant by its position.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Action {
+    /// Records an entry that a person has typed. With `confirmed`, it replaces a struck or undone
+    /// entry with the same id.
+    Record {
+        money: RecordMoney,
+        day: Option<Day>,
+        /// A credit note may exceed the amount due, and so make a sum to refund.
+        even_if_paid: bool,
+    },
+    Strike(StrikePayment),
+    Cancel(CancelDebt),
+    Resolve(ResolveCharge),
+    /// Splits a payment, or corrects an earlier split.
+    Split {
+        split: SplitPayment,
+        /// The share may wait for an invoice that is not submitted yet.
+        even_if_unknown: bool,
+    },
+    Correct(CorrectEntry),
+    Undo(UndoAction),
+    /// Answers [`crate::NextStepKind::ExplainRefund`].
+    ExplainRefund {
+        invoice: InvoiceId,
+        refund: Reference,
+        /// False: it has returned an overpayment.
+        was_gift: bool,
+    },
+    /// Answers [`crate::NextStepKind::AcceptNewRules`].
+    AcceptNewRules {
+        invoice: InvoiceId,
+    },
+}
+
+impl Action {
+    /// Returns the invoice whose journal gets the action.
+    #[must_use]
+    pub fn invoice(&self) -> &InvoiceId {
+        match self {
+            Self::Record { money, .. } => &money.record.invoice,
+            Self::Strike(strike) => &strike.invoice,
+            Self::Cancel(debt) => &debt.cancel.invoice,
+            Self::Resolve(resolve) => &resolve.invoice,
+            Self::Split { split, .. } => &split.invoice,
+            Self::Correct(correct) => &correct.invoice,
+            Self::Undo(undo) => &undo.invoice,
+            Self::ExplainRefund { invoice, .. } | Self::AcceptNewRules { invoice } => invoice,
+        }
+    }
+}
+
+/// Gives a typed entry another amount or date, under the same id.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CorrectEntry {
+    pub invoice: InvoiceId,
+    pub entry: Reference,
+    /// None: the amount stays.
+    pub amount: Option<AmountMinor>,
+    /// None: the date stays.
+    pub date: Option<EntryDate>,
+    pub reason: Option<Evidence>,
+}
+
+/// Takes one of [`crate::JournalView::undoable`] back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UndoAction {
+    pub invoice: InvoiceId,
+    pub number: u32,
+    /// The action's time, because another action can have its number after a restore.
+    pub recorded_at: Option<WallTime>,
+    pub reason: Option<Evidence>,
+}
+
+/// What the provider shows about a recorded payment, other than an entry. Safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportOnPayment {
+    pub invoice: InvoiceId,
+    pub payment: Reference,
+    pub news: PaymentNews,
+    /// When it happened. None: the wall time of the log entry.
+    pub at: Option<WallTime>,
+}
+
+/// The contents of a [`ReportOnPayment`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PaymentNews {
+    /// The payment is a bank debit.
+    IsDebit,
+    DisputeOpened {
+        id: Reference,
+        amount: AmountMinor,
+    },
+    /// Also after the dispute was lost, and before the ledger has heard of it.
+    DisputeWon {
+        id: Reference,
+    },
+    RefundFailed {
+        id: Reference,
+    },
+    /// An operator has resolved a running debit as charged, and the debit has failed.
+    Failed,
+}
+
+impl PaymentNews {
+    /// Returns the entry that this news takes back, with the reason for the audit log.
+    #[must_use]
+    pub fn reversal<'a>(&'a self, payment: &'a Reference) -> Option<(&'a Reference, Evidence)> {
+        let (entry, reason) = match self {
+            Self::IsDebit | Self::DisputeOpened { .. } => return None,
+            Self::DisputeWon { id } => (id, "the dispute was won after all"),
+            Self::RefundFailed { id } => (id, "the refund has failed at the provider"),
+            Self::Failed => (payment, "the payment has failed at the provider"),
+        };
+        Some((entry, Evidence::new(reason).ok()?))
+    }
+}

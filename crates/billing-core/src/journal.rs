@@ -1,0 +1,183 @@
+//! The journal of an invoice: the facts about its money, in the order in which the ledger heard of
+//! them. The list only grows. `ledger/money/account.rs` computes the balance from it.
+//!
+//! A fact's *position* is its index in the list. These types are stored, so a new variant goes to
+//! the end.
+
+use serde::{Deserialize, Serialize};
+
+use crate::currency::Currency;
+use crate::day::Day;
+use crate::entry::{EntryKind, Row};
+use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, Detail, InvoiceId, Reference, WallTime};
+use crate::order::MethodDecline;
+use crate::status::InvoiceStatus;
+
+/// Something that has happened to an invoice's money, or that a person has decided about it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fact {
+    pub(crate) kind: FactKind,
+    pub(crate) origin: Origin,
+    /// When the ledger heard of it. None: before the invoice had a journal.
+    pub(crate) recorded_at: Option<WallTime>,
+    /// The invoice's status at that time.
+    pub(crate) status: InvoiceStatus,
+}
+
+impl Fact {
+    /// Returns about how many ids the fact has, as a measure of its size.
+    pub(crate) fn ids(&self) -> usize {
+        match &self.kind {
+            FactKind::RowReported(row) | FactKind::RowAssumed(row) => {
+                1 + row.counted.len() + row.closed_by.iter().flatten().count()
+            }
+            _ => 1,
+        }
+    }
+}
+
+/// Who has told the ledger a fact.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Origin {
+    /// A person, or an application that speaks for one, through [`crate::Command::Act`].
+    Operator,
+    /// A client of any other command, usually a gate that reports what the provider shows.
+    Program,
+    /// The ledger itself, as the consequence of another fact.
+    Ledger,
+    /// The record that an earlier release has stored.
+    EarlierRelease,
+}
+
+/// What a [`Fact`] says.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum FactKind {
+    /// The owner has stated or corrected the invoice's total.
+    Debt { amount: AmountMinor },
+    /// A worker has read the invoice's row.
+    RowReported(Box<Row>),
+    /// The row as it was when the journal began, or as a cancellation has left it. Unlike a report,
+    /// it says nothing about the payments that it does not list.
+    RowAssumed(Box<Row>),
+    /// Money has moved, or the merchant has issued a credit note.
+    Entry(Box<Posting>),
+    /// The entry has this amount and date. It counts again if it was void.
+    Corrected {
+        entry: Reference,
+        amount: AmountMinor,
+        date: Option<EntryDate>,
+    },
+    /// The entry does not belong to this invoice.
+    Struck { entry: Reference },
+    /// An operator has undone the recording of the entry.
+    Retracted { entry: Reference },
+    /// The provider has taken the entry back: a refund or a debit has failed, or a dispute was won.
+    /// It may come before the entry.
+    Reversed { entry: Reference, at: WallTime },
+    /// A customer disputes a payment. The entry with this id, or its reversal, ends the dispute.
+    DisputeOpened(Box<OpenDispute>),
+    /// The payment is a bank debit, which the customer's bank can return even after a refund.
+    Debit { payment: Reference },
+    /// An attempt of this ledger has made the payment, which was first reported without its key.
+    Claimed { payment: Reference },
+    /// The provider shows the entry that an operator has typed.
+    Verified { entry: Reference },
+    /// The entry contradicts something outside the journal.
+    Doubted { entry: Reference, doubt: Doubt },
+    /// The entry belongs to this debt. For a dispute: the row's amount includes it.
+    Confirmed { entry: Reference },
+    /// This much of a payment is for another invoice. It replaces an earlier amount.
+    Split {
+        payment: Reference,
+        to: InvoiceId,
+        amount: u64,
+    },
+    /// The merchant keeps the payments so far, and gives up the rest.
+    Cancelled { by_row: bool },
+    /// The merchant also keeps this payment, which was reported after the cancellation.
+    Kept { payment: Reference },
+    /// The whole debt is to be collected again, after a cancellation, a closed row or a loss.
+    Requeued,
+    /// The row whose closing has cancelled the invoice is open again.
+    RowReturned,
+    /// An operator has checked all entries so far. With `owed`, that sum replaces the debt.
+    Accepted { owed: Option<u64> },
+    /// This much of the refund has returned an overpayment. The rest was a gift.
+    RefundExplained { refund: Reference, returned: u64 },
+    /// The rules of an earlier release gave these sums, and today's rules give others.
+    RulesChanged { due: u64, to_refund: u64 },
+    /// An operator has accepted the sums of today's rules.
+    RulesAccepted,
+    /// The fact at this position no longer counts. For an entry, see [`FactKind::Retracted`].
+    Undone { position: u32 },
+}
+
+/// An entry as it was first recorded.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Posting {
+    pub id: Reference,
+    pub kind: EntryKind,
+    /// None: it came before the debt, and is for all of it.
+    pub amount: Option<AmountMinor>,
+    /// None: the currency of the invoice.
+    pub currency: Option<Currency>,
+    /// None: release 1 or 2 has recorded it.
+    pub date: Option<EntryDate>,
+    pub test: bool,
+    /// This ledger has started the payment.
+    pub own: bool,
+    /// An operator has marked the invoice as paid by this transfer.
+    pub pays_rest: bool,
+    /// For a payment or transfer: the attempt number under which it is recorded.
+    pub number: Option<AttemptNumber>,
+    /// For the share of a split payment: the invoice that has the whole payment.
+    pub share_of: Option<InvoiceId>,
+}
+
+/// When money has moved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EntryDate {
+    pub at: WallTime,
+    /// Set if a person has typed the day. It is that day in every time zone.
+    pub day: Option<Day>,
+}
+
+/// A dispute that the bank has not decided yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenDispute {
+    pub id: Reference,
+    pub payment: Reference,
+    pub amount: AmountMinor,
+    pub opened_at: WallTime,
+}
+
+/// What an entry contradicts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Doubt {
+    /// It came unannounced before the invoice, so it may belong to another debt with the same id.
+    NotSubmitted,
+    /// It came before its debt, and expected another owner, customer or currency.
+    OtherDebt,
+    /// The provider took another amount than the attempt's, or another currency.
+    OtherSum,
+    /// Its attempt had ended with proof that nothing was charged.
+    AttemptNotOpen,
+    /// A payment of ours that the ledger did not expect, as after a restore.
+    Unexpected,
+    /// Like [`Doubt::Unexpected`], and no attempt explains its amount.
+    UnexplainedAmount,
+    /// An earlier release did not know whether the row counts it.
+    Uncounted,
+}
+
+/// How an invoice was being collected when money or a cancellation closed it. An undo returns to
+/// this.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SuspendedSchedule {
+    pub(crate) was_failed: bool,
+    pub(crate) next_try: ClusterTime,
+    /// Why the last attempt failed.
+    pub(crate) reason: Option<Detail>,
+    /// The declined payment methods of the invoice's charge request.
+    pub(crate) declines: Vec<MethodDecline>,
+}

@@ -1,0 +1,130 @@
+//! What readers see of an invoice's journal: the actions that can be undone, the open disputes, and
+//! the movements of money.
+
+use serde::{Deserialize, Serialize};
+
+use crate::currency::Currency;
+use crate::entry::{Balance, EntryKind};
+use crate::ids::{InvoiceId, Reference, WallTime};
+use crate::journal::{EntryDate, OpenDispute};
+
+/// The parts of an [`crate::InvoiceView`] that need a journal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JournalView {
+    /// Rises with each fact, and with each correction of the debt. See [`crate::Act::version`].
+    pub version: u32,
+    /// The oldest first.
+    pub undoable: Vec<UndoableAction>,
+    pub open_disputes: Vec<OpenDispute>,
+    /// How long nothing is charged after an undo or a correction. 0: no such wait.
+    pub grace_ms: u64,
+    /// Set until an operator has chosen between the sums of two releases.
+    pub rule_change: Option<RuleChange>,
+}
+
+/// An operator's action that [`crate::Action::Undo`] can take back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UndoableAction {
+    /// Its position in the journal.
+    pub number: u32,
+    /// None: an earlier release has recorded it.
+    pub recorded_at: Option<WallTime>,
+    pub kind: ActionKind,
+    pub entry: Option<Reference>,
+    /// In minor units. 0: the action has no amount.
+    pub amount: u64,
+    /// For a split: the invoice that has got the share.
+    pub other_invoice: Option<InvoiceId>,
+    /// Set if the undo needs [`crate::Act::confirmed`].
+    pub warning: Option<UndoWarning>,
+}
+
+/// The kinds of [`UndoableAction`]. The audit log stores them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ActionKind {
+    Transfer,
+    MarkPaid,
+    CreditNote,
+    Refund,
+    Dispute,
+    Split,
+    Strike,
+    /// The operator has kept an overpayment, or confirmed the payments of a review.
+    Keep,
+    Cancellation,
+    Correction,
+    /// The operator has answered a question about a refund, an entry or an upgrade.
+    Answer,
+}
+
+impl ActionKind {
+    /// Returns the name in the audit log. A released name never changes.
+    #[must_use]
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Transfer => "transfer",
+            Self::MarkPaid => "mark as paid",
+            Self::CreditNote => "credit note",
+            Self::Refund => "refund",
+            Self::Dispute => "dispute",
+            Self::Split => "split",
+            Self::Strike => "strike",
+            Self::Keep => "keep",
+            Self::Cancellation => "cancellation",
+            Self::Correction => "correction",
+            Self::Answer => "answer",
+        }
+    }
+}
+
+/// Why an undo must be confirmed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UndoWarning {
+    /// Money was charged, refunded or marked as paid after the action, perhaps because of it.
+    MoneyMovedSince,
+    /// A gate or an earlier release has made the strike. It may stand for a refund that has failed,
+    /// or a dispute that was won.
+    NotByOperator,
+}
+
+/// The sums of an invoice by the rules before an upgrade, and by today's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RuleChange {
+    pub old_due: u64,
+    pub old_to_refund: u64,
+    pub new_due: u64,
+    pub new_to_refund: u64,
+}
+
+impl RuleChange {
+    /// Returns None if the balance has the old sums.
+    pub(crate) fn between(old_due: u64, old_to_refund: u64, new: &Balance) -> Option<Self> {
+        (old_due != new.due || old_to_refund != new.to_refund).then_some(Self {
+            old_due,
+            old_to_refund,
+            new_due: new.due,
+            new_to_refund: new.to_refund,
+        })
+    }
+}
+
+/// Money that has come or gone, or the reversal of such a movement. A row of the month's list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Movement {
+    pub entry: Reference,
+    /// Never a credit note, which moves no money.
+    pub kind: EntryKind,
+    /// It takes an earlier movement of this entry back.
+    pub is_reversal: bool,
+    /// In minor units. Positive: the merchant has more.
+    pub amount: i64,
+    pub currency: Currency,
+    /// When it counts. None: release 1 or 2 has recorded the payment.
+    pub date: Option<EntryDate>,
+    /// The provider was in test mode, so no money moved.
+    pub test: bool,
+}

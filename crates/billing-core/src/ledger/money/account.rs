@@ -1,0 +1,339 @@
+//! The balance of an invoice as a pure function of its journal, with the questions that the facts
+//! leave open. Start at [`Account::new`].
+//!
+//! The same facts give the same sums in any order, or a question. While a question is open, the
+//! invoice is in REVIEW, and the balance shows only what every answer would give.
+
+use super::balance::{Reading, Sums, least_unpaid_since};
+use super::book::{Book, Line, Returned, standing_facts};
+use super::refunds::{self, Bound};
+use super::row_debt::RowHistory;
+use crate::currency::Currency;
+use crate::entry::{Balance, EntryKind, Row, VoidReason};
+use crate::ids::{Reference, WallTime};
+use crate::journal::{Doubt, Fact, FactKind};
+use crate::journal_view::RuleChange;
+use crate::reply::ReviewReason;
+use crate::rule;
+use crate::status::InvoiceStatus;
+
+/// What an operator must say about an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Question {
+    /// Whether it belongs to this debt, although it came unannounced before the invoice.
+    NotSubmitted,
+    /// Whether it belongs to this debt, although it expected another owner, customer or currency.
+    OtherDebt,
+    /// Whether it pays the invoice, although the attempt asked for another amount or currency.
+    OtherSum,
+    /// Whether it pays the invoice, although its attempt had ended without a charge.
+    AttemptNotOpen,
+    /// Whether the row's amount counts it.
+    Uncounted,
+    /// Why we charged less than is due. A restore has lost a transfer or a credit note.
+    Short,
+    /// Why we charged more than the debt. A restore may have lost a correction.
+    AboveDebt,
+    /// Whether the merchant keeps a payment that is dated before the cancellation, and was
+    /// reported after it.
+    PaidBeforeCancellation,
+    /// Whether a refund has returned an overpayment, or was a gift.
+    RefundPurpose,
+}
+
+/// Everything that follows from an invoice's journal.
+pub(crate) struct Account {
+    pub book: Book,
+    pub row: Option<RowHistory>,
+    /// The sums if no question were open.
+    pub sums: Sums,
+    /// The sums that clients see, and by which workers charge.
+    pub balance: Balance,
+    /// In the order of their entries.
+    pub questions: Vec<(Reference, Question)>,
+    /// The least and the most that each refund has returned of an overpayment.
+    pub returned: (Returned, Returned),
+    pub rule_change: Option<RuleChange>,
+    /// Money went back or was struck while the invoice was closed, and no operator has requeued it
+    /// since. Only an operator starts the next charge.
+    pub is_stopped_by_loss: bool,
+}
+
+impl Account {
+    /// Computes the account. `currency` is the invoice's, or None before its debt is stated.
+    pub fn new(journal: &[Fact], currency: Option<Currency>) -> Self {
+        // 1. Which facts count.
+        let reading = Reading::new(journal, currency, |_| true);
+
+        // 2. What each refund was for, at the least and at the most, and the sums for both.
+        let least = refunds::returned(journal, &reading.book, Bound::Least);
+        let most = refunds::returned(journal, &reading.book, Bound::Most);
+        let sums = reading.sums(&most);
+        let mut balance = sums.balance;
+        let if_gifts = if least == most {
+            balance
+        } else {
+            reading.sums(&least).balance
+        };
+
+        // 3. The questions.
+        let mut questions = entry_questions(&reading, &sums, &most);
+        if (if_gifts.due, if_gifts.to_refund) != (balance.due, balance.to_refund) {
+            let unclear = (reading.book.refunds()).filter(|line| least.by(line) != most.by(line));
+            questions.extend(unclear.map(|line| (line.id().clone(), Question::RefundPurpose)));
+        }
+
+        // 4. Only what is sure is due, or to be refunded.
+        balance.due = balance.due.min(if_gifts.due);
+        balance.to_refund = balance.to_refund.min(if_gifts.to_refund);
+        let is_debt_unsure = |(_, question): &(Reference, Question)| {
+            matches!(question, Question::OtherDebt | Question::AboveDebt)
+        };
+        if questions.iter().any(is_debt_unsure) || !reading.book.open_disputes.is_empty() {
+            balance.to_refund = 0;
+        }
+        let rule_change = rule_change(journal, &balance);
+        if let Some(change) = rule_change {
+            balance.due = balance.due.min(change.old_due);
+            balance.to_refund = 0;
+        }
+        Self {
+            is_stopped_by_loss: is_stopped_by_loss(journal, &reading.book),
+            book: reading.book,
+            row: reading.row,
+            sums,
+            balance,
+            questions,
+            returned: (least, most),
+            rule_change,
+        }
+    }
+
+    /// Why an operator must decide about this money. None: no need.
+    pub fn review_reason(&self) -> Option<ReviewReason> {
+        let is_overpaid =
+            (self.balance.to_refund > 0 || self.awaits_dispute()) && rule!(OverpaymentReviewed);
+        match self.questions.first().map(|(_, question)| question) {
+            _ if is_overpaid && self.is_given_up() => Some(ReviewReason::WasCancelled),
+            _ if is_overpaid && self.received().count() > 1 => Some(ReviewReason::SecondCharge),
+            Some(Question::NotSubmitted | Question::OtherDebt) => Some(ReviewReason::NotSubmitted),
+            Some(Question::AttemptNotOpen) => Some(ReviewReason::AttemptNotOpen),
+            Some(_) => Some(ReviewReason::OtherSum),
+            None => (is_overpaid || self.rule_change.is_some()).then_some(ReviewReason::OtherSum),
+        }
+    }
+
+    /// Whether there is an overpayment that an open dispute may still take.
+    pub fn awaits_dispute(&self) -> bool {
+        self.sums.balance.to_refund > 0 && !self.book.open_disputes.is_empty()
+    }
+
+    /// Whether payments cover the debt. If nothing is due otherwise, the invoice is CANCELLED.
+    pub fn is_paid(&self) -> bool {
+        let Sums { whole, covered, .. } = self.sums;
+        let owed = self.balance.owed;
+        let is_covered = match self.book.accepted {
+            Some(accepted) => covered >= accepted.min(whole),
+            None => owed > 0 && (owed + self.sums.shortfall >= whole || self.is_paid_by_row()),
+        };
+        is_covered && self.balance.due == 0 && self.received().next().is_some()
+    }
+
+    /// Whether the row is paid and lists a payment of ours. For example, we charged 9 of 34, and
+    /// the shop has booked a transfer of 25 that only its table knows.
+    fn is_paid_by_row(&self) -> bool {
+        let closing = self.row().and_then(|row| row.closing);
+        self.is_closed_by_row()
+            && closing.is_some_and(|closing| !closing.is_void)
+            && self
+                .received()
+                .any(|payment| payment.posting.own && self.is_listed(payment.id()))
+    }
+
+    /// Whether the row owes nothing, and knows of every loss of its payments.
+    pub fn is_closed_by_row(&self) -> bool {
+        self.sums.row.as_ref().is_some_and(|row| row.is_closed)
+    }
+
+    /// Whether a cancellation, the table or credit notes have given up the unpaid rest.
+    pub fn is_given_up(&self) -> bool {
+        let is_credited = self.balance.credited > 0 && self.sums.whole == 0;
+        self.book.cancellation.is_some() || self.is_closed_by_row() || is_credited
+    }
+
+    pub fn row(&self) -> Option<&Row> {
+        self.row.as_ref().map(|history| &history.row)
+    }
+
+    /// Whether the newest report of the invoice's row lists this payment.
+    pub fn is_listed(&self, payment: &Reference) -> bool {
+        self.row.as_ref().is_some_and(|row| row.lists(payment))
+    }
+
+    /// The payments and transfers of which the merchant still has something, in any currency.
+    pub fn received(&self) -> impl Iterator<Item = &Line> {
+        self.book.lines.iter().filter(|line| line.is_received())
+    }
+
+    pub fn question_about(&self, entry: &Reference) -> Option<Question> {
+        let found = self.questions.iter().find(|(id, _)| id == entry);
+        found.map(|(_, question)| *question)
+    }
+
+    /// Returns the entries with this question.
+    pub fn asked(&self, wanted: Question) -> impl Iterator<Item = &Reference> {
+        self.questions
+            .iter()
+            .filter(move |(_, question)| *question == wanted)
+            .map(|(entry, _)| entry)
+    }
+
+    /// Whether all that is unclear is if the row's amount counts a dispute.
+    pub fn questions_only_disputes(&self) -> bool {
+        let is_dispute = |id: &Reference| self.book.line(id).is_some_and(Line::is_dispute);
+        !self.questions.is_empty()
+            && self.questions.iter().all(|(id, _)| is_dispute(id))
+            && self.sums.balance.to_refund == 0
+            && self.rule_change.is_none()
+    }
+
+    /// Whether the bank has taken money back, or an entry was struck or has failed. An undone entry
+    /// is no loss, because it was never there.
+    pub fn has_lost_money(&self) -> bool {
+        self.book.lines.iter().any(is_loss)
+    }
+}
+
+fn is_loss(line: &Line) -> bool {
+    match line.void.map(|void| void.reason) {
+        Some(VoidReason::Struck) => true,
+        Some(VoidReason::Reversed) => line.kind().is_money_in(),
+        Some(VoidReason::Undone) => false,
+        None => line.is_dispute() && line.counts,
+    }
+}
+
+fn is_stopped_by_loss(journal: &[Fact], book: &Book) -> bool {
+    let requeued_at = journal
+        .iter()
+        .rposition(|fact| fact.kind == FactKind::Requeued);
+    let closed = [
+        InvoiceStatus::Paid,
+        InvoiceStatus::Cancelled,
+        InvoiceStatus::Review,
+    ];
+    book.lines
+        .iter()
+        .filter(|line| is_loss(line) && Some(line.changed_at) > requeued_at)
+        .any(|line| closed.contains(&journal[line.changed_at].status))
+}
+
+/// Returns both sums while those of an earlier release differ from today's, and no operator has
+/// decided.
+fn rule_change(journal: &[Fact], balance: &Balance) -> Option<RuleChange> {
+    let is_change = |fact: &Fact| matches!(fact.kind, FactKind::RulesChanged { .. });
+    if !journal.iter().any(is_change) {
+        return None;
+    }
+    let mut change = None;
+    for (_, fact) in standing_facts(journal, |_| true) {
+        match fact.kind {
+            FactKind::RulesChanged { due, to_refund } => {
+                change = RuleChange::between(due, to_refund, balance);
+            }
+            FactKind::RulesAccepted | FactKind::Accepted { .. } => change = None,
+            _ => {}
+        }
+    }
+    change
+}
+
+/// Returns the questions about single entries. A doubt is a question only while its answer can
+/// change a sum.
+fn entry_questions(
+    reading: &Reading,
+    sums: &Sums,
+    returned: &Returned,
+) -> Vec<(Reference, Question)> {
+    let book = &reading.book;
+    let question = |line: &Line| {
+        let is_unclear = (sums.row.iter()).any(|row| row.unclear.contains(line.id()));
+        let is_late_for_cancellation = book.cancellation.is_some_and(|cancellation| {
+            line.is_from_outside()
+                && line.position > cancellation.position
+                && line.at().map(WallTime::second) < cancellation.at.map(WallTime::second)
+                && !(cancellation.by_row || line.is_kept)
+                && sums.balance.to_refund > 0
+        });
+        doubt_that_matters(reading, sums, returned, line)
+            .or(is_unclear.then_some(Question::Uncounted))
+            .or(is_late_for_cancellation.then_some(Question::PaidBeforeCancellation))
+    };
+    book.lines
+        .iter()
+        .filter(|line| line.counts && !line.is_all_lost())
+        .filter_map(|line| Some((line.id().clone(), question(line)?)))
+        .collect()
+}
+
+fn doubt_that_matters(
+    reading: &Reading,
+    sums: &Sums,
+    returned: &Returned,
+    line: &Line,
+) -> Option<Question> {
+    let book = &reading.book;
+    let (doubt, _) = line.doubt?;
+    let is_listed = (reading.row.iter()).any(|row| row.ever_listed.contains(line.id()));
+    // A payment that has gone back as too much pays nothing, whoever it was for.
+    let given_back = if book.has_currency(line) {
+        returned.of_payment(book, line)
+    } else {
+        line.refunded
+    };
+    let is_given_back = book.debt().is_some() && given_back == line.amount;
+    match doubt {
+        Doubt::Unexpected | Doubt::UnexplainedAmount if is_above_debt(reading, sums, line) => {
+            (sums.excess() > 0).then_some(Question::AboveDebt)
+        }
+        Doubt::UnexplainedAmount => {
+            let unpaid = least_unpaid_since(book, returned, line, sums.whole);
+            (!is_listed && sums.balance.due > 0 && unpaid > 0).then_some(Question::Short)
+        }
+        Doubt::Unexpected | Doubt::Uncounted => None,
+        _ if is_given_back => None,
+        Doubt::NotSubmitted => (!is_listed).then_some(Question::NotSubmitted),
+        Doubt::AttemptNotOpen => (!is_listed).then_some(Question::AttemptNotOpen),
+        Doubt::OtherDebt => Some(Question::OtherDebt),
+        Doubt::OtherSum => Some(Question::OtherSum),
+    }
+}
+
+/// Whether our payment is more than any version of the debt since its report explains.
+///
+/// For example, we charged 55 after a deposit of 30, and the debt says 80. A restore may have lost
+/// its correction to 85, so the 5 may be no overpayment. The same holds for our payment of a
+/// cancelled invoice, whose requeue may be lost.
+fn is_above_debt(reading: &Reading, sums: &Sums, payment: &Line) -> bool {
+    let book = &reading.book;
+    let statements = &book.statements;
+    let earlier = statements.partition_point(|statement| statement.position < payment.position);
+    let mut debts = statements[earlier.saturating_sub(1)..]
+        .iter()
+        .map(|statement| statement.amount);
+    if reading.row.is_some() {
+        return debts.all(|debt| payment.amount > debt.max(sums.whole));
+    }
+    let paid_before: u64 = book
+        .counted()
+        .filter(|line| line.id() != payment.id() && line.at() <= payment.at())
+        .map(|line| match line.kind() {
+            EntryKind::Payment | EntryKind::Transfer => line.worth(),
+            EntryKind::CreditNote => line.amount,
+            EntryKind::Refund { .. } | EntryKind::Dispute { .. } => 0,
+        })
+        .sum();
+    let was_cancelled =
+        (book.cancellation).is_some_and(|cancellation| cancellation.position < payment.position);
+    was_cancelled || debts.all(|debt| payment.amount != debt && payment.amount + paid_before > debt)
+}

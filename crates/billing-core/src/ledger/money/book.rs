@@ -1,0 +1,490 @@
+//! The first step from a journal to a balance: which facts count. Applies the corrections, strikes
+//! and undos, and adds up what has left each payment. Draws no conclusion about the debt.
+
+use crate::currency::Currency;
+use crate::entry::{EntryKind, VoidReason};
+use crate::ids::{AmountMinor, InvoiceId, Reference, WallTime};
+use crate::journal::{Doubt, EntryDate, Fact, FactKind, OpenDispute, Origin, Posting};
+use crate::rule;
+use crate::status::InvoiceStatus;
+
+/// A fact with its position in the journal.
+pub(super) type Numbered<'a> = (usize, &'a Fact);
+
+/// Returns the facts that `is_known` selects, without those that one of them has undone.
+pub(super) fn standing_facts(
+    journal: &[Fact],
+    is_known: impl Fn(usize) -> bool,
+) -> Vec<Numbered<'_>> {
+    let known = || {
+        (0..)
+            .zip(journal)
+            .filter(|(position, _)| is_known(*position))
+    };
+    let undone: Vec<usize> = known()
+        .filter_map(|(_, fact)| match fact.kind {
+            FactKind::Undone { position } => Some(position as usize),
+            _ => None,
+        })
+        .collect();
+    known()
+        .filter(|(position, _)| !undone.contains(position))
+        .collect()
+}
+
+/// An entry as the later facts have left it.
+#[derive(Clone)]
+pub(crate) struct Line {
+    pub posting: Posting,
+    /// Of the fact that has recorded it.
+    pub position: usize,
+    pub origin: Origin,
+    /// Of the newest fact that has recorded, corrected or voided it.
+    pub changed_at: usize,
+    /// 0: it has no amount, and the debt is not stated yet.
+    pub amount: u64,
+    pub void: Option<Void>,
+    /// An operator has undone it, even if a correction has brought it back since.
+    pub was_retracted: bool,
+    /// False if it is void, or is a refund or dispute of a void payment.
+    pub counts: bool,
+    /// With the position of the fact that has raised it.
+    pub doubt: Option<(Doubt, usize)>,
+    pub is_debit: bool,
+    /// The provider has reported it.
+    pub is_verified: bool,
+    /// A cancellation keeps this payment, although it was reported later.
+    pub is_kept: bool,
+    /// For a refund: the part that has returned an overpayment, by an operator's word.
+    pub explained: Option<u64>,
+    /// For a payment: what refunds, lost disputes and splits have taken from it.
+    pub refunded: u64,
+    pub lost: u64,
+    pub moved: u64,
+}
+
+/// Why an entry does not count.
+#[derive(Clone, Copy)]
+pub(crate) struct Void {
+    pub reason: VoidReason,
+    pub position: usize,
+}
+
+impl Line {
+    pub fn id(&self) -> &Reference {
+        &self.posting.id
+    }
+
+    pub fn kind(&self) -> &EntryKind {
+        &self.posting.kind
+    }
+
+    pub fn at(&self) -> Option<WallTime> {
+        self.posting.date.map(|date| date.at)
+    }
+
+    pub fn is_refund(&self) -> bool {
+        matches!(self.kind(), EntryKind::Refund { .. })
+    }
+
+    pub fn is_dispute(&self) -> bool {
+        matches!(self.kind(), EntryKind::Dispute { .. })
+    }
+
+    /// Whether it is a payment of which the bank has taken everything back.
+    pub fn is_all_lost(&self) -> bool {
+        self.lost > 0 && self.lost == self.amount
+    }
+
+    /// Whether it is a payment or transfer of which the merchant still has something.
+    pub fn is_received(&self) -> bool {
+        self.kind().is_money_in() && self.counts && !self.is_all_lost()
+    }
+
+    /// Whether it is a transfer, or a payment that billingd has not made.
+    pub fn is_from_outside(&self) -> bool {
+        self.kind().is_money_in() && !self.posting.own
+    }
+
+    /// A payment less its lost disputes and the shares of other invoices.
+    pub fn worth(&self) -> u64 {
+        self.amount.saturating_sub(self.lost + self.moved)
+    }
+
+    /// How much of a payment can still be refunded or given to another invoice.
+    pub fn left(&self) -> u64 {
+        if self.counts {
+            self.worth().saturating_sub(self.refunded)
+        } else {
+            0
+        }
+    }
+}
+
+/// The part of a payment that an operator has given to another invoice. It may be 0.
+#[derive(Clone)]
+pub(crate) struct Share {
+    pub payment: Reference,
+    pub to: InvoiceId,
+    pub amount: u64,
+    pub position: usize,
+}
+
+/// A cancellation that no later fact has lifted.
+#[derive(Clone, Copy)]
+pub(crate) struct Cancellation {
+    pub position: usize,
+    pub at: Option<WallTime>,
+    /// The invoice's row was closed, and no operator has cancelled it.
+    pub by_row: bool,
+}
+
+/// One version of the invoice's total.
+#[derive(Clone, Copy)]
+pub(crate) struct Statement {
+    pub position: usize,
+    pub amount: u64,
+    pub status: InvoiceStatus,
+}
+
+/// The facts of a journal that count.
+#[derive(Clone, Default)]
+pub(crate) struct Book {
+    /// None: the debt is not stated yet.
+    pub currency: Option<Currency>,
+    /// The oldest first.
+    pub statements: Vec<Statement>,
+    /// All entries in their order of arrival, also the void ones.
+    pub lines: Vec<Line>,
+    /// The ids that were struck or reversed without an entry.
+    pub void_ids: Vec<(Reference, Void)>,
+    pub shares: Vec<Share>,
+    pub open_disputes: Vec<OpenDispute>,
+    pub cancellation: Option<Cancellation>,
+    /// The sum that an operator has accepted in place of the debt, less later credit notes.
+    pub accepted: Option<u64>,
+}
+
+impl Book {
+    pub(super) fn new(facts: &[Numbered<'_>], currency: Option<Currency>) -> Self {
+        let mut book = Self {
+            currency,
+            ..Self::default()
+        };
+        for (position, fact) in facts {
+            book.read_entry_fact(*position, fact);
+        }
+        book.add_up_returns();
+        for (position, fact) in facts {
+            book.read_decision(*position, fact);
+        }
+        book
+    }
+
+    /// Applies a fact about the debt or about one entry.
+    fn read_entry_fact(&mut self, position: usize, fact: &Fact) {
+        match &fact.kind {
+            FactKind::Debt { amount } => self.statements.push(Statement {
+                position,
+                amount: amount.get(),
+                status: fact.status,
+            }),
+            FactKind::Entry(posting) => self.add_line(position, fact.origin, posting),
+            FactKind::Corrected {
+                entry,
+                amount,
+                date,
+            } => self.correct(position, entry, *amount, *date),
+            FactKind::Struck { entry } => self.void(position, entry, VoidReason::Struck),
+            FactKind::Retracted { entry } => self.void(position, entry, VoidReason::Undone),
+            FactKind::Reversed { entry, .. } => self.void(position, entry, VoidReason::Reversed),
+            FactKind::DisputeOpened(dispute) => {
+                self.open_disputes.push(OpenDispute::clone(dispute))
+            }
+            FactKind::Debit { payment } => self.change(payment, |line| line.is_debit = true),
+            FactKind::Claimed { payment } => self.change(payment, |line| line.posting.own = true),
+            FactKind::Verified { entry } => self.change(entry, |line| line.is_verified = true),
+            FactKind::Kept { payment } => self.change(payment, |line| line.is_kept = true),
+            FactKind::Doubted { entry, doubt } => {
+                self.change(entry, |line| line.doubt = Some((*doubt, position)));
+            }
+            FactKind::Confirmed { entry } => self.change(entry, |line| line.doubt = None),
+            FactKind::RefundExplained { refund, returned } => {
+                self.change(refund, |line| line.explained = Some(*returned));
+            }
+            FactKind::Split {
+                payment,
+                to,
+                amount,
+            } => {
+                self.shares
+                    .retain(|share| share.payment != *payment || share.to != *to);
+                self.shares.push(Share {
+                    payment: payment.clone(),
+                    to: to.clone(),
+                    amount: *amount,
+                    position,
+                });
+            }
+            FactKind::RowReported(_)
+            | FactKind::RowAssumed(_)
+            | FactKind::Cancelled { .. }
+            | FactKind::Requeued
+            | FactKind::RowReturned
+            | FactKind::Accepted { .. }
+            | FactKind::RulesChanged { .. }
+            | FactKind::RulesAccepted
+            | FactKind::Undone { .. } => {}
+        }
+    }
+
+    fn add_line(&mut self, position: usize, origin: Origin, posting: &Posting) {
+        let earlier = self.void_ids.iter().position(|(id, _)| *id == posting.id);
+        self.lines.push(Line {
+            posting: posting.clone(),
+            position,
+            origin,
+            changed_at: position,
+            amount: 0,
+            void: earlier.map(|nth| self.void_ids.remove(nth).1),
+            was_retracted: false,
+            counts: false,
+            doubt: None,
+            is_debit: false,
+            is_verified: origin == Origin::Program && posting.kind != EntryKind::Transfer,
+            is_kept: false,
+            explained: None,
+            refunded: 0,
+            lost: 0,
+            moved: 0,
+        });
+    }
+
+    fn change(&mut self, id: &Reference, change: impl FnOnce(&mut Line)) {
+        if let Some(line) = self.lines.iter_mut().find(|line| line.id() == id) {
+            change(line);
+        }
+    }
+
+    fn correct(
+        &mut self,
+        position: usize,
+        id: &Reference,
+        amount: AmountMinor,
+        date: Option<EntryDate>,
+    ) {
+        self.change(id, |line| {
+            line.posting.amount = Some(amount);
+            line.posting.date = date;
+            line.void = None;
+            line.changed_at = position;
+        });
+    }
+
+    fn void(&mut self, position: usize, id: &Reference, reason: VoidReason) {
+        let void = Void { reason, position };
+        if self.line(id).is_none() {
+            self.void_ids.push((id.clone(), void));
+        }
+        self.change(id, |line| {
+            line.void = Some(void);
+            line.was_retracted |= reason == VoidReason::Undone;
+            line.changed_at = position;
+        });
+    }
+
+    /// Gives each line its amount, and each payment the sums that have left it. A refund and a
+    /// dispute can each take the whole payment: a bank also returns a debit that was refunded.
+    fn add_up_returns(&mut self) {
+        let first_debt = self.statements.first().map_or(0, |first| first.amount);
+        for line in &mut self.lines {
+            line.amount = line.posting.amount.map_or(first_debt, AmountMinor::get);
+            line.counts = line.void.is_none();
+        }
+        for nth in 0..self.lines.len() {
+            let line = &self.lines[nth];
+            let Some(id) = line.kind().payment().filter(|_| line.counts) else {
+                continue;
+            };
+            let amount = line.amount;
+            let is_refund = line.is_refund();
+            let is_its_payment = |payment: &Line| payment.id() == id && payment.counts;
+            let Some(from) = self.lines.iter().position(is_its_payment) else {
+                self.lines[nth].counts = false;
+                continue;
+            };
+            let payment = &mut self.lines[from];
+            let most = payment.amount;
+            let taken = if is_refund {
+                &mut payment.refunded
+            } else if rule!(DisputeIsOwedAgain) {
+                &mut payment.lost
+            } else {
+                continue;
+            };
+            let amount = amount.min(most - *taken);
+            *taken += amount;
+            self.lines[nth].amount = amount;
+        }
+        for share in &self.shares {
+            if let Some(payment) = self
+                .lines
+                .iter_mut()
+                .find(|line| *line.id() == share.payment)
+            {
+                payment.moved += share.amount;
+            }
+        }
+        let mut open_disputes = std::mem::take(&mut self.open_disputes);
+        open_disputes.retain(|dispute| {
+            let is_decided = self.line(&dispute.id).is_some() || self.is_void(&dispute.id);
+            !is_decided && self.line(&dispute.payment).is_some_and(|line| line.counts)
+        });
+        self.open_disputes = open_disputes;
+    }
+
+    /// Applies a fact about the invoice as a whole. Runs after all entries are read, because a
+    /// decision that rests on a payment ends with that payment.
+    fn read_decision(&mut self, position: usize, fact: &Fact) {
+        if self.lifts_cancellation(position, fact) || fact.kind == FactKind::RowReturned {
+            self.cancellation = None;
+        }
+        if self.confirms_entries(fact) {
+            for line in &mut self.lines {
+                line.doubt.take_if(|(_, raised_at)| *raised_at < position);
+            }
+        }
+        match fact.kind {
+            FactKind::Cancelled { by_row } => {
+                let at = fact.recorded_at;
+                let first = Cancellation {
+                    position,
+                    at,
+                    by_row,
+                };
+                self.cancellation.get_or_insert(first).by_row = by_row;
+                self.accepted = None;
+            }
+            FactKind::Accepted { owed } if self.is_unchanged_since(position) => {
+                let later = self.credit_notes().filter(|note| note.position > position);
+                let credited: u64 = later.map(|note| note.amount).sum();
+                self.accepted = owed.map(|owed| owed.saturating_sub(credited));
+            }
+            FactKind::Debt { .. } => self.accepted = None,
+            _ => {}
+        }
+    }
+
+    /// Whether this fact makes the whole debt owed again, after a cancellation or a closed row.
+    pub(super) fn lifts_cancellation(&self, position: usize, fact: &Fact) -> bool {
+        match &fact.kind {
+            FactKind::Requeued => true,
+            FactKind::Accepted { .. } => self.is_unchanged_since(position),
+            _ => self.is_marked_paid_by(fact),
+        }
+    }
+
+    /// Whether with this fact an operator vouches for all earlier entries.
+    pub(super) fn confirms_entries(&self, fact: &Fact) -> bool {
+        matches!(fact.kind, FactKind::Accepted { .. }) || self.is_marked_paid_by(fact)
+    }
+
+    fn is_marked_paid_by(&self, fact: &Fact) -> bool {
+        matches!(&fact.kind, FactKind::Entry(posting) if posting.pays_rest && !self.is_void(&posting.id))
+    }
+
+    /// Whether no payment from before this position was voided, corrected or lost in full since.
+    fn is_unchanged_since(&self, position: usize) -> bool {
+        let is_lost_since = |payment: &Line| {
+            payment.is_all_lost()
+                && self
+                    .returns_of(payment.id())
+                    .any(|line| line.is_dispute() && line.position > position)
+        };
+        self.lines
+            .iter()
+            .filter(|line| line.kind().is_money_in() && line.position < position)
+            .all(|payment| payment.changed_at < position && !is_lost_since(payment))
+    }
+
+    pub fn line(&self, id: &Reference) -> Option<&Line> {
+        self.lines.iter().find(|line| line.id() == id)
+    }
+
+    /// Returns why this id does not count, even if it never had an entry.
+    pub fn void_of(&self, id: &Reference) -> Option<Void> {
+        let without_entry = self.void_ids.iter().find(|(void, _)| void == id);
+        (self.line(id).and_then(|line| line.void)).or(without_entry.map(|(_, void)| *void))
+    }
+
+    pub fn is_void(&self, id: &Reference) -> bool {
+        self.void_of(id).is_some()
+    }
+
+    /// The invoice's total as it was last stated.
+    pub fn debt(&self) -> Option<u64> {
+        self.statements.last().map(|statement| statement.amount)
+    }
+
+    /// Whether the entry is in the invoice's currency. If not, it pays nothing.
+    pub fn has_currency(&self, line: &Line) -> bool {
+        line.posting.currency.is_none() || line.posting.currency == self.currency
+    }
+
+    /// The entries that count, in the invoice's currency.
+    pub fn counted(&self) -> impl Iterator<Item = &Line> {
+        self.lines
+            .iter()
+            .filter(|line| line.counts && self.has_currency(line))
+    }
+
+    /// The payments and transfers that count.
+    pub fn payments(&self) -> impl Iterator<Item = &Line> {
+        self.counted().filter(|line| line.kind().is_money_in())
+    }
+
+    pub fn credit_notes(&self) -> impl Iterator<Item = &Line> {
+        self.counted()
+            .filter(|line| *line.kind() == EntryKind::CreditNote)
+    }
+
+    pub fn refunds(&self) -> impl Iterator<Item = &Line> {
+        self.counted().filter(|line| line.is_refund())
+    }
+
+    /// The refunds and lost disputes of this payment that count.
+    pub fn returns_of<'a>(&'a self, payment: &'a Reference) -> impl Iterator<Item = &'a Line> {
+        self.lines
+            .iter()
+            .filter(move |line| line.counts && line.kind().payment() == Some(payment))
+    }
+
+    pub fn share(&self, payment: &Reference, to: &InvoiceId) -> Option<&Share> {
+        self.shares
+            .iter()
+            .find(|share| share.payment == *payment && share.to == *to)
+    }
+}
+
+/// For each refund, the part that has returned an overpayment. The rest was a gift.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct Returned(pub Vec<(Reference, u64)>);
+
+impl Returned {
+    /// The part of this refund that has returned an overpayment.
+    pub fn by(&self, refund: &Line) -> u64 {
+        if !rule!(RefundIsNotOwedAgain) {
+            return refund.amount;
+        }
+        let found = self.0.iter().find(|(id, _)| id == refund.id());
+        found.map_or(0, |(_, returned)| refund.amount.min(*returned))
+    }
+
+    /// How much of this payment went back because it was too much.
+    pub fn of_payment(&self, book: &Book, payment: &Line) -> u64 {
+        book.returns_of(payment.id())
+            .filter(|line| line.is_refund())
+            .map(|refund| self.by(refund))
+            .sum()
+    }
+}

@@ -1,0 +1,478 @@
+//! An operator's decisions about a debt: to cancel it, to collect it again, to keep what was paid,
+//! and the answers to the account's questions. Each is a fact, and changes no other fact.
+
+use super::account::{Account, Question};
+use super::status::MoneyChangeCause;
+use crate::command::{CancelDebt, Charged, RequeueInvoice, ResolveCharge};
+use crate::debt::{Owner, StopReason};
+use crate::entry::{Closing, VoidReason};
+use crate::ids::{AttemptNumber, ClusterTime, FencingToken, Reference};
+use crate::journal::{FactKind, Origin};
+use crate::ledger::Ledger;
+use crate::ledger::attempt::payments::ReportedAttempt;
+use crate::ledger::record::audit::AuditEvent;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Invoice, Phase};
+use crate::rejection::{Rejection, invalid};
+use crate::reply::{AttemptState, Reply};
+use crate::rule;
+
+impl Ledger {
+    /// Cancels the unpaid rest of an invoice, ends its lease, and asks the workers to cancel a
+    /// provider object that can still be paid. A repeat changes nothing. Refused while an attempt
+    /// is unresolved, if the invoice is PAID, or if its payments are in REVIEW.
+    pub(crate) fn cancel(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        debt: &CancelDebt,
+    ) -> Result<Reply, Rejection> {
+        if invoice.phase == Phase::Cancelled {
+            return invoice.status_reply();
+        }
+        Self::check_not_charged(invoice)?;
+        invoice.change().open_journal();
+        self.suspend_schedule(invoice);
+        let account = self.give_up_rest(invoice, debt.stop_reason);
+        let what = AuditEvent::InvoiceCancelled {
+            reason: debt.cancel.reason.clone(),
+        };
+        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        invoice.change().set_phase(Phase::Cancelled);
+        self.close_object(invoice);
+        self.end_lease_by_command(invoice);
+        if invoice.review_reason(&account).is_some() {
+            self.decide_status(invoice, &account, MoneyChangeCause::Other);
+        }
+        invoice.status_reply()
+    }
+
+    /// Cancels an invoice, even while an attempt is open. Refused while the attempt is `Closing`:
+    /// declined, but not proven final. Without an attempt to withdraw, refuses what `cancel`
+    /// refuses.
+    ///
+    /// If no payment can still succeed, the invoice is CANCELLED at once. Otherwise the attempt is
+    /// withdrawn: the next holder cancels the payment at the provider, and the invoice then becomes
+    /// CANCELLED. If the charge succeeds first, the invoice goes to REVIEW. If only the provider object of an ended attempt can still be paid, the ledger
+    /// adds a withdrawn attempt for it.
+    pub(crate) fn withdraw_invoice(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        withdraw: &CancelDebt,
+    ) -> Result<Reply, Rejection> {
+        let id = &withdraw.cancel.invoice;
+        if invoice.unresolved_attempt().is_none()
+            && let Some(withdrawn) = self.new_withdrawal(invoice)?
+        {
+            let number = withdrawn.number;
+            invoice.change().open_journal();
+            self.suspend_schedule(invoice);
+            invoice.change().add_attempt(withdrawn);
+            return self.request_withdrawal(invoice, withdraw, number);
+        }
+        let Some(attempt) = invoice
+            .unresolved_attempt()
+            .filter(|_| invoice.phase == Phase::Ready)
+        else {
+            return self.cancel(invoice, withdraw);
+        };
+        let number = attempt.number;
+        match attempt.state {
+            AttemptState::Withdrawn if invoice.is_cancelled() => {
+                return invoice.status_reply();
+            }
+            AttemptState::Open | AttemptState::Withdrawn => {}
+            AttemptState::Closing
+            | AttemptState::Settled
+            | AttemptState::Declined
+            | AttemptState::Cancelled => {
+                return Err(Rejection::Closing {
+                    invoice: id.clone(),
+                    number,
+                    look_up_in_ms: self.look_up_in_ms(attempt),
+                });
+            }
+        }
+        invoice.change().open_journal();
+        self.suspend_schedule(invoice);
+        invoice.change_attempt().state = AttemptState::Withdrawn;
+        self.request_withdrawal(invoice, withdraw, number)
+    }
+
+    /// Records the cancellation, and makes the invoice due at once so that a worker cancels the
+    /// payment.
+    fn request_withdrawal(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        withdraw: &CancelDebt,
+        number: AttemptNumber,
+    ) -> Result<Reply, Rejection> {
+        let id = &withdraw.cancel.invoice;
+        let now = self.scalars.now;
+        self.give_up_rest(invoice, withdraw.stop_reason);
+        let changed = invoice.change();
+        changed.phase = Phase::Ready;
+        changed.end_waits(now);
+        let what = AuditEvent::WithdrawalAsked {
+            reason: withdraw.cancel.reason.clone(),
+        };
+        self.append_audit(what, Some(id), FencingToken::NONE, Some(number));
+        self.review_if_unanswered(invoice);
+        invoice.status_reply()
+    }
+
+    /// Records the cancellation. [`StopReason::RowClosed`] also closes the invoice's row.
+    fn give_up_rest(&mut self, invoice: &mut InvoiceHandle, reason: Option<StopReason>) -> Account {
+        let row = (invoice.extension.row.clone()).filter(|_| reason == Some(StopReason::RowClosed));
+        let by_row = row.is_some();
+        if let Some(mut row) = row {
+            // The row may be closed because the customer has paid its 80 in the shop. Until a
+            // report says so or not, that payment is no sum to refund.
+            row.remainder = true;
+            row.closed_by.get_or_insert_with(|| row.counted.clone());
+            row.closing = Some(Closing {
+                at: self.wall_latest(),
+                is_void: true,
+                had_failed: invoice.has_failed(),
+            });
+            self.append_fact(invoice, FactKind::RowAssumed(row));
+        }
+        self.append_fact(invoice, FactKind::Cancelled { by_row });
+        invoice.change().extension.stop_reason = None;
+        self.follow_journal(invoice)
+    }
+
+    /// Makes a FAILED, CANCELLED or REVIEW invoice PENDING again, with a fresh retry schedule.
+    /// Refused while an attempt is unresolved or payments are in REVIEW, or if nothing would be
+    /// due. A CANCELLED invoice loses its charge request, if any, and the operator then owns its
+    /// debt. It goes to REVIEW instead if it is not clear how much is due.
+    ///
+    /// If the review is only about disputes, the requeue confirms that the amount of the invoice's
+    /// row includes them. If nothing is then due or the row is closed, the balance decides the
+    /// status.
+    pub(crate) fn requeue(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        requeue: &RequeueInvoice,
+    ) -> Result<Reply, Rejection> {
+        let account = invoice.account();
+        let is_about_disputes =
+            account.questions_only_disputes() && invoice.share_question().is_none();
+        Self::check_requeue(invoice, is_about_disputes)?;
+        let mut facts: Vec<FactKind> = (account.questions.iter())
+            .filter(|(_, question)| *question != Question::RefundPurpose)
+            .map(|(entry, _)| FactKind::Confirmed {
+                entry: entry.clone(),
+            })
+            .collect();
+        let answers = facts.clone();
+        let has_closing = account.row().is_some_and(|row| row.closing.is_some());
+        if account.book.cancellation.is_some() || has_closing || account.is_stopped_by_loss {
+            invoice.check_room()?;
+            facts.push(FactKind::Requeued);
+        }
+        let owed = invoice.account_after(facts.iter().map(|kind| self.fact(invoice, kind.clone())));
+        let is_unclear = owed.review_reason().is_some();
+        let is_settled = owed.balance.due == 0 && !is_unclear;
+        let what = AuditEvent::Requeued {
+            reason: requeue.reason.clone(),
+        };
+        if is_about_disputes && (is_settled || invoice.has_closed_row()) {
+            self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+            return self.append_facts(invoice, MoneyChangeCause::Answer, answers);
+        }
+        if is_settled || (is_unclear && invoice.phase != Phase::Cancelled) {
+            return Err(invalid(
+                "invoice_id",
+                "an invoice on which something is due",
+            ));
+        }
+        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        if is_unclear {
+            return self.append_facts(invoice, MoneyChangeCause::Other, facts);
+        }
+        if !facts.is_empty() || invoice.has_balance() {
+            invoice.change().open_journal();
+            for fact in facts {
+                self.append_fact(invoice, fact);
+            }
+            self.follow_journal(invoice);
+        }
+        invoice.change().collect_again(self.scalars.now);
+        invoice.status_reply()
+    }
+
+    fn check_requeue(invoice: &Invoice, is_about_disputes: bool) -> Result<(), Rejection> {
+        let is_checked = match invoice.unresolved_attempt() {
+            Some(_) => rule!(RequeueWaitsForAttempt),
+            None => !is_about_disputes,
+        };
+        if is_checked {
+            Self::check_not_charged(invoice)?;
+        }
+        let id = invoice.id.clone();
+        match invoice.phase {
+            _ if invoice.submission.is_none() => Err(Rejection::NotSubmitted { invoice: id }),
+            Phase::Failed | Phase::Cancelled | Phase::Review(_) => Ok(()),
+            Phase::Ready | Phase::Paid => Err(Rejection::WrongStatus {
+                invoice: id,
+                status: invoice.status(),
+                wanted: "FAILED, CANCELLED or REVIEW".into(),
+            }),
+        }
+    }
+
+    /// Appends these facts in one change of money, and replies with the new status.
+    pub(super) fn append_facts(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        cause: MoneyChangeCause,
+        facts: impl IntoIterator<Item = FactKind>,
+    ) -> Result<Reply, Rejection> {
+        self.change_money(invoice, cause, |ledger, invoice| {
+            for fact in facts {
+                ledger.append_fact(invoice, fact);
+            }
+        });
+        invoice.status_reply()
+    }
+
+    /// Records a payment that an operator has found. If it is recorded already, the operator
+    /// thereby confirms that it pays the invoice.
+    pub(crate) fn resolve_charged(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        resolve: &ResolveCharge,
+        charged: &Charged,
+    ) -> Result<Reply, Rejection> {
+        let id = &charged.reference;
+        let number = resolve.key.number;
+        // Only the operator says that this payment has succeeded.
+        self.context.origin = Origin::Operator;
+        let account = invoice.account();
+        let mut audited = Some(number);
+        match (account.book.line(id), account.book.void_of(id)) {
+            (_, Some(void)) if void.reason == VoidReason::Struck => {
+                self.resolve_struck(invoice, resolve, charged, void.position)?;
+            }
+            (_, Some(_)) => {
+                return Err(invalid(
+                    "reference",
+                    "that of a payment which has not failed",
+                ));
+            }
+            (None, None) => {
+                self.record_outcome(invoice, ReportedAttempt::resolved(number), charged)?;
+            }
+            (Some(_), None) if account.question_about(id) == Some(Question::OtherDebt) => {
+                self.confirm_early_entry(invoice, &account, id)?;
+                audited = None;
+            }
+            (Some(line), None) if !line.kind().is_money_in() => {
+                return Err(invalid("reference", "that of a payment"));
+            }
+            (Some(line), None) => {
+                invoice.check_room()?;
+                self.audit_resolved(invoice, resolve, audited);
+                let is_decidable = matches!(invoice.phase, Phase::Review(_))
+                    && invoice.unresolved_attempt().is_none()
+                    && invoice.submission.is_some();
+                if is_decidable && line.is_received() {
+                    return self.accept_payments(invoice, &account, id);
+                }
+                return invoice.status_reply();
+            }
+        }
+        self.audit_resolved(invoice, resolve, audited);
+        invoice.status_reply()
+    }
+
+    fn audit_resolved(
+        &mut self,
+        invoice: &Invoice,
+        resolve: &ResolveCharge,
+        number: Option<AttemptNumber>,
+    ) {
+        let what = AuditEvent::Resolved {
+            verdict: resolve.verdict.clone(),
+            evidence: resolve.evidence.clone(),
+        };
+        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, number);
+    }
+
+    /// Takes the strike of a payment back, because the provider shows that payment as the result of
+    /// the unresolved attempt. Its refunds and disputes count again too. Without such an attempt,
+    /// the request may be a late copy of an earlier one, so it must be confirmed.
+    fn resolve_struck(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        resolve: &ResolveCharge,
+        charged: &Charged,
+        struck_at: usize,
+    ) -> Result<(), Rejection> {
+        let id = &charged.reference;
+        let keyed = ReportedAttempt::resolved(resolve.key.number);
+        let made_by = invoice.attempt_paid_by(id, Some(keyed));
+        if made_by.is_none() && !self.context.act.confirmed {
+            return Err(invalid(
+                "reference",
+                "that of a payment which is not struck: undo its strike",
+            ));
+        }
+        invoice.check_room()?;
+        let undone = FactKind::Undone {
+            position: struck_at as u32,
+        };
+        if invoice.account().book.line(id).is_none() {
+            // Release 2 has kept only the id, so the payment is recorded anew.
+            self.append_fact(invoice, undone);
+            self.follow_journal(invoice);
+            return self.record_outcome(invoice, keyed, charged).map(drop);
+        }
+        self.change_money(invoice, MoneyChangeCause::Payment, |ledger, invoice| {
+            ledger.append_fact(invoice, undone);
+            if let Some(number) = made_by {
+                invoice.change().settle_attempt(number, id);
+            }
+            let reference = id.clone();
+            let what = AuditEvent::Charged { reference };
+            ledger.append_audit(what, Some(&invoice.id), FencingToken::NONE, made_by);
+        });
+        Ok(())
+    }
+
+    /// An operator has looked at the payments of an invoice in REVIEW, and they pay it. A second
+    /// payment too many must still be refunded or struck, and a part payment stays a part.
+    fn accept_payments(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        account: &Account,
+        payment: &Reference,
+    ) -> Result<Reply, Rejection> {
+        let is_asked = |question| account.asked(question).next().is_some();
+        if account.question_about(payment) == Some(Question::PaidBeforeCancellation) {
+            let payment = payment.clone();
+            return self.append_facts(
+                invoice,
+                MoneyChangeCause::Other,
+                [FactKind::Kept { payment }],
+            );
+        }
+        // A confirmation answers none of these, and would give up the rest.
+        if invoice.share_question().is_some()
+            || is_asked(Question::OtherDebt)
+            || is_asked(Question::RefundPurpose)
+        {
+            return invoice.status_reply();
+        }
+        // A paid row may list our 30 and 50 under other references. Only the operator can know.
+        let is_about_closed_row = invoice.has_closed_row() && is_asked(Question::Uncounted);
+        let has_rest =
+            account.balance.due > 0 && (is_asked(Question::Uncounted) || is_asked(Question::Short));
+        let is_overpaid = account.balance.to_refund > 0 || account.awaits_dispute();
+        if (has_rest || (invoice.charges.len() > 1 && is_overpaid)) && !is_about_closed_row {
+            return invoice.status_reply();
+        }
+        if has_rest {
+            let confirmed = account
+                .questions
+                .iter()
+                .map(|(entry, _)| FactKind::Confirmed {
+                    entry: entry.clone(),
+                });
+            return self.append_facts(invoice, MoneyChangeCause::Other, confirmed);
+        }
+        let confirmed = self.fact(invoice, FactKind::Accepted { owed: None });
+        let sums = invoice.account_after([confirmed]).sums;
+        // Without a sum, the invoice still follows its row. A closed row would ask again.
+        let owed = (sums.covered != sums.whole || is_about_closed_row).then_some(sums.covered);
+        self.append_facts(
+            invoice,
+            MoneyChangeCause::Other,
+            [FactKind::Accepted { owed }],
+        )
+    }
+
+    /// Records an operator's word that a refund was a gift, or has returned an overpayment. Refused
+    /// unless the ledger asks. A repeat changes nothing.
+    pub(super) fn explain_refund(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        refund: &Reference,
+        was_gift: bool,
+    ) -> Result<Reply, Rejection> {
+        let account = invoice.account();
+        let line = account.book.line(refund);
+        let is_asked = account.question_about(refund) == Some(Question::RefundPurpose);
+        let Some(line) = line.filter(|_| is_asked && invoice.has_journal()) else {
+            let explained = line.and_then(|line| Some((line.explained?, line.amount)));
+            return match explained {
+                Some((returned, amount)) if was_gift && returned < amount => invoice.status_reply(),
+                Some((1.., _)) if !was_gift => invoice.status_reply(),
+                _ => Err(invalid(
+                    "entry_id",
+                    "that of a refund which the REVIEW asks about",
+                )),
+            };
+        };
+        invoice.check_room()?;
+        let (least, most) = &account.returned;
+        let returned = if was_gift {
+            least.by(line)
+        } else {
+            most.by(line)
+        };
+        let what = AuditEvent::RefundExplained {
+            refund: refund.clone(),
+            gift: line.amount - returned,
+            returned,
+        };
+        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        let refund = refund.clone();
+        let explained = FactKind::RefundExplained { refund, returned };
+        self.append_facts(invoice, MoneyChangeCause::Other, [explained])
+    }
+
+    /// Lets the invoice go on with the sums of today's rules. If something is due, an operator then
+    /// starts the charge. Changes nothing unless the ledger asks.
+    pub(super) fn accept_new_rules(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+    ) -> Result<Reply, Rejection> {
+        if !invoice.has_journal() || invoice.account().rule_change.is_none() {
+            return invoice.status_reply();
+        }
+        invoice.check_room()?;
+        self.append_audit(
+            AuditEvent::NewRulesAccepted,
+            Some(&invoice.id),
+            FencingToken::NONE,
+            None,
+        );
+        self.append_facts(invoice, MoneyChangeCause::Other, [FactKind::RulesAccepted])
+    }
+}
+
+impl Invoice {
+    /// Makes the invoice PENDING and due now, with all its retries.
+    fn collect_again(&mut self, now: ClusterTime) {
+        // A worker must see that an operator has overruled its suspicion of a repeat.
+        self.extension
+            .stop_reason
+            .take_if(|reason| *reason != StopReason::RowRepeated);
+        // Cancel and requeue is how an operator drops a charge request for a wrong customer or
+        // account. The cancellation has removed the request's details already.
+        if self.phase == Phase::Cancelled
+            && self.extension.order.take().is_some()
+            && let Some(stated) = &mut self.extension.stated
+        {
+            stated.owner = Owner::Operator;
+        }
+        self.phase = Phase::Ready;
+        if !rule!(RequeueWaitsForAttempt) {
+            self.attempts.retain(|attempt| !attempt.is_unresolved());
+        }
+        self.extension.suspended = None;
+        self.extension.grace_until = None;
+        self.restart_schedule(now);
+    }
+}

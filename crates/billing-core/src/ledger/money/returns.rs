@@ -1,0 +1,290 @@
+//! Records the money that goes back from a payment, and what else the provider shows about it: an
+//! open or won dispute, a refund that has failed, a debit. Each of these is a fact of its own, and
+//! they may come in any order.
+
+use super::account::Account;
+use super::book::Line;
+use super::status::MoneyChangeCause;
+use crate::command::{PaymentNews, RecordEntry, ReportOnPayment};
+use crate::entry::{EntryKind, VoidReason};
+use crate::ids::{AmountMinor, Detail, Evidence, FencingToken, Reference};
+use crate::journal::{EntryDate, FactKind, OpenDispute, Origin};
+use crate::ledger::Ledger;
+use crate::ledger::record::audit::AuditEvent;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::money::Money;
+use crate::rejection::{Rejection, invalid};
+use crate::reply::{InvoiceStatus, Reply};
+
+impl Ledger {
+    /// Records a refund or a lost dispute, for at most what such entries have left of the payment.
+    /// `is_old`: the ledger has only just heard of the payment, so a row may know more.
+    pub(super) fn record_return(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        record: &RecordEntry,
+        is_old: bool,
+    ) -> Result<Reply, Rejection> {
+        let account = invoice.account();
+        let Some(payment) = payment_of(&account, record.kind.payment())? else {
+            return invoice.status_reply();
+        };
+        match account.book.line(&record.id) {
+            Some(known) if *known.kind() == record.kind => {
+                self.verify(invoice, &account, known);
+                return invoice.status_reply();
+            }
+            Some(known) => {
+                let bound = format!("new: it names a {}", known.kind().word());
+                return Err(invalid("entry_id", bound));
+            }
+            None => {}
+        }
+        let currency = payment.posting.currency.or(invoice.currency());
+        if (record.currency.zip(currency)).is_some_and(|(presented, paid)| presented != paid) {
+            return Err(invalid("currency", "that of the payment"));
+        }
+        if payment.amount == 0 {
+            let invoice = invoice.id.clone();
+            return Err(Rejection::NotSubmitted { invoice });
+        }
+        let is_dispute = matches!(record.kind, EntryKind::Dispute { .. });
+        let left = payment.amount
+            - if is_dispute {
+                payment.lost
+            } else {
+                payment.refunded
+            };
+        // The provider's amount stays whole, because an earlier entry may be reversed later.
+        let amount = match record.amount {
+            Some(amount) if self.context.origin == Origin::Operator => amount.get().min(left),
+            Some(amount) => amount.get().min(payment.amount),
+            None => left,
+        };
+        let Ok(amount) = AmountMinor::new(amount) else {
+            return invoice.status_reply();
+        };
+        invoice.check_entry_limit(&account)?;
+        let mut entry = self.posting(record);
+        entry.amount = Some(amount);
+        entry.currency = payment.posting.currency;
+        entry.test = payment.posting.test;
+        let counts = payment.counts && !account.book.is_void(&record.id);
+        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
+            ledger.audit_entry(invoice, &entry);
+            let mut fact = ledger.fact(invoice, FactKind::Entry(Box::new(entry)));
+            if is_old && fact.status == InvoiceStatus::Paid {
+                // The invoice was PAID only within this command.
+                fact.status = InvoiceStatus::Review;
+            }
+            invoice.change().open_journal().push(fact);
+            if is_dispute && counts {
+                let taken = currency.map_or(amount.to_string(), |currency| {
+                    Money::new(amount.get(), currency).to_string()
+                });
+                let why = format!(
+                    "the bank took back {taken} of {} in {}",
+                    payment.id(),
+                    record.id
+                );
+                invoice.change().notes_mut().reason = Detail::new(&why).ok();
+                ledger.context.evidence = Evidence::new(&why).ok();
+            }
+        });
+        invoice.status_reply()
+    }
+
+    /// Notes that the provider shows an entry which an operator has typed. It cannot be undone any
+    /// more, and counts again if it was.
+    pub(super) fn verify(&mut self, invoice: &mut InvoiceHandle, account: &Account, line: &Line) {
+        let is_by_provider =
+            self.context.origin == Origin::Program && line.origin == Origin::Operator;
+        let payment = line.kind().payment().and_then(|id| account.book.line(id));
+        let is_at_provider = *payment.unwrap_or(line).kind() == EntryKind::Payment;
+        if !is_by_provider || !is_at_provider || line.is_verified {
+            return;
+        }
+        let verified = FactKind::Verified {
+            entry: line.id().clone(),
+        };
+        if line
+            .void
+            .is_some_and(|void| void.reason == VoidReason::Undone)
+        {
+            self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
+                ledger.count_again(invoice, line, line.posting.date);
+            });
+        } else {
+            self.append_fact(invoice, verified);
+        }
+    }
+
+    /// Lets a void entry count again, because the provider shows it.
+    pub(super) fn count_again(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        line: &Line,
+        date: Option<EntryDate>,
+    ) {
+        let entry = line.id().clone();
+        if let Ok(amount) = AmountMinor::new(line.amount) {
+            let entry = entry.clone();
+            self.append_fact(
+                invoice,
+                FactKind::Corrected {
+                    entry,
+                    amount,
+                    date,
+                },
+            );
+            self.audit_entry(invoice, &line.posting);
+        }
+        self.append_fact(invoice, FactKind::Verified { entry });
+    }
+
+    /// Records what the provider shows about a payment. Refuses a payment that is not recorded.
+    pub(crate) fn report_on_payment(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        report: &ReportOnPayment,
+    ) -> Result<Reply, Rejection> {
+        let account = invoice.account();
+        let Some(payment) = payment_of(&account, Some(&report.payment))? else {
+            return invoice.status_reply();
+        };
+        match &report.news {
+            // This changes no money, so a settled record of an earlier release stays as it is.
+            PaymentNews::IsDebit if payment.is_debit || !invoice.has_journal() => {}
+            PaymentNews::IsDebit => {
+                let payment = report.payment.clone();
+                self.append_fact(invoice, FactKind::Debit { payment });
+            }
+            PaymentNews::DisputeOpened { id, amount } => {
+                let dispute = OpenDispute {
+                    id: id.clone(),
+                    payment: report.payment.clone(),
+                    amount: *amount,
+                    opened_at: report.at.unwrap_or(self.wall_earliest()),
+                };
+                self.open_dispute(invoice, &account, dispute)?;
+            }
+            PaymentNews::Failed if payment.is_verified || *payment.kind() != EntryKind::Payment => {
+                return Err(invalid(
+                    "payment_id",
+                    "that of a payment that an operator has resolved",
+                ));
+            }
+            PaymentNews::DisputeWon { .. }
+            | PaymentNews::RefundFailed { .. }
+            | PaymentNews::Failed => self.reverse(invoice, &account, report)?,
+        }
+        invoice.status_reply()
+    }
+
+    /// Changes nothing if the ledger knows the dispute, open or decided.
+    fn open_dispute(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        account: &Account,
+        dispute: OpenDispute,
+    ) -> Result<(), Rejection> {
+        let is_opening = |kind: &FactKind| matches!(kind, FactKind::DisputeOpened(known) if known.id == dispute.id);
+        let is_known = account.book.line(&dispute.id).is_some()
+            || account.book.is_void(&dispute.id)
+            || invoice.journal().iter().any(|fact| is_opening(&fact.kind));
+        if is_known {
+            return Ok(());
+        }
+        invoice.check_entry_limit(account)?;
+        let payment = account.book.line(&dispute.payment);
+        let what = AuditEvent::DisputeOpened {
+            id: dispute.id.clone(),
+            payment: dispute.payment.clone(),
+            amount: dispute.amount,
+            currency: payment
+                .and_then(|line| line.posting.currency)
+                .or(invoice.currency()),
+        };
+        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
+            ledger.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+            ledger.append_fact(invoice, FactKind::DisputeOpened(Box::new(dispute)));
+        });
+        Ok(())
+    }
+
+    /// Records that the provider has taken an entry back, even if the ledger has not heard of that
+    /// entry yet.
+    fn reverse(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        account: &Account,
+        report: &ReportOnPayment,
+    ) -> Result<(), Rejection> {
+        let Some((id, evidence)) = report.news.reversal(&report.payment) else {
+            return Ok(());
+        };
+        let line = account.book.line(id);
+        let is_won = matches!(report.news, PaymentNews::DisputeWon { .. });
+        let fits = |line: &Line| match line.kind().payment() {
+            Some(payment) => *payment == report.payment && line.is_dispute() == is_won,
+            None => report.news == PaymentNews::Failed,
+        };
+        if !line.is_none_or(fits) {
+            return Err(invalid(
+                "entry_id",
+                "that of a refund or dispute of this payment",
+            ));
+        }
+        let void = account.book.void_of(id);
+        // A settled record of an earlier release has the reversal as a strike.
+        if void.is_some_and(|void| void.reason == VoidReason::Reversed || !invoice.has_journal()) {
+            return Ok(());
+        }
+        if line.is_none() {
+            invoice.check_entry_limit(account)?;
+        }
+        let at = report.at.unwrap_or(self.wall_earliest());
+        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
+            let entry = id.clone();
+            ledger.append_fact(invoice, FactKind::Reversed { entry, at });
+            if let Some(line) = line.filter(|line| line.void.is_none()) {
+                ledger.audit_void(invoice, line, evidence);
+            }
+            if is_won {
+                let what = AuditEvent::DisputeWon { id: id.clone() };
+                ledger.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+            }
+        });
+        Ok(())
+    }
+
+    /// Audits that an entry no longer counts. For a payment, `follow_journal` does that with the
+    /// number of its attempt.
+    pub(super) fn audit_void(&mut self, invoice: &InvoiceHandle, line: &Line, evidence: Evidence) {
+        if line.is_received() {
+            self.context.evidence = Some(evidence);
+        } else {
+            let reference = line.id().clone();
+            let what = AuditEvent::PaymentStruck {
+                reference,
+                evidence,
+            };
+            self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        }
+    }
+}
+
+/// Returns the recorded payment with this id, also a struck one. None: release 2 has struck it, and
+/// kept only its id.
+fn payment_of<'a>(
+    account: &'a Account,
+    id: Option<&Reference>,
+) -> Result<Option<&'a Line>, Rejection> {
+    let line = id.and_then(|id| account.book.line(id));
+    match line.filter(|line| line.kind().is_money_in()) {
+        None if line.is_some() || !id.is_some_and(|id| account.book.is_void(id)) => {
+            Err(invalid("payment_id", "that of a recorded payment"))
+        }
+        payment => Ok(payment),
+    }
+}

@@ -1,0 +1,455 @@
+//! What follows when a fact joins an invoice's journal: an attempt for the old amount is withdrawn,
+//! its provider object is marked for cancellation, and the balance decides the status.
+
+use super::account::Account;
+use crate::debt::ROW_CLOSED;
+use crate::entry::VoidReason;
+use crate::ids::{Evidence, FencingToken, InvoiceId, Reference};
+use crate::journal::{Fact, FactKind, Origin, SuspendedSchedule};
+use crate::ledger::Ledger;
+use crate::ledger::record::audit::AuditEvent;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Charge, Invoice, Phase};
+use crate::limits::{CORRECTION_GRACE_MS, FACTS_MAX, FACTS_RESERVED, STRUCK_KEPT_MAX};
+use crate::order::OrderStage;
+use crate::rejection::{Bound, Rejection};
+use crate::reply::{Alarm, AttemptState, ReviewReason};
+use crate::rule;
+
+/// What has changed the money of an invoice.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MoneyChangeCause {
+    Payment,
+    /// A payment that contradicts the ledger's evidence. Its review does not wait for an attempt.
+    Contradiction,
+    /// A row, a statement or an operator has answered a question. After the review, workers go on
+    /// unless money was charged or lost before.
+    Answer,
+    /// The invoice no longer waits for a split, and goes on as before.
+    SplitDecided,
+    /// An undo or a correction. The invoice goes on as it would have without the mistake, after an
+    /// hour in which the operator can finish.
+    Correction,
+    Other,
+}
+
+impl Invoice {
+    /// Returns the stored journal. The first call stores what followed from the older fields, so a
+    /// rule must make it before it changes the debt, a payment, the phase or an attempt.
+    pub(crate) fn open_journal(&mut self) -> &mut Vec<Fact> {
+        if !self.has_journal() {
+            self.convert_to_journal();
+        }
+        self.extension.journal.get_or_insert_default()
+    }
+
+    /// Refuses an operator's or a table's fact if the journal is nearly full. The last places are
+    /// for money that the provider reports.
+    pub(super) fn check_room(&self) -> Result<(), Rejection> {
+        Bound::ChargesPerInvoice.check(self.journal().len(), FACTS_MAX - FACTS_RESERVED)
+    }
+
+    /// Whether workers or an application may charge the invoice, now or after a retry.
+    pub(super) fn is_open(&self) -> bool {
+        matches!(self.phase, Phase::Ready | Phase::Failed)
+    }
+
+    /// Whether it was FAILED when its row was closed, and no operator has requeued it since.
+    fn had_failed(&self) -> bool {
+        let closing = self.extension.row.as_ref().and_then(|row| row.closing);
+        closing.is_some_and(|closing| closing.had_failed)
+    }
+
+    /// Whether the newest attempt was declined for good.
+    fn is_declined_for_good(&self) -> bool {
+        let newest = (self.attempts.iter()).rfind(|attempt| attempt.terms.is_some());
+        let decline = newest.and_then(|attempt| attempt.decline.as_ref());
+        decline.is_some_and(|decline| !decline.retryable && self.retries > 0)
+    }
+
+    /// Whether the last attempt or a loss has left the next charge to an operator. So has a payment
+    /// of ours, because it was for all that was due.
+    fn needs_operator(&self, account: &Account) -> bool {
+        self.is_declined_for_good()
+            || self.had_failed()
+            || account.has_lost_money()
+            || account.book.lines.iter().any(|line| line.posting.own)
+    }
+
+    /// Brings the fields that older rules and clients read in line with the journal: the row, the
+    /// payments and the struck ids. Returns the payments that no longer count.
+    fn update_copies(&mut self, account: &Account, evidence: &Evidence) -> Vec<Charge> {
+        self.extension.row = account.row().cloned().map(Box::new);
+        let is_received = |id: &Reference| account.received().any(|line| line.id() == id);
+        let mut gone = self.charges.clone();
+        gone.retain(|charge| !is_received(&charge.reference));
+        for charge in &gone {
+            let object = self.object.clone();
+            self.strike(&charge.reference, evidence);
+            // The customer can pay the object of a failed debit again.
+            let void = account.book.void_of(&charge.reference);
+            if void.is_some_and(|void| void.reason == VoidReason::Reversed) {
+                self.object = object;
+            }
+        }
+        for line in account.received() {
+            let is_listed = |charge: &Charge| charge.reference == *line.id();
+            if let Some(number) = line.posting.number
+                && !self.charges.iter().any(is_listed)
+            {
+                self.charges.push(Charge {
+                    reference: line.id().clone(),
+                    number,
+                    amount: line.posting.amount,
+                    currency: line.posting.currency,
+                });
+                self.settle_attempt(number, line.id());
+            }
+        }
+        let struck = struck_ids(account);
+        if !struck.is_empty() || self.notes.is_some() {
+            self.notes_mut().struck = struck;
+        }
+        gone
+    }
+}
+
+/// Returns the payments that a gate must not record again. A failed debit is none of them, because
+/// its object may still succeed.
+fn struck_ids(account: &Account) -> Vec<Reference> {
+    let book = &account.book;
+    let payments = book.lines.iter().filter(|line| line.kind().is_money_in());
+    let gone = payments
+        .filter(|line| !line.is_received())
+        .map(|line| line.id());
+    let is_reversed = |id| {
+        book.void_of(id)
+            .is_some_and(|void| void.reason == VoidReason::Reversed)
+    };
+    (book.void_ids.iter().map(|(id, _)| id))
+        .chain(gone)
+        .filter(|id| !is_reversed(id))
+        .take(STRUCK_KEPT_MAX)
+        .cloned()
+        .collect()
+}
+
+impl Ledger {
+    /// Builds a fact that the sender of the current command has told.
+    pub(super) fn fact(&self, invoice: &Invoice, kind: FactKind) -> Fact {
+        Fact {
+            kind,
+            origin: self.context.origin,
+            recorded_at: Some(self.wall_earliest()),
+            status: invoice.status(),
+        }
+    }
+
+    /// Appends a fact that the sender of the current command has told. Unless the fact can change
+    /// no sum, the caller must be inside of [`Ledger::change_money`].
+    pub(super) fn append_fact(&self, invoice: &mut InvoiceHandle, kind: FactKind) {
+        self.append_from(self.context.origin, invoice, kind);
+    }
+
+    /// Like [`Ledger::append_fact`], with another origin.
+    pub(super) fn append_from(&self, origin: Origin, invoice: &mut InvoiceHandle, kind: FactKind) {
+        let fact = Fact {
+            origin,
+            ..self.fact(invoice, kind)
+        };
+        let journal = invoice.change().open_journal();
+        journal.reserve_exact(1);
+        journal.push(fact);
+    }
+
+    /// Updates the record's copies of its journal, and audits each payment that no longer counts.
+    /// Returns the account.
+    pub(super) fn follow_journal(&mut self, invoice: &mut InvoiceHandle) -> Account {
+        let account = invoice.account();
+        let evidence = self.context.evidence.take().unwrap_or_else(|| {
+            Evidence::new("it no longer counts on the invoice of its payment")
+                .expect("a short text")
+        });
+        for gone in invoice.change().update_copies(&account, &evidence) {
+            let what = AuditEvent::PaymentStruck {
+                reference: gone.reference,
+                evidence: evidence.clone(),
+            };
+            self.append_audit(
+                what,
+                Some(&invoice.id),
+                FencingToken::NONE,
+                Some(gone.number),
+            );
+        }
+        account
+    }
+
+    /// Runs `change`, which appends facts to the invoice's journal, and then everything that
+    /// follows from them.
+    pub(crate) fn change_money(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        cause: MoneyChangeCause,
+        change: impl FnOnce(&mut Self, &mut InvoiceHandle),
+    ) {
+        let due_before = invoice.balance().due;
+        let was_open = invoice.is_open();
+        invoice.change().open_journal();
+        let was_stopped = invoice.phase == Phase::Failed && invoice.account().is_stopped_by_loss;
+        change(self, invoice);
+        let is_first_statement = invoice.awaits_debt() && invoice.submission.is_some();
+        if is_first_statement {
+            self.match_early_entries(invoice);
+        }
+        let mut account = self.follow_journal(invoice);
+        if has_row_returned(invoice, &account) {
+            self.append_from(Origin::Ledger, invoice, FactKind::RowReturned);
+            invoice.change().extension.stop_reason = None;
+            account = invoice.account();
+        }
+        self.follow_shared_change(invoice, &account);
+
+        let due = account.balance.due;
+        let is_outdated = due != due_before
+            || invoice.has_closed_row()
+            || invoice.review_reason(&account).is_some();
+        if is_outdated && rule!(ChangedAmountWithdrawsAttempt) {
+            self.withdraw_outdated(invoice);
+            self.close_object(invoice);
+        }
+        let is_correction = cause == MoneyChangeCause::Correction;
+        if is_correction && due > 0 && (due > due_before || !was_open || was_stopped) {
+            let until = self.scalars.now.plus(CORRECTION_GRACE_MS);
+            invoice.change().extension.grace_until = Some(until);
+        }
+        // An undo returns a FAILED invoice to its schedule only if the mistake has ended that.
+        let cause = if is_correction && invoice.phase == Phase::Failed && !was_stopped {
+            MoneyChangeCause::Other
+        } else {
+            cause
+        };
+        self.decide_status(invoice, &account, cause);
+        // The bank took our 80 back before the debt was stated again. Only an operator charges
+        // anew.
+        if is_first_statement && invoice.phase == Phase::Ready && account.balance.disputed > 0 {
+            self.close_invoice(invoice, Phase::Failed, AuditEvent::Failed);
+        }
+        self.after_attempt(invoice);
+        // A job has asked for 50, and a deposit of 30 comes first. No worker may charge it 20.
+        if (invoice.extension.only_amount).is_some_and(|amount| amount.get() != due) {
+            self.end_request(invoice);
+        }
+    }
+
+    pub(super) fn withdraw_outdated(&mut self, invoice: &mut InvoiceHandle) {
+        let Some(attempt) = invoice
+            .unresolved_attempt()
+            .filter(|attempt| attempt.state == AttemptState::Open)
+        else {
+            return;
+        };
+        let number = Some(attempt.number);
+        invoice.change_attempt().state = AttemptState::Withdrawn;
+        invoice.change().end_waits(self.scalars.now);
+        let id = Some(&invoice.id);
+        self.append_audit(AuditEvent::AttemptOutdated, id, FencingToken::NONE, number);
+    }
+
+    /// Sets the status that the account asks for. An unresolved attempt may still charge, so the
+    /// decision waits for its end.
+    pub(crate) fn decide_status(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        account: &Account,
+        cause: MoneyChangeCause,
+    ) {
+        let review = invoice.review_reason(account);
+        let is_contradiction = review.is_some() && cause == MoneyChangeCause::Contradiction;
+        if invoice.unresolved_attempt().is_some() && !is_contradiction {
+            return self.await_attempt(invoice, review.is_some());
+        }
+        let is_cancelled = account.book.cancellation.is_some();
+        let is_due = account.balance.due > 0 || invoice.submission.is_none();
+        let is_undoing_failure =
+            cause == MoneyChangeCause::Correction && invoice.phase == Phase::Failed;
+        if (review.is_some() || !is_due) && !is_cancelled && !is_undoing_failure {
+            self.suspend_schedule(invoice);
+        }
+        if let Some(reason) = review {
+            self.review_money(invoice, reason, cause);
+        } else if invoice.awaits_debt() && !is_cancelled {
+            self.move_to(invoice, Phase::Ready, AuditEvent::Requeued { reason: None });
+        } else if is_due && !invoice.awaits_debt() {
+            self.decide_collection(invoice, account, cause);
+        } else if account.is_paid() {
+            self.move_to(invoice, Phase::Paid, AuditEvent::Paid);
+        } else {
+            self.close_as_cancelled(invoice, account);
+        }
+    }
+
+    /// Lets a worker end a withdrawn attempt, which it can do only outside of a review.
+    fn await_attempt(&mut self, invoice: &mut InvoiceHandle, needs_review: bool) {
+        let is_unanswered = invoice.phase == Phase::Review(ReviewReason::Unanswered);
+        if invoice.has_withdrawn_attempt() && !needs_review && !is_unanswered {
+            self.move_to(invoice, Phase::Ready, AuditEvent::Requeued { reason: None });
+        }
+        self.review_if_unanswered(invoice);
+    }
+
+    /// Decides whether workers go on with an invoice on which something is due, or only an operator
+    /// starts the next charge.
+    fn decide_collection(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        account: &Account,
+        cause: MoneyChangeCause,
+    ) {
+        let resumes = match (invoice.phase, cause) {
+            // A cancellation was undone while its attempt was being withdrawn.
+            (Phase::Ready, _) => invoice.extension.suspended.is_some(),
+            (_, MoneyChangeCause::Correction) => true,
+            (Phase::Review(_), MoneyChangeCause::SplitDecided) => true,
+            (Phase::Review(_), MoneyChangeCause::Answer) => !invoice.needs_operator(account),
+            _ => false,
+        };
+        let goes_on = if resumes && invoice.submission.is_some() {
+            !account.is_stopped_by_loss && invoice.change().resume_schedule()
+        } else {
+            invoice.phase == Phase::Ready
+        };
+        // No worker charges a row that says it is paid, or an invoice that had failed.
+        if goes_on && !invoice.has_closed_row() && !invoice.had_failed() {
+            self.move_to(invoice, Phase::Ready, AuditEvent::Requeued { reason: None });
+        } else {
+            self.move_to(invoice, Phase::Failed, AuditEvent::Failed);
+        }
+    }
+
+    /// Closes an invoice on which nothing is due, and which no payments cover. A closed row cancels
+    /// it until a worker or an operator requeues it, even if the row opens again.
+    fn close_as_cancelled(&mut self, invoice: &mut InvoiceHandle, account: &Account) {
+        let by_row = match account.book.cancellation {
+            Some(cancellation) => cancellation.by_row,
+            None => account.is_closed_by_row(),
+        };
+        if by_row && account.book.cancellation.is_none() {
+            let cancelled = FactKind::Cancelled { by_row };
+            let after = invoice.account_after([self.fact(invoice, cancelled.clone())]);
+            if after.review_reason().is_none() {
+                self.append_from(Origin::Ledger, invoice, cancelled);
+            }
+        }
+        let reason = Evidence::new(ROW_CLOSED).ok().filter(|_| by_row);
+        self.move_to(
+            invoice,
+            Phase::Cancelled,
+            AuditEvent::InvoiceCancelled { reason },
+        );
+    }
+
+    fn move_to(&mut self, invoice: &mut InvoiceHandle, phase: Phase, what: AuditEvent) {
+        if invoice.phase != phase {
+            self.close_invoice(invoice, phase, what);
+        }
+    }
+
+    /// Remembers how an open invoice is being collected, before money or a cancellation closes it.
+    /// Stores nothing if workers could simply charge it.
+    pub(super) fn suspend_schedule(&self, invoice: &mut InvoiceHandle) {
+        if !invoice.is_open() {
+            return;
+        }
+        let before_customer = invoice.extension.before_customer;
+        let order = invoice.extension.order.as_deref();
+        let schedule = SuspendedSchedule {
+            was_failed: invoice.has_failed() || invoice.is_declined_for_good(),
+            next_try: before_customer.map_or(invoice.next_try, |before| before.next_try),
+            reason: invoice
+                .notes
+                .as_ref()
+                .and_then(|notes| notes.reason.clone()),
+            declines: order
+                .map(|order| order.declines.clone())
+                .unwrap_or_default(),
+        };
+        let is_needed = schedule.was_failed
+            || schedule.next_try > self.scalars.now
+            || !schedule.declines.is_empty();
+        invoice.change().extension.suspended = is_needed.then(|| Box::new(schedule));
+    }
+
+    fn review_money(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        reason: ReviewReason,
+        cause: MoneyChangeCause,
+    ) {
+        let is_news = matches!(
+            cause,
+            MoneyChangeCause::Payment | MoneyChangeCause::Contradiction
+        ) || !matches!(invoice.phase, Phase::Review(_));
+        if is_news && let Some(charge) = invoice.charges.last() {
+            self.raise_alarm(&invoice.id, &charge.reference, reason);
+        }
+        if is_news || invoice.phase != Phase::Review(reason) {
+            self.put_in_review(invoice, reason);
+        }
+    }
+
+    pub(crate) fn raise_alarm(
+        &mut self,
+        id: &InvoiceId,
+        payment: &Reference,
+        reason: ReviewReason,
+    ) {
+        self.scalars.charge_alarms += 1;
+        self.context.alarms.push(Alarm {
+            invoice: id.clone(),
+            reference: payment.clone(),
+            reason,
+        });
+    }
+}
+
+impl Invoice {
+    /// Why an operator must decide about the money of this invoice. None: no need.
+    pub(crate) fn review_reason(&self, account: &Account) -> Option<ReviewReason> {
+        let awaits_split = self.share_question().map(|_| ReviewReason::OtherSum);
+        account.review_reason().or(awaits_split)
+    }
+
+    /// Returns to the schedule from before the invoice was closed. Returns whether workers go on:
+    /// they do not if it had failed, or only its application retries.
+    fn resume_schedule(&mut self) -> bool {
+        let schedule = *self.extension.suspended.take().unwrap_or_default();
+        self.next_try = self.next_try.max(schedule.next_try);
+        if schedule.reason.is_some() {
+            self.notes_mut().reason = schedule.reason;
+        }
+        let has_lost_money = self.account().has_lost_money();
+        let Some(order) = &mut self.extension.order else {
+            return !schedule.was_failed;
+        };
+        if order.declines.is_empty() {
+            order.declines = schedule.declines;
+        }
+        // After a loss, an application's request must not restart a FAILED invoice.
+        if order.stage == OrderStage::Closed && !has_lost_money {
+            order.stage = OrderStage::Answered;
+        }
+        !schedule.was_failed && !order.caller_retries
+    }
+}
+
+/// Whether an invoice that its row has cancelled is owed again at once, because the row is open
+/// again. Otherwise it stays CANCELLED until a worker requeues it. It does not wait for that if
+/// money has come for it, or if only an operator may charge it again.
+fn has_row_returned(invoice: &Invoice, account: &Account) -> bool {
+    account.stop_reason().is_some()
+        && !account.is_closed_by_row()
+        && (invoice.phase != Phase::Cancelled
+            || invoice.needs_operator(account)
+            || invoice.review_reason(account).is_some())
+}

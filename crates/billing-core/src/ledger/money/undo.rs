@@ -1,0 +1,458 @@
+//! An operator's acts on money, and the three ways to take something back. None removes a fact.
+//!
+//! - An *undo* leaves the invoice as it would have been without the action.
+//! - A *correction* gives a typed entry another amount or date.
+//! - A *strike* voids any entry. It gives the sums of an undo, but starts no charge.
+
+use super::account::Account;
+use super::book::{Line, standing_facts};
+use super::status::MoneyChangeCause;
+use crate::command::{Act, Action, CorrectEntry, RecordMoney, StrikePayment, UndoAction};
+use crate::entry::{EntryKind, VoidReason};
+use crate::ids::{AmountMinor, Evidence, FencingToken, InvoiceId, Reference};
+use crate::journal::{EntryDate, Fact, FactKind, Origin};
+use crate::journal_view::{ActionKind, UndoWarning, UndoableAction};
+use crate::ledger::record::audit::AuditEvent;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::Invoice;
+use crate::ledger::{ActContext, Ledger};
+use crate::rejection::{Rejection, invalid};
+use crate::reply::Reply;
+
+impl Ledger {
+    /// Runs an operator's action, unless the invoice has changed since the operator has seen it.
+    pub(crate) fn act(&mut self, act: &Act) -> Result<Reply, Rejection> {
+        let id = act.action.invoice();
+        let version = self.invoice(id).map_or(0, Invoice::version);
+        if act.version.is_some_and(|seen| seen != version) {
+            let bound = format!("{version}: the invoice has changed since it was read");
+            return Err(invalid("version", bound));
+        }
+        self.context.origin = Origin::Operator;
+        self.context.act = ActContext {
+            confirmed: act.confirmed,
+            ..ActContext::default()
+        };
+        match &act.action {
+            Action::Record {
+                money,
+                day,
+                even_if_paid,
+            } => {
+                self.context.act.day = *day;
+                self.context.act.even_if_paid = *even_if_paid;
+                self.record_typed(money)
+            }
+            Action::Strike(strike) => self.strike(strike),
+            Action::Cancel(debt) => self.cancel_debt(debt),
+            Action::Resolve(resolve) => self.resolve(resolve),
+            Action::Split {
+                split,
+                even_if_unknown,
+            } => self.split_payment(split, *even_if_unknown),
+            Action::Correct(correct) => {
+                self.mend(id, |ledger, invoice| ledger.correct(invoice, correct))
+            }
+            Action::Undo(undo) => self.mend(id, |ledger, invoice| ledger.undo(invoice, undo)),
+            Action::ExplainRefund {
+                refund, was_gift, ..
+            } => self.on_invoice(id, refund, |ledger, invoice, refund| {
+                ledger.explain_refund(invoice, refund, *was_gift)
+            }),
+            Action::AcceptNewRules { .. } => self.on_invoice(id, &(), |ledger, invoice, ()| {
+                ledger.accept_new_rules(invoice)
+            }),
+        }
+    }
+
+    /// Records a typed entry. If an entry of the same kind with this id was struck or undone, the
+    /// new one corrects it.
+    fn record_typed(&mut self, money: &RecordMoney) -> Result<Reply, Rejection> {
+        let record = &money.record;
+        let account = self.invoice(&record.invoice).map(Invoice::account);
+        let is_replaced = account.is_some_and(|account| {
+            account.book.line(&record.id).is_some_and(|line| {
+                line.void.is_some() && *line.kind() == record.kind && line.is_typed(&account)
+            })
+        });
+        if !is_replaced {
+            return self.record_money(money);
+        }
+        let correct = CorrectEntry {
+            invoice: record.invoice.clone(),
+            entry: record.id.clone(),
+            amount: record.amount,
+            date: (record.at).map(|at| EntryDate {
+                at,
+                day: self.context.act.day,
+            }),
+            reason: None,
+        };
+        self.mend(&record.invoice, |ledger, invoice| {
+            ledger.correct(invoice, &correct)
+        })
+    }
+
+    /// Runs an undo or a correction, and carries it to the invoices that share a payment with this
+    /// one. If more of a payment is left over afterwards, the ledger asks again whom it is for.
+    fn mend(
+        &mut self,
+        id: &InvoiceId,
+        change: impl FnOnce(&mut Self, &mut InvoiceHandle) -> Result<Reply, Rejection>,
+    ) -> Result<Reply, Rejection> {
+        let before = self.invoice(id).map(Invoice::account);
+        let reply = self.on_invoice(id, &(), |ledger, invoice, ()| change(ledger, invoice))?;
+        let (Some(before), Some(after)) = (before, self.invoice(id).map(Invoice::account)) else {
+            return Ok(reply);
+        };
+        let has_more_left = after.sums.excess() > before.sums.excess();
+        for line in after
+            .book
+            .lines
+            .iter()
+            .filter(|line| line.is_from_outside())
+        {
+            let payment = (id.clone(), line.id().clone());
+            self.update_shares(&payment, MoneyChangeCause::Correction);
+            let was_received = before.received().any(|old| old.id() == line.id());
+            if has_more_left || !was_received || after.book.shares.len() < before.book.shares.len()
+            {
+                self.review_split_again(&payment);
+            }
+        }
+        let status = self.invoice(id).map(Invoice::status);
+        Ok(status.map_or(reply, |status| Reply::Status { status }))
+    }
+
+    /// Voids an entry. The others decide the status, and only an operator starts another charge.
+    /// The strike of a share takes its split back.
+    pub(crate) fn strike(&mut self, strike: &StrikePayment) -> Result<Reply, Rejection> {
+        let id = &strike.reference;
+        let account = self.invoice(&strike.invoice).map(Invoice::account);
+        let share = account.as_ref().and_then(|account| account.book.line(id));
+        if let Some(holder) = share
+            .filter(|line| line.counts)
+            .and_then(|line| line.posting.share_of.clone())
+        {
+            self.invoice(&holder).map_or(Ok(()), Invoice::check_room)?;
+            let payment = (holder, id.clone());
+            self.append_split(&payment, &strike.invoice, 0, MoneyChangeCause::Other);
+        }
+        self.on_invoice(&strike.invoice, strike, Self::strike_entry)
+    }
+
+    fn strike_entry(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        strike: &StrikePayment,
+    ) -> Result<Reply, Rejection> {
+        let account = invoice.account();
+        let id = &strike.reference;
+        match account.book.line(id) {
+            _ if account.book.is_void(id) => {}
+            // Clients of earlier releases strike a payment that the bank has taken back.
+            Some(line) if line.is_all_lost() => {}
+            Some(line) => {
+                invoice.check_room()?;
+                self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
+                    let entry = id.clone();
+                    ledger.append_fact(invoice, FactKind::Struck { entry });
+                    ledger.audit_void(invoice, line, strike.evidence.clone());
+                });
+            }
+            None => {
+                let bound = "that of a payment which is recorded for the invoice";
+                return Err(invalid("reference", bound));
+            }
+        }
+        invoice.status_reply()
+    }
+
+    /// Gives a typed entry another amount or date. A repeat changes nothing. To bring back an entry
+    /// that was struck or undone, or an earlier amount, the act must be confirmed: it may be a late
+    /// copy of an earlier request.
+    fn correct(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        correct: &CorrectEntry,
+    ) -> Result<Reply, Rejection> {
+        let account = invoice.account();
+        let id = &correct.entry;
+        let line = (account.book.line(id))
+            .filter(|line| line.is_typed(&account) && *line.kind() != EntryKind::Payment)
+            .ok_or_else(|| invalid("entry_id", "that of an entry which a person has typed"))?;
+        let amount = correct.amount.or(line.posting.amount);
+        let amount =
+            amount.ok_or_else(|| invalid("amount_minor", "set: the entry has no amount"))?;
+        let date = correct.date.or(line.posting.date);
+        let is_void = line.void.is_some();
+        if !is_void && line.posting.amount == Some(amount) && line.posting.date == date {
+            return invoice.status_reply();
+        }
+        if (is_void || invoice.had_values(id, amount, date)) && !self.context.act.confirmed {
+            return Err(invalid(
+                "confirmed",
+                "true: this entry was struck, undone or corrected",
+            ));
+        }
+        invoice.check_room()?;
+        if is_void {
+            invoice.check_entry_limit(&account)?;
+        }
+        self.check_new_amount(invoice, &account, line, amount.get())?;
+        self.change_money(invoice, MoneyChangeCause::Correction, |ledger, invoice| {
+            let entry = id.clone();
+            ledger.append_fact(
+                invoice,
+                FactKind::Corrected {
+                    entry,
+                    amount,
+                    date,
+                },
+            );
+            ledger.audit_correction(invoice, id, amount, correct.reason.clone());
+        });
+        invoice.status_reply()
+    }
+
+    /// Refuses an amount that the entry could not have had when it was recorded, or that is less
+    /// than what has left a transfer.
+    fn check_new_amount(
+        &mut self,
+        invoice: &Invoice,
+        account: &Account,
+        line: &Line,
+        amount: u64,
+    ) -> Result<(), Rejection> {
+        let rise = amount.saturating_sub(if line.counts { line.amount } else { 0 });
+        let payment = line.kind().payment().and_then(|id| account.book.line(id));
+        let left = payment.map(|payment| {
+            payment.amount
+                - if line.is_refund() {
+                    payment.refunded
+                } else {
+                    payment.lost
+                }
+        });
+        let gone = line.refunded + line.lost + line.moved;
+        if *line.kind() == EntryKind::CreditNote && rise > 0 {
+            self.context.act.even_if_paid |= self.context.act.confirmed && line.counts;
+            self.check_credit(invoice, account, Some(rise))
+        } else if left.is_some_and(|left| rise > left) {
+            Err(invalid(
+                "amount_minor",
+                "at most what is left of the payment",
+            ))
+        } else if line.counts && amount < gone.min(line.amount) {
+            Err(invalid(
+                "amount_minor",
+                "at least what was refunded or split off",
+            ))
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(super) fn audit_correction(
+        &mut self,
+        invoice: &Invoice,
+        id: &Reference,
+        amount: AmountMinor,
+        reason: Option<Evidence>,
+    ) {
+        let what = AuditEvent::EntryCorrected {
+            id: id.clone(),
+            amount,
+            currency: invoice.currency(),
+            reason,
+        };
+        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    }
+
+    /// Takes one of the invoice's undoable actions back. A repeat changes nothing.
+    fn undo(&mut self, invoice: &mut InvoiceHandle, undo: &UndoAction) -> Result<Reply, Rejection> {
+        let journal = invoice.journal();
+        let fact = (journal.get(undo.number as usize))
+            .filter(|fact| fact.recorded_at == undo.recorded_at)
+            .ok_or_else(|| invalid("number", "that of an action on this invoice"))?;
+        let undone = match &fact.kind {
+            FactKind::Entry(posting) => FactKind::Retracted {
+                entry: posting.id.clone(),
+            },
+            _ => FactKind::Undone {
+                position: undo.number,
+            },
+        };
+        if journal.iter().any(|fact| fact.kind == undone) {
+            return invoice.status_reply();
+        }
+        let account = invoice.account();
+        let action = (self.undoable(invoice, &account).into_iter())
+            .find(|action| action.number == undo.number)
+            .ok_or_else(|| invalid("number", "that of an operator's action which still stands"))?;
+        match action.warning.filter(|_| !self.context.act.confirmed) {
+            Some(UndoWarning::MoneyMovedSince) => {
+                return Err(invalid(
+                    "confirmed",
+                    "true: money was charged or refunded since",
+                ));
+            }
+            Some(UndoWarning::NotByOperator) => {
+                let bound = "true: a worker or an earlier version has made this strike";
+                return Err(invalid("confirmed", bound));
+            }
+            None => invoice.check_room()?,
+        }
+        let what = AuditEvent::Undone {
+            action: action.kind,
+            entry: action.entry.clone(),
+            reason: undo.reason.clone(),
+        };
+        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        self.context.evidence = undo
+            .reason
+            .clone()
+            .or(Evidence::new("an operator has undone it").ok());
+        if action.kind == ActionKind::Cancellation {
+            invoice.change().extension.stop_reason = None;
+        }
+        self.append_facts(invoice, MoneyChangeCause::Correction, [undone])
+    }
+
+    /// Returns the actions that an operator can undo, the oldest first. An action that a later fact
+    /// has replaced is not among them, and neither is anything that the provider has reported.
+    pub(super) fn undoable(&self, invoice: &Invoice, account: &Account) -> Vec<UndoableAction> {
+        let journal = invoice.journal();
+        let facts = standing_facts(&journal, |_| true);
+        let describe = |(position, fact): &(usize, &Fact)| {
+            let (kind, line, amount) = action_of(account, *position, fact)?;
+            let other_invoice = match &fact.kind {
+                FactKind::Split { to, .. } => Some(to.clone()),
+                _ => None,
+            };
+            let is_share_used = (other_invoice.iter())
+                .filter_map(|to| self.invoice(to))
+                .any(|to| is_share_used(&to.account(), line));
+            let warning = if kind == ActionKind::Strike && fact.origin != Origin::Operator {
+                Some(UndoWarning::NotByOperator)
+            } else {
+                let has_moved = has_money_moved_after(account, *position) || is_share_used;
+                has_moved.then_some(UndoWarning::MoneyMovedSince)
+            };
+            Some(UndoableAction {
+                number: *position as u32,
+                recorded_at: fact.recorded_at,
+                kind,
+                entry: line.cloned(),
+                amount,
+                other_invoice,
+                warning,
+            })
+        };
+        facts.iter().filter_map(describe).collect()
+    }
+}
+
+/// Returns the kind, the entry and the amount of the action that this fact stands for. None: it is
+/// no operator's action, or a later fact has replaced it.
+fn action_of<'a>(
+    account: &Account,
+    position: usize,
+    fact: &'a Fact,
+) -> Option<(ActionKind, Option<&'a Reference>, u64)> {
+    let book = &account.book;
+    let is_by_person = fact.origin != Origin::Ledger;
+    let amount_of = |id| book.line(id).map_or(0, |line: &Line| line.amount);
+    match &fact.kind {
+        FactKind::Entry(posting) => {
+            let line = book.line(&posting.id)?;
+            let kind = match line.kind() {
+                _ if line.void.is_some() || !line.is_typed(account) => return None,
+                EntryKind::Payment => return None,
+                EntryKind::Transfer if posting.pays_rest => ActionKind::MarkPaid,
+                EntryKind::Transfer => ActionKind::Transfer,
+                EntryKind::CreditNote => ActionKind::CreditNote,
+                EntryKind::Refund { .. } => ActionKind::Refund,
+                EntryKind::Dispute { .. } => ActionKind::Dispute,
+            };
+            // An entry that was undone and then corrected is undone with its correction.
+            Some((kind, Some(&posting.id), line.amount)).filter(|_| !line.was_retracted)
+        }
+        FactKind::Corrected { entry, amount, .. } if fact.origin == Origin::Operator => {
+            let line = book.line(entry)?;
+            (line.changed_at == position && line.is_typed(account)).then_some((
+                ActionKind::Correction,
+                Some(entry),
+                amount.get(),
+            ))
+        }
+        FactKind::Struck { entry } if is_by_person => {
+            let void = book.void_of(entry)?;
+            let is_share = book
+                .line(entry)
+                .is_some_and(|line| line.posting.share_of.is_some());
+            (void.position == position && void.reason == VoidReason::Struck && !is_share)
+                .then(|| (ActionKind::Strike, Some(entry), amount_of(entry)))
+        }
+        FactKind::Split {
+            payment,
+            to,
+            amount,
+        } => (book.share(payment, to)?.position == position).then_some((
+            ActionKind::Split,
+            Some(payment),
+            *amount,
+        )),
+        FactKind::Cancelled { by_row: false } => {
+            let cancellation = book.cancellation?;
+            (cancellation.position <= position).then_some((ActionKind::Cancellation, None, 0))
+        }
+        FactKind::Accepted { owed } => (book.lifts_cancellation(position, fact)).then_some((
+            ActionKind::Keep,
+            None,
+            owed.unwrap_or(0),
+        )),
+        FactKind::Kept { payment } => Some((ActionKind::Keep, Some(payment), amount_of(payment))),
+        FactKind::RefundExplained { refund, returned } => {
+            Some((ActionKind::Answer, Some(refund), *returned))
+        }
+        FactKind::Confirmed { entry } if fact.origin == Origin::Operator => {
+            Some((ActionKind::Answer, Some(entry), amount_of(entry)))
+        }
+        FactKind::RulesAccepted => Some((ActionKind::Answer, None, 0)),
+        _ => None,
+    }
+}
+
+/// Whether a payment, a refund or a transfer of the rest came after this position. Its amount may
+/// have followed from the action there.
+fn has_money_moved_after(account: &Account, position: usize) -> bool {
+    account.book.lines.iter().any(|line| {
+        let may_follow =
+            *line.kind() == EntryKind::Payment || line.is_refund() || line.posting.pays_rest;
+        line.counts && line.position > position && may_follow
+    })
+}
+
+/// Whether money has moved on the invoice that has a share of this payment, since it got that share.
+fn is_share_used(recipient: &Account, payment: Option<&Reference>) -> bool {
+    let share = payment.and_then(|id| recipient.book.line(id));
+    share.is_some_and(|share| has_money_moved_after(recipient, share.position))
+}
+
+impl Invoice {
+    /// Whether the entry has had this amount and date at any time.
+    fn had_values(&self, id: &Reference, wanted: AmountMinor, on: Option<EntryDate>) -> bool {
+        self.journal().iter().any(|fact| match &fact.kind {
+            FactKind::Entry(posting) => {
+                posting.id == *id && posting.amount == Some(wanted) && posting.date == on
+            }
+            FactKind::Corrected {
+                entry,
+                amount,
+                date,
+            } => entry == id && *amount == wanted && *date == on,
+            _ => false,
+        })
+    }
+}

@@ -1,0 +1,139 @@
+//! Gives the rules and the readers an invoice's account. Changes nothing.
+//!
+//! An invoice gets its journal with its first fact about money. `legacy/records.rs` answers for a
+//! record without one.
+
+use std::borrow::Cow;
+
+use super::account::Account;
+use super::book::Line;
+use super::movements::movements;
+use crate::currency::Currency;
+use crate::debt::StopReason;
+use crate::entry::{EntryKind, EntryView};
+use crate::ids::AmountMinor;
+use crate::journal::{Fact, Origin};
+use crate::journal_view::{JournalView, Movement};
+use crate::ledger::Ledger;
+use crate::ledger::record::state::Invoice;
+
+impl Invoice {
+    pub fn has_journal(&self) -> bool {
+        self.extension.journal.is_some()
+    }
+
+    /// Returns the stored journal, or else the one that the record would get.
+    pub fn journal(&self) -> Cow<'_, [Fact]> {
+        match &self.extension.journal {
+            Some(journal) => Cow::Borrowed(journal),
+            None => Cow::Owned(self.first_journal()),
+        }
+    }
+
+    pub(crate) fn account(&self) -> Account {
+        Account::new(&self.journal(), self.currency())
+    }
+
+    /// Returns the account as it would be after these facts.
+    pub(super) fn account_after(&self, facts: impl IntoIterator<Item = Fact>) -> Account {
+        let mut journal = self.journal().into_owned();
+        journal.extend(facts);
+        Account::new(&journal, self.currency())
+    }
+
+    /// Returns the currency of the debt, or None if it was never submitted.
+    pub fn currency(&self) -> Option<Currency> {
+        let submission = self.submission.as_ref();
+        submission.map(|submission| submission.currency)
+    }
+
+    /// Returns the number that an operator's form names: see [`crate::Act::version`].
+    pub(super) fn version(&self) -> u32 {
+        let revision = self.stated().map_or(0, |stated| stated.revision);
+        revision.saturating_add(self.journal().len() as u32)
+    }
+
+    /// The amount of the unresolved attempt, or else of the next one. None: nothing is due.
+    pub fn amount_to_charge(&self) -> Option<AmountMinor> {
+        match self.unresolved_attempt() {
+            Some(attempt) => self.amount_of_attempt(attempt),
+            None => AmountMinor::new(self.balance().due).ok(),
+        }
+    }
+
+    /// Whether the last report has said that the row owes nothing.
+    pub fn has_closed_row(&self) -> bool {
+        let row = self.extension.row.as_ref();
+        row.is_some_and(|row| row.closed_by.is_some())
+    }
+
+    pub fn movements(&self) -> Vec<Movement> {
+        movements(&self.journal(), self.currency())
+    }
+}
+
+impl Line {
+    /// Whether a person has recorded the entry, and the provider does not show it. Only such an
+    /// entry can be undone or corrected. A share changes with its split.
+    pub(super) fn is_typed(&self, account: &Account) -> bool {
+        let payment = self.kind().payment().and_then(|id| account.book.line(id));
+        let is_of_transfer = payment.is_some_and(|payment| {
+            *payment.kind() == EntryKind::Transfer && payment.posting.share_of.is_none()
+        });
+        match self.kind() {
+            EntryKind::Transfer => self.posting.share_of.is_none(),
+            EntryKind::CreditNote => true,
+            EntryKind::Refund { .. } | EntryKind::Dispute { .. } if is_of_transfer => true,
+            _ => self.origin == Origin::Operator && !self.is_verified,
+        }
+    }
+}
+
+impl Account {
+    /// Returns the entries as clients see them, the oldest first.
+    pub(crate) fn entry_views(&self) -> Vec<EntryView> {
+        let view = |line: &Line| EntryView {
+            id: line.id().clone(),
+            kind: line.kind().clone(),
+            amount: line.amount,
+            currency: line.posting.currency.or(self.book.currency),
+            at: line.at(),
+            day: line.posting.date.and_then(|date| date.day),
+            test: line.posting.test,
+            own: line.posting.own,
+            struck: line.void.is_some() || line.is_all_lost(),
+            void: line.void.map(|void| void.reason),
+            in_question: self.question_about(line.id()).is_some(),
+            counted_by_source: self.is_listed(line.id()),
+            moved: line.moved,
+            split_from: line.posting.share_of.clone(),
+            is_debit: line.is_debit,
+            is_typed: line.is_typed(self),
+        };
+        self.book.lines.iter().map(view).collect()
+    }
+
+    /// Why a worker has cancelled the invoice, if one has.
+    pub(crate) fn stop_reason(&self) -> Option<StopReason> {
+        let by_row = self
+            .book
+            .cancellation
+            .is_some_and(|cancelled| cancelled.by_row);
+        by_row.then_some(StopReason::RowClosed)
+    }
+}
+
+impl Ledger {
+    /// Returns what clients see of the invoice's journal.
+    pub(crate) fn journal_view(&self, invoice: &Invoice, account: &Account) -> JournalView {
+        let grace_until = invoice.extension.grace_until;
+        JournalView {
+            version: invoice.version(),
+            undoable: self.undoable(invoice, account),
+            open_disputes: account.book.open_disputes.clone(),
+            grace_ms: grace_until.map_or(0, |until| self.scalars.now.ms_until(until)),
+            // A settled record of an earlier release keeps its sums until its money changes.
+            rule_change: account.rule_change.filter(|_| invoice.has_journal()),
+        }
+    }
+}
