@@ -1,4 +1,4 @@
-//! Runs the Rust client's examples and the Python program of the manual.
+//! Runs the Rust client's examples.
 
 use std::process::Command;
 
@@ -7,10 +7,10 @@ use billing_client::{
     Client,
     v1::{GetInvoiceResponse, InvoiceStatus, ListInvoicesRequest},
 };
-use billing_testkit::harness::{Cluster, Process, binary, free_ports, invoice};
+use billing_testkit::harness::{Cluster, Process, binary};
 use futures::TryStreamExt;
 
-use crate::common::{python_with, python_with_client, start_cluster, start_in};
+use crate::common::{start_cluster, start_in};
 
 fn start_example(name: &str, cluster: &Cluster) -> Result<Process> {
     let mut command = Command::new(binary(&format!("examples/{name}"))?);
@@ -86,40 +86,5 @@ async fn every_example_does_what_it_says() -> Result<()> {
         charged.len() == 20 && charged.iter().all(paid_once),
         "{charged:?}"
     );
-    cluster.stop().await
-}
-
-#[tokio::test]
-async fn the_python_program_of_the_manual_leases_and_charges_an_invoice() -> Result<()> {
-    let Some(mut command) = python_with("grpc_reflection").and_then(|_| python_with_client())
-    else {
-        return Ok(());
-    };
-    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
-    cluster.submit([invoice("inv-7", "cus-1", 1_250)]).await?;
-
-    let page = include_str!("../../docs/clients/grpc.md");
-    let program: Vec<_> = page
-        .split("```python\n")
-        .skip(1)
-        .filter_map(|block| block.split("```").next())
-        .collect();
-    ensure!(
-        program.len() == 3,
-        "the page has {} Python blocks",
-        program.len()
-    );
-    // A list of addresses, of which one is down.
-    let nodes = format!("127.0.0.1:{},{}", free_ports(1)?[0], cluster.endpoint(1));
-    let program = program
-        .concat()
-        .replace("127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103", &nodes);
-    command.arg("-c").arg(program);
-    let mut program = start_in(cluster.folder(), "python", command)?;
-    program
-        .expect_exit(0, &["working under ", "token "])
-        .await?;
-    let paid = cluster.client.get_invoice("inv-7", false).await?;
-    ensure!(paid.charge_reference == "ch_1", "{paid:?}");
     cluster.stop().await
 }

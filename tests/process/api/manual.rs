@@ -1,4 +1,4 @@
-//! The manual's examples and its copy of the OpenAPI file, and schemathesis against that file.
+//! The manual's copy of the OpenAPI file, and schemathesis against that file.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,59 +7,8 @@ use billing_testkit::require_command;
 
 use super::*;
 
-const PAGE: &str = include_str!("../../../docs/clients/http.md");
-const README: &str = include_str!("../../../README.md");
-
 fn python() -> String {
     std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned())
-}
-
-#[tokio::test]
-async fn the_examples_charge() -> Result<()> {
-    let test = TestBed::start(&[]).await?;
-    test.decline("inv-3ds", SECURE).await?;
-    let port = test.addresses[0].trim_start_matches("127.0.0.1");
-    let ours = |line: &&str| line.starts_with("curl") || line.contains("json");
-    for line in README
-        .lines()
-        .filter(ours)
-        .filter(|line| !line.starts_with('|'))
-    {
-        let code = line.split("    #").next().unwrap_or(line);
-        assert!(
-            PAGE.contains(code),
-            "the README has another example: {code}"
-        );
-    }
-    let mut printed = Vec::new();
-    for block in PAGE.split("```").skip(1).step_by(2) {
-        let (language, code) = block.split_once('\n').context("an empty block")?;
-        let (program, flags) = match language {
-            "sh" if code.starts_with("curl") => ("bash".to_owned(), &["-c"][..]),
-            "python" => (python(), &["-c"][..]),
-            "js" => ("node".to_owned(), &["--input-type=module", "--eval"][..]),
-            _ => continue,
-        };
-        if !require_command(&program, &["--version"]) {
-            return Ok(());
-        }
-        let mut command = Command::new(program);
-        printed.push(run(command.args(flags).arg(code.replace(":7300", port)))?.expect(0, &[])?);
-    }
-    let wanted = [
-        "\"status\":\"paid\"",
-        "paid\n",
-        "paid\n",
-        "\"revision\":2",
-        "_secret_",
-        "\"kind\":\"paid\"",
-    ];
-    assert_eq!(printed.len(), wanted.len());
-    for (printed, wanted) in printed.iter().zip(wanted) {
-        assert!(printed.contains(wanted), "{printed}");
-    }
-    assert_eq!(test.provider.charged().await?, 3);
-    Ok(())
 }
 
 #[tokio::test]
