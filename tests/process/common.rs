@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use billing_client::{AcquireOptions, Client, LeaseGuard, Session, SessionId, SessionOptions, v1};
+use billing_testkit::books::Books;
 use billing_testkit::harness::{
     Cluster, ClusterOptions, Finished, Output, Process, Provider, TEST_KEY, binary, run,
 };
@@ -135,6 +136,17 @@ pub async fn billingctl(
     let folder = cluster.folder().to_owned();
     let finished = tokio::task::spawn_blocking(move || run_in(folder, &line)).await??;
     finished.expect(code, words)
+}
+
+/// Returns each charge in the sandbox's books as `INVOICE AMOUNT STATUS`.
+pub fn charge_lines(books: Books) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (id, charges) in books.invoices {
+        for charge in charges {
+            lines.push(format!("{id} {} {}", charge.1, charge.3));
+        }
+    }
+    lines
 }
 
 /// Writes the file `backup` into the cluster's folder.

@@ -4,6 +4,7 @@
 mod api;
 mod badinput;
 mod balances;
+mod charge_one;
 mod charge_run;
 mod common;
 mod console;

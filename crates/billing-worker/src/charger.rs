@@ -12,10 +12,14 @@ use billing_gate::{
 };
 
 use crate::check::ChargeCheck;
+use crate::sums::RunSums;
 use crate::without_payer::InvoicesWithoutPayer;
 
 /// Stripe knows no such customer or payment method, or the customer has removed the method.
 const WRONG_PAYER_CODES: [&str; 2] = ["resource_missing", "payment_method_detached"];
+
+/// What an operator does about a live worker without payers.
+pub const PAYERS_ADVICE: &str = "start the worker with --payers, or set BILLING_WORKER_PAYERS in the service's worker.env and restart it";
 
 /// What every charge of a worker needs. Cheap to clone.
 #[derive(Clone)]
@@ -26,6 +30,10 @@ pub struct Charger {
     pub without_payer: Arc<InvoicesWithoutPayer>,
     /// Reads an invoice's row before its charge. `None`: the worker has no source.
     pub check: Option<Arc<dyn ChargeCheck>>,
+    /// The worker is live, and neither its settings nor its source say how customers pay. It then
+    /// charges only the invoices with an order.
+    pub lacks_payers: bool,
+    pub sums: Arc<RunSums>,
 }
 
 /// What became of a leased invoice.
@@ -87,6 +95,7 @@ impl Charger {
             }
             (attempt, None) => {
                 let Some(payer) = self.payer(&bill, guard).await else {
+                    self.sums.forget_unpaid(&bill.invoice);
                     return Handled::Left("the source does not allow the charge");
                 };
                 gate.charge_payer(client, guard, &bill, attempt, payer)
@@ -98,6 +107,7 @@ impl Charger {
         }
         tracing::Span::current().record("outcome", outcome.name());
         log_outcome(&bill.invoice, &outcome, clock.monotonic().since(since));
+        self.sums.add(&bill, &outcome);
         self.note_payer(bill, &outcome);
         Handled::ByGate(outcome)
     }
@@ -106,11 +116,26 @@ impl Charger {
     /// the source does not allow a charge.
     ///
     /// The check may write the row's fencing token, or postpone, correct or cancel the invoice. A
-    /// worker without a source always returns [`PayerChoice::Configured`].
+    /// worker without a source always returns [`Charger::configured_payer`].
     pub async fn payer(&self, bill: &Bill, guard: &LeaseGuard) -> Option<PayerChoice> {
-        match &self.check {
-            Some(check) => check.check(bill, guard).await,
-            None => Some(PayerChoice::Configured),
+        let choice = match &self.check {
+            Some(check) => check.check(bill, guard).await?,
+            None => PayerChoice::Configured,
+        };
+        Some(match choice {
+            PayerChoice::Configured => self.configured_payer(),
+            PayerChoice::Given(_) | PayerChoice::Withheld(_) => choice,
+        })
+    }
+
+    /// Leaves the choice to the gate's payers, or says what to do if the worker lacks them.
+    pub fn configured_payer(&self) -> PayerChoice {
+        if self.lacks_payers {
+            PayerChoice::Withheld(format!(
+                "the customer has no payment method, because the live worker has no payers: {PAYERS_ADVICE}"
+            ))
+        } else {
+            PayerChoice::Configured
         }
     }
 

@@ -33,6 +33,7 @@ pub mod source;
 #[cfg(feature = "full")]
 pub mod statement;
 mod stop;
+mod sums;
 mod tally;
 #[cfg(all(test, feature = "full"))]
 mod tests;
@@ -45,6 +46,7 @@ pub use charger::Charger;
 pub use check::ChargeCheck;
 pub use run::{Ending, Run, RunOptions};
 pub use stop::{StopSignal, Stopper};
+pub use sums::{RunSums, SumKind, TriedCharge};
 pub use tally::{RunPhase, Tally, Totals};
 pub use webhooks::serve_webhooks;
 pub use without_payer::InvoicesWithoutPayer;

@@ -10,7 +10,7 @@ use anyhow::{Result, anyhow};
 use billing_core::CustomerId;
 use billing_gate::{Payer, Payers};
 use billing_sheets::{
-    Broken, CUSTOMER_ID, Column, Entry, Options, Row, Table, Unreadable, customer_id,
+    Broken, CUSTOMER_ID, Column, Entry, Options, Row, Table, Unreadable, customer_id, customer_name,
 };
 
 use crate::admission::barred;
@@ -129,7 +129,10 @@ fn parse(from: impl Read, shown: &str, options: &Options) -> Result<Payers> {
         if listed.insert(customer.clone(), payer).is_some() {
             return Err(in_line(
                 line,
-                format!("customer {customer} is listed twice"),
+                format!(
+                    "customer {} is listed twice",
+                    customer_name(customer.as_str())
+                ),
             ));
         }
     }

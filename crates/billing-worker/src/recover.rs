@@ -8,6 +8,7 @@ use anyhow::{Context, ensure};
 use billing_client::Client;
 use billing_core::money::grouped;
 use billing_core::release::BALANCES;
+use billing_explain::text::moment;
 use billing_gate::Gate;
 use billing_source::Config;
 use jiff::Timestamp;
@@ -129,7 +130,9 @@ pub async fn recover(
         let scope = &report.scope;
         let evidence = format!(
             "recovered from {}/{} up to {}",
-            scope.provider, scope.account, scope.period.until
+            scope.provider,
+            scope.account,
+            moment(&scope.period.until.to_string())
         );
         client
             .allow_charges(&evidence)
@@ -170,8 +173,8 @@ fn obstacles(report: &Report, again_in_s: Option<u64>) -> Vec<(String, OperatorS
 
 impl Display for Recovery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let backup = self.backup_at;
-        let restored = self.restored_at;
+        let backup = moment(&self.backup_at.to_string());
+        let restored = moment(&self.restored_at.to_string());
         writeln!(
             f,
             "the backup ends at {backup}, and was restored at {restored}\n"
@@ -190,7 +193,7 @@ impl Display for Recovery {
             (false, true) => writeln!(
                 f,
                 "Ready. When you have dealt with that list, allow charges:\n  billingctl cluster allow-charges --evidence \"recovered up to {}\"",
-                self.report.scope.period.until
+                moment(&self.report.scope.period.until.to_string())
             ),
             (false, false) => writeln!(f, "Do not allow charges yet."),
         }

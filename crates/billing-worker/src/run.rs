@@ -3,6 +3,8 @@
 //! charge. The *gate* is the adapter that calls the payment provider, and an *order* is an
 //! application's request to charge an invoice now.
 
+mod chosen;
+
 use std::collections::VecDeque;
 use std::fmt::Display;
 use std::sync::Arc;
@@ -10,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use billing_client::{ClaimedInvoice, Failure, LeaseGuard, Session, SessionOptions, is_denied, v1};
-use billing_core::{LedgerId, Rejection};
+use billing_core::{InvoiceId, LedgerId, Rejection};
 use billing_env::{Clock, MonoTime, SPANS};
 use billing_gate::{ChargeOutcome, ProviderProblem};
 use futures::StreamExt;
@@ -89,6 +91,8 @@ pub struct Run {
     options: RunOptions,
     ledger_id: Option<LedgerId>,
     calls_only: bool,
+    /// The only invoice that the run may charge. `None`: any.
+    only_invoice: Option<InvoiceId>,
     closer: Closer,
     /// Charges of earlier calls of `run` that count towards `limit`.
     attempted: AtomicU64,
@@ -179,6 +183,16 @@ impl Run {
             options,
             ledger_id,
             calls_only,
+            only_invoice: None,
+        }
+    }
+
+    /// Lets the run charge only this invoice, and then end. `None`: it charges any due invoice.
+    #[must_use]
+    pub fn only(self, only_invoice: Option<InvoiceId>) -> Run {
+        Run {
+            only_invoice,
+            ..self
         }
     }
 
@@ -351,6 +365,9 @@ impl Run {
         work: &mut RunWork,
         stop: &mut StopSignal,
     ) -> SessionEnd {
+        if let Some(id) = &self.only_invoice {
+            return Box::pin(self.charge_chosen(id, session, work, stop)).await;
+        }
         let clock = self.clock();
         let mut claim: Option<BoxFuture<'_, Result<ClaimedBatch, Failure>>> = None;
         let mut pause: Option<BoxFuture<'static, ()>> = None;
@@ -470,17 +487,21 @@ impl Run {
             };
             // The lease may have ended since the claim.
             if claimed.guard.is_valid() {
-                let span = tracing::trace_span!(
-                    target: SPANS,
-                    "charge",
-                    invoice = claimed.invoice.invoice_id,
-                    fencing_token = %claimed.guard.token(),
-                    outcome = tracing::field::Empty,
-                );
-                let charge = charge(self.charger.clone(), claimed, order);
-                work.charges.spawn(charge.instrument(span));
+                self.spawn_charge(claimed, order, work);
             }
         }
+    }
+
+    fn spawn_charge(&self, claimed: ClaimedInvoice, order: Option<v1::Order>, work: &mut RunWork) {
+        let span = tracing::trace_span!(
+            target: SPANS,
+            "charge",
+            invoice = claimed.invoice.invoice_id,
+            fencing_token = %claimed.guard.token(),
+            outcome = tracing::field::Empty,
+        );
+        let charge = charge(self.charger.clone(), claimed, order);
+        work.charges.spawn(charge.instrument(span));
     }
 
     /// Queues the claimed invoices, and returns what the run does next. `wanted`: how many invoices
@@ -516,9 +537,11 @@ impl Run {
         if idle {
             // Invoices that are only postponed again and again are left for another run.
             let since = self.clock().monotonic().since(work.attempted_at);
+            // A worker gets payers only at its start, so it need not wait for them either.
+            let waits_in_vain = self.charger.lacks_payers && !self.charger.without_payer.is_empty();
             let next_due_in = claimed
                 .next_due_in
-                .filter(|_| since < self.options.patience);
+                .filter(|_| since < self.options.patience && !waits_in_vain);
             match self.ending(next_due_in, work.set_aside.len()).await {
                 // A lease may have ended since the claim. The next claim knows when that is due.
                 Ok(Some(Ending::Unfinished { .. })) if !seemed_unfinished => {

@@ -24,6 +24,10 @@ impl InvoicesWithoutPayer {
         }
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
+    }
+
     pub fn remove(&self, invoice: &InvoiceId) {
         self.0.lock().remove(invoice);
     }

@@ -2,12 +2,13 @@
 //! file, source (the user's table of invoices) and webhooks. Runs on the caller's runtime, and
 //! reads no flag and no terminal.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use billing_client::{Client, ClientBuilder};
-use billing_core::LedgerId;
+use billing_core::{InvoiceId, LedgerId};
 use billing_env::{Env, Listener};
 use billing_gate::{
     EventRecorder, Gate, GateConfig, LookSettings, Payers, RowPayers, WebhookSecrets,
@@ -16,11 +17,12 @@ use tokio::task::JoinSet;
 
 use crate::admission::wait_for_ledger;
 use crate::api::{Api, CallQueue};
-use crate::charger::Charger;
+use crate::charger::{Charger, PAYERS_ADVICE};
 use crate::payers::PayersFile;
 use crate::run::{Ending, Run, RunOptions};
 use crate::source::{Health, Source, SourceOptions};
 use crate::stop::{StopSignal, Stopper};
+use crate::sums::RunSums;
 use crate::tally::Tally;
 use crate::webhooks::serve_webhooks;
 
@@ -43,6 +45,8 @@ pub struct Config {
     pub ledger_id: Option<LedgerId>,
     /// Claim no due invoice. The worker then charges only for calls.
     pub calls_only: bool,
+    /// Charge only this invoice, and then end. `None`: any due invoice.
+    pub only_invoice: Option<InvoiceId>,
 }
 
 impl Config {
@@ -59,6 +63,7 @@ impl Config {
             api: false,
             ledger_id: None,
             calls_only: false,
+            only_invoice: None,
         }
     }
 }
@@ -102,6 +107,7 @@ pub struct Handle {
     pub client: Client,
     pub gate: Arc<Gate>,
     pub tally: Arc<Tally>,
+    pub sums: Arc<RunSums>,
     /// `None`: the worker has no source.
     pub source: Option<Arc<Health>>,
     /// `None`: the configuration does not ask for it.
@@ -114,18 +120,28 @@ pub struct Worker {
     options: RunOptions,
     /// The configuration names each customer's payment method, not one for all.
     has_payers: bool,
+    /// As [`Charger::lacks_payers`].
+    lacks_payers: bool,
     payers_file: Option<PayersFile>,
     source: Option<SourceOptions>,
     webhooks: Option<WebhookOptions>,
     calls: Option<CallQueue>,
     ledger_id: Option<LedgerId>,
     calls_only: bool,
+    only_invoice: Option<InvoiceId>,
 }
 
 impl Worker {
     /// Checks the configuration, and builds the gate and the client. Connects to nothing.
-    pub fn new(config: Config, env: Env) -> Result<Worker> {
+    ///
+    /// A live worker never uses one payment method for all customers. That is a test card, or the
+    /// card of one customer, who would pay the invoices of all others. Its gate gets no payers.
+    pub fn new(mut config: Config, env: Env) -> Result<Worker> {
         let has_payers = !matches!(config.gate.payers, Payers::Everyone(_));
+        let lacks_payers = config.gate.live && !has_payers && sends_payment_method(&config.gate);
+        if lacks_payers {
+            config.gate.payers = Payers::Listed(BTreeMap::new());
+        }
         let gate = Arc::new(Gate::with_looks(env.clone(), config.gate, config.looks)?);
         let client = config.cluster.env(env).build()?;
         ensure!(
@@ -151,15 +167,18 @@ impl Worker {
                 client,
                 gate,
                 tally: Arc::default(),
+                sums: Arc::default(),
                 source: config.source.as_ref().map(|_| Arc::default()),
             },
             options: config.run,
             has_payers,
+            lacks_payers,
             payers_file: config.payers_file,
             source: config.source,
             webhooks: config.webhooks,
             ledger_id: config.ledger_id,
             calls_only: config.calls_only,
+            only_invoice: config.only_invoice,
         })
     }
 
@@ -185,10 +204,18 @@ impl Worker {
             let run = self.options.clone();
             let id = self.ledger_id.clone();
             let opened = Source::open(options, client, gate, run, id, self.has_payers, health);
-            source = Some(opened.await?);
+            let mut opened = opened.await?;
+            opened.only_row.clone_from(&self.only_invoice);
+            self.lacks_payers &= !opened.payers_only_in_rows;
+            source = Some(Arc::new(opened));
         }
         if gate.is_live() {
             tracing::warn!("LIVE MODE: this run charges real money");
+        }
+        if self.lacks_payers {
+            tracing::warn!(
+                "no payers: invoices from files and tables are held back, and only calls of the HTTP API are charged. To charge them, {PAYERS_ADVICE}"
+            );
         }
         if self.calls_only {
             tracing::warn!("--calls-only: due invoices and retries wait");
@@ -208,6 +235,12 @@ impl Worker {
     }
 }
 
+/// Whether a charge names a payment method. A `keyed_http` provider may need only the customer.
+fn sends_payment_method(gate: &GateConfig) -> bool {
+    let api = gate.profile.http.as_ref();
+    api.is_none_or(|api| api.body.to_string().contains("{payment_method}"))
+}
+
 /// A worker that is ready to charge.
 pub struct OpenWorker {
     worker: Worker,
@@ -221,6 +254,11 @@ impl OpenWorker {
         self.webhooks.as_ref().map(|webhooks| webhooks.address)
     }
 
+    /// Whether the worker is live, and has no payers for the invoices from files and tables.
+    pub fn lacks_payers(&self) -> bool {
+        self.worker.lacks_payers
+    }
+
     /// Charges until the work, the limit or `shutdown` ends the run. Meanwhile it serves webhooks
     /// and API calls, watches the payers file, and keeps the source in step with the ledger, as far
     /// as they are configured. At the end it answers the webhooks and calls that have arrived.
@@ -230,6 +268,8 @@ impl OpenWorker {
             client: worker.handle.client,
             gate: worker.handle.gate,
             without_payer: Arc::default(),
+            lacks_payers: worker.lacks_payers,
+            sums: worker.handle.sums,
             check: self
                 .source
                 .as_ref()
@@ -267,7 +307,8 @@ impl OpenWorker {
             };
             server.spawn(calls.serve(charger.clone(), tally.clone(), options.clone(), until));
         }
-        let run = Run::new(charger, tally, options, worker.ledger_id, worker.calls_only);
+        let run = Run::new(charger, tally, options, worker.ledger_id, worker.calls_only)
+            .only(worker.only_invoice);
         let ending = match self.source {
             Some(source) => source.run(run, shutdown).await,
             None => run.run(shutdown).await.map_err(Into::into),

@@ -10,6 +10,8 @@ async fn a_late_fee_corrects_the_debt_and_a_late_request_does_not_undo_it() -> R
     let mut run = test.start_worker("run", &["--until-empty"])?;
     run.expect_exit(0, &[]).await?;
     let waits = ["until the application asks for the charge"];
+    let mut chosen = test.start_worker("one", &["charge-one", "--invoice", "inv-1"])?;
+    chosen.expect_exit(1, &waits).await?;
     common::billingctl(&test.cluster, "invoice explain inv-1", 0, &waits).await?;
     let declined = test.decline("inv-1", POOR).await?;
 

@@ -3,6 +3,7 @@
 mod access;
 mod charges;
 mod debts;
+mod fields;
 mod manual;
 mod pay_now;
 mod stripe;

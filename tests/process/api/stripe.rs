@@ -72,13 +72,13 @@ async fn after_a_deposit_a_job_gets_the_amount_that_it_asks_for_or_nothing() -> 
         let deposit = test.pay_in_shop(id, "pm_card_visa").await?;
         let deposit = deposit["id"].as_str().context("no id")?;
         if revision == 1 {
-            assert_names(&ask(4900).await?, 400, &["3900 are due", deposit]);
+            assert_names(&ask(4900).await?, 400, &["39.00 EUR are due", deposit]);
         }
         test.state_debt(id, 5900, revision).await?.ok()?;
         let paid = ask(4900).await?.is(200, json!({"amount": 4900}));
         ask(4900).await?.is(200, paid);
         assert_names(&ask(5900).await?, 400, &["paid another way", deposit]);
-        assert_names(&ask(1000).await?, 400, &["is paid", "5900"]);
+        assert_names(&ask(1000).await?, 400, &["is paid", "59.00 EUR"]);
         assert_eq!(test.books(id).await?, (vec![1000, 4900], 0));
     }
     Ok(())
@@ -159,7 +159,7 @@ async fn billingd_s_own_payment_is_never_taken_for_a_deposit() -> Result<()> {
     own.test = true;
     client.record_entry(own).await?;
     let answer = test.ask("inv-1", 1400, "").await?;
-    assert_advises(&answer, "stop_collecting", &["pi_own of 400"]);
+    assert_advises(&answer, "stop_collecting", &["pi_own of 4.00 EUR"]);
     Ok(())
 }
 

@@ -47,8 +47,11 @@ impl Site {
         let flags = ["--live", "--tls-cert", &cert, "--tls-key", &key];
         let provider = Provider::start(folder.path(), &flags).await?;
         let url = format!("https://{}", provider.address());
-        let settings =
-            format!("BILLING_WORKER_PROVIDER_URL={url}\nBILLING_WORKER_PROVIDER_CA={cert}\n");
+        let payers = "customer_id,provider_customer,payment_method\ncus-1,,pm_card_visa\n";
+        let payers = file("payers.csv", payers)?;
+        let settings = format!(
+            "BILLING_WORKER_PROVIDER_URL={url}\nBILLING_WORKER_PROVIDER_CA={cert}\nBILLING_WORKER_PAYERS={payers}\n"
+        );
         file("provider.env", &settings)?;
         // A bundle has fixed ports. No other test has this port, so none has this network.
         let [high, low] = free_ports(1)?[0].to_be_bytes();

@@ -4,6 +4,7 @@
 mod assumptions;
 mod front;
 mod https_proxy;
+mod live;
 mod other_provider;
 mod rehearsal;
 mod unusable;

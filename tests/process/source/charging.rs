@@ -226,3 +226,39 @@ async fn killed_workers_charge_and_write_each_row_once(shop: Shop) -> Result<()>
     assert_eq!(shop.count(PAID).await?, ROWS);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_chosen_row_is_confirmed_checked_and_charged_alone() -> Result<()> {
+    let shop = Shop::sqlite()?.with_invoices(4).await?;
+    shop.sql("UPDATE invoices SET status = 'draft' WHERE id = 4")
+        .await?;
+    let billing = Billing::start(&shop).await?;
+    let one = |flags: &str, id: u32| format!("{flags} charge-one --invoice {id}");
+    let source = "--source billing.toml";
+    let unconfirmed = ["59.97 EUR", "not confirmed"];
+    billing.run(&one(source, 2), 2, &unconfirmed).await?;
+    let confirming = one("--source billing.toml --yes", 4);
+    billing.run(&confirming, 1, &["no due row"]).await?;
+    billing
+        .run(&one(source, 2), 0, &["for invoice 2 succeeded"])
+        .await?;
+    assert_eq!(shop.sql(STATUSES).await?, "open paid open draft");
+    let client = &billing.cluster.client;
+    assert!(client.get_invoice("1", false).await.is_err());
+
+    billing.submit_only(&[]).await?;
+    shop.sql(
+        "UPDATE invoices SET status = 'void' WHERE id = 1;
+        UPDATE invoices SET amount = 5.10 WHERE id = 3",
+    )
+    .await?;
+    billing
+        .run(&one("", 1), 1, &["its row must be checked"])
+        .await?;
+    billing.run(&one(source, 1), 1, &["cancelled"]).await?;
+    billing
+        .run(&one(source, 3), 0, &["charged 5.10 EUR"])
+        .await?;
+    assert_eq!(billing.provider.charged().await?, 2);
+    Ok(())
+}

@@ -6,6 +6,7 @@ use billing_client::{Failure, Rejection, v1};
 use billing_core::{AuditEvent, InvoiceId, InvoiceStatus, MethodId};
 use billing_env::within;
 use billing_explain::facts::{InvoiceFacts, OrderFacts};
+use billing_explain::text::customer_name;
 use billing_gate::{ChargeOutcome, LedgerPort};
 
 use super::call::{RunningCall, due_invoice};
@@ -188,7 +189,10 @@ impl RunningCall {
         let customer = &call.debt.customer;
         let default = self.default_method(customer).await?;
         let method = call.method.clone().or(default).ok_or_else(|| {
-            let why = format!("customer {customer} has no default payment method at the provider");
+            let why = format!(
+                "customer {} has no default payment method at the provider",
+                customer_name(customer.as_str())
+            );
             ApiError::new(Reason::NoPaymentMethod, why)
         })?;
         Ok(call.with_mandate(method)?)

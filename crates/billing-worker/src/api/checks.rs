@@ -1,8 +1,9 @@
 //! The refusals that follow from an invoice alone, and that several calls share. Pure.
 
 use billing_client::v1;
-use billing_core::{InvoiceStatus, Owner, StopReason};
+use billing_core::{InvoiceStatus, Money, Owner, StopReason};
 use billing_explain::facts::InvoiceFacts;
+use billing_explain::text::customer_name;
 
 use super::charge_call::Debt;
 use super::error::{ApiError, CallerAdvice, Reason};
@@ -84,10 +85,9 @@ pub fn check_same_debt(invoice: &InvoiceFacts, debt: &Debt) -> Result<(), ApiErr
         _ => ("is open", CallerAdvice::CorrectDebt),
     };
     let why = format!(
-        "the invoice {fact}, and its debt is amount_minor {} in {} of customer {}, revision {}",
-        known.amount.get(),
-        known.currency,
-        known.customer,
+        "the invoice {fact}, and its debt is {} of customer {}, revision {}",
+        Money::new(known.amount.get(), known.currency),
+        customer_name(known.customer.as_str()),
         invoice.revision
     );
     Err(ApiError::new(Reason::InvoiceDiffers, why).advise(advice))

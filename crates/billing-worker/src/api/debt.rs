@@ -6,7 +6,7 @@ use std::time::Duration;
 use billing_client::{Failure, Rejection, v1};
 use billing_core::{Bill, InvoiceId, InvoiceStatus, Owner, release};
 use billing_explain::facts::InvoiceFacts;
-use billing_gate::{ModeConflict, PayerChoice, PayerPayments, bill_of};
+use billing_gate::{ModeConflict, PayerPayments, bill_of};
 
 use super::call::RunningCall;
 use super::charge_call::Debt;
@@ -138,7 +138,7 @@ impl RunningCall {
             Some(Owner::Api) => Some(bill.customer.to_string()),
             Some(Owner::Source) => return Err(from_table()),
             _ => gate
-                .provider_customer(&bill, PayerChoice::Configured)
+                .provider_customer(&bill, self.worker.charger.configured_payer())
                 .map_err(|why| {
                     ApiError::new(Reason::InvoiceDiffers, why).advise(CallerAdvice::AskOperator)
                 })?,

@@ -6,6 +6,7 @@
 use billing_client::v1::EntryKind;
 use billing_core::{AmountMinor, AuditEvent, AuditRecord, InvoiceStatus};
 use billing_explain::facts::{EntryFacts, InvoiceFacts};
+use billing_explain::text::money;
 
 use super::charge_call::Debt;
 use super::checks::check_open_or_awaits_debt;
@@ -25,7 +26,7 @@ const MAY_BE_DEPOSIT: &str = "other payments cover this amount, so the invoice i
 /// transfer of 40 waits, and a job asks for 40. A debt of 40 would be paid at once, and could never
 /// be raised to 80.
 const NEEDS_WHOLE_DEBT: &str = "this call does not say whether its amount is the whole invoice. \
-    The debt is the invoice's amount before these entries, in minor units";
+    The debt is the invoice's amount before these entries";
 
 /// Returns the debt under which the call continues: the recorded one if entries explain why the
 /// call asks for another amount, and otherwise `asked`. Fails if the invoice has entries, and is in
@@ -106,22 +107,24 @@ pub fn paid_otherwise(invoice: &InvoiceFacts, asked: AmountMinor, is_whole: bool
 
 /// Returns an error that states `fact`, and lists the invoice's sums and entries.
 fn refusal(invoice: &InvoiceFacts, asked: AmountMinor, reason: Reason, fact: &str) -> ApiError {
+    let amount = |minor: u64| money(minor.into(), invoice.currency_code());
     let why = format!(
-        "{fact}. In minor units, the call asks for {}, the debt of revision {} is {}, and {} are due after: {}",
-        asked.get(),
+        "{fact}. The call asks for {}, the debt of revision {} is {}, and {} are due after: {}",
+        amount(asked.get()),
         invoice.revision,
-        invoice.bill.as_ref().map_or(0, |bill| bill.amount.get()),
-        invoice.sums().due,
+        amount(invoice.bill.as_ref().map_or(0, |bill| bill.amount.get())),
+        amount(invoice.sums().due),
         describe_entries(invoice)
     );
     ApiError::new(reason, why)
 }
 
-/// Lists the entries that count, as in "transfer tr-1 of 3000, payment pi_1 of 1000".
+/// Lists the entries that count, as in "transfer tr-1 of 30.00 EUR, payment pi_1 of 10.00 EUR".
 fn describe_entries(invoice: &InvoiceFacts) -> String {
     let describe = |entry: &EntryFacts| {
         let kind = entry.kind.as_str_name().trim_start_matches("ENTRY_KIND_");
-        format!("{} {} of {}", kind.to_lowercase(), entry.id, entry.amount)
+        let amount = money(entry.amount.into(), entry.currency_code());
+        format!("{} {} of {amount}", kind.to_lowercase(), entry.id)
     };
     let described: Vec<String> = invoice.standing_entries().map(describe).collect();
     described.join(", ")

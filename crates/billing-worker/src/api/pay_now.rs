@@ -5,9 +5,7 @@ use billing_client::{Failure, LeaseGuard, Rejection, v1};
 use billing_core::{Bill, InvoiceId, InvoiceStatus, Owner};
 use billing_env::within;
 use billing_explain::facts::InvoiceFacts;
-use billing_gate::{
-    Attempt, ChargeOutcome, Closed, PayerChoice, PaymentForm, bill_of, is_customer_attempt,
-};
+use billing_gate::{Attempt, ChargeOutcome, Closed, PaymentForm, bill_of, is_customer_attempt};
 
 use super::call::{RunningCall, due_invoice};
 use super::checks::{check_open, waits_for_lost_payment};
@@ -85,7 +83,7 @@ impl RunningCall {
             // An attempt for an unknown payer would only cancel the invoice's PaymentIntent.
             charger
                 .gate
-                .provider_customer(&bill_of(&due)?, PayerChoice::Configured)
+                .provider_customer(&bill_of(&due)?, self.worker.charger.configured_payer())
                 .map_err(no_payer)?;
         }
         Ok(())
@@ -227,7 +225,7 @@ impl RunningCall {
                 };
                 payer
             }
-            _ => PayerChoice::Configured,
+            _ => charger.configured_payer(),
         };
         match charger.gate.provider_customer(bill, payer) {
             Ok(customer) => FormPayer::Known(customer),

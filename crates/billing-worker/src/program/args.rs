@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use billing_client::{Client, ClientBuilder};
 use billing_core::LedgerId;
 use billing_env::loopback_or_insecure;
@@ -193,7 +193,8 @@ pub struct ProviderArgs {
     payers: Option<PathBuf>,
     #[command(flatten)]
     payers_sheet: PayersSheet,
-    /// Without --payers: the payment method of all customers, such as a test card.
+    /// Without --payers: the test card of all customers. With --live it is never sent: the worker
+    /// holds those invoices back.
     #[arg(
         long,
         env = "BILLING_WORKER_PAYMENT_METHOD",
@@ -273,6 +274,7 @@ impl Args {
             api: self.api.is_on(),
             ledger_id: self.ledger_id.clone(),
             calls_only: self.calls_only,
+            only_invoice: None,
         })
     }
 
@@ -311,7 +313,10 @@ impl ProviderArgs {
             Some(path) if path.as_os_str() == PAYERS_AT_PROVIDER => (Payers::AtProvider, None),
             Some(path) => {
                 let file = PayersFile::new(path, self.payers_sheet.options());
-                (file.read()?, Some(file))
+                let payers = file.read().map_err(|error| {
+                    anyhow!("{error:#}\n--payers names this file, or BILLING_WORKER_PAYERS in the service's worker.env, or `payers` in the file of --source")
+                })?;
+                (payers, Some(file))
             }
             None => (self.same_payer_for_all(), None),
         })

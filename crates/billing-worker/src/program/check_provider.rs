@@ -14,8 +14,10 @@ use super::{DONE, FAILED, REFUSED_OR_UNFINISHED, runtime};
 
 const AFTER_HELP: &str = "\
 Examples:
-  billing-worker check-provider --provider-url https://api.stripe.com --provider-key-file KEY
-  billing-worker check-provider --config acme-worker.toml --good-method ID --declined-method ID
+  billing-worker check-provider --provider-url https://api.stripe.com \\
+    --provider-key-file stripe-test.key
+  billing-worker check-provider --config acme-worker.toml \\
+    --good-method good-card --declined-method declined-card
 
 It needs a test key and no cluster. At Stripe it creates a customer and about twenty test payments, then cancels or refunds \
 them and deletes the customer. After Ctrl-C it ends its current experiment and cleans up; after a second one it exits at once.

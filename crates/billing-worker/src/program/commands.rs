@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::{Arg, CommandFactory};
 
 use super::args::Args;
+use super::charge_one::ChargeOneArgs;
 use super::check_provider::CheckProviderArgs;
 use super::reconcile::ReconcileArgs;
 use super::recover::RecoverArgs;
@@ -20,12 +21,20 @@ charge is unknown, this worker or another one continues it with the same idempot
 
 const AFTER_HELP: &str = "\
 Examples:
-  BILLING_PROVIDER_KEY=sk_test_sandbox billing-worker --until-empty     # charge the due invoices, then exit
+  # Charge the due invoices at the sandbox, then exit
+  BILLING_PROVIDER_KEY=sk_test_sandbox billing-worker --until-empty
+
+  # Keep running, with the key or all settings in a file
   billing-worker --provider-key-file /run/secrets/stripe
-  billing-worker --config worker.toml                                   # settings from a file
-  billing-worker --payers payers.csv --until-empty                      # each customer's own payment method
-  billing-worker --live --provider-url https://api.stripe.com --provider-key-file KEY --payers stripe --limit 1 --until-empty
-                                                                        # one real charge
+  billing-worker --config worker.toml
+
+  # Charge each customer's own payment method
+  billing-worker --payers payers.csv --until-empty
+
+  # Make one real charge
+  billing-worker --live --provider-url https://api.stripe.com \\
+    --provider-key-file stripe-live.key --payers payers.csv \\
+    charge-one --invoice inv-7
 
 Signals: after SIGTERM or Ctrl-C the worker claims nothing more, finishes the charges that have begun (--grace), and releases \
 its other leases. After a second signal it exits at once.
@@ -92,7 +101,7 @@ pub struct Cli {
 pub enum Command {
     /// Charge one due invoice, and exit. Opens no port, so it can run beside a worker with the same
     /// settings.
-    ChargeOne,
+    ChargeOne(ChargeOneArgs),
     /// Compare the provider's charges with the ledger.
     Reconcile(ReconcileArgs),
     /// After a restore: record what has happened at the provider since the backup.

@@ -45,6 +45,7 @@ impl HttpArgs {
             tally,
             source,
             api,
+            ..
         } = worker;
         let started_unix_ms = client.env().clock.wall_ms();
         let tls = client.tls().cloned();

@@ -3,6 +3,7 @@
 mod api;
 mod args;
 mod charge;
+mod charge_one;
 mod check_provider;
 mod commands;
 mod comparison;
@@ -54,7 +55,7 @@ fn run(Cli { command, args, .. }: Cli) -> Result<u8> {
     let _traces = start_telemetry(&args)?;
     match command {
         None => runtime()?.block_on(charge::run(&args)),
-        Some(Command::ChargeOne) => runtime()?.block_on(charge::run_one(&args)),
+        Some(Command::ChargeOne(one)) => runtime()?.block_on(one.run(&args)),
         Some(Command::CheckProvider(check)) => check.run(&args),
         Some(Command::Reconcile(reconcile)) => reconcile.run(&args),
         Some(Command::Recover(recover)) => recover.run(&args),

@@ -115,7 +115,11 @@ impl Progress {
     }
 
     fn line(&self) -> String {
-        let mut line = self.worker.tally.totals().to_string();
+        let mut line = if BAR.is_some() {
+            self.worker.sums.to_string()
+        } else {
+            self.worker.tally.totals().to_string()
+        };
         // Writing into a string does not fail.
         let _ = match self.worker.gate.slowed() {
             Some(Slowed::Paused { left, why }) => {

@@ -18,7 +18,8 @@ Examples:
   billing-worker reconcile --since today
   billing-worker reconcile --since 2026-12-01 --fix
   billing-worker reconcile --since yesterday --source billing.toml
-  billing-worker reconcile --since 2026-12 --until 2026-12 --statement FILE --signing-key KEY
+  billing-worker reconcile --since 2026-12 --until 2026-12 \\
+    --statement 2026-12.jsonl --signing-key signing.key
 
 It moves no money, also with --live. Without --fix it only reads.
 

@@ -12,7 +12,7 @@ use crate::recover::{Options, recover};
 
 const AFTER_HELP: &str = "\
 Examples:
-  sudo billingd-run recover          # with the settings of the package's service
+  sudo billingd-run recover  # with the settings of the package's service
   billing-worker recover --source billing.toml --allow-charges
 
 It finds the time of the backup, and records every payment, refund and lost dispute since then, also for invoices that the backup \

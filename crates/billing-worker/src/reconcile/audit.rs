@@ -147,7 +147,7 @@ impl RecordedPayments {
         ensure!(
             first.index == 1 || second_of(&first) < since,
             "the cluster keeps no audit records before {}: choose a later --since",
-            first.wall_time.unwrap_or_default()
+            billing_explain::text::moment(&first.wall_time.unwrap_or_default().to_string())
         );
         let newest = AuditAnchor::newest(client).await?.index;
         steps.begin(

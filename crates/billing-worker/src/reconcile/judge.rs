@@ -17,7 +17,7 @@ use billing_gate::{ChargeState, ReturnKind};
 pub use self::repairs::{HOLD_FOR, HOLD_REASON, RepairAction};
 use super::case::{ChargeWithReturns, InvoiceCase, Unmatched};
 use super::ledger::ComparedInvoice;
-use super::next_step::OperatorStep;
+use super::next_step::{OperatorStep, misplaced_payment_advice};
 use super::report::{Finding, FindingKind};
 
 /// Derives the findings and repairs of each [`InvoiceCase`]. Its fields are the facts that all
@@ -256,7 +256,11 @@ fn missing_payments(case: &InvoiceCase) -> impl Iterator<Item = Finding> {
         let detail = format!("{}, but {why}", case.ledger.status_name());
         let finding = case.finding(FindingKind::Missing, &[reference], detail);
         let entry_id = reference.clone();
-        Some(finding.advise(OperatorStep::Strike { entry_id }))
+        let mut finding = finding.advise(OperatorStep::Strike { entry_id });
+        if let Unmatched::OfInvoice(other) = unmatched {
+            finding.advice = Some(misplaced_payment_advice(reference, other));
+        }
+        Some(finding)
     })
 }
 

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use billing_client::v1;
+use billing_core::InvoiceId;
 use billing_explain::json::Json;
 use billing_explain::text::quoted;
 use serde::{Serialize, Serializer};
@@ -100,6 +101,15 @@ impl OperatorStep {
             OperatorStep::CheckKey => "check that the key belongs to the workers' account".to_owned(),
         }
     }
+}
+
+/// Returns the advice for a recorded payment that the provider shows for the invoice `other`. The
+/// money is real, so it names no command that strikes the payment.
+pub(super) fn misplaced_payment_advice(payment: &str, other: &InvoiceId) -> String {
+    format!(
+        "the provider confirms {payment}, but for invoice {other}. Find out which invoice the customer has paid, and compare: billingctl invoice explain {}. Only if this invoice is unpaid, strike the payment here",
+        quoted(other.as_str())
+    )
 }
 
 fn ledger_step<S: Serializer>(step: &v1::NextStep, serializer: S) -> Result<S::Ok, S::Error> {

@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use anyhow::{Context, ensure};
+use billing_explain::text::date;
 use billing_sheets::TimeArg;
 use jiff::{Timestamp, Zoned};
 use serde::{Deserialize, Serialize};
@@ -23,7 +24,11 @@ impl Period {
         let start = TimeArg::from_str(since).and_then(|since| since.start(now));
         let since = start.context("--since")?;
         let mut end = now.timestamp().as_second() + 1;
-        ensure!(since.as_second() < end, "--since {since} is in the future");
+        ensure!(
+            since.as_second() < end,
+            "--since {} is in the future",
+            date(&since.to_string())
+        );
         if let Some(until) = until.filter(|until| *until != "now") {
             let until = TimeArg::from_str(until).and_then(|until| until.end(now));
             end = end.min(until.context("--until")?.as_second());

@@ -7,6 +7,7 @@ use std::fmt::{self, Display};
 use anyhow::ensure;
 use billing_core::money::grouped;
 use billing_core::{Currency, InvoiceId, Money, ObjectId};
+use billing_explain::text::moment;
 use billing_sheets::Totals;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -38,7 +39,9 @@ impl Scope {
         let start = self.period.since;
         ensure!(
             end == start,
-            "it ends at {end}, but this period begins at {start}: pass --since {end}"
+            "it ends at {}, but this period begins at {}: pass --since {end}",
+            moment(&end.to_string()),
+            moment(&start.to_string())
         );
         Ok(())
     }
@@ -52,6 +55,8 @@ impl Scope {
 impl Display for Scope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Period { since, until } = self.period;
+        let since = moment(&since.to_string());
+        let until = moment(&until.to_string());
         writeln!(f, "compared {}, {since} to {until}", self.sides())?;
         if self.ignore_unnamed {
             writeln!(f, "left out: charges that name no invoice")?;

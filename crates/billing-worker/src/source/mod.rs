@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use billing_client::{Client, is_denied};
-use billing_core::LedgerId;
+use billing_core::{InvoiceId, LedgerId};
 use billing_gate::Gate;
 use billing_source::{Config, Debt, Row, Survey};
 
@@ -94,7 +94,9 @@ pub(crate) struct Source {
     ledger_id: Option<LedgerId>,
     poll: Duration,
     /// A row without a payment method must wait. It must not be charged to the default test card.
-    payers_only_in_rows: bool,
+    pub payers_only_in_rows: bool,
+    /// The only new row that a scan submits. `None`: all due rows.
+    pub only_row: Option<InvoiceId>,
     trust_row_ids: bool,
     state_file: PathBuf,
     health: Arc<Health>,
@@ -116,7 +118,7 @@ impl Source {
         ledger_id: Option<LedgerId>,
         has_payers: bool,
         health: Arc<Health>,
-    ) -> anyhow::Result<Arc<Source>> {
+    ) -> anyhow::Result<Source> {
         if let Some(question) = options.config.questions().first() {
             bail!(
                 "nothing was submitted: the --source file has open questions. Answer each in the file, and delete it from `questions`. The first: {question}"
@@ -127,6 +129,7 @@ impl Source {
         database.check_writable().await?;
         let source = Source {
             payers_only_in_rows: database.has_payer_columns() && !has_payers,
+            only_row: None,
             database,
             client: client.clone(),
             gate: gate.clone(),
@@ -139,8 +142,7 @@ impl Source {
             has_changed: AtomicBool::new(false),
         };
         source.confirm(options.confirm).await?;
-
-        Ok(Arc::new(source))
+        Ok(source)
     }
 
     /// Reads the state file. It starts anew if the mode or the mapping has changed.

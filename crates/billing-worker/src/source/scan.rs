@@ -86,7 +86,7 @@ impl Source {
     /// write-back. The first scan also writes results between its batches.
     ///
     /// With `--limit` it ends after that many chargeable rows, so that a trial with a wrong mapping
-    /// does not fill the ledger.
+    /// does not fill the ledger. With `only_row` it submits no other row, and ends at that one.
     pub(super) async fn scan(
         &self,
         write_back: &WriteBack<'_>,
@@ -152,6 +152,10 @@ impl Source {
                 }
                 let row = &planned.row;
                 let known = planned.ledger.stated();
+                let is_wanted = self
+                    .only_row
+                    .as_ref()
+                    .is_none_or(|id| id.as_str() == row.id);
                 let is_chargeable = match (&planned.step, known) {
                     (RowStep::Charge(_), Some(known)) => {
                         known.has_status(InvoiceStatus::Pending)
@@ -163,11 +167,11 @@ impl Source {
                     if wanted == 0 || lost.stop_repeat(&planned, debt).await? {
                         continue;
                     }
-                    if self.can_pay(row, debt) {
+                    if is_wanted && self.can_pay(row, debt) {
                         wanted -= 1;
                     }
                 }
-                if known.is_none() {
+                if is_wanted && known.is_none() {
                     new.push(planned);
                 }
             }

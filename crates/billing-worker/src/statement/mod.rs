@@ -50,8 +50,8 @@ impl fmt::Display for Verified {
         } = self;
         writeln!(
             f,
-            "authentic: statement {hash}, signed {:.0}",
-            closing.signed_at
+            "authentic: statement {hash}, signed {}",
+            billing_explain::text::moment(&closing.signed_at.to_string())
         )?;
         if let Some(previous) = previous {
             writeln!(f, "continues: statement {previous}")?;

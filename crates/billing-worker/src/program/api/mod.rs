@@ -5,6 +5,7 @@
 
 mod bodies;
 mod guard;
+mod json_body;
 mod metrics;
 mod payment_intent_form;
 mod problem;

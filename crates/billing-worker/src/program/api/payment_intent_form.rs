@@ -9,6 +9,8 @@ use billing_gate::{ChargeDetails, MetadataKey, amount_from_stripe};
 use super::problem::Problem;
 use crate::api::{ChargeCall, Mandate};
 
+const STRIPE_UNITS: &str =
+    "a whole amount in Stripe's unit of its currency, such as 4900 for 49.00 EUR";
 const INVOICE_ID: &str = "metadata[invoice_id]";
 
 /// The warning at the end of a refusal, for a caller who might send the request to Stripe instead.
@@ -116,7 +118,7 @@ fn amount_in(currency: Option<Currency>, text: &str) -> Result<AmountMinor, OutO
         .parse()
         .ok()
         .and_then(|amount| amount_from_stripe(amount, currency));
-    AmountMinor::new(minor.ok_or_else(|| must_be("a whole amount in its currency".to_owned()))?)
+    AmountMinor::new(minor.ok_or_else(|| must_be(STRIPE_UNITS.to_owned()))?)
 }
 
 fn must_be(bound: String) -> OutOfBounds {

@@ -5,11 +5,13 @@ use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use billing_core::OutOfBounds;
+use billing_explain::text::moment;
 use billing_gate::BadDetail;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::bodies::{Invoice, json};
+use super::json_body::MINOR_UNITS;
 use crate::api::{ApiError, CallerAdvice, Reason, time};
 
 /// Why a call has not succeeded. Programs decide by `status`, `code` and `next_step`.
@@ -160,7 +162,7 @@ impl Problem {
         if error.replayed {
             why += ". This repeats an earlier decline. For this payment method, the bank is ";
             why += &match &retry_at {
-                Some(at) => format!("asked again from {at} on"),
+                Some(at) => format!("asked again from {} on", moment(at)),
                 None => "not asked again".to_owned(),
             };
         }
@@ -181,7 +183,11 @@ impl Problem {
 impl From<OutOfBounds> for Problem {
     fn from(out: OutOfBounds) -> Problem {
         let field = out.field.replace("customer_id", "customer");
-        Problem::invalid(format!("{field} must be {}", out.bound))
+        let mut why = format!("{field} must be {}", out.bound);
+        if field == "amount_minor" {
+            why += &format!(": {MINOR_UNITS}");
+        }
+        Problem::invalid(why)
     }
 }
 

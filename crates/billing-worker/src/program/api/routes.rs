@@ -23,6 +23,7 @@ use super::bodies::{
     Retries, Status, json,
 };
 use super::guard::{GuardedRouter, RouteRole};
+use super::json_body::parse_json;
 use super::problem::Problem;
 use super::request_body::read_body;
 use crate::api::{Api, ApiError, ChargeCall, Debt, Events, Mandate};
@@ -107,12 +108,7 @@ fn path<T>(id: Id<T>) -> Result<T, Problem> {
 }
 
 async fn read_json<T: DeserializeOwned>(request: Request) -> Result<T, Problem> {
-    let body = read_body(request, "application/json").await?;
-    // serde would also read a struct from a list.
-    if !body.trim_ascii_start().starts_with(b"{") {
-        return Err(Problem::invalid("the body must be a JSON object"));
-    }
-    serde_json::from_slice(&body).map_err(|error| Problem::invalid(error.to_string()))
+    parse_json(&read_body(request, "application/json").await?)
 }
 
 /// Returns 200 for a paid or cancelled invoice, and 202 while a payment may still succeed or fail.
@@ -167,7 +163,11 @@ fn charge_call(id: &str, asked: &ChargeRequest) -> Result<ChargeCall, Problem> {
     call.after_attempt = asked
         .after_attempt
         .map(|number| AttemptNumber::new(number.into()))
-        .transpose()?;
+        .transpose()
+        .map_err(|out| OutOfBounds {
+            field: "after_attempt".into(),
+            ..out
+        })?;
     for (name, value) in [
         ("description", &asked.description),
         ("receipt_email", &asked.receipt_email),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
+use billing_core::Money;
 use billing_gate::{MetadataKey, ReadQuery, amount_from_stripe};
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -173,8 +174,12 @@ async fn charge(
     // running, and this call asks for all 80.
     let id = &intent["id"];
     let amount = intent["amount"].as_u64().unwrap_or(0);
-    if amount_from_stripe(amount, currency.as_str()) != Some(asked) {
-        let why = format!("the invoice's payment {id} has the amount {amount}");
+    let paid = amount_from_stripe(amount, currency.as_str());
+    if paid != Some(asked) {
+        let paid = paid.map_or("another amount".to_owned(), |minor| {
+            Money::new(minor, currency).to_string()
+        });
+        let why = format!("the invoice's payment {id} is for {paid}");
         return refuse(Reason::PaymentProcessing, &why);
     }
     let replayed = charged.replayed.then_some([(REPLAYED, "true")]);

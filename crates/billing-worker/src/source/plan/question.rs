@@ -1,6 +1,7 @@
 //! The problems with a row that only an operator can decide, each with its fact and its advice.
 
 use billing_core::Money;
+use billing_explain::text::moment;
 use billing_source::Debt;
 use jiff::Timestamp;
 
@@ -22,7 +23,7 @@ pub enum RowQuestion {
     MayBeSubmitted(Debt),
     #[error("the ledger has its outcome from test mode, where no money moves")]
     Rehearsal,
-    #[error("it is due at {row}, but its invoice was due at {invoice}")]
+    #[error("it is due at {}, but its invoice was due at {}", moment(&row.to_string()), moment(&invoice.to_string()))]
     OtherDueDate { row: Timestamp, invoice: Timestamp },
     /// With the row's debt and the invoice's.
     #[error("the row says {0}, but the invoice is for {1} and can only be lowered")]
