@@ -3,10 +3,7 @@
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_path_to_error::Segment;
 
-use super::problem::Problem;
-
-/// What an amount must be, in every body.
-pub const MINOR_UNITS: &str = "a whole number of minor units, such as 4900 for 49.00 EUR";
+use super::problem::{MINOR_UNITS, Problem};
 
 /// Names that callers try, each with the field that they mean.
 const MISTAKEN_NAMES: [(&str, &str); 2] = [("customer_id", "customer"), ("amount", "amount_minor")];

@@ -11,8 +11,10 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::bodies::{Invoice, json};
-use super::json_body::MINOR_UNITS;
 use crate::api::{ApiError, CallerAdvice, Reason, time};
+
+/// What an amount must be, in every body.
+pub const MINOR_UNITS: &str = "a whole number of minor units, such as 4900 for 49.00 EUR";
 
 /// Why a call has not succeeded. Programs decide by `status`, `code` and `next_step`.
 #[derive(Serialize, ToSchema)]
