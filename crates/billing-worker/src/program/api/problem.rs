@@ -5,12 +5,16 @@ use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use billing_core::OutOfBounds;
+use billing_explain::text::moment;
 use billing_gate::BadDetail;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::bodies::{Invoice, json};
 use crate::api::{ApiError, CallerAdvice, Reason, time};
+
+/// What an amount must be, in every body.
+pub const MINOR_UNITS: &str = "a whole number of minor units, such as 4900 for 49.00 EUR";
 
 /// Why a call has not succeeded. Programs decide by `status`, `code` and `next_step`.
 #[derive(Serialize, ToSchema)]
@@ -160,7 +164,7 @@ impl Problem {
         if error.replayed {
             why += ". This repeats an earlier decline. For this payment method, the bank is ";
             why += &match &retry_at {
-                Some(at) => format!("asked again from {at} on"),
+                Some(at) => format!("asked again from {} on", moment(at)),
                 None => "not asked again".to_owned(),
             };
         }
@@ -181,7 +185,11 @@ impl Problem {
 impl From<OutOfBounds> for Problem {
     fn from(out: OutOfBounds) -> Problem {
         let field = out.field.replace("customer_id", "customer");
-        Problem::invalid(format!("{field} must be {}", out.bound))
+        let mut why = format!("{field} must be {}", out.bound);
+        if field == "amount_minor" {
+            why += &format!(": {MINOR_UNITS}");
+        }
+        Problem::invalid(why)
     }
 }
 
