@@ -46,7 +46,7 @@ mod waits;
 use std::time::Duration;
 
 use billing_core::{
-    Bill, Charged, CustomerId, Finality, InvoiceStatus, ObjectId, Rejection, Terms, rule,
+    Bill, Charged, CustomerId, Finality, InvoiceStatus, Money, ObjectId, Rejection, Terms, rule,
 };
 use billing_env::{BootTime, Env, doubled};
 use billing_proto::Failure;
@@ -551,7 +551,7 @@ impl Gate {
             }
         }
         match self.provider.params(bill, &payer) {
-            Ok(params) => match self.above_maximum(&params) {
+            Ok(params) => match self.above_maximum(bill, &params) {
                 Some(refusal) => Chargeable::Never(refusal),
                 None => Chargeable::Now(payer, params),
             },
@@ -560,9 +560,10 @@ impl Gate {
     }
 
     /// Returns a refusal if the amount exceeds the profile's `amount_max`.
-    fn above_maximum(&self, params: &ChargeParams) -> Option<Refusal> {
+    fn above_maximum(&self, bill: &Bill, params: &ChargeParams) -> Option<Refusal> {
         let max = self.config.profile.amount_max()?;
-        (params.amount > max).then(|| Refusal::above_maximum(params.amount, max))
+        let amount = Money::new(bill.amount.get(), bill.currency);
+        (params.amount > max).then(|| Refusal::above_maximum(amount, max))
     }
 
     /// Reads the customer's default payment method from the provider.

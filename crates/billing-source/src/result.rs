@@ -1,6 +1,7 @@
 //! An invoice's result with its payments, as the worker hands it to the database.
 
 use billing_core::Money;
+use billing_sheets::customer_name;
 
 use crate::row::{Debt, Row};
 
@@ -124,7 +125,7 @@ impl InvoiceResult {
     /// `why`.
     pub(crate) fn unbooked(&self, payment: &Payment, why: &str) -> String {
         let money = Money::new(payment.amount, self.debt.currency);
-        let customer = &self.debt.customer;
+        let customer = customer_name(self.debt.customer.as_str());
         let reference = &payment.reference;
         format!("received {money} from customer {customer} as {reference}, but {why}")
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use billing_core::{AmountMinor, Bill, Currency, CustomerId, FencingToken, InvoiceId, Money};
-use billing_sheets::customer_id;
+use billing_sheets::{customer_id, customer_name};
 use serde::{Deserialize, Serialize};
 
 use crate::database::{Dialect, IdType};
@@ -349,6 +349,7 @@ impl From<&Bill> for Debt {
 impl fmt::Display for Debt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let money = Money::new(self.amount.get(), self.currency);
-        write!(f, "{money} from customer {}", self.customer)
+        let customer = customer_name(self.customer.as_str());
+        write!(f, "{money} from customer {customer}")
     }
 }

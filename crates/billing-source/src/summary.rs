@@ -5,7 +5,7 @@ use std::fmt;
 use std::path::Path;
 
 use billing_core::{CustomerId, money::grouped};
-use billing_sheets::Totals;
+use billing_sheets::{Totals, customer_name};
 
 use crate::doubts::DoubtFinder;
 use crate::error::Error;
@@ -147,7 +147,8 @@ impl Summary {
             lines.extend((more > 0).then(|| format!("  and {} more", grouped(more))));
         }
         let customers = self.without_payment_method.iter().take(NAMED_MAX);
-        lines.extend(customers.map(|id| format!("  customer {id} has no payment method")));
+        let names = customers.map(|id| customer_name(id.as_str()));
+        lines.extend(names.map(|name| format!("  customer {name} has no payment method")));
         lines
     }
 }

@@ -173,8 +173,8 @@ impl ProbeReply {
                 currency: Some(currency),
                 ..
             }) => format!(
-                "{id} is paid with {} minor units of {currency}",
-                amount.get()
+                "{id} is paid with {}",
+                billing_core::Money::new(amount.get(), *currency)
             ),
             ProviderAnswer::Confirmable { .. } => format!("{id} is unpaid"),
             ProviderAnswer::AwaitsCustomer { .. } => format!("{id} waits for the customer"),

@@ -101,7 +101,7 @@ impl Gate {
             attempt: &begun.attempt,
             send_until: begun.send_until,
         };
-        let finding = match refusal.or_else(|| self.above_maximum(&params)) {
+        let finding = match refusal.or_else(|| self.above_maximum(bill, &params)) {
             Some(refusal) => Finding::Refused(refusal, self.finality_unsent(&job)),
             None => match self.payment_form(&job).await {
                 Ok(form) => return Ok(form),

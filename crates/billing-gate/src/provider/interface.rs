@@ -388,8 +388,10 @@ impl Refusal {
     }
 
     /// Returns the refusal for an amount that exceeds the operator's `amount_max`.
-    pub fn above_maximum(amount: u64, max: u64) -> Refusal {
-        let what = format!("{amount} is more than amount_max {max} in the provider's profile");
+    pub fn above_maximum(amount: billing_core::Money, max: u64) -> Refusal {
+        let what = format!(
+            "{amount} is more than amount_max in the provider's profile, which is {max} in the provider's unit"
+        );
         Refusal::new("amount_too_large", RetryAdvice::Stop).with_message(&what)
     }
 

@@ -277,8 +277,9 @@ impl Provider for KeyedHttp {
         let currency = bill.currency;
         let amount = self.units.to_provider(minor, currency).ok_or_else(|| {
             let decimals = self.units.decimals(currency);
+            let amount = billing_core::Money::new(minor, currency);
             Refusal::not_chargeable(&format!(
-                "{minor} minor units of {currency} cannot be written with the provider's {decimals} decimals"
+                "{amount} cannot be written with the provider's {decimals} decimals"
             ))
         })?;
         let names = [

@@ -70,7 +70,7 @@ impl Provider for Stripe {
     }
 
     fn params(&self, bill: &Bill, payer: &Payer) -> Result<ChargeParams, Refusal> {
-        let amount = amount::to_stripe(bill.amount.get(), bill.currency.as_str())
+        let amount = amount::to_stripe(bill.amount.get(), bill.currency)
             .map_err(|why| Refusal::not_chargeable(&why))?;
         Ok(if self.has_intents {
             intents::params(bill, payer, amount)
