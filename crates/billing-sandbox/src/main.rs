@@ -26,18 +26,23 @@ Without --state, all data is lost when the sandbox ends.";
 
 const AFTER_HELP: &str = "\
 Examples:
-  billing-sandbox                                   # listens on 127.0.0.1:7301, without faults
-  billing-sandbox --lose-reply-every 7              # executes every 7th POST and loses its response
-  billing-sandbox --delay-ms 20..200 --seed 3053    # slow, with the same delays in each run
-  billing-sandbox --stripe-limits                   # 429 above Stripe's rate limits
-  billing-sandbox --ignore-keys                     # a repeated request charges again
-  billing-sandbox --tls-cert cert.pem --tls-key key.pem --live   # HTTPS, and live keys
-  billing-sandbox verdict -- python3 charge.py      # does this job charge twice?
+  billing-sandbox                         # at 127.0.0.1:7301, without faults
+  billing-sandbox --lose-reply-every 7    # loses the response to every 7th POST
+  billing-sandbox --stripe-limits         # 429 above Stripe's rate limits
+  billing-sandbox --ignore-keys           # a repeated request charges again
+  # Slow, with the same delays in each run:
+  billing-sandbox --delay-ms 20..200 --seed 3053
+  # HTTPS, and live keys:
+  billing-sandbox --tls-cert cert.pem --tls-key key.pem --live
+  # Does this job charge twice?
+  billing-sandbox verdict -- python3 charge.py
 
-  curl -u sk_test_sandbox: http://127.0.0.1:7301/v1/payment_intents -H 'Idempotency-Key: inv-1:create' \\
-       -d amount=1500 -d currency=usd -d payment_method=pm_card_visa -d confirm=true -d 'metadata[invoice_id]=inv-1'
-  curl http://127.0.0.1:7301/_config/books          # the charges of each invoice
-  curl http://127.0.0.1:7301/                       # all requests that it supports
+  curl -u sk_test_sandbox: http://127.0.0.1:7301/v1/payment_intents \\
+      -H 'Idempotency-Key: inv-1:create' -d amount=1500 -d currency=usd \\
+      -d payment_method=pm_card_visa -d confirm=true \\
+      -d 'metadata[invoice_id]=inv-1'
+  curl http://127.0.0.1:7301/_config/books    # the charges of each invoice
+  curl http://127.0.0.1:7301/                 # all requests that it supports
 
 Declined cards: 4000000000000002 (always), ...9995 (insufficient funds), ...0341 (when charged, not when attached).
 4000002760003184 needs authentication. pm_usBankAccount succeeds after --processing-ms; pm_usBankAccount_insufficientFunds, \

@@ -52,13 +52,16 @@ const JOIN_HELP: &str = "\
 Node 2 is dead, or its folder is damaged. A new node replaces it, on any machine, with an empty
 folder and an id that was never used:
 
-  billingd join --node-id 4 --data-dir data/4 --cluster 127.0.0.1:7101,127.0.0.1:7103 \\
+  billingd join --node-id 4 --data-dir data/4 \\
+    --cluster 127.0.0.1:7101,127.0.0.1:7103 \\
     --listen 127.0.0.1:7104 --raft-listen 127.0.0.1:7204 --replaces 2
 
 From three nodes to five:
 
-  billingd join --node-id 4 ... --voter --allow-even
-  billingd join --node-id 5 ... --voter";
+  billingd join --node-id 4 --data-dir data/4 --cluster 127.0.0.1:7101 \\
+    --listen 127.0.0.1:7104 --raft-listen 127.0.0.1:7204 --voter --allow-even
+  billingd join --node-id 5 --data-dir data/5 --cluster 127.0.0.1:7101 \\
+    --listen 127.0.0.1:7105 --raft-listen 127.0.0.1:7205 --voter";
 
 const RESTORE_HELP: &str = "\
 Three machines, a new folder on each; the first command prints a restore id:

@@ -21,7 +21,8 @@ The job needs at least four open invoices. It will mark them as paid, so give it
 
 Stripe's libraries do not read the sandbox's address by themselves. Add one line to the job:
   Python  stripe.api_base = os.environ['STRIPE_API_BASE']
-  Node    new Stripe(key, {host: '127.0.0.1', port: process.env.STRIPE_API_PORT, protocol: 'http'})
+  Node    new Stripe(key, {host: '127.0.0.1',
+              port: process.env.STRIPE_API_PORT, protocol: 'http'})
 The key is in STRIPE_API_KEY and STRIPE_SECRET_KEY.
 
 Exit codes: 0 no invoice was charged twice; 1 an invoice was charged twice; 2 no verdict.";
