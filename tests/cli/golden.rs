@@ -139,6 +139,8 @@ transcript_tests! {
     bench_matches_its_transcript: "bench",
     doctor_matches_its_transcript: "doctor",
     every_failure_has_its_exit_code_and_message: "errors",
+    amounts_names_and_dates_are_written_for_people: "names",
+    a_word_from_another_program_leads_to_the_right_command: "suggestions",
     tables_fit_a_narrow_terminal: "narrow",
     a_node_without_balances_is_still_understood: "older-node" { older: true },
     a_forged_audit_record_is_found: "audit-forged" { forged_record: Some(4) },

@@ -4,5 +4,6 @@ mod backup;
 mod closed_pipe;
 mod completion;
 mod golden;
+mod readable;
 mod run;
 mod script;

@@ -57,9 +57,9 @@ async fn correct_an_amount(cluster: &Cluster, worker: &Worker) -> Result<()> {
     worker.charge("fix-1").await?;
     let paid = ["PAID", "10.00 EUR", "pi_fix-1"];
     billingctl(cluster, "invoice get fix-1", 0, &paid).await?;
-    let other_amount = ["amount_minor 1000, not 3000", "--correct-attempted"];
+    let other_amount = ["the amount 10.00 EUR, not 30.00 EUR", "--correct-attempted"];
     submit(cluster, "fix-1,cus-1,3000,EUR,", 1, &other_amount).await?;
-    let other_date = ["keep the recorded due date"];
+    let other_date = ["not 2027-01-01 00:00:00 UTC", "keep the recorded due date"];
     submit(cluster, "fix-1,cus-1,1000,EUR,2027-01-01", 1, &other_date).await?;
     Ok(())
 }

@@ -43,3 +43,4 @@ mod tls;
 mod traces;
 mod verdict;
 mod webhooks;
+mod wrong_ports;

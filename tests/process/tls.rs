@@ -430,6 +430,10 @@ async fn callers_without_the_right_credentials_are_told_at_once() -> Result<()> 
     let lines = format!(
         "lease list                                            => 2 => speaks only TLS => --cacert
          doctor                                                => 2 => speaks only TLS
+         doctor                                                => 2 => . setup/billingctl.env
+         cluster status                                        => 2 => . setup/billingctl.env
+         cluster pause-charges --reason stop                   => 2 => . setup/billingctl.env
+         invoice generate 1 --submit                           => 2 => . setup/billingctl.env
          whoami {ANA}                                          => 0 => ana
          whoami --cacert tls/ca.crt --token-file token         => 0 => ben
          whoami --endpoints https://{endpoint} {ANA}           => 0

@@ -181,7 +181,29 @@ const DEPENDENCIES: [(&str, &[&str]); 24] = [
 ];
 
 /// Words, the only crates that may use them, and why.
-const RESTRICTED_WORDS: [(&[&str], &[&str], &str); 6] = [
+const RESTRICTED_WORDS: [(&[&str], &[&str], &str); 8] = [
+    (
+        &[".decimals()"],
+        // These parse amounts, or convert them into a provider's unit.
+        &[
+            "billing-core",
+            "billing-gate",
+            "billing-sheets",
+            "billing-source",
+        ],
+        "format an amount with billing_core::Money or billing_explain::text",
+    ),
+    (
+        &["strftime("],
+        // The others write times into SQL, into file names, or as a user's file has them.
+        &[
+            "billing-explain",
+            "billing-sheets",
+            "billing-source",
+            "billingctl",
+        ],
+        "format a date with billing_explain::text",
+    ),
     (
         &["CARGO_PKG_VERSION", "crate_version!"],
         &[],

@@ -2,7 +2,7 @@
 //! operator has, because operators follow it to the letter.
 
 use billing_core::Owner;
-use billing_proto::v1::{self, NextStepKind};
+use billing_proto::v1::{self, EntryKind, NextStepKind};
 
 use crate::facts::{EntryFacts, InvoiceFacts, StepFacts};
 use crate::text::{decimal, quoted};
@@ -25,17 +25,32 @@ pub fn advice_for(state: &InvoiceFacts) -> String {
         .map_or_else(String::new, |step| sentence(state, &step))
 }
 
+/// Returns how an operator strikes this entry.
+///
+/// Only an entry that a person has typed gets a command to copy, because only such an entry can be
+/// a slip. A provider's payment is money that has moved. If a payment of 80 is struck, the customer
+/// gets nothing back, and a retry takes 80 again. So the operator must read the help first.
+pub fn strike_advice(state: &InvoiceFacts, entry_id: &str) -> String {
+    let kind = state.entry(entry_id).map(|entry| entry.kind);
+    if matches!(kind, Some(EntryKind::Transfer | EntryKind::CreditNote)) {
+        format!(
+            "billingctl charge strike {} --reference {} --evidence TEXT",
+            quoted(state.invoice_id()),
+            quoted(entry_id)
+        )
+    } else {
+        "take it off this invoice, which refunds nothing (read billingctl charge strike --help first)"
+            .to_owned()
+    }
+}
+
 fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
     let invoice_id = state.invoice_id();
     let entry = step.entry_id();
     let id = quoted(invoice_id);
     let reference = quoted(entry);
     let sum = state.amount_text(step.amount.cast_signed());
-    let strike_of = |entry: &str| {
-        let reference = quoted(entry);
-        format!("billingctl charge strike {id} --reference {reference} --evidence TEXT")
-    };
-    let strike = strike_of(entry);
+    let strike = strike_advice(state, entry);
     let confirm = format!("billingctl charge resolve {id} --charged {reference} --evidence TEXT");
     let requeue = format!("billingctl invoice requeue {id} --reason TEXT");
     let is_read = state.status.is_some();
@@ -121,7 +136,7 @@ fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
             let mistake = typed.map(|typed_entry| {
                 format!(
                     "; if the id is a mistake: {}",
-                    strike_of(typed_entry.id.as_str())
+                    strike_advice(state, typed_entry.id.as_str())
                 )
             });
             format!(
@@ -218,6 +233,20 @@ mod tests {
             "{}",
             advice_if_owed(90)
         );
+    }
+
+    #[test]
+    fn only_a_typed_entry_gets_a_strike_to_copy() {
+        let has_command = |kind| {
+            advice_about(
+                NextStepKind::ConfirmOrStrike,
+                80,
+                &[receipt("r1", kind, 70)],
+            )
+            .contains("--reference r1 --evidence")
+        };
+        assert!(has_command(v1::EntryKind::Transfer));
+        assert!(!has_command(v1::EntryKind::Payment));
     }
 
     #[test]

@@ -18,7 +18,7 @@ use crate::{
     invoice::{due, payments, terms},
     json::{self, Json, enum_name, object, status, time},
     schedule::{next_attempt, next_attempt_in_ms},
-    text::{customer_name, decimal, local_stamp},
+    text::{customer_name, decimal, local_stamp, with_customer_names},
 };
 
 impl From<v1::Invoice> for Json {
@@ -187,6 +187,7 @@ impl InvoiceRow {
         "to_refund_minor",
         "payment_date",
         "entries",
+        "customer_name",
     ];
 
     /// The columns of [`InvoiceRow::sheet`].
@@ -236,6 +237,7 @@ impl InvoiceRow {
             self.reason().to_owned(),
         ];
         cells.extend(balance_cells(state, self.payment_date()).map(|(_, cell)| cell));
+        cells.push(customer_name(state.customer_id()));
         cells
     }
 
@@ -268,7 +270,7 @@ impl InvoiceRow {
             match self.reason() {
                 _ if state.api_status() == InvoiceStatus::Paid => String::new(),
                 "" => last_decline(state).unwrap_or_default().to_owned(),
-                reason => reason.to_owned(),
+                reason => with_customer_names(reason),
             },
         ]
     }
@@ -324,11 +326,15 @@ pub fn lines(
     next: String,
     reader: Reader,
 ) -> Vec<(&'static str, String)> {
+    let reason = match reader {
+        Reader::Person => with_customer_names(&state.reason),
+        Reader::Program => state.reason.clone(),
+    };
     let mut lines = vec![
         ("invoice", state.invoice_id().to_owned()),
         ("status", status(state.invoice_message().status)),
         ("next attempt", next_attempt(state, now_ms, zone)),
-        ("reason", state.reason.clone()),
+        ("reason", reason),
         ("note", state.note.clone()),
         ("next", next),
     ];
@@ -366,6 +372,9 @@ pub fn lines(
         lines.push(("open payment", state.object_id().to_owned()));
     }
     lines.push(("owner", owner_line(state)));
+    if reader == Reader::Program {
+        lines.push(("customer name", customer_name(state.customer_id())));
+    }
     lines
 }
 
@@ -466,7 +475,8 @@ pub fn mode_name(state: &InvoiceFacts) -> &'static str {
     }
 }
 
-/// The amount in minor units, and the currency: `1250 EUR`.
+/// The amount in minor units, and the currency: `1250 EUR`. Only for released CSV columns, since
+/// a person would read it as 1,250.00 EUR.
 pub fn amount(invoice: &v1::Invoice) -> String {
     format!("{} {}", invoice.amount_minor, invoice.currency)
 }

@@ -3,6 +3,7 @@
 
 mod advice;
 pub mod attempt;
+pub mod audit;
 pub mod balance;
 pub mod csv;
 pub mod decline;
@@ -16,4 +17,4 @@ pub mod schedule;
 pub mod story;
 pub mod text;
 
-pub use advice::{advice, advice_for};
+pub use advice::{advice, advice_for, strike_advice};

@@ -1,12 +1,42 @@
 //! Refusals of the cluster as text for people.
 
-use billing_core::Rejection;
+use billing_core::{Rejection, WallTime};
+use billing_proto::convert::timestamp;
 
-use crate::text::span;
+use crate::text::{customer_name, moment, money, span, time};
 
-/// Returns the reason of a refusal, with durations such as `2h 5m` instead of milliseconds.
+/// The currencies of the two amounts that a refusal compares. The refusal itself names none. Empty:
+/// not known, so the amount is shown in minor units.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Currencies<'a> {
+    /// The currency of the invoice in the ledger.
+    pub recorded: &'a str,
+    /// The currency in the refused request.
+    pub presented: &'a str,
+}
+
+/// Returns the reason of a refusal, with names, dates and durations such as `2h 5m` instead of ids
+/// and milliseconds.
 pub fn in_words(rejection: &Rejection) -> String {
+    in_words_with(rejection, Currencies::default())
+}
+
+/// As [`in_words`], for a caller that knows the currencies.
+pub fn in_words_with(rejection: &Rejection, currencies: Currencies<'_>) -> String {
     match rejection {
+        Rejection::SubmittedOtherwise {
+            invoice,
+            field,
+            recorded,
+            presented,
+        } => {
+            let (label, recorded) = labelled(field, recorded, currencies.recorded);
+            let (_, presented) = labelled(field, presented, currencies.presented);
+            format!(
+                "invoice {invoice} was submitted with {label} {recorded}, not {presented}; only \
+                 its owner can correct it, under the same id"
+            )
+        }
         Rejection::HeldByOther {
             invoice,
             holder,
@@ -50,5 +80,18 @@ pub fn in_words(rejection: &Rejection) -> String {
             span(*apart_ms)
         ),
         other => other.to_string(),
+    }
+}
+
+/// Returns the name of an invoice's field and its value, both for people.
+fn labelled<'a>(field: &'a str, value: &str, currency: &str) -> (&'a str, String) {
+    match (field, value.parse::<u64>()) {
+        ("amount_minor", Ok(minor)) => ("the amount", money(minor.into(), currency)),
+        ("due_at", Ok(unix_ms)) => {
+            let due = time(&timestamp(WallTime(unix_ms)));
+            ("the due date", moment(&due))
+        }
+        ("customer_id", _) => ("the customer", customer_name(value)),
+        _ => (field, value.to_owned()),
     }
 }

@@ -1,13 +1,16 @@
-//! Single values as text for people. Money is never rounded.
+//! Single values as text for people: every amount, customer name and date that a program shows
+//! comes from here. Crates below this one format amounts with [`Money`]. Money is never rounded.
 
 pub use billing_core::money::grouped;
 use billing_core::{Currency, Money};
 pub use billing_sheets::{TimeArg, customer_id, customer_name, folded};
 
-/// `1,250.00 EUR`. A currency that only a newer server knows stays in minor units.
+/// `1,250.00 EUR`. The amount stays in minor units, and says so, if `currency` is empty or only a
+/// newer server knows it.
 pub fn money(minor: u128, currency: &str) -> String {
     match Currency::new(currency) {
         Ok(currency) => Money::from_sum(minor, currency).to_string(),
+        Err(_) if currency.is_empty() => format!("{minor} minor units"),
         Err(_) => format!("{minor} {currency} (minor units)"),
     }
 }
@@ -16,10 +19,17 @@ pub fn money(minor: u128, currency: &str) -> String {
 /// [`money`] about unknown currencies.
 pub fn decimal(minor: i64, currency: &str) -> String {
     let text = money(minor.unsigned_abs().into(), currency);
-    match text.strip_suffix(currency) {
-        Some(number) => number.replace([',', ' '], ""),
+    match text.strip_suffix(&format!(" {currency}")) {
+        Some(number) => number.replace(',', ""),
         None => text,
     }
+}
+
+/// Replaces each percent-encoded customer id by the name. A worker's reason, such as
+/// `customer Acme%20Ltd has no payment method`, is stored with the id.
+pub fn with_customer_names(reason: &str) -> String {
+    let words: Vec<_> = reason.split(' ').map(customer_name).collect();
+    words.join(" ")
 }
 
 /// Milliseconds as `850ms`, `12s`, `1m 30s`, `2h 5m`, `3d 4h`. Rounded down, to two units at most.

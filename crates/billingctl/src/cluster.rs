@@ -13,14 +13,20 @@ use tokio::sync::OnceCell;
 
 use crate::{
     args::{ENDPOINTS_MAX, Global},
-    failure::{Problem, io_message, one_line},
+    failure::{LOAD_SETTINGS, Problem, io_message, one_line},
+    http_port::is_http_port,
     text::span,
 };
 
 /// How long a node may take to accept a connection before billingctl gives it up.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub const IS_IT_RUNNING: &str = "is it running? `billingctl dev` starts a node; others are named by --endpoints or BILLINGCTL_ENDPOINTS";
+const IS_IT_RUNNING: &str = "is it running? `billingctl dev` starts a node; others are named by --endpoints or BILLINGCTL_ENDPOINTS";
+const HTTP_PORT: &str = "this is an HTTP port, such as that of the web UI or of a worker's API";
+const NAME_A_NODE: &str = "name a node's gRPC port in --endpoints: that of its --listen, such as 7101; `billingctl dev` prints it";
+
+/// The words with which billing-tls reports a handshake with a port of another protocol.
+const OTHER_PROTOCOL: [&str; 2] = ["does not speak TLS", "wrong port"];
 
 pub struct Cluster {
     /// Commands that call no node must work with unusable credentials: one of them renews these.
@@ -30,7 +36,10 @@ pub struct Cluster {
     timeout: Duration,
     /// Whether any endpoint accepts connections. Unset before the first call.
     reachable: OnceCell<bool>,
-    /// The nodes that failed because of a certificate, a token or a role, with the reason.
+    /// Whether the flags name a CA or a token.
+    has_credentials: bool,
+    /// The endpoints that failed because of a certificate, a token, a role or a wrong port, with
+    /// the reason.
     denials: Mutex<BTreeMap<String, String>>,
 }
 
@@ -63,6 +72,8 @@ impl Cluster {
             env,
             timeout: global.timeout,
             reachable: OnceCell::new(),
+            has_credentials: global.credentials.cacert.is_some()
+                || global.credentials.token_file.is_some(),
             denials: Mutex::default(),
         })
     }
@@ -78,12 +89,27 @@ impl Cluster {
         client.map_err(|error| Problem::failed(error.to_string(), ""))
     }
 
-    /// Whether a node runs, but a certificate, a token or a role kept billingctl from using it.
+    /// Whether a server runs, but a certificate, a token, a role or a wrong port kept billingctl
+    /// from using it.
     pub fn was_denied(&self) -> bool {
         !self.denials.lock().is_empty()
     }
 
-    /// The client, for any call. Fails at once when no endpoint accepts connections: the client
+    /// Returns the next step after no endpoint could be used. None: the reasons name it already.
+    pub fn advice(&self) -> Option<String> {
+        let denials = self.denials.lock();
+        if denials.values().any(|why| why == HTTP_PORT) {
+            return Some(NAME_A_NODE.to_owned());
+        }
+        match (denials.is_empty(), self.has_credentials) {
+            (true, true) => Some(IS_IT_RUNNING.to_owned()),
+            (true, false) => Some(format!("{IS_IT_RUNNING}; {LOAD_SETTINGS}")),
+            (false, true) => None,
+            (false, false) => Some(LOAD_SETTINGS.to_owned()),
+        }
+    }
+
+    /// The client, for any call. Fails at once when no node accepts connections: the client
     /// itself would retry until its deadline. Only the first call tests the connections.
     pub async fn client(&self) -> Result<Client, Problem> {
         let client = self.configured_client()?;
@@ -119,10 +145,10 @@ impl Cluster {
             .map(|endpoint| self.connect_error(endpoint));
         let errors = join_all(connects).await;
         let width = self.endpoints.iter().map(String::len).max().unwrap_or(0);
-        let (mut what, next) = if self.was_denied() {
-            ("no node can be used".to_owned(), "")
+        let mut what = if self.was_denied() {
+            "no node can be used".to_owned()
         } else {
-            ("no node answers".to_owned(), IS_IT_RUNNING)
+            "no node answers".to_owned()
         };
         for (endpoint, error) in self.endpoints.iter().zip(errors) {
             let error = error
@@ -130,10 +156,10 @@ impl Cluster {
                 .unwrap_or_else(|| "answers again".to_owned());
             what.push_str(&format!("\n  {endpoint:width$}  {error}"));
         }
-        Problem::failed(what, next)
+        Problem::failed(what, self.advice().unwrap_or_default())
     }
 
-    /// None: the endpoint accepts connections.
+    /// None: the endpoint accepts connections, and is no HTTP port.
     async fn connect_error(&self, endpoint: &str) -> Option<String> {
         if let Ok(Some(tls)) = self.client.as_ref().map(Client::tls) {
             let connected = tls.connect(&self.env, endpoint, CONNECT_TIMEOUT).await;
@@ -143,7 +169,7 @@ impl Cluster {
                     .lock()
                     .insert(endpoint.to_owned(), why.to_string());
             }
-            return Some(io_message(&error));
+            return Some(self.or_http_port(endpoint, io_message(&error)).await);
         }
         match within(
             &*self.env.clock,
@@ -152,7 +178,8 @@ impl Cluster {
         )
         .await
         {
-            Some(connected) => connected.err().map(|error| io_message(&error)),
+            Some(Ok(_)) => self.http_port(endpoint).await,
+            Some(Err(error)) => Some(io_message(&error)),
             None => Some(format!(
                 "did not answer within {}",
                 span(CONNECT_TIMEOUT.as_millis() as u64)
@@ -160,18 +187,39 @@ impl Cluster {
         }
     }
 
+    /// Returns the reason if the address is an HTTP port, and notes it as a denial.
+    async fn http_port(&self, address: &str) -> Option<String> {
+        if !is_http_port(&self.env, address, CONNECT_TIMEOUT).await {
+            return None;
+        }
+        let why = HTTP_PORT.to_owned();
+        self.denials.lock().insert(address.to_owned(), why.clone());
+        Some(why)
+    }
+
+    /// Returns `why` a request has failed, unless the real reason is an HTTP port. After any other
+    /// TLS error it sends no probe, which the node would log as a caller without TLS.
+    async fn or_http_port(&self, address: &str, why: String) -> String {
+        let has_tls = matches!(self.client.as_ref().map(Client::tls), Ok(Some(_)));
+        if has_tls && !OTHER_PROTOCOL.iter().any(|words| why.contains(words)) {
+            return why;
+        }
+        self.http_port(address).await.unwrap_or(why)
+    }
+
     /// Asks one node for its status. The error is one line. A denial is noted for
     /// [`Cluster::was_denied`].
     pub async fn status_of(&self, address: &str) -> Result<v1::GetStatusResponse, String> {
         let client = self.configured_client().map_err(Problem::what)?;
-        client.status_of(address).await.map_err(|failure| {
-            let why = one_line(&failure);
-            if is_denied(&failure) || HandshakeError::find(&tonic::Status::from(failure)).is_some()
-            {
-                self.denials.lock().insert(address.to_owned(), why.clone());
-            }
-            why
-        })
+        let failure = match client.status_of(address).await {
+            Ok(status) => return Ok(status),
+            Err(failure) => failure,
+        };
+        let why = one_line(&failure);
+        if is_denied(&failure) || HandshakeError::find(&tonic::Status::from(failure)).is_some() {
+            self.denials.lock().insert(address.to_owned(), why.clone());
+        }
+        Err(self.or_http_port(address, why).await)
     }
 
     /// Returns the leader's status, or that of any node if no leader answers.
@@ -227,8 +275,10 @@ impl Cluster {
 impl From<BuildError> for Problem {
     fn from(error: BuildError) -> Problem {
         let next = match error {
-            BuildError::Tls { .. } => "pass --cacert, or set BILLINGCTL_CACERT",
-            _ => "write --endpoints host:port,host:port",
+            BuildError::Tls { .. } => {
+                format!("pass --cacert, or set BILLINGCTL_CACERT; {LOAD_SETTINGS}")
+            }
+            _ => "write --endpoints host:port,host:port".to_owned(),
         };
         Problem::failed(error.to_string(), next)
     }

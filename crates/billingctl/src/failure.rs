@@ -5,6 +5,7 @@ use std::io;
 
 use billing_core::Rejection;
 use billing_env::MissingPrograms;
+use billing_explain::refusal::in_words;
 use billing_proto::Failure;
 use tonic::{Code, Status};
 
@@ -12,6 +13,10 @@ use crate::{
     refusal::{Message, explained},
     text::clean,
 };
+
+/// The next step for an operator who has given no endpoints, certificate or token.
+pub const LOAD_SETTINGS: &str =
+    "if `cluster setup` made this cluster, load your settings: . setup/billingctl.env";
 
 /// The exit codes that `--help` documents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,7 +159,7 @@ impl From<Failure> for Problem {
                         "the server is of another version: compare `billingctl --version` with `cluster status`"
                     }
                     // The message says which certificate or token is needed.
-                    Code::Unauthenticated => "",
+                    Code::Unauthenticated => LOAD_SETTINGS,
                     Code::PermissionDenied => "ask an operator for the role that this needs",
                     Code::ResourceExhausted => "repeat later; nothing changed",
                     _ => {
@@ -174,7 +179,7 @@ impl From<Failure> for Problem {
 /// A failure in one line, without a next step.
 pub fn one_line(failure: &Failure) -> String {
     match failure {
-        Failure::Rejected(rejection) => rejection.to_string(),
+        Failure::Rejected(rejection) => in_words(rejection),
         Failure::NotApplied(status) | Failure::Unknown(status) => status_text(status),
     }
 }

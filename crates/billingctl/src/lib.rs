@@ -14,6 +14,7 @@ mod expected;
 mod failure;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
+mod http_port;
 mod invoices;
 mod members;
 mod output;
@@ -32,7 +33,7 @@ use clap::FromArgMatches;
 
 use crate::{args::Cli, failure::Problem, output::DeferredErrors};
 
-pub use crate::{commands::run_as_watchdog, failure::Exit};
+pub use crate::{args::command, commands::run_as_watchdog, failure::Exit};
 pub use jiff::tz::TimeZone;
 
 /// The program's streams, and the properties of their terminal.
@@ -108,7 +109,9 @@ pub fn run(
 
 fn parse(args: Vec<OsString>, columns: usize) -> Result<Cli, clap::Error> {
     let mut command = args::command().term_width(columns.clamp(40, usize::from(COLUMNS_DEFAULT)));
-    let matches = command.try_get_matches_from_mut(args)?;
+    let matches = command
+        .try_get_matches_from_mut(&args)
+        .map_err(|error| args::with_suggestions(error, &args))?;
     Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
 }
 

@@ -2,7 +2,7 @@
 //! next command.
 
 use billing_core::{InvoiceId, InvoiceStatus, MembershipReason, Rejection, limits::ALL_PROVIDERS};
-use billing_explain::refusal::in_words;
+use billing_explain::refusal::{Currencies, in_words, in_words_with};
 
 use crate::text::quoted;
 
@@ -31,7 +31,11 @@ pub fn explained(rejection: &Rejection) -> Message {
 /// As [`explained`], with the advice for a line of `invoice submit`. `correct_attempted` says that
 /// the flag was given. It never advises a second id for the same debt: if 80 rise to 85, workers
 /// would then take 165.
-pub fn of_statement(rejection: &Rejection, correct_attempted: bool) -> Message {
+pub fn of_statement(
+    rejection: &Rejection,
+    currencies: Currencies<'_>,
+    correct_attempted: bool,
+) -> Message {
     let next = match rejection {
         Rejection::HeldByOther { .. } | Rejection::AttemptOpen { .. } => {
             "a worker may be about to charge it: submit this line again after that"
@@ -64,7 +68,17 @@ pub fn of_statement(rejection: &Rejection, correct_attempted: bool) -> Message {
         },
         _ => return explained(rejection),
     };
-    Message::new(in_words(rejection), next)
+    Message::new(in_words_with(rejection, currencies), next)
+}
+
+/// Returns the next step after a change was refused because the invoice is paid. It offers no
+/// strike: that refunds nothing, and a retry would then charge the customer again.
+pub fn after_payment(invoice_id: &str) -> String {
+    format!(
+        "see the payment: billingctl invoice get {}; if the money should go back and is not \
+         disputed, refund it the way it came, then see billingctl invoice refunded --help",
+        quoted(invoice_id)
+    )
 }
 
 fn next_after(rejection: &Rejection) -> String {
@@ -93,11 +107,7 @@ fn next_after(rejection: &Rejection) -> String {
         | Rejection::OtherObject { invoice, .. }
         | Rejection::ChargeRecorded { invoice, .. } => see("see what became of it", invoice),
         Rejection::AttemptOpen { invoice, .. } => see("its outcome must be known first", invoice),
-        Rejection::AlreadyPaid { invoice, reference } => format!(
-            "if that payment was recorded by mistake: billingctl charge strike {} --reference {} --evidence TEXT",
-            id(invoice),
-            quoted(reference.as_str())
-        ),
+        Rejection::AlreadyPaid { invoice, .. } => after_payment(invoice.as_str()),
         Rejection::NotSubmitted { .. } => {
             "submit it first: billingctl invoice submit --help".to_owned()
         }
@@ -175,7 +185,7 @@ mod tests {
             presented: "2".into(),
         };
         for field in ["due_at", "amount_minor"] {
-            let next = of_statement(&submitted_otherwise(field), false).next;
+            let next = of_statement(&submitted_otherwise(field), Currencies::default(), false).next;
             assert!(next.ends_with("add --correct-attempted"), "{next}");
         }
     }

@@ -61,23 +61,24 @@ fn submit(
         let id = invoice.invoice_id;
         let presented = invoice.amount_minor;
         scripted_error(&id)?;
-        let rejection = match amounts.get(&id) {
+        let rejection = match (names::conflict(&id), amounts.get(&id)) {
+            (Some(conflict), _) => conflict,
             _ if id == "inv-3" => Rejection::HeldByOther {
                 invoice: invoice_id(&id),
                 holder: HolderId::new("ben").expect("a name"),
                 expires_in_ms: 59_000,
             },
-            Some(recorded) if *recorded == presented => {
+            (None, Some(recorded)) if *recorded == presented => {
                 answer.unchanged += 1;
                 continue;
             }
-            Some(recorded) => Rejection::SubmittedOtherwise {
+            (None, Some(recorded)) => Rejection::SubmittedOtherwise {
                 invoice: invoice_id(&id),
                 field: "amount_minor".into(),
                 recorded: recorded.to_string().into(),
                 presented: presented.to_string().into(),
             },
-            None => {
+            (None, None) => {
                 answer.submitted += 1;
                 // Both were submitted before with another amount and never attempted.
                 if ["inv-fixed", "inv-cancelled"].contains(&id.as_str()) {
@@ -115,6 +116,12 @@ pub(super) fn answer(answers: &mut Answers<Node>) {
     });
     answers.unary(|_, request: v1::GetInvoiceHistoryRequest| {
         scripted_error(&request.invoice_id)?;
+        if request.invoice_id == names::INVOICE {
+            return Ok(v1::GetInvoiceHistoryResponse {
+                records: names::history(),
+                next_page_token: String::new(),
+            });
+        }
         let mut older = records(3, None);
         let newest = older.split_off(2);
         let (records, next_page_token) = match request.page_token.as_str() {

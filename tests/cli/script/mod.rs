@@ -7,6 +7,7 @@ mod balances;
 mod cluster;
 mod invoices;
 mod leases;
+mod names;
 
 use std::{
     collections::BTreeMap,
@@ -221,6 +222,7 @@ fn state(id: &str) -> v1::GetInvoiceResponse {
     let reason = match (id, status) {
         ("inv-forged", _) => "declined\u{1b}[2J\nstatus        PAID",
         ("inv-refunded", _) => "",
+        (names::INVOICE, _) => names::REASON,
         ("inv-waits", _) => "customer cus-0042 has no payment method",
         (_, S::InDoubt) => "no answer within 80s",
         (_, S::Failed) => "Your card has insufficient funds. Ask the customer for another card.",
@@ -229,7 +231,10 @@ fn state(id: &str) -> v1::GetInvoiceResponse {
     v1::GetInvoiceResponse {
         invoice: Some(v1::Invoice {
             invoice_id: id.to_owned(),
-            customer_id: "cus-0042".into(),
+            customer_id: match id {
+                names::INVOICE => names::CUSTOMER.into(),
+                _ => "cus-0042".into(),
+            },
             amount_minor: 1_250,
             currency: "EUR".into(),
             due_at: Some(DUE),
@@ -272,30 +277,39 @@ fn terms() -> v1::ChargeTerms {
 
 /// Audit records with a valid hash chain. The record `forged` shows another detail than was hashed.
 fn records(count: u64, forged: Option<u64>) -> Vec<v1::AuditRecord> {
+    let events = (1..=count).map(|index| match index % 3 {
+        1 => (
+            AuditEvent::Submitted {
+                customer: "cus-0042".parse().expect("an id"),
+                amount: AmountMinor::new(1_250).expect("a sum"),
+                currency: "EUR".to_owned().try_into().expect("a currency"),
+            },
+            None,
+        ),
+        2 => (
+            AuditEvent::Acquired {
+                session: SessionId::from_slice(&SESSION).expect("16 bytes"),
+                holder: HolderId::new("ana@desk").expect("a name"),
+            },
+            None,
+        ),
+        _ => (
+            AuditEvent::Begun,
+            Some(IdempotencyKey::parse("demo.1.inv-7").expect("a key")),
+        ),
+    });
+    chain("inv-7", events, forged)
+}
+
+/// The records of an invoice's events, each of which may have an idempotency key.
+fn chain(
+    id: &str,
+    events: impl Iterator<Item = (AuditEvent, Option<IdempotencyKey>)>,
+    forged: Option<u64>,
+) -> Vec<v1::AuditRecord> {
     let mut previous = CHAIN_START;
     let mut records = Vec::new();
-    for index in 1..=count {
-        let (what, key) = match index % 3 {
-            1 => (
-                AuditEvent::Submitted {
-                    customer: "cus-0042".parse().expect("an id"),
-                    amount: AmountMinor::new(1_250).expect("a sum"),
-                    currency: "EUR".to_owned().try_into().expect("a currency"),
-                },
-                None,
-            ),
-            2 => (
-                AuditEvent::Acquired {
-                    session: SessionId::from_slice(&SESSION).expect("16 bytes"),
-                    holder: HolderId::new("ana@desk").expect("a name"),
-                },
-                None,
-            ),
-            _ => (
-                AuditEvent::Begun,
-                Some(IdempotencyKey::parse("demo.1.inv-7").expect("a key")),
-            ),
-        };
+    for (index, (what, key)) in (1..).zip(events) {
         let mut record = AuditRecord {
             index,
             at: ClusterTime(index * 1_000),
@@ -303,7 +317,7 @@ fn records(count: u64, forged: Option<u64>) -> Vec<v1::AuditRecord> {
             actor: "worker-1".parse().expect("a name"),
             token: FencingToken(if index % 3 == 1 { 0 } else { TOKEN }),
             what,
-            invoice: Some(invoice_id("inv-7")),
+            invoice: Some(invoice_id(id)),
             key,
             hash: CHAIN_START,
         };
@@ -316,7 +330,7 @@ fn records(count: u64, forged: Option<u64>) -> Vec<v1::AuditRecord> {
             wall_time: Some(timestamp(record.wall)),
             actor: record.actor.to_string(),
             what: record.what.word().into(),
-            invoice_id: "inv-7".into(),
+            invoice_id: id.into(),
             token: record.token.0,
             idempotency_key: record
                 .key

@@ -5,7 +5,7 @@ use clap::{Args, ValueEnum};
 const EXAMPLES: &str = "\
 Examples:
   billingctl bench
-  billingctl bench --callers 1            a single client: two durable writes a pair
+  billingctl bench --callers 1    # a single client: two durable writes a pair
   billingctl bench --callers 256 --mode unary
   billingctl bench --seconds 30 --mode batch -o json";
 

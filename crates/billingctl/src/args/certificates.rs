@@ -10,13 +10,15 @@ use super::shared::timeout;
 
 pub const INIT_TLS_EXAMPLES: &str = "\
 Examples:
-  billingctl cluster init-tls --dir tls --node 1=10.0.0.1 --node 2=10.0.0.2 --node 3=10.0.0.3
+  billingctl cluster init-tls --dir tls \\
+      --node 1=10.0.0.1 --node 2=10.0.0.2 --node 3=10.0.0.3
   billingctl cluster init-tls --dir tls --node 1=billing-1.example,10.0.0.1";
 
 pub const ISSUE_CERT_EXAMPLES: &str = "\
 Examples:
   billingctl cluster issue-cert --dir tls --name ana --roles operator
-  billingctl cluster issue-cert --dir tls --name worker-1 --roles worker,gate --host 10.0.0.1
+  billingctl cluster issue-cert --dir tls --name worker-1 --roles worker,gate \\
+      --host 10.0.0.1
   billingctl cluster issue-cert --dir tls --node 4=10.0.0.4
   billingctl cluster issue-cert --dir tls --node 1=10.0.0.1 --renew";
 

@@ -6,17 +6,22 @@ use super::shared::{Limit, Read};
 
 const RESOLVE_EXAMPLES: &str = "\
 Examples:
-  billingctl charge resolve inv-7 --key demo.2.inv-7 --not-charged --evidence \"dashboard, 12:04 UTC\"
-  billingctl charge resolve inv-7 --charged pi_3MtwBw --evidence \"dashboard, 12:04 UTC\"";
+  billingctl charge resolve inv-7 --key demo.2.inv-7 --not-charged \\
+      --evidence \"dashboard, 12:04 UTC\"
+  billingctl charge resolve inv-7 --charged pi_3MtwBw \\
+      --evidence \"dashboard, 12:04 UTC\"";
 
 const STRIKE_EXAMPLES: &str = "\
 Examples:
-  billingctl charge strike inv-7 --reference pi_3MtwBw --evidence \"a test payment\"
-  billingctl charge strike inv-7 --reference \"bank transfer 4711\" --evidence \"belongs to inv-8\"";
+  billingctl charge strike inv-7 --reference \"bank transfer 4711\" \\
+      --evidence \"belongs to inv-8\"
+  billingctl charge strike inv-7 --reference pi_3MtwBw \\
+      --evidence \"a test payment\"";
 
 const FORGET_EXAMPLES: &str = "\
 Example:
-  billingctl charge forget-object inv-7 --object pi_3MtwBw --evidence \"404, account was closed\"";
+  billingctl charge forget-object inv-7 --object pi_3MtwBw \\
+      --evidence \"404, account was closed\"";
 
 #[derive(Debug, Subcommand)]
 pub enum Charge {
@@ -54,8 +59,10 @@ pub enum Charge {
     Resolve(Resolve),
     /// Remove a payment, credit note or refund from an invoice's balance. Audited.
     ///
-    /// Use this for an entry that was made by mistake. It moves no money. The remaining entries
-    /// decide the invoice's status, and later reports of the removed entry are ignored.
+    /// Use this for an entry that does not belong to the invoice, such as a mistyped transfer or a
+    /// test payment. It moves no money. The remaining entries decide the invoice's status, and
+    /// later reports of the removed entry are ignored. If you strike a real payment, the customer
+    /// gets nothing back, and may be charged again.
     ///
     /// The amount of a struck payment is open again. A PAID invoice becomes FAILED, and is charged
     /// again only if an operator retries it. Cancel it if it must never be charged. To record a

@@ -14,34 +14,41 @@ use super::shared::{Reason, host_port, timeout};
 
 const ADD_EXAMPLES: &str = "\
 Examples:
-  billingd join --help                         the usual way: the new node adds itself
+  billingd join --help    # the usual way: the new node adds itself
   billingctl cluster add 4 10.0.0.4:7101 10.0.0.4:7201 --wait
-  billingctl cluster promote 4 --replaces 3    then, to swap a lost node for it";
+  billingctl cluster promote 4 --replaces 3    # then swap a lost node for it";
 
 const PROMOTE_EXAMPLES: &str = "\
 Examples:
-  billingctl cluster promote 4 --replaces 3    node 4 votes and node 3 leaves, in one change
-  billingctl cluster promote 4 --allow-even    from 3 voters to 4, on the way to 5
-  billingctl cluster promote 5                 from 4 to 5";
+  billingctl cluster promote 4 --replaces 3    # node 4 votes, and node 3 leaves
+  billingctl cluster promote 4 --allow-even    # from 3 voters to 4
+  billingctl cluster promote 5                 # and on to 5";
 
 const REMOVE_EXAMPLES: &str = "\
 Examples:
-  billingctl cluster remove 4                    a learner, or one of an even number of voters
-  billingctl cluster remove 3 --allow-even       from 3 voters to 2: no failure is tolerated then";
+  # A learner, or one of an even number of voters:
+  billingctl cluster remove 4
+  # From 3 voters to 2, which tolerate no failure:
+  billingctl cluster remove 3 --allow-even";
 
 const BACKUP_EXAMPLES: &str = "\
 Examples:
-  billingctl cluster backup --out ledger-2026-11-22.backup
+  billingctl cluster backup --out ledger.backup
   billingctl cluster backup --out - | zstd > ledger.backup.zst
   billingctl cluster backup --dir /var/backups/billingd --keep 7
-  billingctl cluster verify ledger-2026-11-22.backup -o json | jq .applied_index";
+  billingctl cluster verify ledger.backup -o json | jq .applied_index";
 
 const RESTORE_EXAMPLES: &str = "\
 Examples:
-  P=1=127.0.0.1:7101/127.0.0.1:7201,2=127.0.0.1:7102/127.0.0.1:7202,3=127.0.0.1:7103/127.0.0.1:7203
-  billingctl cluster restore FILE --peers $P --node 1=new/1 --node 2=new/2 --node 3=new/3
-  billingd --node-id 1 --data-dir new/1 --peers $P &        and so on, without --bootstrap
-  billingctl cluster allow-charges --evidence TEXT          after billing-worker recover";
+  P=1=127.0.0.1:7101/127.0.0.1:7201
+  P=$P,2=127.0.0.1:7102/127.0.0.1:7202
+  P=$P,3=127.0.0.1:7103/127.0.0.1:7203
+  billingctl cluster restore FILE --peers $P \\
+      --node 1=new/1 --node 2=new/2 --node 3=new/3
+  # Start each node like this, without --bootstrap:
+  billingd --node-id 1 --data-dir new/1 --peers $P &
+  # Then compare with the provider. It says when charges may be allowed:
+  billing-worker recover";
 
 #[derive(Debug, Subcommand)]
 pub enum Cluster {

@@ -30,22 +30,25 @@ const REQUEUE_USAGE: &str =
 
 const LIST_EXAMPLES: &str = "\
 Examples:
-  billingctl invoice list --unpaid --since 2026-12-01     who did not pay, and why
-  billingctl invoice list --payment-since today --time-zone local -o csv > paid.csv";
+  billingctl invoice list --unpaid --since 2026-12-01    # who has not paid
+  billingctl invoice list --payment-since today --time-zone local \\
+      -o csv > paid.csv";
 
 const RETRY_EXAMPLES: &str = "\
 Examples:
   billingctl invoice retry inv-7 inv-8
-  billingctl invoice retry --customer cus-42        the customer has another card
-  billingctl invoice retry --status PENDING --yes   the provider works again";
+  billingctl invoice retry --customer cus-42         # after a new card
+  billingctl invoice retry --status PENDING --yes    # the provider works again";
 
 const PAID_EXAMPLES: &str = "\
 Examples:
   billingctl invoice paid inv-7 --reference \"bank transfer 4711\"
-  billingctl invoice paid inv-8 --reference \"bank transfer 4712\" --amount 40.00 --date yesterday
+  billingctl invoice paid inv-8 --reference \"bank transfer 4712\" \\
+      --amount 40.00 --date yesterday
   billingctl invoice paid --file transfers.csv
   billingctl invoice paid --file - --yes < transfers.csv
-  billingctl invoice paid --customer cus-42 --reference \"bank transfer 4713\" --dry-run
+  billingctl invoice paid --customer cus-42 --reference \"bank transfer 4713\" \\
+      --dry-run
 
 The file:
   invoice_id,reference
@@ -62,13 +65,14 @@ Examples:
 
 const REFUNDED_EXAMPLES: &str = "\
 Example:
-  billingctl invoice refunded inv-7 --amount 40.00 --reference \"bank transfer 815\"";
+  billingctl invoice refunded inv-7 --amount 40.00 \\
+      --reference \"bank transfer 815\"";
 
 const CANCEL_EXAMPLES: &str = "\
 Examples:
   billingctl invoice cancel inv-7 --reason \"wrong amount\"
   billingctl invoice cancel inv-7 --reason \"wrong amount\" --wait 2m
-  billingctl invoice cancel --customer cus-42 --reason \"contract ended\" --dry-run
+  billingctl invoice cancel --customer cus-42 --reason \"has left\" --dry-run
   billingctl invoice cancel --file wrong.csv --reason \"billed twice\"";
 
 #[derive(Debug, Subcommand)]

@@ -8,10 +8,10 @@ use super::shared::{Limit, Read, Reason, span};
 
 const WATCH_EXAMPLES: &str = "\
 Examples:
-  billingctl lease watch                      all invoices, from now on
-  billingctl lease watch --list               first the current leases
-  billingctl lease watch inv-7 --count 1      until the next event of inv-7
-  billingctl lease watch --from 4712 -o json  resumed, one JSON object per line";
+  billingctl lease watch                        # all invoices, from now on
+  billingctl lease watch --list                 # first the current leases
+  billingctl lease watch inv-7 --count 1        # until the next event of inv-7
+  billingctl lease watch --from 4712 -o json    # resume, one object per line";
 
 #[derive(Debug, Subcommand)]
 pub enum Lease {

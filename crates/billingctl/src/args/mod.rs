@@ -15,6 +15,7 @@ mod shared;
 mod sheet;
 mod source;
 mod source_init;
+mod suggestions;
 mod token;
 
 use std::{path::PathBuf, time::Duration};
@@ -42,6 +43,7 @@ pub use shared::{Limit, Zone};
 pub use sheet::{Amounts, Dates, InvoiceSheet, ItemAmounts, Sheet};
 pub use source::Source;
 pub use source_init::{SourceFileVersion, SourceInit, SourceUnit};
+pub use suggestions::with_suggestions;
 pub use token::Token;
 
 /// The three nodes that `make cluster` starts.
@@ -60,10 +62,13 @@ Data goes to stdout, messages go to stderr.";
 
 const LEARN_MORE: &str = "\
 Examples:
-  billingctl invoice generate 1000 | billingctl invoice submit -
-  billingctl lease acquire inv-7 --ttl 30s --wait 10s -- ./charge.sh
-  billingctl lease release $(billingctl lease acquire inv-7 -o name)
-  billingctl charge list --in-doubt -o json | jq '.invoices[].invoice.invoice_id'
+  billingctl invoice submit invoices.csv --dry-run    # check a file
+  billingctl invoice list --unpaid                    # who has not paid
+  billingctl invoice explain inv-7                    # what happened, and why
+  billingctl invoice paid inv-7 --reference \"bank transfer 4711\"
+  billingctl charge list --review                     # what needs a decision
+  billingctl doctor
+  billingctl lease acquire inv-8 --ttl 30s --wait 10s -- ./charge.sh
 
 JSON fields are named as in proto/billing/v1. Tokens are strings, since they do not fit a double; bytes \
 are hex, times are RFC 3339, spans are milliseconds.";
@@ -71,9 +76,14 @@ are hex, times are RFC 3339, spans are milliseconds.";
 const DOCTOR_EXAMPLES: &str = "\
 Examples:
   billingctl doctor
-  billingctl doctor -o json | jq -r '.checks[] | select(.level == \"FAIL\") | .said'
-  billingctl doctor -o name            only the checks that are not ok
+  billingctl doctor -o name    # only the checks that are not ok
+  billingctl doctor -o json | jq -r '.checks[] | select(.level==\"FAIL\").said'
   billingctl doctor --go-live --total '81,220.50 EUR'";
+
+const COMPLETION_EXAMPLES: &str = r#"Examples:
+  source <(billingctl completion bash)
+  billingctl completion zsh > "${fpath[1]}/_billingctl"
+  billingctl completion fish | source"#;
 
 /// Controls a billingd cluster, which makes sure that an invoice is charged once.
 #[derive(Debug, Parser)]
@@ -213,10 +223,7 @@ pub enum Noun {
     /// rounds, and compares with the disk.
     Bench(Bench),
     /// Print a completion script for a shell.
-    ///
-    /// bash: source <(billingctl completion bash);
-    /// zsh: billingctl completion zsh > "${fpath[1]}/_billingctl";
-    /// fish: billingctl completion fish | source
+    #[command(after_help = COMPLETION_EXAMPLES)]
     Completion {
         #[arg(value_enum)]
         shell: Shell,

@@ -8,9 +8,11 @@ pub(super) const FILE_DEFAULT: &str = "billing.toml";
 
 const INIT_EXAMPLES: &str = "\
 Examples:
-  billingctl source init               the URL is in DATABASE_URL
-  billingctl source init shop.db --where 'company_id = 1' --deduct payments.amount
-  billingctl source init --table sales.bills --columns amount=gross --amounts minor --currency EUR";
+  billingctl source init    # the URL is in DATABASE_URL
+  billingctl source init shop.db --where 'company_id = 1' \\
+      --deduct payments.amount
+  billingctl source init --table sales.bills --columns amount=gross \\
+      --amounts minor --currency EUR";
 
 /// Find the table of invoices, and write a draft of billing.toml.
 ///

@@ -7,7 +7,8 @@ use clap::{ArgGroup, Args, Subcommand};
 
 const CREATE_EXAMPLES: &str = "\
 Examples:
-  (umask 077; billingctl token create --hashes tokens --name ana --roles operator > ana.token)
+  (umask 077; billingctl token create --hashes tokens --name ana \\
+      --roles operator > ana.token)
   billingctl --token-file ana.token whoami";
 
 #[derive(Debug, Subcommand)]

@@ -4,7 +4,7 @@ use billing_core::ledger::audit::{
     AuditRecord as HashedRecord, CHAIN_START, ChainHash, chain_hash,
 };
 use billing_proto::{convert::wall_time, v1};
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt};
 
 use super::context::Context;
 use crate::{
@@ -12,6 +12,7 @@ use crate::{
     failure::{Exit, Problem},
     output::{
         Card,
+        audit::AuditRow,
         json::{hex, object},
     },
 };
@@ -27,7 +28,7 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
                 0 => 0,
                 limit => limit.saturating_add(1),
             };
-            let records = client.read_audit_log(from, wanted);
+            let records = client.read_audit_log(from, wanted).map_ok(AuditRow::new);
             let empty = "no audit record.";
             context.list("records", empty, limit, records).await
         }

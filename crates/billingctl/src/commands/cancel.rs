@@ -18,6 +18,7 @@ use crate::{
         invoice::{self, advice_for},
         json::status,
     },
+    refusal::after_payment,
     text::{quoted, span},
 };
 
@@ -101,10 +102,7 @@ fn verdict(invoice_id: &str, state: &InvoiceFacts) -> Result<Exit, Problem> {
             format!(
                 "invoice {invoice_id} is PAID: the money moved before the payment could be cancelled"
             ),
-            format!(
-                "refund it at the provider, then: billingctl charge strike {id} --reference {} --evidence TEXT",
-                quoted(&state.invoice_message().charge_reference)
-            ),
+            after_payment(invoice_id),
         )),
         open if has_open_payment(open) => Err(Problem::unknown(
             format!(

@@ -14,7 +14,6 @@ use super::{
 };
 use crate::{
     args::{Cluster as Verb, PauseProvider},
-    cluster::IS_IT_RUNNING,
     failure::{Exit, Problem},
     output::{
         Card,
@@ -180,8 +179,8 @@ async fn status(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
     for problem in &problems {
         context.say(&format!("! {problem}"));
     }
-    if unreachable && !context.cluster.was_denied() {
-        context.say(&format!("next: {IS_IT_RUNNING}"));
+    if unreachable && let Some(next) = cluster.advice() {
+        context.say(&format!("next: {next}"));
     }
     Ok(if healthy { Exit::Done } else { Exit::Failed })
 }

@@ -15,7 +15,7 @@ use crate::{
     args::{Generate, Invoice as Verb},
     failure::{Exit, Problem},
     invoices::{Plan, wire_time, write_csv},
-    output::invoice,
+    output::{audit::AuditRow, invoice},
 };
 
 pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Problem> {
@@ -36,7 +36,8 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
             let client = context.cluster.client().await?;
             let records = client.get_invoice_history(&invoice_id, read.stale).await?;
             let empty = "nothing is recorded, or it is older than the audit log reaches.";
-            context.printer().rows("records", records, false, empty)?;
+            let rows = AuditRow::history(records);
+            context.printer().rows("records", rows, false, empty)?;
             Ok(Exit::Done)
         }
         Verb::Retry(retry) => retry::run(context, retry).await,

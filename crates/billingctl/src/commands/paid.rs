@@ -8,8 +8,10 @@ use std::{
 };
 
 use billing_client::Rejection;
+use billing_core::{Currency, InvoiceId};
 use billing_explain::entry::TypedEntry;
 use billing_proto::v1::{EntryKind, InvoiceStatus};
+use billing_sheets::Totals;
 use futures::StreamExt;
 
 use super::{
@@ -28,7 +30,7 @@ use crate::{
     failure::{Exit, Problem, or_rejection},
     invoices::{Broken, Payment, read_payments},
     output::{
-        Card,
+        Card, InvoiceFacts,
         invoice::{id, payments},
         json::object,
     },
@@ -40,6 +42,8 @@ use crate::{
 #[derive(Default)]
 struct Report {
     paid: u64,
+    /// The invoices of the payments that count as `paid` or `unknown`.
+    recorded: Vec<String>,
     /// Recorded while a charge was open, whose money may have moved too.
     unknown: u64,
     /// By the cluster, or because the reference has paid another invoice.
@@ -60,10 +64,12 @@ impl Report {
         self.refused.push(refused);
     }
 
-    fn card(mut self) -> Card {
+    /// `total`: the sum of the recorded payments, if it is known.
+    fn card(mut self, total: Option<Totals>) -> Card {
         self.refused.sort_by_key(|refused| refused.line);
         let Report {
             paid,
+            recorded: _,
             unknown,
             refused: refused_lines,
             broken: broken_lines,
@@ -76,6 +82,10 @@ impl Report {
                 ("refused", refused.to_string()),
                 ("broken", broken.to_string()),
                 ("unknown", unknown.to_string()),
+                (
+                    "total",
+                    total.map(|sum| sum.to_string()).unwrap_or_default(),
+                ),
             ],
             name: paid.to_string(),
             json: object! {
@@ -163,10 +173,26 @@ async fn file(
         unreadable(&name, error, next)
     })?;
     let count = read.good.len() as u64;
+    let open = if selection.dry_run || count == 0 {
+        None
+    } else {
+        OpenAmounts::read(context.cluster, &read.good).await
+    };
     if !selection.yes && !selection.dry_run && count > 0 {
+        let ids = read
+            .good
+            .iter()
+            .map(|payment| &payment.invoice_id)
+            .collect();
+        let total = open
+            .as_ref()
+            .map(|open| open.total(&ids))
+            .filter(|total| total.count() > 0)
+            .map(|total| format!(", {total}"));
         context.confirm_many(&format!(
-            "this records {}: the invoices are PAID then, and never charged",
-            counted(count, "payment")
+            "this records {}{}: the invoices are PAID then, and never charged",
+            counted(count, "payment"),
+            total.unwrap_or_default()
         ))?;
     }
     let cluster = context.cluster;
@@ -211,11 +237,15 @@ async fn file(
     };
     let outcome = call_each(payments, mark, |(payment, marked, is_early_part)| {
         match (marked, is_early_part) {
-            (Ok(InvoiceStatus::Paid), _) => report.paid += 1,
+            (Ok(InvoiceStatus::Paid), _) => {
+ report.paid += 1;
+ report.recorded.push(payment.invoice_id);
+}
             (Ok(_), Some(false)) => {
                 let note = "recorded; its invoice is not submitted yet, and will not be charged";
                 reporter.line(payment.line, note);
                 report.paid += 1;
+ report.recorded.push(payment.invoice_id);
             }
             (Ok(open), None) if has_open_payment(open) || open == InvoiceStatus::Review => {
                 let see = quoted(&payment.invoice_id);
@@ -224,6 +254,7 @@ async fn file(
                 );
                 reporter.line(payment.line, &note);
                 report.unknown += 1;
+ report.recorded.push(payment.invoice_id);
             }
             (Ok(_), _) => {
                 let message = Message::new(PAYS_A_PART, "the rest needs a reference of its own");
@@ -237,6 +268,11 @@ async fn file(
                 let message = Message::new(unknown.to_string(), next);
                 report.refuse(&mut reporter, payment, message);
             }
+            (Err(paid @ Rejection::AlreadyPaid { .. }), _) => {
+                let next = "if the customer has paid a second time: billingctl invoice paid ID \
+                            --reference TEXT --amount AMOUNT";
+                report.refuse(&mut reporter, payment, Message::new(paid.to_string(), next));
+            }
             (Err(rejection), _) => report.refuse(&mut reporter, payment, explained(&rejection)),
         }
         let recorded = report.paid + report.unknown;
@@ -249,7 +285,8 @@ async fn file(
     let paid = report.paid + report.unknown;
     let unknown = report.unknown;
     let not_recorded = (report.refused.len() + report.broken.len()) as u64;
-    context.print(report.card())?;
+    let total = open.map(|open| open.total(&report.recorded.iter().collect()));
+    context.print(report.card(total))?;
     outcome.map_err(|problem| match paid {
         0 => problem,
         paid => Problem::unknown(
@@ -296,6 +333,38 @@ async fn dry_run(
     let refused = report.refused.into_iter();
     changes.extend(refused.map(|line| Change::refused(line.invoice_id, line.reason)));
     bulk::report::print(&mut context, &changes, report.broken, true)
+}
+
+/// The amount that each invoice of a file has open, and that its payment therefore pays.
+struct OpenAmounts(BTreeMap<String, (u64, Currency)>);
+
+impl OpenAmounts {
+    /// None: the invoices could not be read. The sums only inform, so the command goes on.
+    async fn read(cluster: &Cluster, payments: &[Payment]) -> Option<OpenAmounts> {
+        let ids: Vec<_> = payments
+            .iter()
+            .map(|payment| payment.invoice_id.as_str())
+            .filter(|id| InvoiceId::new(id).is_ok())
+            .collect();
+        let client = cluster.client().await.ok()?;
+        let states = client.get_balances(&ids, false).await.ok()?;
+        let amounts = states.into_iter().filter_map(|state| {
+            let state = InvoiceFacts::from(state?);
+            let open = state.uncancelled_minor().unsigned_abs();
+            Some((state.invoice_id().to_owned(), (open, state.currency?)))
+        });
+        Some(OpenAmounts(amounts.collect()))
+    }
+
+    fn total(&self, invoice_ids: &BTreeSet<&String>) -> Totals {
+        let mut total = Totals::default();
+        for (id, &(open, currency)) in &self.0 {
+            if invoice_ids.contains(id) {
+                total.add(id, open, currency);
+            }
+        }
+        total
+    }
 }
 
 /// What the ledger knows about the references of a file.

@@ -4,6 +4,7 @@
 use std::pin::pin;
 
 use billing_core::{LedgerId, release::BALANCES};
+use billing_explain::strike_advice;
 use billing_proto::v1;
 use futures::TryStreamExt;
 
@@ -80,7 +81,8 @@ fn check_invoice(invoice: &InvoiceFacts) -> Result<(), Problem> {
     Err(Problem::refused(
         format!("invoice {id} has the payment {reference}, which may be real money"),
         format!(
-            "if you made it up: billingctl charge strike {id} --reference {reference} --evidence TEXT"
+            "if you made it up: {}",
+            strike_advice(invoice, entry.id.as_str())
         ),
     ))
 }

@@ -8,6 +8,7 @@ use billing_core::InvoiceId;
 use billing_explain::balance::DEFAULT_METHOD;
 use billing_explain::facts::InvoiceFacts;
 use billing_proto::v1::InvoiceStatus;
+use billing_sheets::Totals;
 use futures::StreamExt;
 
 use super::context::{Context, call_each, list_request};
@@ -96,6 +97,7 @@ pub async fn run(mut context: Context<'_, '_>, retry: Retry) -> Result<Exit, Pro
     }
     let MatchingInvoices {
         invoice_ids,
+        open,
         struck,
     } = found;
     if struck > 0 {
@@ -107,7 +109,7 @@ pub async fn run(mut context: Context<'_, '_>, retry: Retry) -> Result<Exit, Pro
     say_methods(&mut context, &client, &invoice_ids, default_method).await;
     if !yes && !invoice_ids.is_empty() {
         context.confirm_many(&format!(
-            "this lets workers charge {} now: {}",
+            "this lets workers charge {open} in {} now: {}",
             counted(invoice_ids.len() as u64, "invoice"),
             counts.join(", ")
         ))?;
@@ -178,6 +180,8 @@ async fn say_methods(
 struct MatchingInvoices {
     /// FAILED, or waiting for the next attempt.
     invoice_ids: Vec<String>,
+    /// Their open amounts.
+    open: Totals,
     /// How many FAILED invoices were skipped because of a struck or disputed payment.
     struck: u64,
 }
@@ -200,6 +204,10 @@ async fn find(
             found.struck += 1;
         } else if failed || state.next_attempt_in_ms > 0 {
             found.invoice_ids.push(state.invoice_id().to_owned());
+            if let Some(currency) = state.currency {
+                let open = state.open_minor().unsigned_abs();
+                found.open.add(state.invoice_id(), open, currency);
+            }
         }
     }
     Ok(())

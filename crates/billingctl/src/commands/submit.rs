@@ -8,6 +8,7 @@ use std::{
 
 use billing_client::{Client, Failure, Rejection};
 use billing_core::{Currency, InvoiceId, Money};
+use billing_explain::refusal::Currencies;
 use billing_proto::v1::{self, submit_invoices_response::RefusedInvoice};
 use billing_sheets::{Skipped, Total, Totals};
 use futures::{StreamExt, TryStreamExt};
@@ -28,7 +29,7 @@ use crate::{
     },
     progress::Progress,
     refusal::{Message, of_statement},
-    text::{clean, counted_was, date, quoted},
+    text::{clean, counted_was, customer_name, date, quoted},
 };
 
 /// Invoices of one call: enough that the round trip hardly counts, few enough to show progress.
@@ -189,7 +190,7 @@ fn described(Line { number, invoice }: Line) -> Option<String> {
         .due_at
         .map_or("now".to_owned(), |due| date(&time(&due)));
     let id = invoice.invoice_id;
-    let customer = invoice.customer_id;
+    let customer = customer_name(&invoice.customer_id);
     Some(format!(
         "line {number} is then invoice {id} of customer {customer}: {amount}, due {due}"
     ))
@@ -486,11 +487,22 @@ impl<'a> Submission<'a> {
                 add_to(&mut self.report.totals, invoice);
             }
         }
+        let recorded = recorded_currencies(&client, &answer.refused).await;
         for refused in answer.refused {
             let position = usize::try_from(refused.position).ok();
             let line = position.and_then(|position| numbers.get(position)).copied();
+            let sent = position.and_then(|position| invoices.get(position));
+            let currencies = Currencies {
+                recorded: recorded.get(&refused.invoice_id).map_or("", String::as_str),
+                presented: sent.map_or("", |sent| &sent.currency),
+            };
             let with_flag = self.correct_attempted;
-            self.refused(refused_line(line.unwrap_or_default(), refused, with_flag));
+            self.refused(refused_line(
+                line.unwrap_or_default(),
+                refused,
+                currencies,
+                with_flag,
+            ));
         }
         let is_cancelled = |status| status == v1::InvoiceStatus::Cancelled;
         match with_status(cluster, answer.corrected_invoice_ids, is_cancelled).await {
@@ -591,22 +603,22 @@ impl<'a> Submission<'a> {
     }
 
     /// Adds to a problem in the middle of the file at which line it occurred, and what was
-    /// submitted before. `denied`: the cause is a certificate, a token or a role.
+    /// submitted before. `denied`: the cause is a certificate, a token, a role or a wrong port.
     fn stopped(&self, problem: Problem, denied: bool, numbers: &[u64]) -> Problem {
         let so_far = self.so_far();
         let at = match numbers.first() {
             Some(first) => format!("{} from line {first} on: ", self.reporter.name),
             None => String::new(),
         };
+        let after = |next: &str| match next {
+            "" => so_far.clone(),
+            next => format!("{next}; {so_far}"),
+        };
         match problem {
-            Problem::Refused(message) => {
-                let next = match message.next.as_str() {
-                    "" => so_far,
-                    next => format!("{next}; {so_far}"),
-                };
-                Problem::refused(at + &message.what, next)
+            Problem::Refused(message) => Problem::refused(at + &message.what, after(&message.next)),
+            Problem::Failed(message) if denied => {
+                Problem::failed(at + &message.what, after(&message.next))
             }
-            Problem::Failed(message) if denied => Problem::failed(at + &message.what, so_far),
             Problem::Failed(message) => {
                 let next = format!("{so_far}; `billingctl cluster status` shows how the nodes are");
                 Problem::failed(at + &message.what, next)
@@ -624,7 +636,35 @@ impl<'a> Submission<'a> {
     }
 }
 
-fn refused_line(line: u64, refused: RefusedInvoice, correct_attempted: bool) -> RefusedLine {
+/// Reads the currencies of the invoices that were submitted otherwise before, by invoice id. A
+/// failed read returns none: the refusals then show minor units, and the submission goes on.
+async fn recorded_currencies(
+    client: &Client,
+    refused: &[RefusedInvoice],
+) -> BTreeMap<String, String> {
+    let is_conflict = |refused: &&RefusedInvoice| {
+        let rejection = refused.rejection.clone().map(Rejection::try_from);
+        matches!(rejection, Some(Ok(Rejection::SubmittedOtherwise { .. })))
+    };
+    let ids: Vec<_> = refused
+        .iter()
+        .filter(is_conflict)
+        .map(|refused| refused.invoice_id.as_str())
+        .collect();
+    let states = client.get_balances(&ids, false).await.unwrap_or_default();
+    states
+        .into_iter()
+        .filter_map(|state| state?.invoice?.invoice)
+        .map(|invoice| (invoice.invoice_id, invoice.currency))
+        .collect()
+}
+
+fn refused_line(
+    line: u64,
+    refused: RefusedInvoice,
+    currencies: Currencies<'_>,
+    correct_attempted: bool,
+) -> RefusedLine {
     let RefusedInvoice {
         invoice_id,
         reason,
@@ -634,7 +674,7 @@ fn refused_line(line: u64, refused: RefusedInvoice, correct_attempted: bool) -> 
     // A newer server has reasons that this billingctl does not know. `reason` is the server's text.
     let rejection = rejection.and_then(|rejection| Rejection::try_from(rejection).ok());
     let Message { what, next } = match &rejection {
-        Some(rejection) => of_statement(rejection, correct_attempted),
+        Some(rejection) => of_statement(rejection, currencies, correct_attempted),
         None => Message::new(reason, ""),
     };
     RefusedLine {

@@ -118,7 +118,8 @@ mod tests {
         assert_eq!((alarms.level, review.level), (Level::Fail, Level::Ok));
         assert_eq!(
             alarms.next,
-            "inv-1: refund pi_2, then: billingctl charge strike inv-1 --reference pi_2 --evidence TEXT"
+            "inv-1: refund pi_2, then: take it off this invoice, which refunds nothing (read \
+             billingctl charge strike --help first)"
         );
     }
 

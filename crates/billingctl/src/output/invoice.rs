@@ -15,7 +15,7 @@ use super::{
     Card, InvoiceFacts, Json, Row,
     json::{object, status},
 };
-use crate::args::Format;
+use crate::{args::Format, text::customer_name};
 
 /// A row of `charge list`: the JSON of the invoice, with the columns of its open attempt.
 pub struct ChargeRow(pub InvoiceFacts);
@@ -63,6 +63,7 @@ impl Row for ChargeRow {
         "next",
         "due_minor",
         "to_refund_minor",
+        "amount",
     ];
     fn cells(&self) -> Vec<String> {
         let ChargeRow(state) = self;
@@ -80,6 +81,7 @@ impl Row for ChargeRow {
             .unwrap_or_default()]);
         let sums = [state.open_minor(), state.sums().to_refund.cast_signed()];
         cells.extend(sums.map(|sum| sum.to_string()));
+        cells.push(state.amount_text(state.amount_minor()));
         cells
     }
     fn name(&self) -> String {
@@ -160,6 +162,8 @@ pub fn with_entry(
         if format == Format::Csv {
             card.lines
                 .extend(balance_cells(state, state.payment_date()));
+            let name = customer_name(state.customer_id());
+            card.lines.push(("customer name", name));
         }
     }
     card.json = card.json.merge(object! {

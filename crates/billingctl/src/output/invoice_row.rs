@@ -8,7 +8,7 @@ use super::{
     Json, Row,
     json::{status, time},
 };
-use crate::text::{customer_name, date, short};
+use crate::text::{customer_name, date, short, with_customer_names};
 
 /// Characters of a reason in a table. CSV and `invoice get` show all of it.
 const REASON_CHARS_LISTED: usize = 60;
@@ -52,7 +52,7 @@ impl Row for InvoiceRow {
                 _ => date(&self.next_attempt_at().unwrap_or_default()),
             },
             lease.map(|lease| lease.holder.clone()).unwrap_or_default(),
-            short(self.reason(), REASON_CHARS_LISTED),
+            short(&with_customer_names(self.reason()), REASON_CHARS_LISTED),
         ]
     }
 

@@ -50,10 +50,12 @@ impl Row for &Change {
         "result",
         "note",
         "open",
+        "customer_name",
     ];
     fn cells(&self) -> Vec<String> {
         let mut cells = self.csv_cells();
-        cells[1] = customer_name(&cells[1]);
+        // The name, which is the last cell, replaces the customer's id.
+        cells.swap_remove(1);
         cells[3..].rotate_right(1);
         cells
     }
@@ -71,6 +73,7 @@ impl Row for &Change {
             result.to_owned(),
             note.to_owned(),
             sum(self.open_minor),
+            customer_name(&self.invoice.customer_id),
         ]
     }
     fn json(self) -> Json {

@@ -13,6 +13,7 @@ use crate::{
     expected::differences,
     failure::{Exit, Problem},
     output::{self, Json, json::object},
+    text::customer_name,
 };
 
 /// Prints a summary of the rows that are due, or with `rows` each of them, and compares their sum
@@ -186,6 +187,7 @@ impl output::Row for Charge {
         "AMOUNT MINOR",
         "CURRENCY",
         "DOUBT",
+        "CUSTOMER NAME",
     ];
 
     fn cells(&self) -> Vec<String> {
@@ -193,7 +195,7 @@ impl output::Row for Charge {
         let money = Money::new(debt.amount.get(), debt.currency);
         vec![
             id,
-            crate::text::customer_name(debt.customer.as_str()),
+            customer_name(debt.customer.as_str()),
             money.to_string(),
             doubt.unwrap_or_default(),
         ]
@@ -209,6 +211,7 @@ impl output::Row for Charge {
             amount,
             currency,
             doubt.unwrap_or_default(),
+            customer_name(debt.customer.as_str()),
         ]
     }
 
