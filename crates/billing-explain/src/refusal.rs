@@ -91,6 +91,8 @@ fn labelled<'a>(field: &'a str, value: &str, currency: &str) -> (&'a str, String
             let due = time(&timestamp(WallTime(unix_ms)));
             ("the due date", moment(&due))
         }
+        // A node sends RFC 3339 in place of the ledger's milliseconds.
+        ("due_at", Err(_)) => ("the due date", moment(value)),
         ("customer_id", _) => ("the customer", customer_name(value)),
         _ => (field, value.to_owned()),
     }

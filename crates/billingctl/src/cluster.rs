@@ -197,11 +197,12 @@ impl Cluster {
         Some(why)
     }
 
-    /// Returns `why` a request has failed, unless the real reason is an HTTP port. After any other
-    /// TLS error it sends no probe, which the node would log as a caller without TLS.
+    /// Returns `why` a request has failed, unless the real reason is an HTTP port. Sends no probe
+    /// to a node that has refused a certificate or a token: it would log a caller without TLS.
     async fn or_http_port(&self, address: &str, why: String) -> String {
         let has_tls = matches!(self.client.as_ref().map(Client::tls), Ok(Some(_)));
-        if has_tls && !OTHER_PROTOCOL.iter().any(|words| why.contains(words)) {
+        let has_refused = self.denials.lock().get(address) == Some(&why);
+        if has_tls && has_refused && !OTHER_PROTOCOL.iter().any(|words| why.contains(words)) {
             return why;
         }
         self.http_port(address).await.unwrap_or(why)
