@@ -34,6 +34,7 @@ mod settings;
 mod state_file;
 mod tls;
 mod unknown_payers;
+mod webhooks;
 
 pub use amounts::Limits;
 pub use defects::Defect;
@@ -45,3 +46,4 @@ pub use server::{Sandbox, SandboxHandle, StartError, serve_connection};
 pub use settings::Settings;
 pub use tls::{Tls, TlsError};
 pub use unknown_payers::CreatePayers;
+pub use webhooks::{WebhookEndpoint, WebhookSender};

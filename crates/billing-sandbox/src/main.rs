@@ -9,12 +9,16 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use billing_env::{Env, loopback_or_insecure};
-use billing_sandbox::{CreatePayers, Defect, Faults, Limits, Sandbox, Settings, Tls};
+use billing_sandbox::{
+    CreatePayers, Defect, Faults, Limits, Sandbox, Settings, Tls, WebhookEndpoint,
+};
 use clap::Parser;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
+
+const SECRET_VARIABLE: &str = "BILLING_WEBHOOK_SECRET";
 
 const ABOUT: &str =
     "A payment provider for tests, with the part of Stripe's HTTP API that a charge needs.";
@@ -64,7 +68,7 @@ struct Args {
         value_name = "HOST:PORT"
     )]
     listen: String,
-    /// Allow plain HTTP on an address that other machines can reach.
+    /// Allow plain HTTP on an address that other machines can reach, and for webhooks to them.
     #[arg(long)]
     insecure: bool,
     /// Use HTTPS with this certificate (PEM, followed by any intermediate certificates).
@@ -86,6 +90,11 @@ struct Args {
     /// Idempotency keys are not kept.
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
+    /// Send webhooks over plain HTTP to this address, such as a worker's --webhook-listen. Signs them
+    /// with the variable BILLING_WEBHOOK_SECRET, and repeats each until it is accepted. With --state,
+    /// the file STATE.delivered lists the accepted events.
+    #[arg(long, value_name = "HOST:PORT")]
+    webhooks_to: Option<String>,
 
     /// How long a bank debit stays `processing`.
     #[arg(long, default_value_t = 2_000, value_name = "MS")]
@@ -156,6 +165,30 @@ fn tls(args: &Args) -> anyhow::Result<Option<Tls>> {
     Ok(Some(tls))
 }
 
+fn webhook_endpoint(args: &Args) -> anyhow::Result<Option<WebhookEndpoint>> {
+    let Some(address) = &args.webhooks_to else {
+        return Ok(None);
+    };
+    let has_port = address
+        .parse::<http::uri::Authority>()
+        .is_ok_and(|authority| authority.port().is_some());
+    ensure!(
+        has_port,
+        "--webhooks-to needs HOST:PORT, such as 127.0.0.1:7401"
+    );
+    ensure!(
+        loopback_or_insecure(address, args.insecure).is_ok(),
+        "--webhooks-to {address} would send events in plain text to another machine: name 127.0.0.1, or pass --insecure"
+    );
+    let secret = std::env::var(SECRET_VARIABLE).unwrap_or_default();
+    let secret = secret.trim();
+    ensure!(
+        !secret.is_empty(),
+        "--webhooks-to needs a signing secret: set {SECRET_VARIABLE}=whsec_..."
+    );
+    Ok(Some(WebhookEndpoint::new(address, secret)))
+}
+
 fn settings(args: &Args) -> anyhow::Result<Settings> {
     Ok(Settings {
         faults: args.faults.clone(),
@@ -207,6 +240,7 @@ async fn run(args: Args) -> anyhow::Result<()> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let settings = settings(&args)?;
+    let endpoint = webhook_endpoint(&args)?;
     let scheme = if settings.tls.is_some() {
         "https"
     } else {
@@ -214,6 +248,13 @@ async fn run(args: Args) -> anyhow::Result<()> {
     };
     tracing::info!(seed = settings.seed, faults = ?settings.faults, "behaviour");
     let sandbox = Sandbox::start(Env::real(), settings, &args.listen).await?;
+    if let Some(endpoint) = endpoint {
+        let sender = sandbox
+            .sandbox_handle()
+            .webhook_sender(endpoint)
+            .context("cannot open the list of delivered webhooks beside --state")?;
+        tokio::spawn(sender.run());
+    }
     let address = sandbox.local_addr();
     writeln!(std::io::stdout(), "listening on {scheme}://{address}")?;
     if let Some(path) = &args.port_file {

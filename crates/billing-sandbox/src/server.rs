@@ -26,6 +26,7 @@ use crate::limits::CONNECTIONS_MAX;
 use crate::routes;
 use crate::service::{ResponseLost, Service};
 use crate::settings::Settings;
+use crate::webhooks::{WebhookEndpoint, WebhookSender};
 
 /// Why a sandbox did not start. It does not listen.
 #[derive(Debug, thiserror::Error)]
@@ -184,6 +185,12 @@ impl SandboxHandle {
         let Ok(response) = self.router.clone().oneshot(request).await;
         let lost = response.extensions().get::<ResponseLost>().is_some();
         (!lost).then_some(response)
+    }
+
+    /// Returns the sender of this sandbox's webhooks. Create only one. Fails if the file of the
+    /// delivered events cannot be opened.
+    pub fn webhook_sender(&self, endpoint: WebhookEndpoint) -> io::Result<WebhookSender> {
+        WebhookSender::open(self.service.clone(), endpoint)
     }
 
     pub fn set_faults(&self, faults: Faults) {

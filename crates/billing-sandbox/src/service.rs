@@ -1,6 +1,7 @@
 //! The HTTP service: checks the API key, the idempotency key and the faults, and then executes the
 //! request. A request is executed even if its client disconnects, as at a real provider.
 
+use std::collections::HashSet;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
@@ -29,7 +30,7 @@ use crate::late::{LateQueue, LateWork};
 use crate::limits::{IN_FLIGHT_MAX, KEY_LENGTH_MAX};
 use crate::objects::IntentStatus;
 use crate::operations::{Call, Context};
-use crate::provider::{Moment, Provider};
+use crate::provider::{Event, Moment, Provider};
 use crate::races::{Racer, Races};
 use crate::rate::{RateLimiter, RateLimits};
 use crate::request::{CONFIRM_INTENT, ReceivedRequest};
@@ -65,6 +66,23 @@ pub struct ServiceState {
     /// Gets each new or changed charge as one line of JSON. The sandbox never reads it.
     journal: Option<File>,
     file: Option<StateFile>,
+    /// False: no object has changed since `Service::new_events` last returned all events.
+    may_have_events: bool,
+}
+
+impl ServiceState {
+    /// Writes the new and changed charges to the journal.
+    fn note_changed_charges(&mut self) {
+        for charge in self.provider.take_changed_charges() {
+            self.may_have_events = true;
+            tracing::debug!(%charge, "charged");
+            if let Some(journal) = &mut self.journal
+                && let Err(error) = journal.write_all(format!("{charge}\n").as_bytes())
+            {
+                tracing::error!(%error, %charge, "cannot write the charge to the journal");
+            }
+        }
+    }
 }
 
 /// An injected fault lost the response: the connection is closed instead.
@@ -94,6 +112,7 @@ impl Service {
             late: LateQueue::default(),
             journal,
             file: None,
+            may_have_events: true,
         };
         Service {
             env,
@@ -129,6 +148,21 @@ impl Service {
         self.execute_late_requests(&mut state, now);
         state.provider.advance(now);
         state.provider.books()
+    }
+
+    /// As [`Provider::new_events`]. First catches up with the time, as [`Service::books`] does.
+    pub fn new_events(&self, reported: &mut HashSet<String>, limit: usize) -> Vec<Event> {
+        let now = self.now();
+        let mut state = self.state();
+        self.execute_late_requests(&mut state, now);
+        state.provider.advance(now);
+        state.note_changed_charges();
+        if !state.may_have_events {
+            return Vec::new();
+        }
+        let events = state.provider.new_events(reported, limit);
+        state.may_have_events = events.len() == limit;
+        events
     }
 
     fn now(&self) -> Moment {
@@ -418,14 +452,8 @@ impl Service {
             Some(file) => file.execute(call, context, params),
             None => call.execute(&mut context, params),
         };
-        for charge in state.provider.take_changed_charges() {
-            tracing::debug!(%charge, "charged");
-            if let Some(journal) = &mut state.journal
-                && let Err(error) = journal.write_all(format!("{charge}\n").as_bytes())
-            {
-                tracing::error!(%error, %charge, "cannot write the charge to the journal");
-            }
-        }
+        state.may_have_events |= !call.request.starts_with("GET ");
+        state.note_changed_charges();
         result
     }
 

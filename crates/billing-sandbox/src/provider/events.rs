@@ -1,24 +1,44 @@
-//! Webhook events. The caller signs and delivers them, so that a test decides their order and their
-//! faults.
+//! Derives webhook events from the provider's objects. `webhooks.rs` signs and delivers them, or a
+//! test does, and then decides their order and their faults.
+
+use std::collections::HashSet;
 
 use serde_json::{Value, json};
 
 use super::Provider;
 use crate::objects::{IntentStatus, ReturnKind};
 
+/// A webhook event.
+pub struct Event {
+    /// Names the outcome that the event reports. It is the same after a restart.
+    pub key: String,
+    pub body: Value,
+}
+
 impl Provider {
-    /// Returns an event for each outcome that no earlier call has returned. Derives the events from
-    /// the current state, so a status that began and ended between two calls has no event.
+    /// Returns an event for each outcome that no earlier call has returned.
     pub fn take_events(&mut self) -> Value {
-        let mut events = Vec::new();
         let mut reported = std::mem::take(&mut self.reported);
+        let events = self.new_events(&mut reported, usize::MAX);
+        self.reported = reported;
+        events.into_iter().map(|event| event.body).collect()
+    }
+
+    /// Returns at most `limit` events whose keys are not in `reported`, and adds their keys. Derives
+    /// the events from the current state, so a status that began and ended between two calls has no
+    /// event.
+    pub fn new_events(&self, reported: &mut HashSet<String>, limit: usize) -> Vec<Event> {
+        let mut events = Vec::new();
         let json_of = |kind, position| self.return_json(kind, position);
         let mut report = |kind: &str, cause: &str, object: &dyn Fn() -> Value| {
-            if reported.insert(format!("{kind} {cause}")) {
-                events.push(json!({
+            let key = format!("{kind} {cause}");
+            if events.len() < limit && !reported.contains(&key) {
+                reported.insert(key.clone());
+                let body = json!({
                     "id": format!("evt_{}", reported.len()), "object": "event", "type": kind,
                     "created": self.now.unix_s, "livemode": false, "data": { "object": object() },
-                }));
+                });
+                events.push(Event { key, body });
             }
         };
         for intent in &self.intents {
@@ -59,7 +79,6 @@ impl Provider {
             };
             report(kind, &format!("{} {}", dispute.id, dispute.status), &object);
         }
-        self.reported = reported;
-        Value::Array(events)
+        events
     }
 }

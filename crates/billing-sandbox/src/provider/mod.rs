@@ -31,6 +31,7 @@ use crate::objects::{
 pub use charges::DirectCharge;
 use charges::PendingDebit;
 pub use customers::CustomerChange;
+pub use events::Event;
 use index::Index;
 pub use lists::Page;
 pub use returns::NewRefund;
