@@ -18,10 +18,11 @@ use billing_testkit::{
         Cluster, ClusterOptions, Output, Process, Signal, TIMEOUT, VirtualNetwork, binary,
         invoices, run, wait_for, wait_until,
     },
+    http::{self, Request},
     require, require_command,
 };
 use rustix::process::{Pid, kill_process};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::common::{billingctl, command};
 
@@ -84,6 +85,18 @@ impl Dev {
         let line = format!("{line} --retry 30 --retry-delay 1 --retry-connrefused");
         let mut shell = Command::new("sh");
         run(shell.args(["-c", &line]).env("no_proxy", "127.0.0.1"))?.expect(0, &[r#""paid""#])
+    }
+
+    /// Waits until the HTTP API shows an invoice with `wanted` at this JSON pointer.
+    async fn wait_for_field(&self, invoice: &str, pointer: &str, wanted: Value) -> Result<()> {
+        let url = format!("http://{}/v1/invoices/{invoice}", self.address("api")?);
+        let what = format!("{invoice} has {pointer} = {wanted}");
+        wait_until(&what, TIMEOUT, async || {
+            // The worker may be starting.
+            let shown = http::get(&url).await.and_then(|response| response.json());
+            Ok(shown.is_ok_and(|shown| shown.pointer(pointer) == Some(&wanted)))
+        })
+        .await
     }
 
     /// Presses Ctrl-C.
@@ -179,6 +192,63 @@ async fn killed_processes_start_again_and_none_outlives_a_killed_billingctl() ->
         ["inv-1", "inv-2"]
     );
     three.kill(5).await
+}
+
+/// A worker asks about a debit after an hour, and never about a refund or a dispute. So only
+/// webhooks can bring these facts.
+#[tokio::test]
+async fn the_sandboxs_webhooks_reach_the_ledger_also_across_kills() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let running = Dev::start(folder.path(), dev(&binary("billingctl")?, "")).await?;
+    let api = running.address("api")?;
+    let sandbox = running.address("sandbox")?;
+    let charge = async |invoice: &str, method: &str| {
+        let body = json!({
+            "amount_minor": 8000, "currency": "USD", "customer": "cus_1", "payment_method": method,
+        });
+        let call = Request::new(&format!("POST /v1/invoices/{invoice}/charge")).json(&body);
+        call.send(&api).await
+    };
+    let at_sandbox = async |path: &str, form: &str| {
+        let request = Request::new(&format!("POST /_config/{path}")).form(form);
+        request.send(&sandbox).await?.ok()
+    };
+    assert_eq!(charge("debit", "pm_usBankAccount").await?.status, 202);
+    running
+        .wait_for_field("debit", "/status", json!("paid"))
+        .await?;
+    let paid = charge("card", "pm_card_visa").await?.ok()?.json()?;
+    let payment = paid["payment"].as_str().context("no payment")?;
+    at_sandbox(
+        "v1/refunds",
+        &format!("payment_intent={payment}&amount=1000"),
+    )
+    .await?;
+    running
+        .wait_for_field("card", "/balance/refunded_minor", json!(1000))
+        .await?;
+
+    // The secret is in the environment of both processes, and nowhere else.
+    for name in ["sandbox", "worker"] {
+        let process = format!("/proc/{}", running.pid(name)?.as_raw_nonzero());
+        assert!(fs::read_to_string(format!("{process}/environ"))?.contains("=whsec_"));
+        let arguments = fs::read_to_string(format!("{process}/cmdline"))?;
+        let log = fs::read_to_string(running.data.join(name).with_extension("log"))?;
+        assert!(!(arguments + &log + &running.printed()).contains("whsec_"));
+    }
+
+    // Both die before the worker has read the event.
+    kill_process(running.pid("worker")?, Signal::STOP)?;
+    at_sandbox(&format!("return/{payment}"), "amount=3000").await?;
+    running.kill_child("sandbox").await?;
+    running.kill_child("worker").await?;
+    running
+        .wait_for_field("card", "/balance/paid_minor", json!(5000))
+        .await?;
+    let delivered = fs::read_to_string(running.data.join("sandbox.jsonl.delivered"))?;
+    let debit_events = delivered.matches("payment_intent.processing").count();
+    assert!(debit_events <= 1, "an accepted event was sent again");
+    running.stop().await
 }
 
 #[tokio::test]
@@ -332,6 +402,11 @@ async fn it_says_why_it_does_not_start() -> Result<()> {
         ("--nodes-only", "", "dev` without --nodes-only"),
         ("--data .", "", "is not from `billingctl dev`"),
         ("--data dev.log", "", "cannot keep data in dev.log"),
+        ("--sample", "", "created without --sample"),
+        ("--sample", "", "name another folder with --data"),
+        ("--sample --nodes-only", "", "cannot be used with"),
+        ("--sample --source billing.toml", "", "cannot be used with"),
+        ("--sample --provider-url x", "sk_test_1", "cannot be used"),
         ("--nodes 3", "", "was created with --nodes 1"),
         ("--provider-url x", "", "needs the provider's test key"),
         ("--provider-url x", "sk_test_1", "without --provider-url"),

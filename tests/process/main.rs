@@ -38,6 +38,7 @@ mod recover;
 mod restore;
 mod results;
 mod roles;
+mod sample;
 mod source;
 mod tls;
 mod traces;

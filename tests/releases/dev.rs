@@ -135,6 +135,24 @@ async fn charge_new_row(files: &Path, endpoint: &str, sandbox: &str) -> Result<(
     Ok(())
 }
 
+/// The folder has no port and no secret for webhooks. A refund of one of the release's payments
+/// reaches the ledger all the same.
+async fn refund_by_webhook(api: &str, sandbox: &str) -> Result<()> {
+    let url = format!("http://{api}/v1/invoices/2");
+    let read = async || http::get(&url).await?.ok()?.json();
+    let invoice = read().await?;
+    let payment = invoice["payment"].as_str().context("no payment")?;
+    let before = invoice["balance"]["refunded_minor"].as_u64();
+    let after = before.context("no balance")? + 1;
+    let refund = http::Request::new("POST /_config/v1/refunds")
+        .form(&format!("payment_intent={payment}&amount=1"));
+    refund.send(sandbox).await?.ok()?;
+    wait_until("the ledger has the refund", TIMEOUT, async || {
+        Ok(read().await?["balance"]["refunded_minor"] == after)
+    })
+    .await
+}
+
 #[tokio::test]
 async fn the_folder_of_billingctl_dev_gives_the_same_answers_and_charges_on() -> Result<()> {
     for release in since(HTTP_API) {
@@ -157,6 +175,8 @@ async fn the_folder_of_billingctl_dev_gives_the_same_answers_and_charges_on() ->
         check_answers(files, &api).await.context(release.version)?;
         let charged = charge_new_row(files, &endpoint, &sandbox).await;
         charged.context(release.version)?;
+        let refunded = refund_by_webhook(&api, &sandbox).await;
+        refunded.context(release.version)?;
         dev.signal(Signal::INT)?;
         dev.expect_exit(0, &[]).await?;
     }

@@ -7,12 +7,14 @@ use clap::Args;
 const AFTER_HELP: &str = "\
 Examples:
   billingctl dev
+  billingctl dev --sample --data sample   # a month of invoices to look at
   billingctl dev --nodes 3 --data three
   billingctl dev --source billing.toml
   billingctl dev --nodes-only --nodes 3 --data data
-  billingctl dev --free-ports -o jsonl     for a test suite: one line of JSON when it is ready
+  billingctl dev --free-ports -o jsonl    # for tests: a JSON line when ready
 
-Ports: HTTP API 7300, sandbox 7301, nodes from 7101 and from 7201, web UI from 8101.";
+Ports: HTTP API 7300, sandbox 7301, nodes from 7101 and from 7201, web UI from
+8101. The worker gets the sandbox's webhooks on a free port.";
 
 /// Run all of billingd on this machine: a node, a worker with the HTTP API, and the sandbox.
 ///
@@ -29,6 +31,11 @@ pub struct Dev {
     /// How many nodes to run, up to 7. Default: as many as the data folder has, or 1.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=7))]
     pub nodes: Option<u16>,
+    /// Fill a new data folder with a month of a small business: 300 invoices, with declines, a
+    /// running debit, transfers, a dispute and an overpayment. The sandbox makes all its charges
+    /// today. The next start continues with that month.
+    #[arg(long, conflicts_with_all = ["nodes_only", "source", "provider_url"])]
+    pub sample: bool,
     /// Run no worker and no sandbox. The nodes log to stderr, and take their settings from the
     /// BILLINGD_ variables, such as BILLINGD_OPERATOR_TOKEN=true.
     #[arg(long, conflicts_with_all = ["source", "provider_url"])]

@@ -16,6 +16,7 @@ use crate::{args::Dev, failure::Problem};
 
 const FOLDER_DEFAULT: &str = "billingd-dev";
 const SETUP_FILE: &str = "dev.json";
+const SANDBOX_FILE: &str = "sandbox.jsonl";
 /// Releases up to 0.3 ran `make cluster` with this ledger id and this many nodes, on the default
 /// ports, and wrote no setup file.
 const NODES_ONLY_LEDGER_ID: &str = "local";
@@ -31,6 +32,9 @@ pub struct Setup {
     pub ports: Ports,
     /// The ledger names objects that only this provider knows. None: the sandbox.
     pub provider_url: Option<String>,
+    /// The first start fills the ledger with the sample. Releases up to 0.4 have no such field.
+    #[serde(default)]
+    pub sample: bool,
     /// False: no start has got as far as to print its addresses.
     pub bootstrapped: bool,
 }
@@ -47,9 +51,9 @@ pub struct Folder {
 
 impl Folder {
     /// Opens or creates the folder, locks it, and reserves its ports. With `--source` and no
-    /// `--data`, it is temporary. Deletes the nodes' data of a first start with a worker that never
-    /// got ready. Fails if the folder is in use or does not fit the arguments, or if a port is in
-    /// use.
+    /// `--data`, it is temporary. Deletes the ledger and the sandbox's payments of a first start with
+    /// a worker that never got ready. Fails if the folder is in use or does not fit the arguments,
+    /// or if a port is in use.
     pub fn open(args: &Dev, env: &Env) -> Result<Folder, Problem> {
         // A rehearsal on an earlier one's ledger would find its rows paid already.
         let temporary = (args.data.is_none() && args.source.is_some())
@@ -99,9 +103,19 @@ impl Folder {
         self.temporary.is_some()
     }
 
+    /// Whether this start has yet to complete the sample.
+    pub fn lacks_sample(&self) -> bool {
+        self.setup.sample && !self.setup.bootstrapped
+    }
+
     /// Returns the path of a node's data folder.
     pub fn of_node(&self, id: usize) -> PathBuf {
         node_folder(&self.path, id)
+    }
+
+    /// Returns the path of the sandbox's state file.
+    pub fn of_sandbox(&self) -> PathBuf {
+        self.path.join(SANDBOX_FILE)
     }
 
     /// Saves that the cluster is bootstrapped, so that no later start bootstraps it again.
@@ -139,6 +153,7 @@ impl Setup {
             ledger_id,
             ports,
             provider_url: args.provider_url.clone(),
+            sample: args.sample,
             bootstrapped: false,
         };
         Ok((setup, reserved))
@@ -157,6 +172,8 @@ impl Setup {
             } else {
                 "by `billingctl dev` without --nodes-only".to_owned()
             }
+        } else if args.sample && !self.sample {
+            "without --sample, and the sample needs a ledger of its own".to_owned()
         } else if args.nodes.is_some_and(|asked| usize::from(asked) != nodes) {
             format!("with --nodes {nodes}")
         } else if args.provider_url != self.provider_url {
@@ -216,6 +233,11 @@ fn find_ledger(args: &Dev, path: &Path) -> Result<Option<Setup>, Problem> {
         for node in present {
             fs::remove_dir_all(node).map_err(|error| unusable(path, &error))?;
         }
+        // The new ledger would take the old one's payments for earlier payments of its invoices.
+        let payments = path.join(SANDBOX_FILE);
+        if payments.exists() {
+            fs::remove_file(payments).map_err(|error| unusable(path, &error))?;
+        }
         return Ok(None);
     }
     setup.check(args, path)?;
@@ -240,6 +262,7 @@ fn read_setup(args: &Dev, path: &Path) -> Result<Setup, Problem> {
                 ledger_id: NODES_ONLY_LEDGER_ID.to_owned(),
                 ports: Ports::nodes_only(NODES_WITHOUT_SETUP_FILE),
                 provider_url: None,
+                sample: false,
                 bootstrapped: true,
             })
         } else {

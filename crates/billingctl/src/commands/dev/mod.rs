@@ -2,11 +2,13 @@
 //! are the same programs as in production. `make cluster` runs it with `--nodes-only`.
 
 mod folder;
+mod http;
 mod ports;
 mod probes;
 mod processes;
 mod programs;
 mod rehearsal;
+mod sample;
 mod watchdog;
 
 use std::{convert::Infallible, pin::pin, time::Duration};
@@ -21,8 +23,9 @@ use self::{
     folder::Folder,
     ports::Port,
     processes::{Logs, Processes, Role},
-    programs::Programs,
+    programs::{Programs, Webhooks},
     rehearsal::Rehearsal,
+    sample::Sample,
 };
 use super::{context::Context, signals::Signals};
 use crate::{
@@ -38,8 +41,8 @@ const RESTART_PAUSE: Duration = Duration::from_millis(500);
 const ELECTION_PAUSE: Duration = Duration::from_secs(5);
 
 /// Starts all processes, prints their addresses, and restarts any process that is killed from
-/// outside. With `--source`, also submits the due rows. Stops all processes at a signal, or when
-/// one fails.
+/// outside. With `--source`, also submits the due rows. With `--sample`, first fills a new ledger.
+/// Stops all processes at a signal, or when one fails.
 pub async fn run(mut context: Context<'_, '_>, args: Dev) -> Result<Exit, Problem> {
     if args.exit_with_parent {
         set_parent_process_death_signal(Some(Signal::TERM))
@@ -61,7 +64,9 @@ pub async fn run(mut context: Context<'_, '_>, args: Dev) -> Result<Exit, Proble
     } else {
         Logs::Files
     };
+    let sandbox = folder.setup.ports.sandbox;
     let mut stack = Stack {
+        webhooks: sandbox.map(|_| Webhooks::new(&context.env)).transpose()?,
         client: client.unary_only(true).build()?,
         processes: Processes::new(&folder.path, logs)?,
         programs,
@@ -81,7 +86,11 @@ pub async fn run(mut context: Context<'_, '_>, args: Dev) -> Result<Exit, Proble
     }
     if !stack.folder.is_temporary() && context.options.output == Format::Table {
         let folder = stack.folder.path.display();
-        context.say(&format!("stopped; the data stays in {folder}"));
+        if stack.folder.lacks_sample() {
+            context.say("stopped before the sample was complete; the next start begins afresh");
+        } else {
+            context.say(&format!("stopped; the data stays in {folder}"));
+        }
     }
     Ok(Exit::Done)
 }
@@ -92,6 +101,8 @@ struct Stack {
     processes: Processes,
     folder: Folder,
     client: Client,
+    /// None: there is no sandbox.
+    webhooks: Option<Webhooks>,
 }
 
 impl Stack {
@@ -103,8 +114,16 @@ impl Stack {
     ) -> Result<Infallible, Problem> {
         let clock = context.env.clock.clone();
         let client = self.client.clone();
+        if self.folder.lacks_sample() && context.options.output == Format::Table {
+            context.say("charging a month of sample invoices at the sandbox");
+        }
         self.start_all().await?;
-        self.announce(context)?;
+        let mut summary = None;
+        if self.folder.setup.sample {
+            let sample = Sample::new(&client);
+            summary = Some(self.processes.during(sample.summary()).await??);
+        }
+        self.announce(context, summary)?;
         let outcome = rehearsal.is_some().then(|| rehearsal::outcome(&client));
         let mut outcome = pin!(OptionFuture::from(outcome).fuse());
         if let Some(rehearsal) = rehearsal {
@@ -114,22 +133,22 @@ impl Stack {
         let mut restarts = FuturesUnordered::new();
         loop {
             tokio::select! {
-                            Some(outcome) = &mut outcome => context.say(&outcome),
-                            ended = self.processes.next_end() => {
-                                let ended = ended?;
-                                if !ended.was_stopped() {
-                                    return Err(ended.into());
-                                }
-                                let role = ended.role;
-            let pause = self.restart_pause(ended.role);
-                                restarts.push(clock.sleep(pause).map(move |()| role));
-                                let name = role.name();
-            let pause = format_duration(pause);
-                                let status = ended.status;
-                                context.say(&format!("{name} ended ({status}), and starts again in {pause}"));
-                            }
-                            Some(role) = restarts.next() => self.start(role)?,
-                        }
+                Some(outcome) = &mut outcome => context.say(&outcome),
+                ended = self.processes.next_end() => {
+                    let ended = ended?;
+                    if !ended.was_stopped() {
+                        return Err(ended.into());
+                    }
+                    let role = ended.role;
+                    let pause = self.restart_pause(role);
+                    restarts.push(clock.sleep(pause).map(move |()| role));
+                    let name = role.name();
+                    let pause = format_duration(pause);
+                    let status = ended.status;
+                    context.say(&format!("{name} ended ({status}), and starts again in {pause}"));
+                }
+                Some(role) = restarts.next() => self.start(role)?,
+            }
         }
     }
 
@@ -140,6 +159,8 @@ impl Stack {
         }
     }
 
+    /// Starts all processes, and fills a ledger that lacks its sample. Records the bootstrap last,
+    /// so that the next start begins afresh after an interruption.
     async fn start_all(&mut self) -> Result<(), Problem> {
         let env = self.client.env().clone();
         let ports = self.folder.setup.ports.clone();
@@ -147,12 +168,20 @@ impl Stack {
             self.start(Role::Node(id))?;
         }
         if let Some(api) = ports.api {
-            let started = within(&*env.clock, START_WAIT_MAX, self.start_charging(api)).await;
+            let sample = self
+                .folder
+                .lacks_sample()
+                .then(|| Sample::new(&self.client));
+            let start = self.start_charging(api, sample.as_ref());
+            let started = within(&*env.clock, START_WAIT_MAX, start).await;
             started.ok_or_else(|| {
                 let limit = format_duration(START_WAIT_MAX);
                 let next = format!("read the logs in {}", self.folder.path.display());
                 Problem::failed(format!("billingd was not ready within {limit}"), next)
             })??;
+            if let Some((sample, sandbox)) = sample.zip(ports.sandbox) {
+                self.processes.during(sample.complete(sandbox)).await??;
+            }
         } else {
             // No time limit: a large ledger loads for long, and the user sees the nodes' logs.
             let serve = probes::nodes_serve(&env, &ports);
@@ -161,8 +190,9 @@ impl Stack {
         self.folder.record_bootstrap()
     }
 
-    /// Starts the sandbox, and then the worker with its HTTP API on `api`.
-    async fn start_charging(&mut self, api: Port) -> Result<(), Problem> {
+    /// Starts the sandbox, submits the sample if there is one, and then starts the worker with its
+    /// HTTP API on `api`.
+    async fn start_charging(&mut self, api: Port, sample: Option<&Sample>) -> Result<(), Problem> {
         let env = self.client.env().clone();
         if let Some(port) = self.folder.setup.ports.sandbox {
             self.start(Role::Sandbox(port))?;
@@ -171,22 +201,30 @@ impl Stack {
         }
         let nodes = probes::nodes_have_ledger(&self.client, &self.folder.setup.ledger_id);
         self.processes.during(nodes).await?;
+        if let Some(sample) = sample {
+            self.processes.during(sample.submit()).await??;
+        }
         self.start(Role::Worker(api))?;
         let can_charge = probes::answers(&env, api, "/readyz");
         self.processes.during(can_charge).await
     }
 
     fn start(&mut self, role: Role) -> Result<(), Problem> {
+        let webhooks = self.webhooks.as_ref();
         let command = match role {
             Role::Node(id) => self.programs.node(&self.folder, id),
-            Role::Sandbox(port) => self.programs.sandbox(&self.folder, port),
-            Role::Worker(api) => self.programs.worker(&self.folder, api),
+            Role::Sandbox(port) => self.programs.sandbox(&self.folder, port, webhooks),
+            Role::Worker(api) => self.programs.worker(&self.folder, api, webhooks),
         };
         self.processes.start(role, command)
     }
 
-    /// Prints the addresses, and for people a first command.
-    fn announce(&self, context: &mut Context<'_, '_>) -> Result<(), Problem> {
+    /// Prints the addresses, the summary of the sample, and for people a first command.
+    fn announce(
+        &self,
+        context: &mut Context<'_, '_>,
+        sample: Option<String>,
+    ) -> Result<(), Problem> {
         let ports = &self.folder.setup.ports;
         let api = ports.api.map(Port::url);
         let sandbox = ports.sandbox.map(Port::url);
@@ -199,9 +237,10 @@ impl Stack {
                 ("web UI", web_ui.clone().unwrap_or_default()),
                 ("sandbox", sandbox.clone().unwrap_or_default()),
                 ("data", data.clone()),
+                ("sample", sample.clone().unwrap_or_default()),
             ],
             name: api.clone().unwrap_or_else(|| endpoints.join(",")),
-            json: object! { api: api.clone(), web_ui, sandbox, endpoints: endpoints.clone(), data },
+            json: object! { api: api.clone(), web_ui, sandbox, endpoints: endpoints.clone(), data, sample },
         })?;
         if context.options.output == Format::Table {
             let endpoints = endpoints.join(",");
@@ -210,7 +249,7 @@ impl Stack {
                     r#"charge an invoice:
   curl {api}/v1/invoices/inv-7/charge --json '{{"amount_minor": 4900, "currency": "EUR", "customer": "cus_42"}}'
 Then see what happened:
-  billingctl --endpoints {endpoints} invoice history inv-7"#
+  billingctl --endpoints {endpoints} invoice explain inv-7"#
                 ),
                 None => {
                     format!("see who leads:\n  billingctl --endpoints {endpoints} cluster status")

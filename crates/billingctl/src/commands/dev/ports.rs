@@ -11,7 +11,7 @@ use crate::failure::Problem;
 /// Below the range from which Linux picks the ports of outgoing connections, so that a port is still
 /// free when its process starts again.
 const FREE_RANGE: Range<u64> = 10_000..20_000;
-/// Then the last port stays, and the check of all ports names it.
+/// For one free port.
 const TRIES_MAX: usize = 100;
 
 /// Prints as `127.0.0.1:PORT`.
@@ -21,6 +21,15 @@ pub struct Port(u16);
 impl Port {
     pub fn url(self) -> String {
         format!("http://{self}")
+    }
+
+    /// Draws ports until one has no other socket, and reserves it. `None`: all tries have failed.
+    pub fn free(env: &Env) -> Option<(Port, Reservation)> {
+        (0..TRIES_MAX).find_map(|_| {
+            let offset = env.random.next_u64() % (FREE_RANGE.end - FREE_RANGE.start);
+            let port = Port((FREE_RANGE.start + offset) as u16);
+            Some((port, Reservation::new(port, Requirement::Unbound).ok()?))
+        })
     }
 }
 
@@ -78,15 +87,13 @@ impl Ports {
             .collect()
     }
 
-    /// Replaces each port by one that no other socket has. Keep the result until
+    /// Replaces each port by one that no other socket has, if it finds one. Keep the result until
     /// [`Ports::reserve`] has returned.
     pub fn choose_free(&mut self, env: &Env) -> Vec<Reservation> {
         let choose = |port: &mut Port| {
-            (0..TRIES_MAX).find_map(|_| {
-                let offset = env.random.next_u64() % (FREE_RANGE.end - FREE_RANGE.start);
-                *port = Port((FREE_RANGE.start + offset) as u16);
-                Reservation::new(*port, Requirement::Unbound).ok()
-            })
+            let (free, reservation) = Port::free(env)?;
+            *port = free;
+            Some(reservation)
         };
         self.all().filter_map(choose).collect()
     }

@@ -1,20 +1,17 @@
 //! Asks the processes of `billingctl dev` whether they are ready.
 
-use std::{io, time::Duration};
+use std::time::Duration;
 
 use billing_client::Client;
 use billing_env::Env;
 use billing_proto::v1;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::ports::{Port, Ports};
+use super::{
+    http::{self, BAD_REQUEST, OK},
+    ports::{Port, Ports},
+};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// The start of an HTTP response, up to its status code.
-type StatusLine = [u8; 12];
-const OK: StatusLine = *b"HTTP/1.1 200";
-const BAD_REQUEST: StatusLine = *b"HTTP/1.1 400";
 
 /// Asks each endpoint in turn, and returns the status of the first that is the leader. A follower
 /// may lag behind.
@@ -52,16 +49,9 @@ pub async fn answers(env: &Env, port: Port, path: &str) {
     answers_with(env, port, path, &[OK]).await;
 }
 
-async fn answers_with(env: &Env, port: Port, path: &str, wanted: &[StatusLine]) {
-    let ask = async || -> io::Result<bool> {
-        let mut stream = env.net.connect(&port.to_string()).await?;
-        let request = format!("GET {path} HTTP/1.1\r\nHost: {port}\r\nConnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await?;
-        let mut start = StatusLine::default();
-        stream.read_exact(&mut start).await?;
-        Ok(wanted.contains(&start))
-    };
-    while !ask().await.unwrap_or(false) {
+async fn answers_with(env: &Env, port: Port, path: &str, wanted: &[u16]) {
+    let ask = || http::status(env, port, "GET", path, "");
+    while !ask().await.is_ok_and(|status| wanted.contains(&status)) {
         env.clock.sleep(POLL_INTERVAL).await;
     }
 }

@@ -5,13 +5,49 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use billing_env::Env;
 use tokio::process::Command;
 
-use super::{folder::Folder, ports::Port};
+use super::{
+    folder::Folder,
+    ports::{Port, Reservation},
+};
 use crate::{args::Dev, failure::Problem};
 
 const KEY_VARIABLE: &str = "BILLING_PROVIDER_KEY";
 const SANDBOX_KEY: &str = "sk_test_sandbox";
+const WEBHOOK_SECRET_VARIABLE: &str = "BILLING_WEBHOOK_SECRET";
+
+/// Where the sandbox sends its webhooks to the worker, and the secret that signs them. Only these
+/// two processes need either, so each start chooses both anew, and the folder stores neither.
+pub struct Webhooks {
+    port: Port,
+    secret: String,
+    _reservation: Reservation,
+}
+
+impl Webhooks {
+    /// Call it after the folder has reserved its ports, so that it takes none of them.
+    pub fn new(env: &Env) -> Result<Webhooks, Problem> {
+        let (port, reservation) =
+            Port::free(env).ok_or_else(|| Problem::failed("no port is free for webhooks", ""))?;
+        let mut secret = [0; 16];
+        env.random.fill(&mut secret);
+        Ok(Webhooks {
+            port,
+            secret: format!("whsec_{:032x}", u128::from_le_bytes(secret)),
+            _reservation: reservation,
+        })
+    }
+
+    /// Passes the address as `flag`. The secret goes into the environment, which other users cannot
+    /// read.
+    fn pass_to(&self, command: &mut Command, flag: &str) {
+        command
+            .args([flag, &self.port.to_string()])
+            .env(WEBHOOK_SECRET_VARIABLE, &self.secret);
+    }
+}
 
 /// The programs' files, and the provider's test key. With `--nodes-only`, only `node` is set.
 #[derive(Default)]
@@ -82,18 +118,21 @@ impl Programs {
 
     /// The command that starts the sandbox. It keeps its objects in a file, because the ledger
     /// refers to them.
-    pub fn sandbox(&self, folder: &Folder, port: Port) -> Command {
+    pub fn sandbox(&self, folder: &Folder, port: Port, webhooks: Option<&Webhooks>) -> Command {
         let mut command = isolated(&self.sandbox);
         command
             .args(["--listen", &port.to_string()])
             .args(["--create-payers", "all", "--state"])
-            .arg(folder.path.join("sandbox.jsonl"));
+            .arg(folder.of_sandbox());
+        if let Some(webhooks) = webhooks {
+            webhooks.pass_to(&mut command, "--webhooks-to");
+        }
         command
     }
 
     /// The command that starts the worker, with its HTTP API on `api`. It charges through
     /// `--provider-url`, or else through the sandbox.
-    pub fn worker(&self, folder: &Folder, api: Port) -> Command {
+    pub fn worker(&self, folder: &Folder, api: Port, webhooks: Option<&Webhooks>) -> Command {
         let ports = &folder.setup.ports;
         let provider_url = folder
             .setup
@@ -108,6 +147,9 @@ impl Programs {
             // The invoices of a killed worker wait until its session ends.
             .args(["--session-ttl", "3s", "--grace", "2s"])
             .env(KEY_VARIABLE, &self.key);
+        if let Some(webhooks) = webhooks {
+            webhooks.pass_to(&mut command, "--webhook-listen");
+        }
         if let Some(key) = &self.metadata_key {
             command.arg(format!("--invoice-metadata-key={key}"));
         }
