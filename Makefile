@@ -126,6 +126,15 @@ dev: ## a node, the sandbox, a worker with the HTTP API on port 7300, and the we
 	$(DEBUG_BUILD) --bin billingd --bin billingctl --bin billing-worker --bin billing-sandbox
 	@exec target/debug/billingctl dev --exit-with-parent $(ARGS)
 
+# Needs chromium and npm.
+.PHONY: pictures
+pictures: ## draw the manual's pictures from the month of `billingctl dev --sample` (PICTURES=docs/operate/page)
+	@command -v chromium >/dev/null && command -v npm >/dev/null || { echo "chromium or npm is missing: apt-get install chromium npm" >&2; exit 1; }
+	$(DEBUG_BUILD) --bin billingd --bin billingctl --bin billing-worker --bin billing-sandbox
+	install -D -m 0644 tests/process/page/package.json target/tools/page/package.json
+	npm install --silent --no-audit --no-fund --prefix target/tools/page
+	NODE_PATH='$(CURDIR)/target/tools/page/node_modules' node tests/pictures.js target/debug/billingctl '$(or $(PICTURES),docs/operate/page)'
+
 demo: debug ## charge invoices on three nodes, and kill their leader meanwhile (INVOICES=10000, or FILE=my.csv)
 	@target/debug/billing-demo charge-run $(if $(FILE),--file '$(FILE)',--invoices $(INVOICES))
 

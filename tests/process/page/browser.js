@@ -68,15 +68,12 @@ async function search(page, text) {
   await page.keyboard.press("Enter");
 }
 
-// With a `name`, also saves a picture of each width in the folder PAGE_SCREENSHOTS, if that is set.
-async function checkAccessible(page, name) {
+async function checkAccessible(page) {
   await page.waitForLoadState(); // For the style sheet.
   await page.evaluate(axe.source);
   for (const [colorScheme, width] of [["light", 1280], ["dark", 360]]) {
     await page.emulateMedia({ colorScheme });
     await page.setViewportSize({ width, height: 800 });
-    const folder = name && process.env.PAGE_SCREENSHOTS;
-    if (folder) await page.screenshot({ path: `${folder}/${name}-${width}.png`, fullPage: true });
     const found = await page.evaluate(async () => {
       const { violations } = await axe.run({ preload: false, resultTypes: ["violations"] });
       const scrolls = document.documentElement.scrollWidth > innerWidth;
