@@ -2,6 +2,7 @@
 //! network of its own.
 
 use std::{
+    collections::BTreeSet,
     fs,
     net::TcpListener,
     path::{Path, PathBuf},
@@ -246,8 +247,9 @@ async fn the_sandboxs_webhooks_reach_the_ledger_also_across_kills() -> Result<()
         .wait_for_field("card", "/balance/paid_minor", json!(5000))
         .await?;
     let delivered = fs::read_to_string(running.data.join("sandbox.jsonl.delivered"))?;
-    let debit_events = delivered.matches("payment_intent.processing").count();
-    assert!(debit_events <= 1, "an accepted event was sent again");
+    let distinct: BTreeSet<_> = delivered.lines().collect();
+    let repeats = delivered.lines().count() - distinct.len();
+    assert_eq!(repeats, 0, "the new sandbox has sent accepted events again");
     running.stop().await
 }
 

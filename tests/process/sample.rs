@@ -20,6 +20,9 @@ use crate::{
     dev::{Dev, dev},
 };
 
+/// The name of a kind of invoice, and its test.
+type Kind = (&'static str, fn(&Shown) -> bool);
+
 /// An invoice as the ledger has it.
 struct Shown {
     invoice: v1::Invoice,
@@ -67,8 +70,8 @@ async fn read_ledger(running: &Dev) -> Result<Vec<Shown>> {
         .collect()
 }
 
-/// Fails unless the sandbox has charged each invoice at most once, for the amount that transfers and
-/// credit notes had left, and `reconcile` agrees. Returns the ledger's invoices.
+/// Fails unless the sandbox has charged each invoice at most once, for the amount that transfers
+/// and credit notes had left, and `reconcile` agrees. Returns the ledger's invoices.
 async fn check_books(running: &Dev) -> Result<Vec<Shown>> {
     let ledger = read_ledger(running).await?;
     let sandbox = running.address("sandbox")?;
@@ -78,7 +81,7 @@ async fn check_books(running: &Dev) -> Result<Vec<Shown>> {
         let booked = books.invoices.remove(id).unwrap_or_default();
         let charged: Vec<_> = booked
             .iter()
-            .filter(|charge| charge.succeeded())
+            .filter(|charge| charge.succeeded() || charge.3 == "returned")
             .map(|charge| (charge.1.cast_signed(), charge.2.to_uppercase()))
             .collect();
         let whole = shown.invoice.amount_minor;
@@ -116,7 +119,6 @@ fn check_kinds(ledger: &[Shown]) {
     assert!(count(|shown| shown.is(Status::Paid)) > 270);
     let currencies: BTreeSet<_> = ledger.iter().map(|shown| &shown.invoice.currency).collect();
     assert_eq!(currencies.len(), 2);
-    type Kind = (&'static str, fn(&Shown) -> bool);
     let kinds: [Kind; 13] = [
         ("not due yet", |shown| {
             shown.is(Status::Pending) && shown.state.attempts == 0

@@ -90,9 +90,9 @@ struct Args {
     /// Idempotency keys are not kept.
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
-    /// Send webhooks over plain HTTP to this address, such as a worker's --webhook-listen. Signs them
-    /// with the variable BILLING_WEBHOOK_SECRET, and repeats each until it is accepted. With --state,
-    /// the file STATE.delivered lists the accepted events.
+    /// Send webhooks over plain HTTP to this address, such as a worker's --webhook-listen. Signs
+    /// them with the variable BILLING_WEBHOOK_SECRET, and repeats each until it is accepted. With
+    /// --state, the file STATE.delivered lists the accepted events.
     #[arg(long, value_name = "HOST:PORT")]
     webhooks_to: Option<String>,
 

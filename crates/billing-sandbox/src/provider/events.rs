@@ -24,9 +24,9 @@ impl Provider {
         events.into_iter().map(|event| event.body).collect()
     }
 
-    /// Returns at most `limit` events whose keys are not in `reported`, and adds their keys. Derives
-    /// the events from the current state, so a status that began and ended between two calls has no
-    /// event.
+    /// Returns at most `limit` events whose keys are not in `reported`, and adds their keys.
+    /// Derives the events from the current state, so a status that began and ended between two
+    /// calls has no event.
     pub fn new_events(&self, reported: &mut HashSet<String>, limit: usize) -> Vec<Event> {
         let mut events = Vec::new();
         let json_of = |kind, position| self.return_json(kind, position);

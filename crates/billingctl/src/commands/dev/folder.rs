@@ -51,9 +51,9 @@ pub struct Folder {
 
 impl Folder {
     /// Opens or creates the folder, locks it, and reserves its ports. With `--source` and no
-    /// `--data`, it is temporary. Deletes the ledger and the sandbox's payments of a first start with
-    /// a worker that never got ready. Fails if the folder is in use or does not fit the arguments,
-    /// or if a port is in use.
+    /// `--data`, it is temporary. Deletes the ledger and the sandbox's payments of a first start
+    /// with a worker that never got ready. Fails if the folder is in use or does not fit the
+    /// arguments, or if a port is in use.
     pub fn open(args: &Dev, env: &Env) -> Result<Folder, Problem> {
         // A rehearsal on an earlier one's ledger would find its rows paid already.
         let temporary = (args.data.is_none() && args.source.is_some())

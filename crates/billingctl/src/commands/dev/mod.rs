@@ -106,7 +106,7 @@ struct Stack {
 }
 
 impl Stack {
-    /// Starts all processes, and starts those again that somebody kills.
+    /// Starts all processes, and starts those again that are killed from outside.
     async fn serve(
         &mut self,
         context: &mut Context<'_, '_>,

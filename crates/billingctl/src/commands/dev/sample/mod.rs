@@ -45,8 +45,8 @@ impl Sample {
         }
     }
 
-    /// Submits the invoices to an empty ledger, with the transfers, credit notes and payment methods
-    /// that precede their first charge. No worker may run yet: it would charge too early.
+    /// Submits the invoices to an empty ledger, with the transfers, credit notes and payment
+    /// methods that precede their first charge. No worker may run yet: it would charge too early.
     pub async fn submit(&self) -> Result<(), Problem> {
         let invoices = self.sales.iter().map(|sale| self.invoice(sale));
         let invoices = invoices.collect::<Result<Vec<_>, _>>()?;
@@ -89,8 +89,8 @@ impl Sample {
         Ok(())
     }
 
-    /// Plays the events after the first attempt, and waits until the ledger shows them. `payment` is
-    /// the PaymentIntent, if that attempt has paid.
+    /// Plays the events after the first attempt, and waits until the ledger shows them. `payment`
+    /// is the PaymentIntent, if that attempt has paid.
     async fn finish_story(&self, sale: &Sale, payment: &str, sandbox: Port) -> Result<(), Problem> {
         let at_sandbox = async |path: &str, form: &str| match http::status(
             self.client.env(),
@@ -159,8 +159,8 @@ impl Sample {
         ))
     }
 
-    /// Reads the invoices until `is_wanted` holds for all, and returns them in the same order. Fails
-    /// after [`STEP_WAIT_MAX`], and names an invoice that is behind.
+    /// Reads the invoices until `is_wanted` holds for all, and returns them in the same order.
+    /// Fails after [`STEP_WAIT_MAX`], and names an invoice that is behind.
     async fn wait_for(
         &self,
         sales: &[Sale],
