@@ -39,6 +39,7 @@ mod recover;
 mod restore;
 mod results;
 mod roles;
+mod sample;
 mod source;
 mod tls;
 mod traces;
