@@ -28,7 +28,7 @@ use serde_json::{Value, json};
 use crate::common::{billingctl, command};
 
 /// The flags of `make cluster`.
-pub const MAKE_CLUSTER: &str = "--nodes-only --nodes 3";
+const MAKE_CLUSTER: &str = "--nodes-only --nodes 3";
 
 /// `billingctl dev` after it has said that it is ready.
 pub struct Dev {

@@ -55,7 +55,11 @@ impl fmt::Display for Mistake {
             Self::NoCurrency => f.write_str("the currency of the invoice is not known yet"),
             Self::Amount(what) => f.write_str(what),
             Self::Date(error) => write!(f, "date: {error}"),
-            Self::FutureDate(at) => write!(f, "date is in the future: {at}"),
+            Self::FutureDate(at) => write!(
+                f,
+                "date is in the future: {}",
+                crate::text::date(&at.to_string())
+            ),
             Self::Struck { reference } => write!(f, "{reference} was struck"),
             Self::Recorded { reference, amount } => {
                 write!(f, "{reference} is recorded already, with {amount}")
