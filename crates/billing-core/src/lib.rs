@@ -40,7 +40,7 @@ pub use ledger::audit::{
 };
 pub use ledger::{
     Archived, BadSnapshot, Broken, Config, Group, InvoiceFilter, Ledger, Listing, SearchKey, Sums,
-    Total,
+    Total, Workload,
 };
 pub use money::Money;
 pub use order::OrderView;

@@ -25,6 +25,15 @@ impl InvoiceFacts {
         self.bill.is_some()
     }
 
+    /// Whether a client only uses the id as a lock: it has no debt, money or charge attempt.
+    pub fn is_only_leased(&self) -> bool {
+        self.status == Some(InvoiceStatus::Processing)
+            && !self.is_submitted()
+            && !self.awaits_debt()
+            && self.entries.is_empty()
+            && self.last_account.is_none()
+    }
+
     /// Returns the customer's id. Empty if the invoice was never submitted.
     pub fn customer_id(&self) -> &str {
         self.bill.as_ref().map_or("", |bill| bill.customer.as_str())
@@ -57,7 +66,7 @@ impl InvoiceFacts {
     pub fn retry_method(&self) -> String {
         match self.named_method() {
             Some(method) => format!("{method}, which the application named"),
-            None if self.open_attempt.is_some() => "that of the open attempt".into(),
+            None if self.open_attempt.is_some() => "that of the open charge".into(),
             None if self.order.is_some() => DEFAULT_METHOD.into(),
             None if self.awaits_call() => "none, until the application asks for the charge".into(),
             None => "that of the row or the payers file, or else the customer's default".into(),

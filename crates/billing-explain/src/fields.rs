@@ -343,7 +343,11 @@ pub fn lines(
         let entries = state.entries.iter();
         lines.extend(entries.map(|entry| (kind_name(entry.kind), entry_line(entry, zone))));
     }
-    lines.push(("attempts", state.attempts.to_string()));
+    let attempts = match reader {
+        Reader::Person => state.charge_attempts().to_string(),
+        Reader::Program => state.attempts.to_string(),
+    };
+    lines.push(("attempts", attempts));
     match &state.invoice_message().open_attempt {
         Some(attempt) => lines.extend(attempt_lines(attempt)),
         None => lines.push((

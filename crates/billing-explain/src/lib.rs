@@ -3,6 +3,7 @@
 
 mod advice;
 pub mod attempt;
+pub mod audience;
 pub mod balance;
 pub mod csv;
 pub mod decline;

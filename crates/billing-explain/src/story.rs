@@ -1,16 +1,19 @@
-//! The state and the audit records of an invoice as sentences for a support person. Leaves out
-//! leases, tokens and keys.
+//! The state and the audit records of an invoice as sentences for a clerk. They say "billingd"
+//! and "charge", and leave out workers, attempts, leases, tokens and keys.
 
-use billing_core::{AuditEvent, AuditRecord, CHAIN_START, EntryKind, FencingToken, Resolution};
+use billing_core::{
+    AuditEvent, AuditRecord, CHAIN_START, EntryKind, FencingToken, Resolution, ReviewReason,
+};
 use billing_proto::note::review_reason;
 use billing_proto::v1::{self, InvoiceStatus, NextStepKind};
 use jiff::tz::TimeZone;
 
 use crate::advice::advice_for;
+use crate::audience::Audience;
 use crate::decline::{self, Remedy, last_decline};
 use crate::facts::InvoiceFacts;
 use crate::invoice::{due, is_by_bank};
-use crate::schedule::next_attempt;
+use crate::schedule::{next_attempt, next_attempt_in_ms};
 use crate::text::{customer_name, local, local_stamp, money, span};
 
 /// The gate's code for an attempt that waits for the customer to complete 3-D Secure.
@@ -40,10 +43,20 @@ impl Event {
 /// Turns audit records into sentences, oldest first. Leaves out the records that make no difference
 /// to the customer, and merges equal sentences in a row. `currency` is the invoice's.
 pub fn events(records: &[v1::AuditRecord], currency: &str, zone: &TimeZone) -> Vec<Event> {
+    events_for(Audience::Operator, records, currency, zone)
+}
+
+/// As [`events`], with the reasons of workers as this audience reads them.
+pub fn events_for(
+    audience: Audience,
+    records: &[v1::AuditRecord],
+    currency: &str,
+    zone: &TimeZone,
+) -> Vec<Event> {
     let mut events: Vec<Event> = Vec::new();
     for record in records {
         let text = match AuditRecord::from_canonical(&record.canonical, CHAIN_START) {
-            Ok(decoded) => sentence(decoded, currency, zone),
+            Ok(decoded) => sentence(audience, decoded, currency, zone),
             // A newer server has kinds of records that this program cannot decode.
             Err(_) => Some(format!("{}: {}", record.what, record.detail)),
         };
@@ -76,8 +89,13 @@ fn citing(sentence: &str, words: Option<impl ToString>) -> String {
 }
 
 /// None: the record makes no difference to the customer.
-fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<String> {
-    const UNPROVEN: &str = " An earlier request could still succeed, so the attempt stayed open.";
+fn sentence(
+    audience: Audience,
+    record: AuditRecord,
+    currency: &str,
+    zone: &TimeZone,
+) -> Option<String> {
+    const UNPROVEN: &str = " An earlier request could still succeed, so the charge stayed open.";
     Some(match record.what {
         AuditEvent::Submitted {
             customer,
@@ -94,8 +112,8 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
             let sum = money(amount.get().into(), currency.as_str());
             format!("The invoice was corrected. Its amount was then {sum}.")
         }
-        AuditEvent::Begun => "A worker began a charge.".into(),
-        AuditEvent::TakenOver => "A worker continued the same charge.".into(),
+        AuditEvent::Begun => "A charge began.".into(),
+        AuditEvent::TakenOver => "The same charge was continued.".into(),
         // Without a lease, the report may be an operator's. Then `Resolved` follows and says so.
         AuditEvent::Charged { reference } if record.token == FencingToken::NONE => {
             format!("Payment {reference} was recorded.")
@@ -117,22 +135,23 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
                 // The provider's message addresses the cardholder.
                 format!("The provider declined the charge ({code}).")
             } else {
+                let reason = reason.map(|reason| audience.reason(reason.as_str()));
                 citing(&format!("The charge was not made ({code})"), reason)
             };
             let next = match (proven, retry_in) {
                 (false, _) => UNPROVEN.into(),
                 (true, Some(wait)) => {
-                    format!(" The next attempt was set for {} later.", span(wait.get()))
+                    format!(" A retry was set for {} later.", span(wait.get()))
                 }
                 (true, None) => String::new(),
             };
             what + &next
         }
         AuditEvent::LookedUpNone { counts: true } => {
-            "A worker asked the provider, which had no payment.".into()
+            "billingd asked the provider, which had no payment.".into()
         }
         AuditEvent::LookedUpNone { counts: false } => {
-            "A worker asked the provider, which had no payment yet.".into()
+            "billingd asked the provider, which had no payment yet.".into()
         }
         AuditEvent::ObjectCancelled { object } => {
             format!("Payment {object} was cancelled at the provider.")
@@ -141,15 +160,20 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
             "The provider was still processing the payment. The next check was set for {}.",
             local(expected_by.0, zone)
         ),
-        AuditEvent::Unknown { detail } => citing("The provider gave no clear answer", detail),
-        AuditEvent::Postponed { reason } => citing("A worker put the charge off", Some(reason)),
-        AuditEvent::LeaseExpired { holder } | AuditEvent::SessionLost { holder, .. } => {
-            format!("Worker {holder} stopped before it had finished.")
-        }
-        AuditEvent::ForceReleased { reason, holder } => citing(
-            &format!("An operator took the invoice from worker {holder}"),
-            Some(reason),
+        AuditEvent::Unknown { detail } => citing(
+            "The provider gave no clear answer",
+            detail.map(|detail| audience.reason(detail.as_str())),
         ),
+        AuditEvent::Postponed { reason } => citing(
+            "The charge was put off",
+            Some(audience.reason(reason.as_str())),
+        ),
+        AuditEvent::LeaseExpired { .. } | AuditEvent::SessionLost { .. } => {
+            "The work on the invoice was interrupted.".into()
+        }
+        AuditEvent::ForceReleased { reason, .. } => {
+            citing("An operator stopped the work on the invoice", Some(reason))
+        }
         AuditEvent::Resolved { verdict, evidence } => {
             let decision = match verdict {
                 Resolution::Charged(charged) => {
@@ -167,7 +191,7 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
             reference,
             evidence,
         } => citing(
-            &format!("Entry {reference} was struck, so it no longer counts"),
+            &format!("Entry {reference} was voided, so it no longer counts"),
             Some(evidence),
         ),
         AuditEvent::ObjectForgotten { object, evidence } => citing(
@@ -177,12 +201,18 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
         AuditEvent::WithdrawalAsked { reason } => {
             citing("An operator asked to cancel the open payment", reason)
         }
-        AuditEvent::InvoiceCancelled { reason } => citing("The invoice was cancelled", reason),
+        AuditEvent::InvoiceCancelled { reason } => citing(
+            "The invoice was cancelled",
+            reason.map(|reason| audience.reason(reason.as_str())),
+        ),
         AuditEvent::Requeued { reason } => citing("The invoice was reopened for charging", reason),
-        AuditEvent::RetriedNow { reason } => citing("The next attempt was brought forward", reason),
+        AuditEvent::RetriedNow { reason } => citing("The retry was brought forward", reason),
         AuditEvent::PutInReview { reason } => {
             let reason = review_reason(reason);
-            format!("The invoice was set aside for an operator: {reason}.")
+            format!(
+                "The invoice was set aside for review: {}.",
+                plain_cause(&reason)
+            )
         }
         AuditEvent::EntryRecorded {
             id,
@@ -202,15 +232,18 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
                     format!("Refund {id} gave back {sum} of payment {payment}.")
                 }
                 EntryKind::Dispute { payment } => {
-                    format!("The bank took back {sum} of payment {payment} ({id}).")
+                    format!("A chargeback took back {sum} of payment {payment} ({id}).")
                 }
             }
         }
         AuditEvent::RowChanged { open: 0 } => {
-            "The table showed that nothing was open any more.".into()
+            "Your database showed that nothing was open any more.".into()
         }
         AuditEvent::RowChanged { open } => {
-            format!("The table showed {} as open.", money(open.into(), currency))
+            format!(
+                "Your database showed {} as open.",
+                money(open.into(), currency)
+            )
         }
         AuditEvent::AttemptOutdated => {
             "The open amount changed during a charge, so that charge had to be cancelled.".into()
@@ -232,10 +265,10 @@ fn sentence(record: AuditRecord, currency: &str, zone: &TimeZone) -> Option<Stri
         }
         AuditEvent::ChargeRequested => "An application asked for the charge.".into(),
         AuditEvent::CustomerAttemptOpened => {
-            "The customer was offered to pay, so retries waited.".into()
+            "The customer got a payment form, so retries waited.".into()
         }
         AuditEvent::Paid => "The invoice was closed as paid.".into(),
-        AuditEvent::Failed => "Automatic attempts ended.".into(),
+        AuditEvent::Failed => "Automatic charging ended.".into(),
         AuditEvent::Acquired { .. }
         | AuditEvent::Released { .. }
         | AuditEvent::LeaseEnded { .. }
@@ -271,24 +304,26 @@ pub fn summary(state: &InvoiceFacts) -> Vec<String> {
             sent.map(due).unwrap_or_default()
         ),
     }];
-    sentences.push(status_sentence(state));
+    sentences.push(status_sentence(Audience::Operator, state));
     sentences.extend(balance_sentences(state));
     if state.receipts().any(|entry| entry.test) {
         sentences.push("It has a payment in test mode, which moves no real money.".into());
     } else if state.newest_account().is_some_and(|account| !account.live) {
-        sentences.push("The last charge attempt used test mode, which moves no real money.".into());
+        sentences.push("The last charge used test mode, which moves no real money.".into());
     }
     sentences
 }
 
-fn status_sentence(state: &InvoiceFacts) -> String {
+/// Says in a sentence or two where the invoice stands, and why.
+pub fn status_sentence(audience: Audience, state: &InvoiceFacts) -> String {
     match state.api_status() {
         InvoiceStatus::Pending | InvoiceStatus::Processing | InvoiceStatus::Failed => {
             let unpaid = match state.sums().paid {
                 0 => "It is not paid",
                 _ => "It is paid in part",
             };
-            let mut sentences = vec![citing(unpaid, decline::other_reason(state))];
+            let reason = decline::other_reason(state).map(|reason| audience.reason(reason));
+            let mut sentences = vec![citing(unpaid, reason)];
             sentences.extend(decline::sentence(state));
             sentences.join(" ")
         }
@@ -300,11 +335,12 @@ fn status_sentence(state: &InvoiceFacts) -> String {
             "A charge has no clear outcome yet. The customer may have paid.".into()
         }
         InvoiceStatus::Waiting if state.awaits_debt() => {
-            "Its entries wait for the invoice. Until then nothing is charged or refunded.".into()
+            format!(
+                "{} Until then nothing is charged or refunded.",
+                waits_for(state)
+            )
         }
-        InvoiceStatus::Waiting => {
-            "The provider is processing the payment. A bank debit takes days.".into()
-        }
+        InvoiceStatus::Waiting => waits_for(state).into(),
         InvoiceStatus::Paid => match state.payment_ids().as_slice() {
             [] => "It is paid.".into(),
             [only] => citing("It is paid. The payment's reference is", Some(*only)),
@@ -316,23 +352,47 @@ fn status_sentence(state: &InvoiceFacts) -> String {
     }
 }
 
+/// Says why an invoice is WAITING. The status alone does not mean that money is on its way.
+pub fn waits_for(state: &InvoiceFacts) -> &'static str {
+    if state.awaits_debt() {
+        "Its entries wait for the invoice."
+    } else if state.has_payment_form() {
+        "The customer has a payment form. No payment is known yet."
+    } else {
+        "The provider is processing the payment. That can take days."
+    }
+}
+
+/// Replaces the one cause of a review that the ledger words in its own terms. Released clients read
+/// those words in the invoice's note, so they stay there.
+fn plain_cause(cause: &str) -> &str {
+    if cause == ReviewReason::AttemptNotOpen.to_string() {
+        "a payment arrived that billingd did not expect"
+    } else {
+        cause
+    }
+}
+
 /// Says why an invoice is in REVIEW, beginning in lower case and with a full stop.
 pub fn question(state: &InvoiceFacts) -> String {
     let step = state.step().unwrap_or_default();
     let entry = step.entry_id();
     let other = step.other_invoice_id();
-    let is_counted = "it is not known whether the table's open amount counts";
+    let is_counted = "it is not known whether the open amount in your database counts";
     match step.kind {
         NextStepKind::Refund if step.amount > 0 => format!(
             "the customer has paid {} too much.",
             state.amount_text(state.sums().to_refund.cast_signed())
         ),
         NextStepKind::ListPayment => format!("{is_counted} payment {entry}."),
-        NextStepKind::CheckDispute => format!("{is_counted} dispute {entry}."),
+        NextStepKind::CheckDispute => format!("{is_counted} chargeback {entry}."),
         NextStepKind::SplitPayment => format!("\"{entry}\" may also pay invoice {other}."),
         NextStepKind::TakeShare => format!("\"{entry}\" of invoice {other} may pay it too."),
         // The rest of the note repeats the balance.
-        _ => format!("{}.", state.note.split("; ").next().unwrap_or_default()),
+        _ => {
+            let cause = state.note.split("; ").next().unwrap_or_default();
+            format!("{}.", plain_cause(cause))
+        }
     }
 }
 
@@ -360,7 +420,7 @@ fn balance_sentences(state: &InvoiceFacts) -> Vec<String> {
     };
     let parts = [
         ("Credit notes lower it by", balance.credited),
-        ("The bank has taken back", balance.disputed),
+        ("Chargebacks have taken back", balance.disputed),
         ("The paid amount is", paid),
         ("Refunds have given back", balance.refunded),
         ("The open amount is", open),
@@ -388,12 +448,12 @@ pub fn open_at_provider(state: &InvoiceFacts) -> Option<String> {
             _ => String::new(),
         };
         return Some(format!(
-            "A worker cancels {payment} at the provider, unless the money has moved already.{then}"
+            "billingd cancels {payment} at the provider, unless the money has moved already.{then}"
         ));
     }
     state.closing_object.then(|| {
         format!(
-            "A worker has yet to cancel {payment} at the provider. \
+            "billingd has yet to cancel {payment} at the provider. \
              Until then the customer can complete it."
         )
     })
@@ -402,7 +462,10 @@ pub fn open_at_provider(state: &InvoiceFacts) -> Option<String> {
 /// What happens next, or what an operator can do. `remedy` ends the sentence for an invoice that
 /// is FAILED or CANCELLED: it names a command or a button.
 pub fn next_step(state: &InvoiceFacts, now_ms: u64, zone: &TimeZone, remedy: &str) -> String {
-    let when = next_attempt(state, now_ms, zone);
+    let when = match next_attempt_in_ms(state, now_ms) {
+        Some(0) => "as soon as possible".to_owned(),
+        _ => next_attempt(state, now_ms, zone),
+    };
     let hint = match (last_decline(state), state.object_id()) {
         _ if state.closing_object || state.lost_a_payment() => "",
         (Some(AWAITS_CUSTOMER), object) if !object.is_empty() => {
@@ -411,7 +474,8 @@ pub fn next_step(state: &InvoiceFacts, now_ms: u64, zone: &TimeZone, remedy: &st
         (Some(AWAITS_CUSTOMER), _) => "The customer has abandoned 3-D Secure. ",
         _ => match decline::remedy(state) {
             Some(Remedy::PayNow) => {
-                "Ask the customer to use \"pay now\" on your site. A retry of this card fails again. "
+                "Ask the customer to pay on your site or by transfer. A retry of this card fails \
+                 again. "
             }
             Some(Remedy::OtherMethod) => "Ask the customer for another payment method. ",
             Some(Remedy::Retry) | None => "",
@@ -428,45 +492,45 @@ pub fn next_step(state: &InvoiceFacts, now_ms: u64, zone: &TimeZone, remedy: &st
         }
         _ if state.is_withdrawn() => return open_at_provider(state).unwrap_or_default(),
         InvoiceStatus::Pending if state.awaits_call() => {
-            format!("{hint}No attempt follows until the application asks for the charge.")
+            format!("{hint}No charge follows until the application asks for the charge.")
         }
         InvoiceStatus::Pending if state.closing_object => {
-            format!("After that, the next attempt follows {when}.")
+            format!("After that, the next charge follows {when}.")
         }
-        InvoiceStatus::Pending => format!("{hint}The next attempt follows {when}."),
+        InvoiceStatus::Pending => format!("{hint}The next charge follows {when}."),
         InvoiceStatus::Processing | InvoiceStatus::Charging => {
-            "A worker has the invoice now. Look again in a minute.".into()
+            "The invoice is being worked on. Look again in a minute.".into()
         }
         InvoiceStatus::InDoubt => {
-            format!("A worker asks the provider {when}. Do not ask the customer to pay again.")
+            format!("billingd asks the provider {when}. Do not ask the customer to pay again.")
         }
         InvoiceStatus::Waiting if state.has_payment_form() => {
-            "The customer has a payment form. If no payment comes, a worker cancels it, \
-             and the earlier status returns."
-                .into()
+            "If no payment comes, billingd closes the form, and the earlier status returns.".into()
         }
         InvoiceStatus::Waiting => {
-            "A worker asks the provider for the outcome. Do not ask the customer to pay again."
+            "billingd asks the provider for the outcome. Do not ask the customer to pay again."
                 .into()
         }
         InvoiceStatus::Paid => "billingd does not charge the customer again.".into(),
         InvoiceStatus::Failed if state.sums().disputed > 0 => format!(
-            "No attempt follows. Ask the customer why the money went back. To charge {} again: {remedy}",
+            "No charge follows. Ask the customer why the money went back. To charge {} again: {remedy}",
             state.amount_text(state.open_minor())
         ),
         InvoiceStatus::Failed if state.lost_a_payment() => format!(
-            "No attempt follows. The customer may have been refunded. If the amount is still owed: {remedy}"
+            "No charge follows. The customer may have been refunded. If the amount is still owed: {remedy}"
         ),
         InvoiceStatus::Failed if decline::remedy(state) == Some(Remedy::PayNow) => {
-            format!("{hint}No attempt follows.")
+            format!("{hint}No charge follows.")
         }
         InvoiceStatus::Failed => {
-            format!("{hint}No attempt follows. When the cause is corrected: {remedy}")
+            format!("{hint}No charge follows. When the cause is corrected: {remedy}")
         }
         InvoiceStatus::Cancelled if state.source.is_some() => {
-            format!("No attempt follows. If its row is open and should be charged: {remedy}")
+            format!(
+                "No charge follows. If it is open in your database and should be charged: {remedy}"
+            )
         }
-        InvoiceStatus::Cancelled => format!("No attempt follows. To charge it after all: {remedy}"),
+        InvoiceStatus::Cancelled => format!("No charge follows. To charge it after all: {remedy}"),
         InvoiceStatus::Unspecified => "Use the billingctl of the cluster's version.".into(),
     };
     match open_at_provider(state) {

@@ -146,6 +146,10 @@ addEventListener("input", ({ target }) => {
   button.textContent = "Show the new balance";
 });
 
+// The answer to a form, such as its new balance, must not stay in the browser's history as a POST.
+// It is never cached, so Back would end at an error page. Now Back and Reload ask for a new form.
+if (document.querySelector("form.dialog")) history.replaceState(null, "", location.href);
+
 const zoneWasKnown = shareTimeZone();
 if (byId("connection")) keepFresh(!zoneWasKnown);
 

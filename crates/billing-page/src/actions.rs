@@ -1,5 +1,5 @@
-//! The operator's actions: when the web UI offers each, and which ones answer an invoice's next
-//! step. The ledger has the rules about money, and may still refuse an action.
+//! The operator's actions: for which invoices each has a form, and which ones answer an invoice's
+//! next step. The ledger has the rules about money, and may still refuse an action.
 
 use billing_core::Owner;
 use billing_explain::decline::{self, Remedy};
@@ -16,6 +16,8 @@ pub enum Action {
     /// Allows charges after a bootstrap or restore.
     Allow,
     Retry,
+    /// A retry after a decline that only another payment method can overcome.
+    RetryWithNewMethod,
     RetryWithDefault,
     Requeue,
     /// Resolves the open attempt: the provider has its payment.
@@ -42,11 +44,12 @@ pub enum Action {
 }
 
 impl Action {
-    pub const ALL: [Action; 20] = [
+    pub const ALL: [Action; 21] = [
         Action::Pause,
         Action::Resume,
         Action::Allow,
         Action::Retry,
+        Action::RetryWithNewMethod,
         Action::RetryWithDefault,
         Action::Requeue,
         Action::Charged,
@@ -71,7 +74,7 @@ impl Action {
             Action::Pause => "pause",
             Action::Resume => "resume",
             Action::Allow => "allow",
-            Action::Retry => "retry",
+            Action::Retry | Action::RetryWithNewMethod => "retry",
             Action::RetryWithDefault => "retry-default",
             Action::Requeue => "requeue",
             Action::Charged | Action::Keep | Action::Confirm => "charged",
@@ -119,6 +122,12 @@ impl Action {
         )
     }
 
+    /// Whether it ends the wait before the invoice's next attempt.
+    pub fn is_retry(self) -> bool {
+        use Action::{Retry, RetryWithDefault, RetryWithNewMethod};
+        matches!(self, Retry | RetryWithNewMethod | RetryWithDefault)
+    }
+
     pub fn records_payment(self) -> bool {
         matches!(self, Action::Charged | Action::MarkPaid | Action::Transfer)
     }
@@ -143,7 +152,7 @@ impl Action {
         }
     }
 
-    /// Whether the web UI offers this action for the invoice.
+    /// Whether this action has a form for the invoice. [`crate::offers`] decides about its button.
     pub fn fits(self, state: &InvoiceFacts) -> bool {
         use InvoiceStatus::{Cancelled, Failed, Review, Waiting};
         let status = state.api_status();
@@ -156,12 +165,19 @@ impl Action {
         let may_retry =
             owed && (matches!(status, Failed | Waiting) || state.next_attempt_in_ms > 0);
         let names_method = attempt.is_none() && state.named_method().is_some();
+        let remedy = decline::remedy(state).filter(|_| attempt.is_none());
         let is_next = next_actions(state).contains(&self);
         let has_choice = !self.choices(state).is_empty();
         match self {
             Action::Pause | Action::Resume | Action::Allow => false,
-            Action::Retry => {
-                may_retry && !(names_method && decline::remedy(state) == Some(Remedy::PayNow))
+            Action::Retry => match remedy {
+                None | Some(Remedy::Retry) => may_retry,
+                Some(Remedy::PayNow) => may_retry && !names_method,
+                Some(Remedy::OtherMethod) => false,
+            },
+            // A retry would charge the method that the application has named.
+            Action::RetryWithNewMethod => {
+                may_retry && remedy == Some(Remedy::OtherMethod) && !names_method
             }
             Action::RetryWithDefault => may_retry && names_method,
             Action::Requeue if step.kind == NextStepKind::CheckDispute => true,
@@ -194,8 +210,8 @@ impl Action {
     }
 }
 
-/// Returns the actions that answer the ledger's next step, or else a decline. The caller must still
-/// check [`Action::fits`].
+/// Returns the actions that answer the ledger's next step, or else the usual way to settle an open
+/// invoice. The caller must still check [`Action::fits`].
 pub fn next_actions(state: &InvoiceFacts) -> &'static [Action] {
     use Action::{
         Cancel, Charged, Confirm, Counted, Credit, Keep, NotCharged, Refund, Requeue, Retry,
@@ -204,8 +220,9 @@ pub fn next_actions(state: &InvoiceFacts) -> &'static [Action] {
     let Some(step) = state.step() else {
         return match decline::remedy(state) {
             Some(Remedy::Retry) => &[Retry, RetryWithDefault],
-            Some(Remedy::OtherMethod) => &[RetryWithDefault],
-            Some(Remedy::PayNow) | None => &[],
+            Some(Remedy::OtherMethod | Remedy::PayNow) => &[Transfer],
+            None if state.open_minor() == 0 || state.open_attempt.is_some() => &[],
+            None => &[Transfer],
         };
     };
     // Only its owner corrects a debt.

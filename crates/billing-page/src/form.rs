@@ -48,7 +48,10 @@ impl From<Mistake> for ActionError {
     fn from(mistake: Mistake) -> ActionError {
         ActionError::Invalid(match mistake {
             Mistake::NoCurrency => "Name the currency in the amount, such as 30.00 EUR".into(),
-            Mistake::Struck { .. } | Mistake::Recorded { .. } => {
+            Mistake::Struck { reference } => {
+                format!("The reference {reference} was voided. A new entry needs a new one")
+            }
+            Mistake::Recorded { .. } => {
                 format!("The reference {mistake}. A new entry needs a new one")
             }
             mistake => mistake.to_string(),
@@ -182,7 +185,7 @@ impl Form {
         };
         Ok(match action {
             Action::Pause | Action::Resume | Action::Allow => return Err(ActionError::Stale),
-            Action::Retry => Change::RetryInvoice(retry),
+            Action::Retry | Action::RetryWithNewMethod => Change::RetryInvoice(retry),
             Action::RetryWithDefault => {
                 let mut request = v1::RetryWithDefaultMethodRequest::default();
                 request.retry = Some(retry);
@@ -203,7 +206,7 @@ impl Form {
             })),
             Action::Counted => {
                 let row = row_counting(state.message(), &self.entry)
-                    .map_err(|_| invalid("Only the table can answer for this payment"))?;
+                    .map_err(|_| invalid("Only your database can answer for this payment"))?;
                 let mut request = v1::ReportRowsRequest::default();
                 request.source = state.source_id().to_owned();
                 request.rows = vec![row];
@@ -330,7 +333,7 @@ impl Form {
         }
         if action == Action::Charged && !object.is_empty() && object != typed.as_str() {
             found.push(format!(
-                "The open attempt pays through {object}, not through {typed}."
+                "The open charge pays through {object}, not through {typed}."
             ));
         }
         if action == Action::Refund && state.is_at_stripe(&self.entry) {

@@ -1,32 +1,43 @@
 //! The web UI of a node: the charge run, its invoices, and the actions of the operator.
 //!
 //! The web UI is a gRPC client of its own node, and calls it with the viewer's identity. So the
-//! node checks the roles, and the audit log names the viewer. See docs/operate/page.md.
+//! node checks the roles, and the audit log names the viewer. See docs/reference/web-ui.md.
 
 mod actions;
 mod api;
 mod download;
 mod form;
 mod guard;
+mod offers;
 mod perform;
 mod progress;
 mod routes;
+mod row;
 mod selection;
 mod sign_ins;
 mod views;
 mod visit;
+mod words;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use billing_core::{WallTime, Workload};
 use billing_env::Env;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tonic::Status;
 
 pub use api::NodeApi;
 
 /// Whether this node reaches each other member, by node id. A missing id means "not known yet".
 pub type Reach = watch::Receiver<BTreeMap<u64, bool>>;
+
+/// Counts the invoices in the node's own copy of the ledger, at the given time. No gRPC call says
+/// how many invoices are due.
+pub type CountInvoices =
+    Box<dyn Fn(WallTime) -> BoxFuture<'static, Result<Workload, Status>> + Send + Sync>;
 
 /// How browsers reach the web UI.
 #[derive(Clone)]
@@ -42,6 +53,7 @@ pub struct Options {
 struct Site {
     node: NodeApi,
     reach: Reach,
+    count_invoices: CountInvoices,
     env: Env,
     options: Options,
     sign_ins: Mutex<sign_ins::SignIns>,
@@ -51,13 +63,28 @@ struct Site {
     action_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
+impl Site {
+    /// Counts the invoices now. Checks no role, so the caller must have read the node's status in
+    /// the viewer's name.
+    async fn workload(&self) -> Result<Workload, Status> {
+        (self.count_invoices)(WallTime(self.env.clock.wall_ms())).await
+    }
+}
+
 /// Serves the web UI on all paths. Each request must have a [`billing_access::Origin`] extension.
 ///
 /// Spawns a task that samples the invoice counts until the router is dropped.
-pub fn router(node: NodeApi, reach: Reach, env: Env, options: Options) -> axum::Router {
+pub fn router(
+    node: NodeApi,
+    reach: Reach,
+    count_invoices: CountInvoices,
+    env: Env,
+    options: Options,
+) -> axum::Router {
     let site = Arc::new(Site {
         node,
         reach,
+        count_invoices,
         env,
         options,
         sign_ins: Mutex::default(),

@@ -56,7 +56,7 @@ fn read_failed(status: Status) -> ActionError {
 }
 
 fn no_answer() -> Status {
-    Status::deadline_exceeded("the cluster did not answer")
+    Status::deadline_exceeded("billingd did not answer")
 }
 
 /// Returns two hashes of what a form shows, joined by a dot: that of the invoice, and that of the
@@ -113,9 +113,8 @@ pub async fn preview(
         .map(|(old, new)| (old.into(), new.into()))
         .collect();
     // A retry may change only the time of the next attempt.
-    let is_retry = matches!(action, Action::Retry | Action::RetryWithDefault);
     let is_same = |(old, new): &(_, _)| invoice_version(old) == invoice_version(new);
-    if !is_retry && preview.iter().all(is_same) {
+    if !action.is_retry() && preview.iter().all(is_same) {
         Err(ActionError::NoEffect)
     } else {
         Ok(preview)

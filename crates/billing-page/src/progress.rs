@@ -1,8 +1,9 @@
 //! Derives the current run and its pace from samples of the invoice counts. The ledger knows no
 //! runs, and its counts include all earlier months.
 //!
-//! The pace is the invoices processed in the last minute. An invoice that waits for its retry counts
-//! as processed until the retry is due, so 100% means that workers are idle, not that all is paid.
+//! An invoice is open while a worker can act on it, and otherwise processed. An invoice before its
+//! due date is not in the run. So 100% means that workers are idle, not that all is paid. The pace
+//! is the invoices processed in the last minute.
 
 use std::collections::VecDeque;
 use std::net::Ipv4Addr;
@@ -10,11 +11,13 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use billing_access::{Identity, Origin, Role};
+use billing_core::Workload;
 use billing_env::{Clock, MonoTime};
-use billing_proto::v1::{GetStatusResponse, InvoiceStatus};
+use billing_proto::convert::status_from_wire;
+use billing_proto::v1::InvoiceStatus;
 
 use crate::Site;
-use crate::api::{Api, count};
+use crate::api::Api;
 
 const SAMPLE_EVERY: Duration = Duration::from_secs(2);
 /// An hour of samples. One more drops the oldest.
@@ -24,14 +27,21 @@ const BATCH_PAUSE_MS: u64 = 600_000;
 const MINUTE_MS: u64 = 60_000;
 pub const CHART_BARS: usize = 30;
 
-/// The statuses in which workers have nothing to do now.
-pub const PROCESSED: [InvoiceStatus; 5] = [
+/// The statuses in which workers have nothing to do now. IN_DOUBT counts only while the invoice
+/// waits for its next look-up.
+pub const PROCESSED: [InvoiceStatus; 6] = [
     InvoiceStatus::Paid,
     InvoiceStatus::Waiting,
     InvoiceStatus::Failed,
     InvoiceStatus::Review,
     InvoiceStatus::Cancelled,
+    InvoiceStatus::InDoubt,
 ];
+
+/// Returns the number of invoices with this status of the API.
+pub fn count_in(workload: &Workload, status: InvoiceStatus) -> u64 {
+    status_from_wire(status.into()).map_or(0, |status| workload.count(status))
+}
 
 /// The counts of the whole ledger at one time.
 #[derive(Clone, Copy)]
@@ -40,25 +50,31 @@ pub struct Sample {
     at_ms: u64,
     wall_ms: u64,
     /// In the order of [`PROCESSED`].
-    processed: [u64; 5],
-    /// The PENDING invoices that wait for a retry. They are not open.
+    processed: [u64; PROCESSED.len()],
+    /// The PENDING invoices that wait for a retry or for their application. They are not open.
     retries: u64,
     open: u64,
-    /// All but the PROCESSING ones, which include leases on ids that are no invoices.
+    /// All invoices but those before their due date.
     invoices: u64,
 }
 
 impl Sample {
-    pub fn new(node: &GetStatusResponse, clock: &dyn Clock) -> Sample {
-        let processed = PROCESSED.map(|status| count(node, status));
-        let all: u64 = node.invoices.iter().map(|row| row.count).sum();
+    pub fn new(workload: &Workload, clock: &dyn Clock) -> Sample {
+        let processed = PROCESSED.map(|status| {
+            let count = count_in(workload, status);
+            match status {
+                InvoiceStatus::InDoubt => count - workload.doubts_due,
+                _ => count,
+            }
+        });
+        let invoices = workload.total() - workload.not_due;
         Sample {
             at_ms: clock.monotonic().since(MonoTime(0)).as_millis() as u64,
             wall_ms: clock.wall_ms(),
             processed,
-            retries: node.pending_retries,
-            open: all.saturating_sub(processed.iter().sum::<u64>() + node.pending_retries),
-            invoices: all - count(node, InvoiceStatus::Processing),
+            retries: workload.retries,
+            open: invoices.saturating_sub(processed.iter().sum::<u64>() + workload.retries),
+            invoices,
         }
     }
 
@@ -88,7 +104,7 @@ pub struct Progress {
     /// False: the counts begin with the start of this node.
     pub saw_beginning: bool,
     /// The growth of each status in [`PROCESSED`].
-    pub processed: [u64; 5],
+    pub processed: [u64; PROCESSED.len()],
     /// All invoices that wait for a retry, including those of earlier runs.
     pub retries: u64,
     pub open: u64,
@@ -100,7 +116,7 @@ pub struct Progress {
 }
 
 impl History {
-    /// A run begins with a batch of more new invoices than were open or waited for a retry.
+    /// A run begins with a batch of more newly due invoices than were open or waited for a retry.
     fn record(&mut self, now: Sample) {
         self.first.get_or_insert(now);
         if now.at_ms.saturating_sub(self.submitted_at_ms) > BATCH_PAUSE_MS {
@@ -166,9 +182,9 @@ pub async fn keep_sampling(site: Weak<Site>) {
         };
         // A node that replays its log would count old payments as new ones.
         if api.catch_up(&*clock).await
-            && let Ok(node) = api.status().await
+            && let Ok(workload) = site.workload().await
         {
-            site.history.lock().record(Sample::new(&node, &*clock));
+            site.history.lock().record(Sample::new(&workload, &*clock));
         }
         drop((api, site));
         pause.await;
@@ -184,7 +200,7 @@ mod tests {
         let sample = |minute, paid, retries| Sample {
             at_ms: minute * MINUTE_MS,
             wall_ms: 0,
-            processed: [paid, 0, 0, 0, 0],
+            processed: [paid, 0, 0, 0, 0, 0],
             retries,
             open: 100 - paid - retries,
             invoices: 100,
@@ -217,7 +233,7 @@ mod tests {
             let now = Sample {
                 at_ms: minute * MINUTE_MS,
                 wall_ms: 0,
-                processed: [paid, 0, 0, 0, 0],
+                processed: [paid, 0, 0, 0, 0, 0],
                 retries: 0,
                 open,
                 invoices: paid + open,

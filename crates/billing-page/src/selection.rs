@@ -3,13 +3,13 @@
 use billing_core::WallTime;
 use billing_core::limits::PAGE_MAX;
 use billing_explain::facts::InvoiceFacts;
-use billing_explain::text::{TimeArg, customer_id, customer_name, decimal, folded};
+use billing_explain::text::{TimeArg, customer_id};
 use billing_proto::convert::timestamp;
 use billing_proto::v1::{self, InvoiceStatus, ReportGroup};
 use jiff::tz::TimeZone;
 use tonic::Status;
 
-use crate::{api::Api, visit::Visit};
+use crate::{api::Api, row::Search, visit::Visit};
 
 /// The fields of a query that select invoices.
 pub const FIELDS: [&str; 9] = [
@@ -36,8 +36,7 @@ pub struct Selection {
     pub reference: String,
     pub group: ReportGroup,
     pub currency: String,
-    /// Without letter case, accents and punctuation. An invoice must have each of them.
-    pub words: Vec<String>,
+    pub search: Option<Search>,
     pub period: Option<Period>,
 }
 
@@ -111,7 +110,7 @@ impl Selection {
             customer_id: customer_id(customer).map_or(customer.to_owned(), |id| id.to_string()),
             reference: reference.to_owned(),
             currency: currency.to_owned(),
-            words: text.split_whitespace().map(folded).collect(),
+            search: Search::new(text, &visit.zone),
             period: Period::parse(visit)?,
             ..Selection::default()
         };
@@ -129,32 +128,22 @@ impl Selection {
     /// Whether the selection has words or a period. The node cannot select by those, so the web UI
     /// leaves invoices out itself.
     pub fn filters(&self) -> bool {
-        !self.words.is_empty() || self.period.is_some()
+        self.search.is_some() || self.period.is_some()
     }
 
+    /// The node also lists an id that a program only uses as a lock. That is no invoice.
     fn matches(&self, state: &InvoiceFacts) -> bool {
-        self.period.as_ref().is_none_or(|period| period.has(state))
-            && (self.words.is_empty() || self.has_words(state))
-    }
-
-    /// A word is a part of the id, the customer's name or an entry's id, or it is the whole amount.
-    fn has_words(&self, state: &InvoiceFacts) -> bool {
-        let mut texts = vec![
-            state.invoice_id().to_owned(),
-            customer_name(state.customer_id()),
-        ];
-        texts.extend(state.entries.iter().map(|entry| entry.id.to_string()));
-        let texts: Vec<_> = texts.iter().map(|text| folded(text)).collect();
-        let amount = folded(&decimal(state.amount_minor(), state.currency_code()));
-        let is_found =
-            |word: &String| *word == amount || texts.iter().any(|text| text.contains(word));
-        // Punctuation alone would be a part of every text.
-        self.words.iter().any(|word| !word.is_empty()) && self.words.iter().all(is_found)
+        !state.is_only_leased()
+            && self.period.as_ref().is_none_or(|period| period.has(state))
+            && self
+                .search
+                .as_ref()
+                .is_none_or(|search| search.finds(state))
     }
 
     /// Reads one page of the selected invoices, from the node's own copy of the ledger if
-    /// `stale_ok`. With words or a period, it searches up to [`SCAN_CALLS_MAX`] pages of the node.
-    /// So a page may be short or empty before the end of the list.
+    /// `stale_ok`. If it must leave invoices out, it reads up to [`SCAN_CALLS_MAX`] pages of the
+    /// node. So a page may be short or empty before the end of the list.
     pub async fn read(
         &self,
         api: &Api,
@@ -163,7 +152,10 @@ impl Selection {
         stale_ok: bool,
     ) -> Result<Page, Status> {
         if !self.filters() {
-            return self.list(api, page_size, page_token, stale_ok).await;
+            let (invoices, next) = self.list(api, page_size, page_token, stale_ok).await?;
+            if invoices.iter().all(|state| self.matches(state)) {
+                return Ok((invoices, next));
+            }
         }
         let mut found = Vec::new();
         let mut token = page_token.to_owned();

@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::Request;
 use axum::response::IntoResponse;
+use billing_core::Ledger;
 use billing_env::Env;
 use billing_observe::{HttpServer, probes};
 use billing_rpc::Acceptor;
@@ -14,12 +15,14 @@ use billing_tls::{Port, Tls};
 use http::StatusCode;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tonic::Status;
 use tower::ServiceExt;
 
 use crate::address::{HttpListen, port_of};
 use crate::config::Config;
 use crate::exit::Fatal;
 use crate::metrics;
+use crate::node::{Consistency, Node};
 use crate::open_files;
 use crate::readiness::{Readiness, STARTING};
 use crate::server::Serving;
@@ -116,7 +119,14 @@ impl Http {
             Router::new().fallback((StatusCode::NOT_FOUND, PAGE_IS_OFF))
         } else {
             let reach = serving.node().watch_reach();
-            billing_page::router(serving.api(), reach, self.env.clone(), self.page.clone())
+            let count = invoice_counter(serving.node().clone());
+            billing_page::router(
+                serving.api(),
+                reach,
+                count,
+                self.env.clone(),
+                self.page.clone(),
+            )
         };
         self.started.get_or_init(|| StartedNode {
             readiness: serving.readiness(),
@@ -131,6 +141,20 @@ impl Http {
             server.finish().await;
         }
     }
+}
+
+/// Counts in a copy of the ledger and on a thread of its own, so that no log entry waits for it.
+fn invoice_counter(node: Node) -> billing_page::CountInvoices {
+    Box::new(move |wall| {
+        let node = node.clone();
+        Box::pin(async move {
+            let stopping = || Status::unavailable("this node is stopping");
+            let read = node.read(Consistency::Stale, Ledger::clone).await;
+            let (ledger, _) = read.map_err(|_| stopping())?;
+            let counted = tokio::task::spawn_blocking(move || ledger.workload(wall));
+            counted.await.map_err(|_| stopping())
+        })
+    })
 }
 
 fn page_options(settings: &Settings) -> billing_page::Options {

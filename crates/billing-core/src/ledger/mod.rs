@@ -54,6 +54,7 @@ use record::state::{EndedSession, IndexEntries, Invoice, Request, Session};
 pub use money::rebalance::ROW_CLOSED;
 pub use query::listing::{Group, Listing, SearchKey, Sums, Total};
 pub use query::reads::InvoiceFilter;
+pub use query::workload::Workload;
 pub use record::audit;
 pub use record::invariants::Broken;
 pub use record::snapshot::{Archived, BadSnapshot};

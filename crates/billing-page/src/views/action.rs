@@ -3,9 +3,10 @@
 
 use axum::response::{IntoResponse, Redirect, Response};
 use billing_core::limits::{ALL_PROVIDERS, EVIDENCE_BYTES_MAX, TEXT_BYTES_MAX};
-use billing_explain::balance::{DEFAULT_METHOD, entry_amount, kind_name};
+use billing_explain::audience::is_technical;
+use billing_explain::balance::{DEFAULT_METHOD, entry_amount};
 use billing_explain::facts::InvoiceFacts;
-use billing_explain::fields::all_sums;
+use billing_explain::fields::{all_sums, details};
 use billing_explain::refusal::in_words;
 use billing_explain::text::{clean, customer_name, money, span};
 use billing_proto::Failure;
@@ -13,12 +14,13 @@ use http::StatusCode;
 use maud::{Markup, html};
 use tonic::Status;
 
-use super::parts::{badge, banner, capitalized, fact, sentence};
-use super::{buttons::wording, invoice::facts, layout};
+use super::parts::{badge, banner, fact};
+use super::{buttons::wording, layout};
 use crate::actions::Action;
 use crate::form::{ActionError, Form, entry_field, split_invoices};
 use crate::perform::{Preview, form_version, is_stale, new_entry, perform, preview};
 use crate::visit::{Fields, Visit, invoice_url};
+use crate::words::{entry_name, sentence, sum_name};
 
 /// assets/page.js gives the button the same text when a field changes the result.
 const SHOW_PREVIEW: &str = "Show the new balance";
@@ -166,11 +168,11 @@ fn dialog(
 
 /// The sum that the action records, keeps, cancels or has charged. Empty: there is none.
 fn amount(action: Action, preview: &Preview) -> String {
-    use Action::{Cancel, Counted, Keep, Requeue, Retry, RetryWithDefault};
+    use Action::{Cancel, Counted, Keep, Requeue, Retry, RetryWithDefault, RetryWithNewMethod};
     match (action, preview.first()) {
         (Keep, Some((before, _))) => before.amount_text(before.sums().to_refund.cast_signed()),
         (Cancel, Some((before, _))) => before.amount_text(before.uncancelled_minor()),
-        (Counted | Requeue | Retry | RetryWithDefault, Some((_, after))) => {
+        (Counted | Requeue | Retry | RetryWithNewMethod | RetryWithDefault, Some((_, after))) => {
             after.amount_text(after.open_minor())
         }
         _ => new_entry(preview).map(entry_amount).unwrap_or_default(),
@@ -189,16 +191,18 @@ fn subject(action: Action, state: &InvoiceFacts) -> Markup {
         dl.facts {
             (fact("Invoice", state.invoice_id()))
             (fact("Invoiced", &state.amount_text(state.amount_minor())))
-            @if is_about_attempt { (facts(state)) }
+            @if is_about_attempt { @for (label, value) in details(state) { (fact(label, &value)) } }
             @else { (fact("Customer", &customer_name(state.customer_id()))) }
-            @if action == Action::Retry { (fact("Payment method", &state.retry_method())) }
+            @if matches!(action, Action::Retry | Action::RetryWithNewMethod) {
+                (fact("Payment method", &state.retry_method()))
+            }
             @if action == Action::RetryWithDefault { (fact("Payment method", DEFAULT_METHOD)) }
             @if action == Action::Split {
                 (fact("Payment", state.step().unwrap_or_default().entry_id()))
             }
         }
         @if state.lost_a_payment() {
-            (banner("warn", "A payment was struck or disputed.",
+            (banner("warn", "A payment was voided or charged back.",
                 "Money may have gone back to the customer.", html! {}))
         }
         @if action == Action::NotCharged && look_up_in_ms > 0 {
@@ -233,7 +237,7 @@ fn inputs(visit: &Visit<'_>, action: Action, state: &InvoiceFacts, form: &Form) 
                             required checked[entry.id.as_str() == form.entry] data-previewed;
                         span {
                             bdi { (clean(entry.id.as_str())) }
-                            small { (capitalized(kind_name(entry.kind))) ", " (entry_amount(entry)) }
+                            small { (entry_name(entry.kind)) ", " (entry_amount(entry)) }
                         }
                     }
                 }
@@ -285,10 +289,10 @@ fn amount_label(action: Action, state: &InvoiceFacts) -> Markup {
     let share_label = format!("Amount for {to}");
     let share_hint = format!("That invoice lacks {lacking}. Type 0 if nothing is for it.");
     let (label, hint) = match action {
-        Action::Charged => ("Amount", "Only if it is not that of the attempt."),
+        Action::Charged => ("Amount", "Only if it is not that of the charge."),
         Action::Split if to.is_empty() => ("Amount for that invoice", "With its decimal places."),
         Action::Split => (share_label.as_str(), share_hint.as_str()),
-        Action::StateDebt => ("Whole debt", "Including what is paid already."),
+        Action::StateDebt => ("Whole invoice amount", "Including what is paid already."),
         _ => ("Amount", "With its decimal places."),
     };
     html! {
@@ -299,11 +303,11 @@ fn amount_label(action: Action, state: &InvoiceFacts) -> Markup {
 }
 
 fn reason_input(action: Action, reason: &str) -> Markup {
-    use Action::{Allow, Charged, Confirm, NotCharged, Strike};
-    let asks_evidence = matches!(action, Allow | Charged | NotCharged | Confirm | Strike);
+    use Action::{Allow, Charged, Confirm, NotCharged};
+    let asks_evidence = matches!(action, Allow | Charged | NotCharged | Confirm);
     html! {
         label {
-            @if asks_evidence { "Evidence: what did you check, and where?" } @else { "Reason" }
+            @if asks_evidence { "What did you check, and where?" } @else { "Reason" }
             small { "The audit log keeps this text." }
             input name="reason" value=(reason) required maxlength=(EVIDENCE_BYTES_MAX)
                 autocomplete="off";
@@ -351,7 +355,7 @@ fn balance(before: &InvoiceFacts, after: Option<&InvoiceFacts>) -> Markup {
                 }
                 @for ((label, old), (_, new)) in sums {
                     tr {
-                        th scope="row" { (capitalized(label)) } td.number { (text(old)) }
+                        th scope="row" { (sum_name(label)) } td.number { (text(old)) }
                         @if after.is_some() { td.number.after.changed[old != new] { (text(new)) } }
                     }
                 }
@@ -362,6 +366,8 @@ fn balance(before: &InvoiceFacts, after: Option<&InvoiceFacts>) -> Markup {
 
 fn explain(error: ActionError) -> (StatusCode, Markup) {
     const REFUSED: &str = "Refused. Nothing was changed.";
+    // The node words its refusals for operators.
+    let is_from_node = matches!(error, ActionError::Call(_));
     let (code, title, text) = match error {
         ActionError::Stale => (
             StatusCode::CONFLICT,
@@ -385,7 +391,7 @@ fn explain(error: ActionError) -> (StatusCode, Markup) {
         ActionError::Overlapped => (
             StatusCode::CONFLICT,
             "Your change was made, but so was another one.",
-            "Check the invoice's entries. If the same money counts twice, strike one.".into(),
+            "Check the invoice's entries. If the same money counts twice, void one.".into(),
         ),
         ActionError::Call(Failure::Rejected(why)) => {
             (StatusCode::CONFLICT, REFUSED, sentence(&in_words(&why)))
@@ -401,5 +407,13 @@ fn explain(error: ActionError) -> (StatusCode, Markup) {
             sentence(status.message()),
         ),
     };
-    (code, banner("bad", title, &text, html! {}))
+    let alert = html! {
+        @if is_from_node && is_technical(&text) {
+            (banner("bad", title, "An operator can tell you why.", html! {}))
+            details { summary { "Technical details" } p { (clean(&text)) } }
+        } @else {
+            (banner("bad", title, &text, html! {}))
+        }
+    };
+    (code, alert)
 }

@@ -3,21 +3,22 @@
 
 use billing_explain::facts::{InvoiceFacts, StepFacts};
 use billing_explain::story;
-use billing_explain::text::clean;
+use billing_explain::text::{clean, span};
 use billing_proto::v1::{InvoiceStatus, NextStepKind};
 use maud::{Markup, html};
 
-use super::buttons::button;
+use super::buttons::{button, primary_button};
 use crate::actions::{Action, next_actions};
 use crate::form::split_invoices;
+use crate::offers::Offers;
 use crate::visit::{Visit, invoice_url};
 
-/// Renders what happens next or what to do. An operator also gets a button for each action that
-/// fits, starting with the actions that answer the next step.
-pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
+/// Renders what happens next or what to do. Also renders the buttons of the `offers`, except the
+/// technical ones.
+pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Markup {
     let remedy = match state.api_status() {
         InvoiceStatus::Failed => "an operator can retry it.",
-        _ => "an operator can requeue it.",
+        _ => "an operator can reopen it.",
     };
     let text = match state.step() {
         Some(step) => {
@@ -28,9 +29,6 @@ pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
     };
     let step = state.step().unwrap_or_default();
     let other_invoice = step.other_invoice_id();
-    let fits = |action: &Action| visit.is_operator() && action.fits(state);
-    let next: Vec<_> = next_actions(state).iter().copied().filter(fits).collect();
-    let others = Action::ALL.into_iter().filter(fits);
     let id = state.invoice_id();
     html! {
         p.outlook {
@@ -39,10 +37,19 @@ pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
                 " " a href=(invoice_url(other_invoice)) { "Show " (other_invoice) }
             }
         }
-        div #next-actions .buttons { @for action in &next { (button(visit, *action, id)) } }
-        div #other-actions .buttons {
-            @for action in others { @if !next.contains(&action) { (button(visit, action, id)) } }
+        div #next-actions .buttons {
+            @if let Some((first, rest)) = offers.next.split_first() {
+                (primary_button(*first, id))
+                @for action in rest { (button(visit, *action, id)) }
+            }
         }
+        @if !offers.with_new_method.is_empty() {
+            details #new-method {
+                summary { "Has the customer given you another payment method?" }
+                div.buttons { @for action in &offers.with_new_method { (button(visit, *action, id)) } }
+            }
+        }
+        div #other-actions .buttons { @for action in &offers.others { (button(visit, *action, id)) } }
     }
 }
 
@@ -52,13 +59,9 @@ fn step_in_words(state: &InvoiceFacts, step: &StepFacts) -> String {
     let offers = |action| next_actions(state).contains(&action);
     match step.kind {
         NextStepKind::ResolveAttempt if offers(Action::Requeue) => {
-            "Requeue the invoice to charge it, or cancel it.".into()
+            "Reopen the invoice to charge it, or cancel it.".into()
         }
-        NextStepKind::ResolveAttempt => {
-            "Search the provider's records for the idempotency key. Then say whether the customer \
-             was charged."
-                .into()
-        }
+        NextStepKind::ResolveAttempt => look_up(state),
         NextStepKind::Refund => refund(state, step),
         NextStepKind::ConfirmOrStrike => {
             let first = match state.partial_excess(step) {
@@ -72,49 +75,49 @@ fn step_in_words(state: &InvoiceFacts, step: &StepFacts) -> String {
             };
             format!(
                 "If {entry} belongs to this invoice, confirm it. {first} If it does not belong \
-                 here, strike it, and record it where it belongs or pay it back."
+                 here, void it, and record it where it belongs or pay it back."
             )
         }
         NextStepKind::ListPayment if offers(Action::Confirm) => format!(
-            "The table's row is closed. Compare {entry} with your books, and refund only \
+            "Your database has closed this invoice. Compare {entry} with your books, and refund only \
              what was not owed. Then confirm it."
         ),
         NextStepKind::ListPayment => format!(
-            "Book {entry} and any dispute in the table, unless the row's open amount counts them \
-             already. If the table lists no payments, say here that the row counts the payment. If \
-             it pays something else, strike it."
+            "Book {entry} and any chargeback in your database, unless its open amount counts them \
+             already. If the database lists no payments, say here that the payment is already \
+             deducted. If it pays something else, void it."
         ),
         NextStepKind::CheckDispute if state.row_closed => format!(
-            "Book the dispute {entry} in the table, and a worker reads the new amount. Only if the \
-             table has booked it, and the row is paid all the same, requeue the invoice. That \
+            "Book the chargeback {entry} in your database, and billingd reads the new amount. Only \
+             if it is booked there, and the invoice is paid all the same, reopen the invoice. That \
              charges nothing."
         ),
         NextStepKind::CheckDispute => format!(
-            "If the row's amount includes the dispute {entry}, requeue the invoice. If not, book \
-             the dispute in the table, and a worker reads the new amount."
+            "If the amount in your database includes the chargeback {entry}, reopen the invoice. \
+             If not, book it there, and billingd reads the new amount."
         ),
         NextStepKind::RecordLostEntries => format!(
             "A restore has lost transfers or credit notes of {}, which billingd does not charge. \
-             Record each of them again. If the debt was lowered instead, repeat that correction.",
+             Record each of them again. If the invoice was lowered instead, repeat that correction.",
             state.amount_text(step.amount.cast_signed())
         ),
         NextStepKind::StateDebt if step.entry.is_none() => {
             let typed = state.last_typed_entry();
-            let strike = typed
-                .map(|typed_entry| format!(" If the id is wrong, strike \"{}\".", typed_entry.id));
+            let void = typed
+                .map(|typed_entry| format!(" If the id is wrong, void \"{}\".", typed_entry.id));
             format!(
-                "If the invoice comes from an application or from an open row of a table, wait for \
-                 it. Otherwise state the whole debt here.{}",
-                strike.unwrap_or_default()
+                "If the invoice comes from an application or is open in your database, wait for \
+                 it. Otherwise enter its whole amount here.{}",
+                void.unwrap_or_default()
             )
         }
         NextStepKind::StateDebt => format!(
-            "{entry} took more than the debt, so a restore may have lost a correction. {}",
+            "{entry} took more than the invoice amount, so a restore may have lost a correction. {}",
             if offers(Action::StateDebt) {
-                "State the debt as your books have it, even if it is the same."
+                "Enter the invoice amount as your books have it, even if it is the same."
             } else {
-                "If your books ask for more, the application must correct the debt. If they \
-                     ask for less, refund the excess. If they agree with the payments, confirm it."
+                "If your books ask for more, the application must correct the invoice. If they \
+                     ask for less, refund the overpayment. If they agree with the payments, confirm it."
             }
         ),
         NextStepKind::SplitPayment | NextStepKind::TakeShare => format!(
@@ -123,6 +126,20 @@ fn step_in_words(state: &InvoiceFacts, step: &StepFacts) -> String {
         ),
         _ => "This node does not know the next step. Open the page of an upgraded node.".into(),
     }
+}
+
+/// Asks for the outcome of a charge that got no answer.
+fn look_up(state: &InvoiceFacts) -> String {
+    let attempt = state.open_attempt.as_ref();
+    let key = attempt.map_or("", |open| &open.idempotency_key);
+    let wait = match attempt.map_or(0, |open| open.look_up_in_ms) {
+        0 => String::new(),
+        ms => format!(" The charge may still succeed for another {}.", span(ms)),
+    };
+    format!(
+        "Search the provider's records for the key {key}. Then say whether the customer was \
+         charged.{wait}"
+    )
 }
 
 fn refund(state: &InvoiceFacts, step: &StepFacts) -> String {
@@ -139,15 +156,14 @@ fn refund(state: &InvoiceFacts, step: &StepFacts) -> String {
     }
     sentences.push(if state.is_at_stripe(payment) {
         format!(
-            "Refund {sum} of \"{payment}\" at Stripe, unless Stripe shows that refund already. It \
-             appears here after Stripe's webhook or a reconciliation with --fix. Without these, \
-             record it here, with Stripe's id of the refund."
+            "Refund {sum} of \"{payment}\" at Stripe, unless Stripe shows that refund already. If \
+             the refund does not appear here by itself, record it with Stripe's id of the refund."
         )
     } else {
         format!("Pay {sum} of \"{payment}\" back to the customer, then record the refund.")
     });
     if Action::Keep.fits(state) {
-        sentences.push("Or keep the excess.".to_owned());
+        sentences.push("Or keep the overpayment.".to_owned());
     }
     sentences.join(" ")
 }

@@ -21,7 +21,7 @@ pub fn all(visit: &Visit<'_>) -> Markup {
     html! {
         @if !visit.is_current {
             (plain("bad", "No leader answers this node.",
-                "These figures may be old. Open another node's page, or run billingctl doctor."))
+                "These figures may be old. Open another node's page, or tell your operator."))
         }
         (missing_voters(visit))
         @if node.disk_full {
@@ -34,15 +34,16 @@ pub fn all(visit: &Visit<'_>) -> Markup {
             (plain("warn", "This node's clock is off by more than 30 seconds.", "Check NTP."))
         }
         @if node.ledger_id.is_empty() {
-            (plain("warn", "This node has no ledger yet.", "Start all nodes of the cluster."))
+            (plain("warn", "This node has no ledger yet.", "An operator must start all nodes."))
         } @else if !node.charges_allowed {
             (banner("warn", "Charges are not allowed yet.",
-                "An operator must first run billing-worker recover.",
+                "An operator must first recover the payments that billingd may not know.",
                 button(visit, Action::Allow, "")))
         }
         @if node.grants_in_ms > 0 {
-            (plain("warn", "No lease is granted yet.",
-                "Leases of an earlier cluster must end first. That takes up to five minutes."))
+            (plain("warn", "No charge begins yet.",
+                "Work from before the first start or restore must end. That takes up to five \
+                 minutes."))
         }
         @for provider in &node.paused_providers {
             @let title = match provider.as_str() {
@@ -73,8 +74,8 @@ fn missing_voters(visit: &Visit<'_>) -> Markup {
     let needed = all / 2 + 1;
     let title = format!("This node does not reach {}.", missing.join(" or "));
     let text = format!(
-        "It reaches {reached} of {all} voters, and the cluster needs {needed}. \
-         Restart no other node, and run billingctl doctor."
+        "It reaches {reached} of {all} voters, and billingd needs {needed}. \
+         Restart no other node, and tell your operator."
     );
     let tone = if reached < needed { "bad" } else { "warn" };
     banner(tone, &title, &text, html! {})

@@ -13,7 +13,7 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
             "No charge begins at any provider until an operator resumes them. Requests that were \
              already sent can still succeed.",
         ),
-        Action::Resume => ("Resume charges", "Workers charge due invoices again."),
+        Action::Resume => ("Resume charges", "billingd charges due invoices again."),
         Action::Allow => (
             "Allow charges",
             "A customer can be charged twice if the ledger lacks a payment. Run billing-worker \
@@ -21,16 +21,21 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
         ),
         Action::Retry => (
             "Retry now",
-            "A worker continues the open attempt, or else charges the customer, without waiting.",
+            "billingd continues an open charge, or else charges the customer, without waiting.",
+        ),
+        Action::RetryWithNewMethod => (
+            "Retry with the new method",
+            "You confirm that the customer's payment method was replaced. billingd cannot check \
+             that, and the old one fails again.",
         ),
         Action::RetryWithDefault => (
             "Retry with the default method",
-            "A worker charges the customer's default payment method without waiting, and no longer \
+            "billingd charges the customer's default payment method without waiting, and no longer \
              the one that the application named.",
         ),
         Action::Requeue => (
-            "Requeue",
-            "A worker charges what the customer still owes, when the invoice is due.",
+            "Reopen",
+            "billingd charges what the customer still owes, when the invoice is due.",
         ),
         Action::Charged => (
             "Resolve as charged",
@@ -43,9 +48,9 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
              one, a retry charges the customer twice.",
         ),
         Action::Keep => (
-            "Keep the excess",
+            "Keep the overpayment",
             "You accept all that was paid as the amount of this invoice. Nothing is refunded, and \
-             the excess pays no other invoice.",
+             the overpayment pays no other invoice.",
         ),
         Action::Confirm => (
             "Confirm the entry",
@@ -53,34 +58,35 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
              accepted as the whole debt. No new money is recorded.",
         ),
         Action::Counted => (
-            "The row counts this payment",
-            "You confirm that the customer still owes the row's whole open amount, and a worker \
-             charges it. If the row asks for 50 after a payment of 30, then 50 is due, not 20.",
+            "The payment is already deducted",
+            "You confirm that the customer still owes the whole open amount in your database, and \
+             billingd charges it. If the database asks for 50.00 EUR after a payment of 30.00 EUR, \
+             then 50.00 EUR is due, not 20.00 EUR.",
         ),
         Action::Split => (
             "Split the payment",
-            "You move a part of this payment to the other invoice that it was meant for. A worker \
+            "You move a part of this payment to the other invoice that it was meant for. billingd \
              charges what stays open on either invoice.",
         ),
         Action::StateDebt => (
-            "State the debt",
-            "You say how much the customer owes under this id. A worker charges what stays open.",
+            "Enter the invoice amount",
+            "You say how much the customer owes under this id. billingd charges what stays open.",
         ),
         Action::MarkPaid => (
             "Mark as paid",
             "You confirm that the customer paid all that is open another way, such as by bank \
-             transfer. A worker cancels an open payment at the provider, and its money may move \
+             transfer. billingd cancels an open payment at the provider, and its money may move \
              before that.",
         ),
         Action::Transfer => (
             "Record a transfer",
-            "Money came another way than by a charge, in full or as a part payment. A worker \
+            "Money came another way than by a charge, in full or as a part payment. billingd \
              charges only what stays open. It cancels an open payment at the provider, whose money \
              may move before that.",
         ),
         Action::Credit => (
             "Record a credit note",
-            "The customer owes less. A worker charges only what stays open. It cancels an open \
+            "The customer owes less. billingd charges only what stays open. It cancels an open \
              payment at the provider, whose money may move before that.",
         ),
         Action::Refund => (
@@ -89,9 +95,9 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
              does not charge a refunded amount again.",
         ),
         Action::Strike => (
-            "Strike an entry",
+            "Void an entry",
             "The entry no longer counts for this invoice. This moves no money. The amount of a \
-             struck payment is open again.",
+             voided payment is open again. In billingctl, this is called strike.",
         ),
         Action::ForceRelease => (
             "Force release",
@@ -108,11 +114,14 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
 
 /// A link to the form, for operators only. `id` names an invoice or a provider, or is empty.
 pub fn button(visit: &Visit<'_>, action: Action, id: &str) -> Markup {
-    html! {
-        @if visit.is_operator() {
-            a.button href=(url("/action", &[("do", action.name()), ("id", id)])) {
-                (wording(action).0)
-            }
-        }
-    }
+    html! { @if visit.is_operator() { a.button href=(form_url(action, id)) { (wording(action).0) } } }
+}
+
+/// As [`button`], for the one action that a page recommends.
+pub fn primary_button(action: Action, id: &str) -> Markup {
+    html! { a.button.primary href=(form_url(action, id)) { (wording(action).0) } }
+}
+
+fn form_url(action: Action, id: &str) -> String {
+    url("/action", &[("do", action.name()), ("id", id)])
 }

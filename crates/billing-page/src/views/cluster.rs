@@ -21,7 +21,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     let page = visit.api.leases().list_leases(request).await?.into_inner();
     let node = &visit.node;
     let content = html! {
-        div.heading { h1 { "Cluster" } }
+        div.heading { h1 { "System" } }
         div.columns { (members(visit)) (this_node(node)) }
         section.card {
             h2 { "Leases " span.count { (grouped(node.leases)) } }
@@ -49,7 +49,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
             (pager(visit, "/cluster", &[], &page.next_page_token))
         }
     };
-    Ok(layout::live(visit, "Cluster", content))
+    Ok(layout::live(visit, "System", content))
 }
 
 fn members(visit: &Visit<'_>) -> Markup {

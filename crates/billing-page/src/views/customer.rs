@@ -9,7 +9,8 @@ use billing_proto::v1;
 use maud::{Markup, html};
 use tonic::Status;
 
-use super::parts::{capitalized, customer_url, empty};
+use super::parts::{customer_url, empty};
+use crate::words::{capitalized, sum_name};
 use crate::{selection::Selection, visit::Visit};
 
 /// A customer with more pages of invoices gets no totals.
@@ -58,7 +59,7 @@ pub async fn totals(visit: &Visit<'_>, selection: &Selection) -> Result<Markup, 
                         @for (label, sum) in sums {
                             @if *sum > 0 || MAIN_SUMS.contains(label) {
                                 div {
-                                    dt { (capitalized(label)) }
+                                    dt { (sum_name(label)) }
                                     dd { strong { (money(*sum, currency)) } }
                                 }
                             }

@@ -1,9 +1,12 @@
-//! One invoice: its state, its story, and the actions that fit it.
+//! One invoice: its state, its history, and the actions that fit it. Only the folded technical
+//! details name workers, attempts and leases.
 
 use axum::response::Response;
-use billing_explain::balance::{entry_amount, entry_remarks, kind_name};
+use billing_explain::audience::{Audience, is_technical};
+use billing_explain::balance::{entry_amount, entry_remarks};
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::fields::{details, sums};
+use billing_explain::invoice::due;
 use billing_explain::story;
 use billing_explain::text::{clean, customer_name, local_stamp, time};
 use billing_proto::convert::timestamp;
@@ -11,16 +14,18 @@ use billing_proto::v1::EntryKind;
 use maud::{Markup, html};
 use tonic::Status;
 
-use super::parts::{badge, banner, capitalized, costly, customer_url, empty, fact, pager};
+use super::parts::{badge, banner, costly, customer_url, empty, fact, pager};
 use super::table::{payment_link, test_badge};
-use super::{advice::advice, layout};
+use super::{advice::advice, buttons::button, layout};
 use crate::actions::invoice_version;
+use crate::offers::Offers;
 use crate::visit::{Fields, Visit, url, version_of};
+use crate::words::{entry_name, sum_name};
 
 /// The next page has older audit records.
 const RECORDS_PER_PAGE: u32 = 200;
 
-/// Renders `/invoice`: the summary, the advice, the balance, the story and the details.
+/// Renders `/invoice`: the summary, the advice, the balance, the history and the details.
 pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     let id = visit.query.get("id");
     let state = visit.api.invoice(id, true).await?;
@@ -31,7 +36,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         state.closing_object,
     ));
     let events = costly(visit, &version, events(visit, id, state.currency_code())).await?;
-    let customer = state.customer_id();
+    let offers = Offers::read(visit, &state).await;
     let searched = visit.query.get("q");
     let content = html! {
         @if state.is_withdrawn() && !state.attempt_outdated {
@@ -47,55 +52,74 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
             div {
                 section.card {
                     h2 { "Summary" }
-                    p { (clean(&story::summary(&state).join(" "))) }
-                    (advice(visit, &state))
+                    @if state.is_only_leased() {
+                        p { "This is no invoice. A program uses the id as a lock." }
+                    } @else {
+                        p { (clean(&story::status_sentence(Audience::Clerk, &state))) }
+                        (advice(visit, &state, &offers))
+                    }
                 }
                 @if !state.entries.is_empty() || sums(&state).len() > 1 {
                     (balance(visit, &state))
                 }
-                section.card { h2 { "Story" } (events) }
+                section.card { h2 { "History" } (events) }
             }
             section.card {
                 h2 { "Details" }
-                dl.facts {
-                    (facts(&state))
-                    (order_facts(&state))
-                }
-                @if state.is_at_stripe(state.object_id()) {
-                    p { "At Stripe: " (payment_link(&state, state.object_id())) }
-                }
-                @if state.is_submitted() {
-                    p {
-                        a href=(customer_url(customer)) {
-                            "Invoices of customer " bdi { (clean(&customer_name(customer))) }
-                        }
-                    }
-                }
+                dl.facts { (facts(&state)) }
                 @if !searched.is_empty() {
                     p.note {
                         "Not the one you searched for? "
                         a href=(url("/invoices", &[("q", searched)])) { "Show all matches" }
                     }
                 }
+                (technical_details(visit, &state, &offers))
             }
         }
     };
     Ok(layout::live(visit, id, content))
 }
 
-/// Renders the invoice's details as the entries of a `dl`.
-pub fn facts(state: &InvoiceFacts) -> Markup {
-    html! { @for (label, value) in details(state) { (fact(label, &value)) } }
+/// The customer, the due date, and what an application has said about its charge.
+fn facts(state: &InvoiceFacts) -> Markup {
+    let customer = state.customer_id();
+    let due = state.invoice_message().invoice.as_ref().map(due);
+    let order = state.order.as_ref().map_or("", |order| &order.details);
+    let order = Fields::parse(order.as_bytes());
+    html! {
+        @if state.is_submitted() {
+            div data-key="Customer" {
+                dt { "Customer" }
+                dd { a href=(customer_url(customer)) { bdi { (clean(&customer_name(customer))) } } }
+            }
+        }
+        (fact("Due", &due.unwrap_or_default()))
+        (fact("Description", order.get("description")))
+        (fact("Email", order.get("receipt_email")))
+        (fact("Payment method", state.named_method().unwrap_or_default()))
+        @if state.is_at_stripe(state.object_id()) {
+            div data-key="Stripe" { dt { "At Stripe" } dd { (payment_link(state, state.object_id())) } }
+        }
+    }
 }
 
-/// What an application has said about its charge.
-fn order_facts(state: &InvoiceFacts) -> Markup {
-    let details = state.order.as_ref().map_or("", |order| &order.details);
-    let details = Fields::parse(details.as_bytes());
+/// The folded part for operators, with the full words of the worker and of the ledger.
+fn technical_details(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Markup {
+    let details = details(state)
+        .into_iter()
+        .filter(|(label, _)| !matches!(*label, "Customer" | "Due"));
     html! {
-        (fact("Payment method", state.named_method().unwrap_or_default()))
-        (fact("Description", details.get("description")))
-        (fact("Email", details.get("receipt_email")))
+        details #technical {
+            summary { "Technical details" }
+            dl.facts {
+                @for (label, value) in details { (fact(label, &value)) }
+                (fact("Reason", &Audience::Operator.reason(&state.reason)))
+                (fact("Note", &state.note))
+            }
+            div.buttons {
+                @for action in &offers.technical { (button(visit, *action, state.invoice_id())) }
+            }
+        }
     }
 }
 
@@ -105,7 +129,7 @@ fn balance(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
             h2 { "Balance" }
             dl.sums {
                 @for (label, value) in sums(state) {
-                    div data-key=(label) { dt { (capitalized(label)) } dd { strong { (value) } } }
+                    div data-key=(label) { dt { (sum_name(label)) } dd { strong { (value) } } }
                 }
             }
             @if !state.entries.is_empty() {
@@ -119,7 +143,7 @@ fn balance(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
                                         (payment_link(state, entry.id.as_str()))
                                     } @else { bdi { (clean(entry.id.as_str())) } }
                                     small {
-                                        (capitalized(kind_name(entry.kind)))
+                                        (entry_name(entry.kind))
                                         @for remark in entry_remarks(entry) { ", " (clean(&remark)) }
                                     }
                                 }
@@ -137,18 +161,20 @@ fn balance(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
 async fn events(visit: &Visit<'_>, id: &str, currency: &str) -> Result<Markup, Status> {
     let token = visit.query.get("page");
     let page = visit.api.history(id, RECORDS_PER_PAGE, token).await?;
-    let events = story::events(&page.records, currency, &visit.zone);
+    let events = story::events_for(Audience::Clerk, &page.records, currency, &visit.zone);
     Ok(html! {
         @if events.is_empty() {
-            (empty("No events.", "Leases are left out, and the audit log drops old records."))
+            (empty("No events.", "The audit log drops old records."))
         }
-        ol.story {
+        ol.history {
             @for event in events {
                 li {
                     (clean(&event.text_with_count()))
                     small {
                         time datetime=(time(&event.first_at)) { (event.local_time) }
-                        " · " bdi { (clean(&event.first_actor)) }
+                        @if !is_technical(&event.first_actor) {
+                            " · " bdi { (clean(&event.first_actor)) }
+                        }
                     }
                 }
             }

@@ -6,13 +6,14 @@ use http::StatusCode;
 use maud::{DOCTYPE, Markup, html};
 use tonic::{Code, Status};
 
-use super::{banners, parts::sentence};
+use super::banners;
 use crate::visit::Visit;
+use crate::words::sentence;
 
 const NAVIGATION: [(&str, &str); 3] = [
     ("/", "Overview"),
     ("/invoices", "Invoices"),
-    ("/cluster", "Cluster"),
+    ("/cluster", "System"),
 ];
 
 /// Renders a page with the cluster's banners, which the browser refreshes by itself.
@@ -27,7 +28,7 @@ pub fn live(visit: &Visit<'_>, title: &str, content: Markup) -> Response {
             noscript { a href="" { "Reload" } }
         }
         p #done .banner.good tabindex="-1" {
-            "The cluster accepted your request. This page shows the result."
+            "Your change is saved. This page shows the result."
         }
         div #banners data-live aria-live="polite" { (banners::all(visit)) }
         div #content data-live { (content) }
@@ -105,7 +106,7 @@ fn menu(visit: &Visit<'_>) -> Markup {
             }
         }
         form role="search" action="/search" {
-            input type="search" name="q" required maxlength="128" autocapitalize="off"
+            input type="search" name="q" required maxlength="512" autocapitalize="off"
                 spellcheck="false" aria-label="Invoice, customer or payment"
                 placeholder="Invoice, name, payment";
             button { "Search" }
@@ -114,7 +115,7 @@ fn menu(visit: &Visit<'_>) -> Markup {
             span {
                 bdi { (clean(&visit.identity.name)) } " "
                 small {
-                    @if !visit.identity.roles_checked { "roles are off" }
+                    @if !visit.identity.roles_checked { "no sign-in needed" }
                     @else if visit.is_operator() { "operator" }
                     @else { "read only" }
                 }

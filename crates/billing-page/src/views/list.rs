@@ -6,11 +6,12 @@ use billing_proto::v1::{InvoiceStatus, ReportGroup};
 use maud::{Markup, html};
 use tonic::Status;
 
-use super::parts::{PAGE_ROWS, STATUSES, empty, pager, status_name};
-use super::{customer, layout, money::group_name, table::invoice_table};
-use crate::api::count;
+use super::parts::{PAGE_ROWS, STATUSES, empty, pager};
+use super::{customer, layout, table::invoice_table};
+use crate::progress::count_in;
 use crate::selection::{FIELDS, Selection, status_key};
 use crate::visit::{Visit, url};
+use crate::words::{group_name, status_name};
 
 const DATE_FIELDS: [&str; 3] = ["date", "from", "to"];
 
@@ -31,6 +32,8 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         ("", reference) => format!("Invoices paid by {reference}"),
         (customer, _) => format!("Invoices of {}", customer_name(customer)),
     });
+    // The node's status also counts the ids that are only leased, which no list shows.
+    let workload = visit.site.workload().await?;
     let tab = |to: &str, name: &str, count: u64| {
         let value = |field: &str| match field {
             "status" => to,
@@ -59,9 +62,9 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         (customers)
         @if !is_group {
             nav.tabs aria-label="Status" {
-                (tab("", "All", visit.node.invoices.iter().map(|row| row.count).sum()))
+                (tab("", "All", workload.total()))
                 @for status in STATUSES {
-                    (tab(status_key(status), &status_name(status), count(&visit.node, status)))
+                    (tab(status_key(status), &status_name(status), count_in(&workload, status)))
                 }
             }
         }
@@ -107,21 +110,21 @@ async fn rows(visit: &Visit<'_>, selection: &Selection) -> Result<Markup, Status
     let (invoices, next_token) = selection.read(&visit.api, PAGE_ROWS, token, true).await?;
     let unfinished = !next_token.is_empty() && invoices.len() < PAGE_ROWS as usize;
     Ok(html! {
-        @if !invoices.is_empty() { (invoice_table(visit, &invoices, &[])) }
+        @if !invoices.is_empty() { (invoice_table(visit, &invoices)) }
         @if unfinished {
             (empty("The search is not finished.", "It continues on the next page."))
         } @else if invoices.is_empty() {
             @if !token.is_empty() {
                 (empty("No more invoices.", "This is the end of the list."))
-            } @else if !selection.words.is_empty() {
+            } @else if selection.search.is_some() {
                 (empty("Nothing found.",
-                    "Type a part of an invoice id, a customer's name or a reference, or an amount."))
+                    "Type a part of an id, a name or a reference, or a whole amount or date."))
             } @else if selection.period.is_some() {
                 (empty("No invoice in this period.", "Choose other dates above."))
             } @else if selection.status != InvoiceStatus::Unspecified {
                 (empty("No invoice has this status.", "Choose another status above."))
             } @else if FIELDS.iter().all(|name| visit.query.get(name).is_empty()) {
-                (empty("No invoices yet.", "Submit some with billingctl invoice submit."))
+                (empty("No invoices yet.", "They appear here once they are submitted."))
             } @else {
                 (empty("No invoice found.", ""))
             }

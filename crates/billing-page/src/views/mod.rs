@@ -13,6 +13,7 @@ pub mod list;
 mod money;
 pub mod overview;
 mod parts;
+mod run;
 pub mod search;
 pub mod sign_in;
 mod table;

@@ -1,100 +1,142 @@
-//! The sums of each currency, and its largest declined invoices.
+//! The sums of each currency. A sum of zero is not shown.
 
-use billing_explain::facts::InvoiceFacts;
+use std::cmp::Reverse;
+
 use billing_explain::text::{grouped, money};
 use billing_proto::v1::{CurrencyReport, GetReportResponse, ReportGroup};
 use maud::{Markup, html};
 use tonic::Status;
 
-use super::parts::{empty, sentence};
-use super::table::invoice_table;
+use super::parts::empty;
 use crate::selection::group_key;
 use crate::visit::{Visit, url};
+use crate::words::{group_name, sentence};
 
-/// Returns the heading of a group in the report.
-pub fn group_name(group: ReportGroup) -> &'static str {
-    match group {
-        ReportGroup::Collected => "Collected",
-        ReportGroup::CollectedInTest => "Test payments",
-        ReportGroup::Open => "Open",
-        ReportGroup::Declined => "Declined",
-        ReportGroup::InDoubt => "Open, on hold",
-        ReportGroup::ToRefund => "To refund",
-        ReportGroup::Gap => "Gaps after a restore",
-        ReportGroup::Awaiting => "Waits for its invoice",
-        _ => "Invoices",
+/// The groups that get a column. Nearly every invoice is in one of them.
+const COLUMNS: [ReportGroup; 5] = [
+    ReportGroup::Collected,
+    ReportGroup::Open,
+    ReportGroup::Declined,
+    ReportGroup::InDoubt,
+    ReportGroup::ToRefund,
+];
+
+/// The invoices of one group in one currency.
+pub struct Sum<'a> {
+    group: ReportGroup,
+    currency: &'a str,
+    pub count: u64,
+    minor: u64,
+}
+
+impl<'a> Sum<'a> {
+    /// `None`: the sum is zero.
+    pub fn of(report: &'a CurrencyReport, group: ReportGroup) -> Option<Sum<'a>> {
+        let total = report.totals.iter().find(|total| total.group() == group)?;
+        (total.amount_minor != 0).then_some(Sum {
+            group,
+            currency: &report.currency,
+            count: total.count,
+            minor: total.amount_minor.unsigned_abs(),
+        })
+    }
+
+    /// The address of the list of its invoices.
+    fn url(&self) -> String {
+        let group = group_key(self.group);
+        url(
+            "/invoices",
+            &[("group", group), ("currency", self.currency)],
+        )
+    }
+
+    fn link(&self) -> Markup {
+        html! {
+            a href=(self.url()) {
+                strong { (money(self.minor.into(), self.currency)) } " "
+                small {
+                    (grouped(self.count))
+                    span.unit { @if self.count == 1 { " invoice" } @else { " invoices" } }
+                }
+            }
+        }
     }
 }
 
-/// The number of invoices in a group, and their sum in minor units.
-fn total(report: &CurrencyReport, group: ReportGroup) -> (u64, u64) {
-    let found = report.totals.iter().find(|total| total.group() == group);
-    found.map_or((0, 0), |total| {
-        (total.count, total.amount_minor.unsigned_abs())
-    })
+/// Sorts the currencies by their number of invoices, the main currency first.
+pub fn main_currency_first(mut report: GetReportResponse) -> GetReportResponse {
+    report.currencies.sort_by_cached_key(|currency| {
+        let sums = COLUMNS.iter().filter_map(|group| Sum::of(currency, *group));
+        Reverse(sums.map(|sum| sum.count).sum::<u64>())
+    });
+    report
 }
 
-fn group_url(group: ReportGroup, currency: &str) -> String {
-    url(
-        "/invoices",
-        &[("group", group_key(group)), ("currency", currency)],
-    )
-}
-
-fn invoices(count: u64) -> String {
-    let plural = if count == 1 { "" } else { "s" };
-    format!("{} invoice{plural}", grouped(count))
-}
-
-/// Renders the sum of each group for each currency, with a link to its invoices. In a live ledger,
-/// test payments are taken out of the collected sum. A node without sums says why, since zeros
-/// would look like an answer.
+/// Renders the sums, each with a link to its invoices. A node without sums says why, since an empty
+/// table would look like an answer.
 pub fn sums(visit: &Visit<'_>, report: &Result<GetReportResponse, Status>) -> Markup {
-    use ReportGroup::{
-        Awaiting, Collected, CollectedInTest, Declined, Gap, InDoubt, Open, ToRefund,
-    };
-    let currencies = report.as_ref().map_or(&[][..], |report| &report.currencies);
-    let has = |group| {
-        currencies
-            .iter()
-            .any(|currency| total(currency, group).0 > 0)
-    };
-    let is_mixed = visit.ledger.live && has(CollectedInTest);
-    let mut groups = vec![Collected, Open, Declined, InDoubt];
-    groups.extend(
-        [ToRefund, Awaiting, Gap]
-            .into_iter()
-            .filter(|group| has(*group)),
-    );
-    groups.extend(is_mixed.then_some(CollectedInTest));
     html! {
-            section #money .card {
+        section #money .card {
+            div.heading {
                 h2 { "Money" }
-                p.note {
-                    "All invoices of this ledger. Collected is after refunds and disputes. "
-                    "On hold is what is still unpaid on invoices in doubt or in review."
-                    @if is_mixed { " Test payments are in the list of collected, but not in its sum." }
+                p.note { "All invoices. Collected is after refunds and chargebacks." }
+            }
+            @match report {
+                Err(status) => (empty("The sums are not known.", &sentence(status.message()))),
+                Ok(report) if report.currencies.is_empty() => {
+                    (empty("No sums yet.", "They appear here when invoices arrive."))
                 }
-                @if let Err(status) = report {
-                    (empty("The sums are not known.", &sentence(status.message())))
-                } @else if currencies.is_empty() {
-                    (empty("No invoices yet.", "Submit some with billingctl invoice submit."))
+                Ok(report) => {
+                    (table(visit, &report.currencies))
+                    (rare_sums(visit, &report.currencies))
                 }
-                @for report in currencies {
-                    @let currency = &report.currency;
-                    dl.sums data-key=(currency) {
-                        @for &group in &groups {
-                            @let (count, sum) = total(report, group);
-                            @let sum = if is_mixed && group == Collected {
-    sum.saturating_sub(total(report, CollectedInTest).1)
-    } else {
-    sum
-    };
-                            div.none[count == 0] data-key=(group_key(group)) {
-                                dt { (group_name(group)) }
-                                dd {
-                                    strong { (money(sum.into(), currency)) }
-                                    a href=(group_url(group, currency)) { (invoices(count)) }
+            }
+        }
+    }
+}
+
+/// As [`Sum::of`]. In a live ledger, the collected sum leaves out test payments.
+fn real_sum<'a>(
+    visit: &Visit<'_>,
+    report: &'a CurrencyReport,
+    group: ReportGroup,
+) -> Option<Sum<'a>> {
+    let mut sum = Sum::of(report, group)?;
+    if visit.ledger.live
+        && group == ReportGroup::Collected
+        && let Some(test) = Sum::of(report, ReportGroup::CollectedInTest)
+    {
+        sum.minor = sum.minor.saturating_sub(test.minor);
+    }
+    (sum.minor > 0).then_some(sum)
+}
+
+/// One row for each currency, and one column for each group that has a sum.
+fn table(visit: &Visit<'_>, currencies: &[CurrencyReport]) -> Markup {
+    let has = |report, group: &ReportGroup| real_sum(visit, report, *group).is_some();
+    let columns: Vec<_> = COLUMNS
+        .into_iter()
+        .filter(|group| currencies.iter().any(|report| has(report, group)))
+        .collect();
+    let rows = currencies
+        .iter()
+        .filter(|report| columns.iter().any(|group| has(report, group)));
+    html! {
+        @if !columns.is_empty() {
+            table.money {
+                thead { tr {
+                    @for &group in &columns {
+                        th data-key=(group_key(group)) { (group_name(group)) }
+                    }
+                } }
+                tbody {
+                    @for report in rows {
+                        tr data-key=(report.currency) {
+                            @for &group in &columns {
+                                td data-key=(group_key(group)) data-label=(group_name(group)) {
+                                    @if let Some(sum) = real_sum(visit, report, group) {
+                                        (sum.link())
+                                    }
                                 }
                             }
                         }
@@ -102,60 +144,22 @@ pub fn sums(visit: &Visit<'_>, report: &Result<GetReportResponse, Status>) -> Ma
                 }
             }
         }
-}
-
-/// Renders a card for each currency's gaps, and for its entries that wait for their invoice. These
-/// need an operator although they are not in REVIEW.
-pub fn waiting(report: &GetReportResponse) -> Markup {
-    let groups = [ReportGroup::Gap, ReportGroup::Awaiting];
-    html! {
-        @for report in &report.currencies {
-            @for group in groups {
-                @let (count, sum) = total(report, group);
-                @if count > 0 {
-                    div.card.heading {
-                        h2 { (group_name(group)) ": " (money(sum.into(), &report.currency)) }
-                        a href=(group_url(group, &report.currency)) { "Show " (invoices(count)) }
-                    }
-                }
-            }
-        }
     }
 }
 
-/// Renders the largest declined invoices, or nothing if there are none. Amounts of two currencies
-/// cannot be compared, so each currency has its own order.
-pub fn declined(visit: &Visit<'_>, report: &GetReportResponse) -> Markup {
-    let count = |report: &CurrencyReport| total(report, ReportGroup::Declined).0;
-    let currencies = || {
-        report
-            .currencies
-            .iter()
-            .filter(|currency| count(currency) > 0)
-    };
-    let largest: Vec<_> = currencies()
-        .flat_map(|currency| currency.largest_declined.iter().cloned())
-        .map(InvoiceFacts::from)
-        .collect();
-    if largest.is_empty() {
-        return html! {};
-    }
+/// One line for each group that most ledgers do not have.
+fn rare_sums(visit: &Visit<'_>, currencies: &[CurrencyReport]) -> Markup {
+    let mut groups = vec![ReportGroup::Awaiting, ReportGroup::Gap];
+    groups.extend(visit.ledger.live.then_some(ReportGroup::CollectedInTest));
     html! {
-        section #DECLINED .card {
-            div.heading {
-                div {
-                    h2 { "Declined " span.count { (grouped(currencies().map(count).sum::<u64>())) } }
-                    p.note { "Largest first. A failed invoice is tried again only by an operator." }
-                }
-                p.links {
-                    @for report in currencies() {
-                        a href=(group_url(ReportGroup::Declined, &report.currency)) {
-                            "Show " (report.currency) " (" (grouped(count(report))) ")"
-                        }
-                    }
+        @for group in groups {
+            @let sums: Vec<_> = currencies.iter().filter_map(|one| Sum::of(one, group)).collect();
+            @if !sums.is_empty() {
+                p.rare data-key=(group_key(group)) {
+                    span.soft { (group_name(group)) }
+                    @for sum in &sums { (sum.link()) }
                 }
             }
-            (invoice_table(visit, &largest, &[]))
         }
     }
 }

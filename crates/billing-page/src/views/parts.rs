@@ -1,12 +1,13 @@
 //! Pieces that several views use.
 
-use billing_explain::text::clean;
+use billing_explain::text::{clean, customer_name};
 use billing_proto::v1::InvoiceStatus;
 use maud::{Markup, html};
 use tonic::Status;
 
 use crate::selection::status_key;
 use crate::visit::{Visit, url, version_of};
+use crate::words::status_name;
 
 pub const PAGE_ROWS: u32 = 50;
 
@@ -22,38 +23,17 @@ pub const STATUSES: [InvoiceStatus; 9] = [
     InvoiceStatus::Cancelled,
 ];
 
-/// Returns the status for people, such as `In doubt`.
-pub fn status_name(status: InvoiceStatus) -> String {
-    capitalized(&status_key(status).to_lowercase().replace('_', " "))
-}
-
 pub fn status_url(status: InvoiceStatus) -> String {
     url("/invoices", &[("status", status_key(status))])
 }
 
+/// The query has the customer's name, from which [`crate::selection`] derives the id again.
 pub fn customer_url(customer_id: &str) -> String {
-    url("/invoices", &[("customer", customer_id)])
+    url("/invoices", &[("customer", &customer_name(customer_id))])
 }
 
 pub fn badge(status: InvoiceStatus) -> Markup {
     html! { span.badge data-status=(status_key(status)) { (status_name(status)) } }
-}
-
-/// Puts the first letter in upper case, and escapes control characters.
-pub fn capitalized(text: &str) -> String {
-    let text = clean(text);
-    let mut chars = text.chars();
-    chars
-        .next()
-        .into_iter()
-        .flat_map(char::to_uppercase)
-        .chain(chars)
-        .collect()
-}
-
-/// Capitalizes a message of the node, and ends it with one full stop.
-pub fn sentence(message: &str) -> String {
-    capitalized(message.trim_end_matches('.')) + "."
 }
 
 /// Renders a notice with a title, a text and a button. `tone` is a class of the style sheet:

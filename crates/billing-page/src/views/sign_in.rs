@@ -4,7 +4,8 @@ use axum::response::Response;
 use http::{HeaderValue, StatusCode, header::WWW_AUTHENTICATE};
 use maud::html;
 
-use super::{layout, parts::sentence};
+use super::layout;
+use crate::words::sentence;
 
 /// Renders the sign-in form with the HTTP status `code`. After the sign-in, the browser goes to
 /// `next`. `problem` may be empty.
@@ -20,7 +21,9 @@ pub fn form(code: StatusCode, next: &str, problem: &str) -> Response {
                     autocomplete="current-password" aria-describedby="hint";
             }
             p #hint .note {
-                "Your operator creates one with " code { "billingctl token create" } ". "
+                "Paste the content of your token file, such as " code { "setup/ana.token" }
+                ". Your operator got it from " code { "billingctl cluster setup" }
+                ", or creates one with " code { "billingctl token create" } ". "
                 "A browser with a client certificate needs no token."
             }
             div.buttons { button.primary { "Sign in" } }

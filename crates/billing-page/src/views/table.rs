@@ -1,48 +1,37 @@
-//! The table of invoices, with the reason for each status and the links to Stripe.
+//! The tables of invoices, and the links to Stripe. [`Row`] has their texts.
 
-use billing_explain::decline::{self, Remedy};
 use billing_explain::facts::InvoiceFacts;
-use billing_explain::invoice::due;
 use billing_explain::schedule::next_attempt_in_ms;
-use billing_explain::story::question;
-use billing_explain::text::{clean, customer_name, local_stamp, short, span};
+use billing_explain::text::{clean, span};
 use billing_proto::v1::InvoiceStatus;
 use maud::{Markup, html};
 
-use super::parts::{badge, capitalized, customer_url};
+use super::parts::{badge, customer_url};
+use crate::row::Row;
 use crate::visit::{Visit, invoice_url};
 
-const REASON_CHARS_LISTED: usize = 120;
-
-/// Renders one row for each invoice. `causes` explain the status of the first rows. The other rows
-/// show [`why`].
-pub fn invoice_table(visit: &Visit<'_>, invoices: &[InvoiceFacts], causes: &[Markup]) -> Markup {
+/// Renders one row for each invoice, with its dates and payments.
+pub fn invoice_table(visit: &Visit<'_>, invoices: &[InvoiceFacts]) -> Markup {
     html! {
         table.invoices {
-            thead { tr {
-                th { "Invoice" } th { "Customer" } th.number { "Amount" } th { "Status" }
-                th { "Date" } th { "Details" }
-            } }
+            thead { tr { (first_headings()) th { "Date" } th { "Details" } } }
             tbody {
-                @for (row, state) in invoices.iter().enumerate() {
-                    @let id = state.invoice_id();
-                    @let customer = state.customer_id();
-                    tr data-key=(id) {
-                        th scope="row" { a href=(invoice_url(id)) { (id) } }
+                @for state in invoices {
+                    @let row = Row::new(state, &visit.zone);
+                    tr data-key=(row.id) {
+                        (first_cells(visit, state, &row))
                         td {
-                            @if state.is_submitted() {
-                                a href=(customer_url(customer)) {
-                                    bdi { (clean(&customer_name(customer))) }
-                                }
+                            @if !row.paid.is_empty() { span.day { (row.paid) } " " }
+                            @if !row.due.is_empty() {
+                                span.day.soft[!row.paid.is_empty()] { (row.due) }
                             }
                         }
-                        td.number { (amount(state)) }
-                        td { (badge(state.api_status())) (test_badge(visit, state)) }
-                        td { (dates(visit, state)) }
                         td {
-                            (causes.get(row).cloned().unwrap_or_else(|| cause(&why(state))))
-                            (payment_links(state))
-                            (next_worker(state, visit.now_ms))
+                            @if !row.reason.is_empty() { span.reason { (row.reason) } }
+                            @for payment in &row.payments {
+                                span.payment { (payment_link(state, payment)) }
+                            }
+                            (next_try(state, visit.now_ms))
                         }
                     }
                 }
@@ -51,14 +40,38 @@ pub fn invoice_table(visit: &Visit<'_>, invoices: &[InvoiceFacts], causes: &[Mar
     }
 }
 
-/// The open amount if it is a part of the invoice's amount, and otherwise that amount.
-fn amount(state: &InvoiceFacts) -> Markup {
-    let open = state.open_minor();
-    let whole = state.amount_text(state.amount_minor());
+/// Renders one line for each invoice, for the overview. The style sheet cuts long texts.
+pub fn short_table(visit: &Visit<'_>, invoices: &[InvoiceFacts]) -> Markup {
     html! {
-        @if open > 0 && open != state.amount_minor() {
-            (state.amount_text(open)) small { "open of " (whole) }
-        } @else { (whole) }
+        table.invoices.short {
+            thead { tr { (first_headings()) th { "Details" } } }
+            tbody {
+                @for state in invoices {
+                    @let row = Row::new(state, &visit.zone);
+                    tr data-key=(row.id) {
+                        (first_cells(visit, state, &row))
+                        td title=(row.reason) { (row.reason) }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn first_headings() -> Markup {
+    html! { th { "Invoice" } th { "Customer" } th.number { "Amount" } th { "Status" } }
+}
+
+fn first_cells(visit: &Visit<'_>, state: &InvoiceFacts, row: &Row<'_>) -> Markup {
+    html! {
+        th scope="row" { a href=(invoice_url(row.id)) { (row.id) } }
+        td {
+            @if state.is_submitted() {
+                a href=(customer_url(state.customer_id())) { bdi { (row.customer) } }
+            }
+        }
+        td.number { (row.amount) @if !row.part_of.is_empty() { small { (row.part_of) } } }
+        td { (badge(row.status)) (test_badge(visit, state)) }
     }
 }
 
@@ -66,85 +79,6 @@ fn amount(state: &InvoiceFacts) -> Markup {
 /// says so already.
 pub fn test_badge(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
     html! { @if visit.ledger.live && state.is_test() { " " span.badge.warn { "Test" } } }
-}
-
-/// Only the days. The invoice's view has the times.
-fn dates(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
-    let day = |time: String| time.split(' ').next().unwrap_or_default().to_owned();
-    let due = day(state
-        .invoice_message()
-        .invoice
-        .as_ref()
-        .map(due)
-        .unwrap_or_default());
-    let paid = state.payment_date();
-    html! {
-        @if let Some(at) = paid {
-            span.day {
-                @if state.api_status() == InvoiceStatus::Paid { "Paid " } @else { "Payment " }
-                (day(local_stamp(&at, &visit.zone)))
-            }
-            " "
-        }
-        @if !due.is_empty() { span.day.soft[paid.is_some()] { "Due " (due) } }
-    }
-}
-
-/// Renders the reason for a status, cut to the length that a list shows.
-pub fn cause(text: &str) -> Markup {
-    html! { (clean(&short(text, REASON_CHARS_LISTED))) }
-}
-
-/// Says why the invoice has its status, as far as its state tells. Empty: there is nothing to add.
-pub fn why(state: &InvoiceFacts) -> String {
-    let disputed = state.amount_text(state.sums().disputed.cast_signed());
-    match state.api_status() {
-        InvoiceStatus::Review => capitalized(&question(state)),
-        InvoiceStatus::InDoubt if state.is_withdrawn() => "A worker cancels the payment.".into(),
-        // `reason` may belong to an earlier attempt.
-        InvoiceStatus::InDoubt => "The charge has no clear outcome yet.".into(),
-        InvoiceStatus::Waiting if state.awaits_debt() => "Waits for its invoice.".into(),
-        InvoiceStatus::Paid if state.sums().gap > 0 => capitalized(&state.note),
-        InvoiceStatus::Waiting => "The provider is processing the payment.".into(),
-        // The newest decline may be older than that payment.
-        InvoiceStatus::Failed if !disputed.is_empty() => format!("The bank took back {disputed}."),
-        InvoiceStatus::Failed if state.lost_a_payment() => {
-            "A payment was struck. The customer may have been refunded.".into()
-        }
-        InvoiceStatus::Pending | InvoiceStatus::Failed => why_unpaid(state),
-        InvoiceStatus::Paid
-        | InvoiceStatus::Processing
-        | InvoiceStatus::Charging
-        | InvoiceStatus::Cancelled
-        | InvoiceStatus::Unspecified => String::new(),
-    }
-}
-
-fn why_unpaid(state: &InvoiceFacts) -> String {
-    let mut sentences: Vec<_> = decline::sentence(state).into_iter().collect();
-    sentences.extend(
-        match (decline::other_reason(state), decline::remedy(state)) {
-            (Some(code), _) if state.reason.is_empty() => Some(format!("Not charged: {code}")),
-            (Some(reason), _) => Some(capitalized(reason)),
-            (None, Some(Remedy::PayNow)) => Some("Offer \"pay now\".".to_owned()),
-            (None, Some(Remedy::OtherMethod)) => Some("Ask for another payment method.".to_owned()),
-            (None, Some(Remedy::Retry)) => None,
-            // With entries, the other cells show the balance that the note would repeat.
-            (None, None) => state.entries.is_empty().then(|| capitalized(&state.note)),
-        },
-    );
-    sentences.join(" ")
-}
-
-/// The payments, and the object that can still be paid.
-fn payment_links(state: &InvoiceFacts) -> Markup {
-    let object = state.object_id();
-    let is_new = !object.is_empty() && !state.has_payment(object);
-    let all = state
-        .payment_ids()
-        .into_iter()
-        .chain(is_new.then_some(object));
-    html! { @for payment in all { span.payment { (payment_link(state, payment)) } } }
 }
 
 /// The reference of a payment. That of a payment at Stripe links to Stripe's dashboard.
@@ -176,14 +110,17 @@ fn stripe_url(state: &InvoiceFacts, payment: &str) -> Option<String> {
     Some(parts.join("/"))
 }
 
-fn next_worker(state: &InvoiceFacts, now_ms: u64) -> Markup {
+/// Says when a wait after a decline ends. The due date has its own cell.
+fn next_try(state: &InvoiceFacts, now_ms: u64) -> Markup {
+    let label = match state.api_status() {
+        InvoiceStatus::InDoubt => "Next check in ",
+        _ => "Next try in ",
+    };
+    let waits = state.next_attempt_in_ms > 0 || state.open_attempt.is_some();
     html! {
-        @if state.closing_object { small { "A worker has yet to cancel the open payment" } }
-        @if let Some(lease) = &state.invoice_message().lease { small { "Held by " (clean(&lease.holder)) } }
-        @match next_attempt_in_ms(state, now_ms) {
-            None => {}
-            Some(0) => small { "Waits for a worker" },
-            Some(ms) => small { "Next try in " (span(ms)) },
+        @if state.closing_object { small.next { "The open payment is not cancelled yet" } }
+        @if let Some(ms @ 1..) = next_attempt_in_ms(state, now_ms).filter(|_| waits) {
+            small.next { (label) (span(ms)) }
         }
     }
 }

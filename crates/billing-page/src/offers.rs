@@ -1,0 +1,89 @@
+//! Decides which buttons an invoice's page has. It offers only an action that the viewer may take,
+//! that the ledger would accept, and that can have the effect which its name promises.
+
+use billing_explain::decline::{self, Remedy};
+use billing_explain::facts::InvoiceFacts;
+use billing_proto::Failure;
+use billing_proto::v1::InvoiceStatus;
+
+use crate::actions::{Action, next_actions};
+use crate::form::{ActionError, Form};
+use crate::perform::preview;
+use crate::visit::Visit;
+
+/// The actions for one invoice, by their place on its page.
+#[derive(Default)]
+pub struct Offers {
+    /// The answers to the next step. The first is the primary button.
+    pub next: Vec<Action>,
+    pub others: Vec<Action>,
+    /// The retries that work only once the customer has another payment method. The ledger cannot
+    /// know that, so the page asks.
+    pub with_new_method: Vec<Action>,
+    /// The actions that need an operator's knowledge of leases.
+    pub technical: Vec<Action>,
+}
+
+impl Offers {
+    /// Asks the node for a preview of each action that fits. A viewer who is no operator gets none.
+    pub async fn read(visit: &Visit<'_>, state: &InvoiceFacts) -> Offers {
+        let mut offers = Offers::default();
+        if !visit.is_operator() {
+            return offers;
+        }
+        let answers = next_actions(state);
+        let rest = Action::ALL
+            .into_iter()
+            .filter(|action| !answers.contains(action));
+        let actions: Vec<_> = answers.iter().copied().chain(rest).collect();
+        let needs_new_method = state.open_attempt.is_none()
+            && matches!(
+                decline::remedy(state),
+                Some(Remedy::OtherMethod | Remedy::PayNow)
+            );
+        for action in actions {
+            if !action.fits(state)
+                || is_futile(action, state)
+                || is_refused(visit, action, state).await
+            {
+                continue;
+            }
+            let place = match action {
+                Action::ForceRelease => &mut offers.technical,
+                _ if action.is_retry() && needs_new_method => &mut offers.with_new_method,
+                _ if answers.contains(&action) => &mut offers.next,
+                _ => &mut offers.others,
+            };
+            place.push(action);
+        }
+        offers
+    }
+}
+
+/// Whether the action cannot help now, although the ledger may accept it.
+fn is_futile(action: Action, state: &InvoiceFacts) -> bool {
+    let attempt = state.open_attempt.as_ref();
+    // The provider, or the customer in a payment form, has yet to decide the outcome.
+    let is_waiting = state.api_status() == InvoiceStatus::Waiting;
+    match action {
+        // The bank asks for 3-D Secure again, and only the customer can complete it.
+        Action::Retry if decline::remedy(state) == Some(Remedy::PayNow) => true,
+        _ if action.is_retry() => is_waiting || state.awaits_call(),
+        Action::Charged => is_waiting,
+        Action::NotCharged => is_waiting || attempt.is_some_and(|open| open.look_up_in_ms > 0),
+        _ => false,
+    }
+}
+
+/// Whether the ledger would refuse or ignore the action. False if that depends on values that the
+/// operator has yet to type, or if the node does not answer.
+async fn is_refused(visit: &Visit<'_>, action: Action, state: &InvoiceFacts) -> bool {
+    let form = Form::suggested(action, state, &visit.now()).completed_for_preview();
+    let Ok(change) = form.change(visit, action, state) else {
+        return false;
+    };
+    matches!(
+        preview(visit, action, state, change).await,
+        Err(ActionError::NoEffect | ActionError::Call(Failure::Rejected(_)))
+    )
+}

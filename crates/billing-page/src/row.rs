@@ -1,0 +1,183 @@
+//! The texts that a list shows of an invoice, and the search in them. Both read one [`Row`], so the
+//! search finds each value of a list.
+
+use billing_explain::audience::Audience;
+use billing_explain::decline::{self, Remedy};
+use billing_explain::facts::InvoiceFacts;
+use billing_explain::invoice::due;
+use billing_explain::story::{question, waits_for};
+use billing_explain::text::{clean, customer_name, folded, local_stamp, short};
+use billing_proto::v1::InvoiceStatus;
+use jiff::tz::TimeZone;
+
+use crate::words::{capitalized, sentence, status_name};
+
+const REASON_CHARS_LISTED: usize = 120;
+
+/// The cells of an invoice in a list. An empty text is not shown.
+pub struct Row<'a> {
+    pub id: &'a str,
+    pub customer: String,
+    /// The open amount if it is a part of the invoice's amount, and otherwise that amount.
+    pub amount: String,
+    /// `open of 900.00 EUR`, if `amount` is only a part.
+    pub part_of: String,
+    pub status: InvoiceStatus,
+    /// `Paid 2026-12-01`
+    pub paid: String,
+    /// `Due 2026-12-01`
+    pub due: String,
+    /// Why the invoice has its status.
+    pub reason: String,
+    /// The payments that count, and the provider's object that can still be paid.
+    pub payments: Vec<&'a str>,
+}
+
+impl<'a> Row<'a> {
+    /// `zone` decides the day of a payment. A due date is in UTC.
+    pub fn new(state: &'a InvoiceFacts, zone: &TimeZone) -> Row<'a> {
+        let status = state.api_status();
+        let open = state.open_minor();
+        let mut amount = state.amount_text(state.amount_minor());
+        let mut part_of = String::new();
+        if open > 0 && open != state.amount_minor() {
+            part_of = format!("open of {amount}");
+            amount = state.amount_text(open);
+        }
+        let paid_label = match status {
+            InvoiceStatus::Paid => "Paid",
+            _ => "Payment",
+        };
+        let paid_at = state.payment_date().map(|at| local_stamp(&at, zone));
+        let due_at = state.invoice_message().invoice.as_ref().map(due);
+        let mut payments = state.payment_ids();
+        let object = state.object_id();
+        if !object.is_empty() && !state.has_payment(object) {
+            payments.push(object);
+        }
+        Row {
+            id: state.invoice_id(),
+            customer: clean(&customer_name(state.customer_id())),
+            amount,
+            part_of,
+            status,
+            paid: labelled_day(paid_label, &paid_at.unwrap_or_default()),
+            due: labelled_day("Due", &due_at.unwrap_or_default()),
+            reason: clean(&short(&why(state), REASON_CHARS_LISTED)),
+            payments,
+        }
+    }
+}
+
+/// Returns the label and the day of a formatted time. Empty: there is no time.
+fn labelled_day(label: &str, time: &str) -> String {
+    let day = time.split_whitespace().next();
+    day.map(|day| format!("{label} {day}")).unwrap_or_default()
+}
+
+/// Says why the invoice has its status, as far as its state tells. Empty: there is nothing to add.
+fn why(state: &InvoiceFacts) -> String {
+    let sums = state.sums();
+    let text = |minor: u64| state.amount_text(minor.cast_signed());
+    match state.api_status() {
+        InvoiceStatus::Review => capitalized(&question(state)),
+        InvoiceStatus::InDoubt if state.is_withdrawn() => "billingd cancels the payment.".into(),
+        // `reason` may belong to an earlier attempt.
+        InvoiceStatus::InDoubt => "The charge has no clear outcome yet.".into(),
+        InvoiceStatus::Waiting => waits_for(state).into(),
+        InvoiceStatus::Paid if sums.gap > 0 => {
+            format!("A restore has lost entries of {}.", text(sums.gap))
+        }
+        // The newest decline may be older than that payment.
+        InvoiceStatus::Failed if sums.disputed > 0 => {
+            format!("A chargeback took back {}.", text(sums.disputed))
+        }
+        InvoiceStatus::Failed if state.lost_a_payment() => {
+            "A payment was voided. The customer may have been refunded.".into()
+        }
+        InvoiceStatus::Pending | InvoiceStatus::Failed => why_unpaid(state),
+        InvoiceStatus::Paid
+        | InvoiceStatus::Processing
+        | InvoiceStatus::Charging
+        | InvoiceStatus::Cancelled
+        | InvoiceStatus::Unspecified => String::new(),
+    }
+}
+
+fn why_unpaid(state: &InvoiceFacts) -> String {
+    let mut sentences: Vec<_> = decline::sentence(state).into_iter().collect();
+    sentences.extend(
+        match (decline::other_reason(state), decline::remedy(state)) {
+            (Some(code), _) if state.reason.is_empty() => Some(format!("Not charged: {code}")),
+            (Some(reason), _) => Some(sentence(&Audience::Clerk.reason(reason))),
+            (None, Some(Remedy::PayNow)) => Some("Ask the customer to pay.".to_owned()),
+            (None, Some(Remedy::OtherMethod)) => Some("Ask for another payment method.".to_owned()),
+            (None, Some(Remedy::Retry) | None) => None,
+        },
+    );
+    sentences.join(" ")
+}
+
+/// The words that a viewer has typed into the search box.
+#[derive(Clone)]
+pub struct Search {
+    /// Without letter case, accents and punctuation.
+    words: Vec<String>,
+    zone: TimeZone,
+}
+
+impl Search {
+    /// `None`: the text has no word. `zone` is the viewer's.
+    pub fn new(text: &str, zone: &TimeZone) -> Option<Search> {
+        let mut words: Vec<_> = text.split_whitespace().map(folded).collect();
+        words.retain(|word| !word.is_empty());
+        if words.is_empty() {
+            // A name can consist of signs alone.
+            words.extend(text.split_whitespace().map(str::to_owned));
+        }
+        (!words.is_empty()).then(|| Search {
+            words,
+            zone: zone.clone(),
+        })
+    }
+
+    /// Whether the invoice has every word. A word may be a part of an id, a name or a reference,
+    /// also of an entry that no longer counts. In the other cells it must be a whole word, or `20`
+    /// would find each invoice by its date.
+    pub fn finds(&self, state: &InvoiceFacts) -> bool {
+        let row = Row::new(state, &self.zone);
+        let entries = state.entries.iter().map(|entry| entry.id.as_str());
+        let struck = state.struck_payments.iter().map(|id| id.as_str());
+        let names: Vec<String> = [row.id, &row.customer]
+            .into_iter()
+            .chain(row.payments)
+            .chain(entries)
+            .chain(struck)
+            .map(|name| comparable(&clean(name)))
+            .collect();
+        let status = status_name(row.status);
+        let cells = [
+            row.amount,
+            row.part_of,
+            status,
+            row.paid,
+            row.due,
+            row.reason,
+        ];
+        self.words.iter().all(|word| {
+            let mut cell_words = cells.iter().flat_map(|cell| cell.split_whitespace());
+            names.iter().any(|name| name.contains(word))
+                || cell_words.any(|shown| folded(shown) == *word)
+        })
+    }
+}
+
+/// Drops a name's letter case, accents and punctuation. A name of signs alone stays as it is.
+fn comparable(name: &str) -> String {
+    let folded = folded(name);
+    if folded.is_empty() {
+        name.to_owned()
+    } else {
+        folded
+    }
+}

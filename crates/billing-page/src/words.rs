@@ -1,0 +1,64 @@
+//! The names of statuses, groups, sums and entries. Every view takes them from here, so each has
+//! one name on all pages.
+
+use billing_explain::balance::kind_name;
+use billing_explain::text::clean;
+use billing_proto::v1::{EntryKind, InvoiceStatus, ReportGroup};
+
+use crate::selection::status_key;
+
+/// Returns the status for people, such as `In doubt`. It is `billingctl`'s name in other letters.
+pub fn status_name(status: InvoiceStatus) -> String {
+    capitalized(&status_key(status).to_lowercase().replace('_', " "))
+}
+
+/// Returns the heading of a sum on the overview, and of the list of its invoices.
+pub fn group_name(group: ReportGroup) -> &'static str {
+    match group {
+        ReportGroup::Collected => "Collected",
+        ReportGroup::CollectedInTest => "Test payments",
+        ReportGroup::Open => "Open",
+        // A chargeback or a voided payment also makes an invoice FAILED, without any decline.
+        ReportGroup::Declined => "Failed or retrying",
+        ReportGroup::InDoubt => "In doubt or review",
+        ReportGroup::ToRefund => "To refund",
+        ReportGroup::Gap => "Lost in a restore",
+        ReportGroup::Awaiting => "Unapplied payments",
+        _ => "Invoices",
+    }
+}
+
+/// Returns the name of a sum in an invoice's balance, given its label in `billingctl`.
+pub fn sum_name(label: &str) -> String {
+    match label {
+        "disputed" => "Charged back".to_owned(),
+        "gap" => group_name(ReportGroup::Gap).to_owned(),
+        label => capitalized(label),
+    }
+}
+
+/// Returns the kind of an entry. The ledger records a dispute only once the bank has taken the
+/// money, so it is a chargeback.
+pub fn entry_name(kind: EntryKind) -> String {
+    match kind {
+        EntryKind::Dispute => "Chargeback".to_owned(),
+        kind => capitalized(kind_name(kind)),
+    }
+}
+
+/// Puts the first letter in upper case, and escapes control characters.
+pub fn capitalized(text: &str) -> String {
+    let text = clean(text);
+    let mut chars = text.chars();
+    chars
+        .next()
+        .into_iter()
+        .flat_map(char::to_uppercase)
+        .chain(chars)
+        .collect()
+}
+
+/// Capitalizes a message, and ends it with one full stop.
+pub fn sentence(message: &str) -> String {
+    capitalized(message.trim_end_matches('.')) + "."
+}
