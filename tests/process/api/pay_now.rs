@@ -29,6 +29,15 @@ async fn the_customer_pays_the_declined_object_while_charges_wait() -> Result<()
 
     let offered = json!({"status": "awaiting_customer", "payment_intent": object});
     let form = test.call(PAY_NOW).await?.is(200, offered.clone());
+    let explained = test
+        .cluster
+        .billingctl(&["invoice", "explain", "inv-1"])
+        .await?;
+    let explained = explained.expect(0, &["has a payment form"])?;
+    assert!(
+        !explained.contains("debit") && !explained.contains("processing"),
+        "{explained}"
+    );
     let charge = charge_request("inv-1", json!({}))
         .send(&test.addresses[0])
         .await?;

@@ -37,7 +37,7 @@ test("a certificate signs in by itself", async (t) => {
   for (const name of ["Pause charges", "Resume charges"]) {
     await page.getByRole("link", { name }).click();
     await enter(page, page.getByLabel("Reason"), "incident");
-    await sees(page, "accepted your request");
+    await sees(page, "Your change is saved");
     assert.equal(await page.getByText("All charges are paused").count(), +/Pause/.test(name));
   }
 });
@@ -76,7 +76,7 @@ test("a reader cannot act, and a revoked token ends the sign-in", async (t) => {
   }
   assert.equal((await post("/action?do=pause", { reason: "x" })).status(), 403);
   // The node samples the counts by itself, although roles are on and the cluster is idle.
-  await sees(page, /\d invoices a minute/);
+  await sees(page, "1 of 1 invoices processed");
   fs.writeFileSync("tokens", "");
   await sees(page, "your sign-in has ended");
 });

@@ -31,18 +31,18 @@ async function preview(page) {
 
 async function confirm(page) {
   await page.click("button.primary");
-  await sees(page, "accepted your request");
+  await sees(page, "Your change is saved");
 }
 
-test("the overview begins with the work, and each count is that of its list", async (t) => {
+test("the overview has the money and then the work, and each count is that of its list", async (t) => {
   const page = await open(t, "/");
   const headings = await page.locator("h2").allTextContents();
-  assert.deepEqual(headings, ["Needs a decision 12", "Declined 2", "Money", "Charge run", "Pace"]);
+  assert.deepEqual(headings, ["Money", "Review 12", "Failed or retrying 2", "Charge run"]);
   await checkAccessible(page, "overview");
-  const links = await page.$$eval("main a[href^='/invoices?']:not(td a)", (all) =>
-    all.map((link) => [link.href, Number(link.textContent.match(/\d+/)[0])]),
+  const links = await page.$$eval("main a[href^='/invoices?']:not(.invoices a)", (all) =>
+    all.map((link) => [link.href, Number(link.textContent.match(/\d+/g).pop())]),
   );
-  assert.equal(links.length, 7);
+  assert.equal(links.length, 6);
   for (const [href, count] of links) {
     await page.goto(href);
     assert.equal((await ids(page)).length, count, href);
@@ -51,11 +51,11 @@ test("the overview begins with the work, and each count is that of its list", as
 
 test("an excess is kept by picking its payment, and a typed one is refused", async (t) => {
   const page = await open(t, "/invoice?id=keep");
-  assert.deepEqual(await offered(page), ["Record a refund", "Keep the excess", "Split the payment"]);
+  assert.deepEqual(await offered(page), ["Record a refund", "Keep the overpayment", "Split the payment"]);
   await checkAccessible(page, "invoice");
   await begin(page, "keep", "Split the payment", { other_invoice: "secure", amount: "20.00" });
   assert((await preview(page)).includes("Paid 0.00 20.00"), "another customer can get the excess");
-  await begin(page, "keep", "Keep the excess", { reason: "a tip" });
+  await begin(page, "keep", "Keep the overpayment", { reason: "a tip" });
   const expected = ["Owed 150.00 170.00", "Paid 170.00 170.00", "To refund 20.00 0.00"];
   assert.deepEqual(await preview(page), ["Status Review Paid", ...expected]);
   await checkAccessible(page, "keep");
@@ -74,6 +74,7 @@ test("an excess is kept by picking its payment, and a typed one is refused", asy
 
 test("a transfer on top of a charge is refunded once, however often the form is sent", async (t) => {
   const page = await open(t, "/invoice?id=twice");
+  await page.getByText("Technical details").click();
   await sees(page, /^Charge attempts1$/);
   const said = [await page.innerText("main"), get("twice").note];
   said.push(billingctl("invoice explain twice"), billingctl("invoice history twice"));
@@ -114,8 +115,8 @@ test("no step is offered that would guess a sum or charge it again", async (t) =
   const page = await open(t, "/");
   for (const [id, steps] of [
     // The row's 50 may be what the payment of 50 has left.
-    ["half", ["The row counts this payment", "Strike an entry"]],
-    ["unknown", ["State the debt"]],
+    ["half", ["The payment is already deducted", "Void an entry"]],
+    ["unknown", ["Enter the invoice amount"]],
   ]) {
     await page.goto(`/invoice?id=${id}`);
     assert.deepEqual(await offered(page), steps);
@@ -154,12 +155,12 @@ test("the other steps end their reviews as the form has shown", async (t) => {
   const page = await open(t, "/");
   for (const [id, action, fields, row, status] of [
     ["other-sum", "Confirm the entry", { reason: "agreed" }, "Owed 80.00 70.00", "PAID"],
-    ["dollars", "Strike an entry", { reason: "not ours" }, "Open 80.00 80.00", "FAILED"],
-    ["row", "The row counts this payment", {}, "Open 20.00 50.00", "PENDING"],
-    ["half", "The row counts this payment", {}, "Open 0.00 50.00", "PENDING"],
+    ["dollars", "Void an entry", { reason: "not ours" }, "Open 80.00 80.00", "FAILED"],
+    ["row", "The payment is already deducted", {}, "Open 20.00 50.00", "PENDING"],
+    ["half", "The payment is already deducted", {}, "Open 0.00 50.00", "PENDING"],
     ["short", "Record a transfer", { amount: "20.00", reference: "lost" }, "Paid 60.00 80.00", "PAID"],
-    ["above", "State the debt", { amount: "85.00" }, "Owed 80.00 85.00", "PAID"],
-    ["unknown", "State the debt", { amount: "40.00", customer: "Ana" }, "Owed 0.00 40.00", "REVIEW"],
+    ["above", "Enter the invoice amount", { amount: "85.00" }, "Owed 80.00 85.00", "PAID"],
+    ["unknown", "Enter the invoice amount", { amount: "40.00", customer: "Ana" }, "Owed 0.00 40.00", "REVIEW"],
     ["unknown", "Confirm the entry", { reason: "hers" }, "Paid 40.00 40.00", "PAID"],
   ]) {
     await begin(page, id, action, fields);
@@ -173,15 +174,15 @@ test("the other steps end their reviews as the form has shown", async (t) => {
 
 test("a decline is told to the clerk, with a step that can work", async (t) => {
   const page = await open(t, "/invoice?id=secure");
-  await sees(page, 'Ask the customer to use "pay now"');
-  assert.deepEqual(await offered(page), []);
+  await sees(page, "Ask the customer to pay on your site");
+  assert.deepEqual(await offered(page), ["Record a transfer"]);
   await checkAccessible(page, "decline");
   for (const path of ["/invoice?id=secure", "/invoice?id=INV-2026-2001", "/"]) {
     await page.goto(path);
     assert.doesNotMatch(await page.innerText("main"), /your card/i, path);
   }
   await sees(page, "The card has expired (expired_card). Ask for another payment method.");
-  await sees(page, '(authentication_required). Offer "pay now".');
+  await sees(page, "(authentication_required). Ask the customer to pay.");
 });
 
 test("a part payment and a credit note are recorded with their dates", async (t) => {
@@ -193,7 +194,7 @@ test("a part payment and a credit note are recorded with their dates", async (t)
   assert.equal(await status((await poster(page))({ date: "2999-01-01" })), 400);
   const backButton = await poster(page);
   await page.getByRole("button", { name: "Record a transfer" }).dblclick();
-  await sees(page, "accepted your request");
+  await sees(page, "Your change is saved");
   assert.match(await (await backButton({ preview: "1" })).text(), /has changed since you saw it/);
 
   await begin(page, id, "Record a credit note", { amount: "150.00", reference: "CN-1" });

@@ -2,20 +2,24 @@
 // the node id, the process id and the HTTP address of the other follower.
 
 const assert = require("node:assert/strict");
+const fs = require("node:fs");
 const { test } = require("node:test");
 const { open, billingctl, sees, get, fill, poster, checkAccessible } = require("./browser.js");
 
 const [follower, pid] = process.argv.slice(2).map(Number);
 
-test("a run is complete when only retries are left", async (t) => {
+test("a run is complete when only retries, a later invoice and a lock are left", async (t) => {
+  const header = "invoice_id,customer_id,amount_minor,currency,due_at";
+  fs.writeFileSync("later.csv", `${header}\nlater,cus-1,5000,EUR,2099-01-01\n`);
+  billingctl("invoice submit later.csv");
+  billingctl("lease acquire nightly-job --ttl 5m");
   const page = await open(t, "/");
   const part = (hasText) => page.locator(".legend div", { hasText }).waitFor();
   await sees(page, /100% (\d+) of \1 invoices processed/);
-  await part(/^Retry later4$/);
-  await sees(page, "Only retries are left");
+  await part(/^Pending4$/);
+  await sees(page, "Nothing is left to charge now. 1 invoice is not due yet.");
   billingctl("invoice retry inv-1");
-  await part(/^Retry later3$/);
-  await part(/^Open1$/);
+  await part(/^Pending3$/);
   assert.equal(await page.getByText("100%").count(), 0);
 });
 

@@ -2,11 +2,12 @@
 //! checks. Needs `chromium` on the PATH, and the packages of package.json in NODE_PATH.
 
 use std::process::Command;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Result;
 use billing_client::v1::{self, EntryKind};
-use billing_client::{AttemptOutcome, Terms};
-use billing_core::{AmountMinor, Charged, DeclineCode, Finality, Reference};
+use billing_client::{AcquireOptions, AttemptOutcome, Terms};
+use billing_core::{AmountMinor, Charged, DeclineCode, Finality, Reference, WallTime};
 use billing_testkit::harness::{Cluster, ClusterOptions, binary, invoice, invoices, run};
 
 use crate::common::{TestBed, Worker, run_in};
@@ -66,11 +67,6 @@ async fn a_team_watches_a_run_and_corrects_invoices() -> Result<()> {
     cluster.submit(invoices(60)).await?;
     let worker = Worker::start(cluster).await?;
     let unknown = || vec![AttemptOutcome::Unknown { detail: None }];
-    let declined = AttemptOutcome::Declined {
-        code: DeclineCode::new("expired_card")?,
-        retryable: false,
-        finality: Finality::SoleSend,
-    };
     let twice = vec![
         AttemptOutcome::charged("pi_twice")?,
         AttemptOutcome::charged("pi_again")?,
@@ -78,7 +74,11 @@ async fn a_team_watches_a_run_and_corrects_invoices() -> Result<()> {
     for (id, valid_for_ms, outcomes) in [
         ("unanswered", 2_000, unknown()),
         ("doubt", 3_600_000, unknown()),
-        ("declined", 3_600_000, vec![declined]),
+        (
+            "declined",
+            3_600_000,
+            vec![declined("expired_card", false)?],
+        ),
         ("twice", 3_600_000, twice),
         ("held", 3_600_000, vec![]),
     ] {
@@ -161,11 +161,10 @@ async fn a_clerk_works_through_a_day() -> Result<()> {
     }
     let mut test = TestBed::with_http(1, &[]).await?;
     let cluster = &test.cluster;
-    let bakery = "B%C3%A4ckerei%20M%C3%BCller";
     for (id, customer, amount, card) in [
         ("twice", "Bolt", 15_000, "visa"),
-        ("secure", bakery, 8_000, "authenticationRequired"),
-        ("INV-2026-2001", bakery, 24_900, "chargeDeclinedExpiredCard"),
+        ("secure", BAKERY, 8_000, "authenticationRequired"),
+        ("INV-2026-2001", BAKERY, 24_900, "chargeDeclinedExpiredCard"),
     ] {
         cluster.submit([invoice(id, customer, amount)]).await?;
         let card = format!("--payment-method=pm_card_{card}");
@@ -225,6 +224,130 @@ async fn put_into_review(cluster: &Cluster) -> Result<()> {
     });
     let worker = Worker::start(cluster).await?;
     attempt(&worker, "other-sum", 3_600_000, &[less]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clerk_reads_five_currencies_and_every_status() -> Result<()> {
+    if !has_browser() {
+        return Ok(());
+    }
+    let mut test = TestBed::with_http(1, &[]).await?;
+    let cluster = &test.cluster;
+    let worker = Worker::start(cluster).await?;
+    for currency in ["CHF", "EUR", "GBP", "JPY", "USD"] {
+        add_common_cases(cluster, &worker, currency).await?;
+    }
+    add_rare_cases(cluster, &worker).await?;
+    let _lock = worker
+        .session
+        .acquire("nightly-job", AcquireOptions::default())
+        .await?;
+    browse(cluster, 1, "clerk.js", &[])?;
+    test.cluster.stop().await
+}
+
+const BAKERY: &str = "B%C3%A4ckerei%20M%C3%BCller";
+const HOUR_MS: u64 = 3_600_000;
+
+fn declined(code: &str, retryable: bool) -> Result<AttemptOutcome> {
+    Ok(AttemptOutcome::Declined {
+        code: DeclineCode::new(code)?,
+        retryable,
+        finality: Finality::SoleSend,
+    })
+}
+
+/// Adds an invoice to each sum of this currency. The invoice that waits for its retry is larger
+/// than the failed one.
+async fn add_common_cases(cluster: &Cluster, worker: &Worker, currency: &str) -> Result<()> {
+    let id = |kind: &str| format!("{kind}_{currency}");
+    let bills = [
+        ("paid", 123_456_700),
+        ("open", 4_250_000),
+        ("failed", 24_900),
+        ("retry", 9_900_000),
+        ("doubt", 1_815_000),
+        ("overpaid", 15_000),
+    ];
+    let bills = bills.map(|(kind, amount)| v1::Invoice {
+        currency: currency.to_owned(),
+        ..invoice(id(kind), BAKERY, amount)
+    });
+    cluster.submit(bills).await?;
+    for (kind, outcome) in [
+        ("paid", AttemptOutcome::charged(&id("pi_paid"))?),
+        ("failed", declined("expired_card", false)?),
+        ("retry", declined("insufficient_funds", true)?),
+        ("doubt", AttemptOutcome::Unknown { detail: None }),
+    ] {
+        attempt(worker, &id(kind), HOUR_MS, &[outcome]).await?;
+    }
+    let mut transfer =
+        v1::RecordEntryRequest::new(&id("overpaid"), &id("bank"), EntryKind::Transfer);
+    transfer.amount_minor = 17_000;
+    cluster.client.record_entry(transfer).await?;
+    Ok(())
+}
+
+/// Adds the other states, in EUR.
+async fn add_rare_cases(cluster: &Cluster, worker: &Worker) -> Result<()> {
+    let client = &cluster.client;
+    let ids = [
+        "secure",
+        "form",
+        "debit",
+        "chargeback",
+        "held",
+        "no-card",
+        "blocked",
+        "voided",
+        "cancelled",
+    ];
+    cluster
+        .submit(ids.map(|id| invoice(id, BAKERY, 8_000)))
+        .await?;
+    let now_ms = u64::try_from(UNIX_EPOCH.elapsed()?.as_millis())?;
+    let expected_by = WallTime(now_ms + HOUR_MS);
+    for (id, outcomes) in [
+        ("secure", vec![declined("authentication_required", false)?]),
+        ("debit", vec![AttemptOutcome::Pending { expected_by }]),
+        (
+            "chargeback",
+            vec![AttemptOutcome::charged("pi_chargeback")?],
+        ),
+        ("held", vec![]),
+    ] {
+        attempt(worker, id, HOUR_MS, &outcomes).await?;
+    }
+    let terms = v1::ChargeTerms {
+        fingerprint: b"customer".to_vec(),
+        ..(&Terms::manual()).into()
+    };
+    client.open_customer_attempt("form", terms).await?;
+    let mut dispute = v1::RecordEntryRequest::new("chargeback", "dp_1", EntryKind::Dispute);
+    dispute.payment_id = "pi_chargeback".into();
+    client.record_entry(dispute).await?;
+    let mut early = v1::RecordEntryRequest::new("early", "deposit 12", EntryKind::Transfer);
+    early.amount_minor = 3_000;
+    early.currency = "EUR".into();
+    early.awaited = Some(Default::default());
+    client.record_entry(early).await?;
+    let no_card = format!("customer {BAKERY} has no payment method");
+    for (id, reason) in [
+        ("no-card", no_card.as_str()),
+        ("blocked", "start the worker with --skip-search"),
+    ] {
+        let lease = worker
+            .session
+            .acquire(id, AcquireOptions::default())
+            .await?;
+        let wait = Duration::from_millis(HOUR_MS);
+        client
+            .postpone_invoice(id, lease.token(), reason, wait)
+            .await?;
+        lease.settled();
+    }
+    Ok(())
 }
 
 #[tokio::test]

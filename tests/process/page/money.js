@@ -53,7 +53,7 @@ test("the search finds names as typed, and payments", async (t) => {
   await search(page, "Käthe Brandt");
   await sees(page, "Search for Käthe Brandt");
   await page.getByRole("link", { name: "named" }).click();
-  await sees(page, "asks customer Käthe Brandt");
+  await sees(page, /^CustomerKäthe Brandt$/);
   assert.doesNotMatch(await page.innerText("main"), /%C3/);
   await search(page, "Ü 4711");
   await sees(page.locator("#balance"), /^Open800.00 EUR$/);

@@ -24,9 +24,9 @@ test("markup stays text, and every view is accessible and fits a phone", async (
   billingctl("invoice submit odd.csv");
   billingctl("invoice cancel", ODD_ID, "--reason", "<i>late</i>\u202e");
   const page = await open(t, "/", { timezoneId: "Asia/Tokyo" });
-  await sees(page, "Needs a decision");
+  await sees(page, "until you decide");
   await sees(page, /Read at .* (JST|\+09)/);
-  await sees(page, "The provider gave no clear answer");
+  await sees(page, "The charge has no clear outcome yet");
   await checkAccessible(page);
   await search(page, "Müller GmbH");
   await sees(page, "Nothing found");
@@ -61,7 +61,7 @@ test("an update keeps focus, selection, scroll position and typed text", async (
   await page.evaluate(() => getSelection().empty());
   await sees(page, "It is paid");
   const refresh = await page.waitForResponse(/invoice/);
-  assert.doesNotMatch(await refresh.text(), /closed as paid/, "the story is read only once");
+  assert.doesNotMatch(await refresh.text(), /closed as paid/, "the history is read only once");
   await sees(page, "closed as paid");
 });
 
@@ -89,14 +89,15 @@ test("lists and actions work without JavaScript", async (t) => {
   await follow(page, "inv-9");
   for (const [id, action, after] of [
     ["inv-9", "Cancel invoice", "CANCELLED"],
-    ["inv-9", "Requeue", "PENDING"],
-    ["declined", "Retry now", "PENDING"],
+    ["inv-9", "Reopen", "PENDING"],
+    ["declined", "Retry with the new method", "PENDING"],
     ["unanswered", "Resolve as not charged", "FAILED"],
-    ["twice", "Strike an entry", "PAID"],
+    ["twice", "Void an entry", "PAID"],
     ["held", "Force release", "IN_DOUBT"],
     ["held", "Cancel invoice", "IN_DOUBT"],
   ]) {
     await page.goto(`/search?q=${id}`);
+    for (const folded of await page.locator("summary").all()) await folded.click();
     await follow(page, action);
     if (id === "twice") {
       await page.getByLabel("pi_again").check();
@@ -104,7 +105,7 @@ test("lists and actions work without JavaScript", async (t) => {
       await sees(page, /^After$/);
     }
     await confirm(page);
-    await sees(page, "accepted your request");
+    await sees(page, "Your change is saved");
     assert.equal(get(id).status, after, action);
   }
   await sees(page, "not cancelled yet");

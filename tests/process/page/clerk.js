@@ -1,0 +1,143 @@
+// What a clerk reads, in a ledger with five currencies and every status. mod.rs has the ledger.
+
+const assert = require("node:assert/strict");
+const { test } = require("node:test");
+const { open, billingctl, sees, follow, ids, fill, checkAccessible } = require("./browser.js");
+
+const SCREEN = { viewport: { width: 1280, height: 800 } };
+const TECHNICAL =
+  /\b(workers?|attempts?|cluster|leases?|revision|story|struck|strike|billingctl)\b|\s--\w/i;
+const ENCODED = /%[0-9A-F]{2}/;
+
+billingctl("invoice paid voided --reference mistake-1");
+billingctl("charge strike voided --reference mistake-1 --evidence typo");
+billingctl("invoice cancel cancelled --reason duplicate");
+billingctl("invoice paid retry_EUR --amount 100.00 --reference", "Überweisung 47/11");
+
+test("the overview fits two screens, has the money on the first, and shows no zero", async (t) => {
+  const page = await open(t, "/", SCREEN);
+  const height = await page.evaluate(() => document.documentElement.scrollHeight);
+  t.diagnostic(`the overview is ${height} px high`);
+  assert(height <= 1600);
+  const money = await page.locator("#money").boundingBox();
+  assert(money.y + money.height <= 800);
+  const currencies = await page.$$eval(".money tbody tr", (rows) => rows.map((r) => r.dataset.key));
+  assert.deepEqual(currencies, ["EUR", "CHF", "GBP", "JPY", "USD"]);
+  const figures = await page.locator("main :is(strong, dd, .count)").allTextContents();
+  assert.deepEqual(figures.filter((text) => /^0(\.0+)?( [A-Z]{3})?$/.test(text)), []);
+  const lines = await page.$$eval("#money strong", (all) => all.map((s) => s.getClientRects().length));
+  assert.deepEqual(lines, Array(5 * 5 + 1).fill(1));
+  assert(await page.$eval("#money", (card) => card.scrollWidth <= card.clientWidth));
+  // The invoices that wait for a retry are larger.
+  const failed = ["failed_EUR", "chargeback", "secure", "voided"];
+  assert.deepEqual(await ids(page.locator("#DECLINED")), failed);
+  await checkAccessible(page);
+});
+
+test("an id that is only leased is in no list and no count", async (t) => {
+  const page = await open(t, "/invoices");
+  assert.match(billingctl("invoice list"), /nightly-job/);
+  const listed = await ids(page);
+  assert(!listed.includes("nightly-job"));
+  await sees(page, new RegExp(`^All ${listed.length}$`));
+  await sees(page, /^Processing 0$/);
+});
+
+test("the search finds an invoice by each value of its row", async (t) => {
+  const page = await open(t, "/invoices");
+  const values = "th a, td a, .number, .number small, .badge, .day, .reason, .payment";
+  const shown = await page.$$eval("tbody tr", (rows, values) => {
+    const texts = (row) => [...row.querySelectorAll(values)].map((cell) => cell.innerText);
+    return rows.flatMap((row) => texts(row).map((text) => [text, row.dataset.key]));
+  }, values);
+  for (const text of ["pi_secure", "pi_debit", "Überweisung 47/11", "Bäckerei Müller"]) {
+    assert(shown.some(([value]) => value === text), text);
+  }
+  // These references no longer count, but the bank and the provider still show them.
+  shown.push(["mistake-1", "voided"], ["pi_chargeback", "chargeback"]);
+  const answers = new Map();
+  for (const [q, id] of shown.filter(([text]) => text)) {
+    if (!answers.has(q)) {
+      answers.set(q, await (await page.request.get("/search", { params: { q } })).text());
+    }
+    const found = [`<tr data-key="${id}"`, `<h1>${id} `];
+    assert(found.some((html) => answers.get(q).includes(html)), `${q} does not find ${id}`);
+  }
+});
+
+test("each invoice's page has a clerk's words, and one name and count", async (t) => {
+  const page = await open(t, "/invoices", SCREEN);
+  const statuses = await page.locator("tbody .badge").allTextContents();
+  const listed = await ids(page);
+  assert.equal(new Set(statuses).size, 8, "all but Processing");
+  for (const path of ["/invoices", "/"]) {
+    await page.goto(path);
+    assert.doesNotMatch(await page.innerText("body"), TECHNICAL, path);
+    assert.doesNotMatch(await page.innerText("body"), ENCODED, path);
+  }
+  for (const [row, id] of listed.entries()) {
+    // The other currencies repeat the states of EUR.
+    if (/_(?!EUR)/.test(id)) continue;
+    await page.goto(`/invoice?id=${id}`);
+    assert.doesNotMatch(await page.innerText("body"), TECHNICAL, id);
+    assert.doesNotMatch(await page.textContent("html"), ENCODED, id);
+    assert.equal(await page.textContent("h1 .badge"), statuses[row]);
+    assert((await page.locator(".button.primary").count()) <= 1, id);
+    const attempts = await page.textContent('[data-key="Charge attempts"] dd');
+    assert.match(billingctl("invoice get", id), new RegExp(`^attempts +${attempts}$`, "m"), id);
+  }
+  await page.goto("/invoice?id=blocked");
+  await page.getByText("Technical details").click();
+  await sees(page, "--skip-search");
+  await follow(page, "Bäckerei Müller");
+  assert.doesNotMatch(await page.textContent("html"), ENCODED);
+});
+
+test("a payment form is not called a payment", async (t) => {
+  const page = await open(t, "/invoices?status=WAITING");
+  await sees(page.locator("[data-key=debit]"), "The provider is processing the payment");
+  const said = [await page.innerText("[data-key=form]"), billingctl("invoice explain form")];
+  await follow(page, "form");
+  for (const text of [...said, await page.innerText("main")]) {
+    assert.match(text, /has a payment form/);
+    assert.doesNotMatch(text, /debit|processing/i);
+  }
+});
+
+test("no button offers what cannot work", async (t) => {
+  const page = await open(t, "/");
+  const aboutCharges = /Retry|Resolve|Reopen|release/;
+  for (const [id, expected] of [
+    ["retry_EUR", ["Retry now"]],
+    ["no-card", ["Retry now"]],
+    ["cancelled", ["Reopen"]],
+    // A request may still succeed, so the ledger refuses "not charged".
+    ["doubt_EUR", ["Resolve as charged"]],
+    ...["secure", "failed_EUR", "form", "debit", "held", "paid_EUR", "open_EUR"].map((id) => [id, []]),
+  ]) {
+    await page.goto(`/invoice?id=${id}`);
+    const buttons = await page.locator("a.button:visible").allTextContents();
+    // The wait of an invoice in doubt ends during this test, and its "Retry now" with it.
+    const steady = buttons.filter((name) => id !== "doubt_EUR" || name !== "Retry now");
+    assert.deepEqual(steady.filter((name) => aboutCharges.test(name)), expected, id);
+    const forms = await page.$$eval("a[href^='/action']", (all) => all.map((link) => link.href));
+    assert(id !== "secure" || !forms.join().includes("retry"));
+    for (const form of forms.filter((href) => id !== "doubt_EUR" || !href.includes("retry"))) {
+      assert.equal((await page.request.get(form)).status(), 200, form);
+    }
+  }
+});
+
+test("Back after a recorded transfer leads to a new form", async (t) => {
+  const page = await open(t, "/action?do=transfer&id=open_EUR");
+  await fill(page, { amount: "10.00", reference: "4711" });
+  await page.getByRole("button", { name: "Show the new balance" }).click();
+  await sees(page, /^After$/);
+  await page.waitForLoadState();
+  await page.getByRole("button", { name: "Record a transfer" }).click();
+  await sees(page, "Your change is saved");
+  assert.doesNotMatch(await page.innerText("body"), TECHNICAL);
+  await page.goBack();
+  await page.getByRole("button", { name: "Show the new balance" }).waitFor();
+  assert.equal(billingctl("invoice get open_EUR").match(/^transfer /gm).length, 1);
+});
