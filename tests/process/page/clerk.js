@@ -108,7 +108,7 @@ test("no button offers what cannot work", async (t) => {
   const page = await open(t, "/");
   const aboutCharges = /Retry|Resolve|Reopen|release/;
   for (const [id, expected] of [
-    ["retry_EUR", ["Retry now"]],
+    ["voided", ["Retry now"]],
     ["no-card", ["Retry now"]],
     ["cancelled", ["Reopen"]],
     // A request may still succeed, so the ledger refuses "not charged".
