@@ -50,12 +50,16 @@ test("an update keeps focus, selection, scroll position and typed text", async (
   await page.getByRole("searchbox").fill("half an id");
   await page.getByRole("link", { name: "Cancel invoice" }).focus();
   await page.getByText("It is not paid").evaluate((p) => getSelection().selectAllChildren(p));
-  const use = () => [document.activeElement.href, `${getSelection()}`, scrollY];
+  const use = () => [document.activeElement.href, `${getSelection()}`, scrollY > 0];
+  // A button above the link goes away, so the link stays in place only if the browser scrolls.
+  const place = () => document.activeElement.getBoundingClientRect().top;
+  const top = await page.evaluate(place);
   const before = await page.evaluate(use);
   assert(before.every(Boolean));
   billingctl("invoice paid inv-1 --reference transfer-1");
   await sees(page, "closed as paid");
   assert.deepEqual(await page.evaluate(use), before);
+  assert(Math.abs((await page.evaluate(place)) - top) <= 1);
   assert.equal(await page.getByRole("searchbox").inputValue(), "half an id");
 
   await page.evaluate(() => getSelection().empty());

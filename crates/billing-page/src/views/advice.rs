@@ -46,10 +46,14 @@ pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Marku
         @if !offers.with_new_method.is_empty() {
             details #new-method {
                 summary { "Has the customer given you another payment method?" }
-                div.buttons { @for action in &offers.with_new_method { (button(visit, *action, id)) } }
+                div.buttons {
+                    @for action in &offers.with_new_method { (button(visit, *action, id)) }
+                }
             }
         }
-        div #other-actions .buttons { @for action in &offers.others { (button(visit, *action, id)) } }
+        div #other-actions .buttons {
+            @for action in &offers.others { (button(visit, *action, id)) }
+        }
     }
 }
 
@@ -112,7 +116,8 @@ fn step_in_words(state: &InvoiceFacts, step: &StepFacts) -> String {
             )
         }
         NextStepKind::StateDebt => format!(
-            "{entry} took more than the invoice amount, so a restore may have lost a correction. {}",
+            "{entry} took more than the invoice amount, so a restore may have lost a \
+             correction. {}",
             if offers(Action::StateDebt) {
                 "Enter the invoice amount as your books have it, even if it is the same."
             } else {

@@ -114,7 +114,9 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
 
 /// A link to the form, for operators only. `id` names an invoice or a provider, or is empty.
 pub fn button(visit: &Visit<'_>, action: Action, id: &str) -> Markup {
-    html! { @if visit.is_operator() { a.button href=(form_url(action, id)) { (wording(action).0) } } }
+    html! {
+        @if visit.is_operator() { a.button href=(form_url(action, id)) { (wording(action).0) } }
+    }
 }
 
 /// As [`button`], for the one action that a page recommends.

@@ -98,7 +98,9 @@ fn facts(state: &InvoiceFacts) -> Markup {
         (fact("Email", order.get("receipt_email")))
         (fact("Payment method", state.named_method().unwrap_or_default()))
         @if state.is_at_stripe(state.object_id()) {
-            div data-key="Stripe" { dt { "At Stripe" } dd { (payment_link(state, state.object_id())) } }
+            div data-key="Stripe" {
+                dt { "At Stripe" } dd { (payment_link(state, state.object_id())) }
+            }
         }
     }
 }
