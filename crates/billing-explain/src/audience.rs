@@ -1,6 +1,6 @@
 //! Adapts a text that a program has written, such as a worker's reason, to its reader.
 
-use crate::text::customer_name;
+use crate::text::with_customer_names;
 
 /// The words for billingd's own machinery, in the singular.
 const TECHNICAL_WORDS: [&str; 6] = [
@@ -28,8 +28,7 @@ impl Audience {
         if self == Audience::Clerk && is_technical(reason) {
             return "a technical problem, for an operator to check".to_owned();
         }
-        let words: Vec<_> = reason.split(' ').map(customer_name).collect();
-        words.join(" ")
+        with_customer_names(reason)
     }
 }
 

@@ -38,7 +38,7 @@ test("the overview has the money and then the work, and each count is that of it
   const page = await open(t, "/");
   const headings = await page.locator("h2").allTextContents();
   assert.deepEqual(headings, ["Money", "Review 12", "Failed or retrying 2", "Charge run"]);
-  await checkAccessible(page, "overview");
+  await checkAccessible(page);
   const links = await page.$$eval("main a[href^='/invoices?']:not(.invoices a)", (all) =>
     all.map((link) => [link.href, Number(link.textContent.match(/\d+/g).pop())]),
   );
@@ -52,13 +52,13 @@ test("the overview has the money and then the work, and each count is that of it
 test("an excess is kept by picking its payment, and a typed one is refused", async (t) => {
   const page = await open(t, "/invoice?id=keep");
   assert.deepEqual(await offered(page), ["Record a refund", "Keep the overpayment", "Split the payment"]);
-  await checkAccessible(page, "invoice");
+  await checkAccessible(page);
   await begin(page, "keep", "Split the payment", { other_invoice: "secure", amount: "20.00" });
   assert((await preview(page)).includes("Paid 0.00 20.00"), "another customer can get the excess");
   await begin(page, "keep", "Keep the overpayment", { reason: "a tip" });
   const expected = ["Owed 150.00 170.00", "Paid 170.00 170.00", "To refund 20.00 0.00"];
   assert.deepEqual(await preview(page), ["Status Review Paid", ...expected]);
-  await checkAccessible(page, "keep");
+  await checkAccessible(page);
   assert.equal(await status((await poster(page))({ reference: "4715" })), 400);
   await confirm(page);
   assert.equal(get("keep").balance.paid_minor, 17_000);
@@ -68,7 +68,7 @@ test("an excess is kept by picking its payment, and a typed one is refused", asy
     await press(page, `Record a transfer: keep, ${amount} EUR`);
     await sees(page, '"transfer 4715" is recorded already, with 170.00 EUR');
   }
-  await checkAccessible(page, "suspect");
+  await checkAccessible(page);
   assert.equal(get("keep").balance.paid_minor, 17_000);
 });
 
@@ -81,7 +81,7 @@ test("a transfer on top of a charge is refunded once, however often the form is 
   assert.doesNotMatch(said.join(), /second time|other charges/);
   await begin(page, "twice", "Record a refund", { reference: "back" });
   assert((await preview(page)).includes("Refunded 0.00 20.00"));
-  await checkAccessible(page, "refund");
+  await checkAccessible(page);
   const post = await poster(page);
   assert.equal(await status(post({ amount: "2.00" })), 409, "the form has not shown that balance");
   assert.equal(await status(post({ amount: "20.01" })), 400);
@@ -106,7 +106,7 @@ test("a payment is split, and the form shows both invoices", async (t) => {
   await begin(page, "february", "Split the payment", { amount: "50.00" });
   const paid = (await preview(page)).filter((row) => row.startsWith("Paid"));
   assert.deepEqual(paid, ["Paid 130.00 80.00", "Paid 0.00 50.00"]);
-  await checkAccessible(page, "split");
+  await checkAccessible(page);
   await confirm(page);
   assert.deepEqual([get("january").status, get("february").status], ["PAID", "PAID"]);
 });
@@ -125,7 +125,7 @@ test("no step is offered that would guess a sum or charge it again", async (t) =
   assert.doesNotMatch(await page.innerText("main"), /Mark as paid/);
   await begin(page, "other-sum", "Confirm the entry", {});
   await sees(page, "This gives up 10.00 EUR.");
-  await checkAccessible(page, "confirm");
+  await checkAccessible(page);
 
   // No sum of the invoice shows this refund, so the button must.
   await begin(page, "dollars", "Record a refund", { amount: "8.00", reference: "re_1" });
@@ -176,7 +176,7 @@ test("a decline is told to the clerk, with a step that can work", async (t) => {
   const page = await open(t, "/invoice?id=secure");
   await sees(page, "Ask the customer to pay on your site");
   assert.deepEqual(await offered(page), ["Record a transfer"]);
-  await checkAccessible(page, "decline");
+  await checkAccessible(page);
   for (const path of ["/invoice?id=secure", "/invoice?id=INV-2026-2001", "/"]) {
     await page.goto(path);
     assert.doesNotMatch(await page.innerText("main"), /your card/i, path);
@@ -190,7 +190,7 @@ test("a part payment and a credit note are recorded with their dates", async (t)
   const part = { amount: "100,00", reference: "Ü 17", date: "2020-02-03" };
   await begin(page, id, "Record a transfer", part);
   assert((await preview(page)).includes("Open 249.00 149.00"));
-  await checkAccessible(page, "transfer");
+  await checkAccessible(page);
   assert.equal(await status((await poster(page))({ date: "2999-01-01" })), 400);
   const backButton = await poster(page);
   await page.getByRole("button", { name: "Record a transfer" }).dblclick();
@@ -221,7 +221,7 @@ test("invoices are found by words and dates, and a customer has totals", async (
   await sees(page, "Totals");
   const sums = ["Owed280.00 EUR", "Credited49.00 EUR", "Paid100.00 EUR", "Open180.00 EUR"];
   assert.deepEqual(await totals(), sums);
-  await checkAccessible(page, "customer");
+  await checkAccessible(page);
   for (const [date, from, to, listed] of [
     ["due", "2020-01-01", "", ["INV-2026-2001", "secure"]],
     ["due", "", "2020-01-01", []],

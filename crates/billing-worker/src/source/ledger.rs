@@ -204,6 +204,9 @@ impl StatedInvoice {
             InvoiceStatus::Failed => (Stage::Failed, "no further attempt"),
             InvoiceStatus::Review => (Stage::Review, "an operator must review it"),
             InvoiceStatus::Cancelled => (Stage::Unpaid, "cancelled in billingd"),
+            InvoiceStatus::Waiting if facts.has_payment_form() => {
+                (Stage::Unpaid, "the customer has a payment form")
+            }
             InvoiceStatus::Waiting => (Stage::Unpaid, "the provider is processing the payment"),
             InvoiceStatus::InDoubt => (Stage::Unpaid, "the outcome is not known yet"),
             InvoiceStatus::Pending | InvoiceStatus::Processing | InvoiceStatus::Charging => {
