@@ -1,6 +1,8 @@
 //! Reads the API key of a request. The key names the account, which has its own idempotency keys
 //! and rate limit. A response never contains the whole key, because responses may be logged.
 
+use std::fmt;
+
 use http::header::{AUTHORIZATION, HeaderMap};
 
 use crate::error::ApiError;
@@ -37,6 +39,37 @@ impl ApiKey {
             String::new()
         };
         format!("{prefix}********{end}")
+    }
+}
+
+/// The only key that a sandbox accepts from the network. `Debug` does not show it.
+#[derive(Clone)]
+pub struct RequiredKey(String);
+
+impl RequiredKey {
+    /// Returns `None` unless `key` is a test key. So a live key is never stored here.
+    pub fn new(key: &str) -> Option<RequiredKey> {
+        let is_test_key = TEST_KEYS.iter().any(|prefix| key.starts_with(prefix));
+        is_test_key.then(|| RequiredKey(key.to_owned()))
+    }
+
+    /// Whether the request presents this key. The time does not depend on how many bytes match.
+    pub(crate) fn admits(&self, headers: &HeaderMap) -> bool {
+        let Ok(presented) = api_key(headers, false) else {
+            return false;
+        };
+        let difference = self
+            .0
+            .bytes()
+            .zip(presented.account.bytes())
+            .fold(0, |difference, (ours, theirs)| difference | (ours ^ theirs));
+        difference == 0 && self.0.len() == presented.account.len()
+    }
+}
+
+impl fmt::Debug for RequiredKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("RequiredKey")
     }
 }
 

@@ -36,6 +36,7 @@ mod tls;
 mod unknown_payers;
 
 pub use amounts::Limits;
+pub use auth::RequiredKey;
 pub use defects::Defect;
 pub use faults::{Faults, RefuseAll};
 pub use limits::{

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use billing_env::{Env, loopback_or_insecure};
-use billing_sandbox::{CreatePayers, Defect, Faults, Limits, Sandbox, Settings, Tls};
+use billing_sandbox::{CreatePayers, Defect, Faults, Limits, RequiredKey, Sandbox, Settings, Tls};
 use clap::Parser;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
@@ -76,6 +76,10 @@ struct Args {
     /// Accept live keys (sk_live_..., rk_live_...), too. No real money moves.
     #[arg(long, requires = "tls_cert")]
     live: bool,
+    /// Answer only requests with the test key in this file, also under /_config/. For a sandbox
+    /// that other machines can reach.
+    #[arg(long, value_name = "FILE", conflicts_with = "live")]
+    key_file: Option<PathBuf>,
     /// Write the actual address (host:port) to this file once the sandbox listens.
     #[arg(long, value_name = "FILE")]
     port_file: Option<PathBuf>,
@@ -138,6 +142,17 @@ fn amount_min(text: &str) -> Result<Limits, String> {
         .map_err(|_| format!("`{text}` is neither a number of minor units nor `stripe`"))
 }
 
+fn required_key(args: &Args) -> anyhow::Result<Option<RequiredKey>> {
+    let Some(path) = &args.key_file else {
+        return Ok(None);
+    };
+    let text = billing_env::read_small_text(path)
+        .with_context(|| format!("cannot read {}", path.display()))?;
+    let key = RequiredKey::new(text.trim())
+        .with_context(|| format!("{} holds no test key (sk_test_...)", path.display()))?;
+    Ok(Some(key))
+}
+
 fn tls(args: &Args) -> anyhow::Result<Option<Tls>> {
     let (Some(certificate), Some(key)) = (&args.tls_cert, &args.tls_key) else {
         return Ok(None);
@@ -169,6 +184,7 @@ fn settings(args: &Args) -> anyhow::Result<Settings> {
         state_file: args.state.clone(),
         tls: tls(args)?,
         live: args.live,
+        required_key: required_key(args)?,
         create_payers: args.create_payers,
     })
 }

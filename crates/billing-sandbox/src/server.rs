@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use billing_env::{BoxIo, Env, Listener};
 use futures::FutureExt;
+use http::header::CONTENT_TYPE;
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -232,6 +233,14 @@ async fn accept(
     }
 }
 
+/// The response to a request without [`Settings::required_key`].
+fn wrong_key() -> Response {
+    let message = "Invalid API Key provided: this sandbox takes only the key in its --key-file.";
+    let body = ApiError::unauthorized(message).to_json().to_string();
+    let headers = [(CONTENT_TYPE, "application/json")];
+    (StatusCode::UNAUTHORIZED, headers, body).into_response()
+}
+
 /// Serves HTTP/1.1 on one connection until it ends, over TLS if the settings have a certificate.
 pub async fn serve_connection(io: BoxIo, sandbox_handle: SandboxHandle) {
     let io = match &sandbox_handle.service.settings.tls {
@@ -244,6 +253,11 @@ pub async fn serve_connection(io: BoxIo, sandbox_handle: SandboxHandle) {
     let service = service_fn(move |request: Request<Incoming>| {
         let sandbox_handle = sandbox_handle.clone();
         async move {
+            if let Some(key) = &sandbox_handle.service.settings.required_key
+                && !key.admits(request.headers())
+            {
+                return Ok(wrong_key());
+            }
             sandbox_handle
                 .answer(request.map(Body::new))
                 .await

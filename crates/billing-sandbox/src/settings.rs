@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::amounts::Limits;
+use crate::auth::RequiredKey;
 use crate::defects::Defect;
 use crate::faults::Faults;
 use crate::tls::Tls;
@@ -36,6 +37,9 @@ pub struct Settings {
     pub tls: Option<Tls>,
     /// Accept `sk_live_` and `rk_live_` keys, too. Needs `tls`. No real money moves.
     pub live: bool,
+    /// The key that every request over a connection needs, also under `/_config/`. `None`: the API
+    /// takes any test key, and `/_config/` needs none.
+    pub required_key: Option<RequiredKey>,
     pub create_payers: CreatePayers,
 }
 
@@ -53,6 +57,7 @@ impl Default for Settings {
             state_file: None,
             tls: None,
             live: false,
+            required_key: None,
             create_payers: CreatePayers::None,
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use billing_env::Env;
-use billing_sandbox::{Sandbox, Settings, StartError, Tls, TlsError};
+use billing_sandbox::{RequiredKey, Sandbox, Settings, StartError, Tls, TlsError};
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::TlsConnector;
@@ -79,6 +79,27 @@ async fn live_keys_are_accepted_only_with_the_live_setting_and_return_live_objec
     client.auth = Some("Bearer sk_test_ours".to_owned());
     let test = client.charge(Some("k"), "inv-2").await;
     assert_eq!(test.body["livemode"], false);
+}
+
+#[tokio::test]
+async fn a_required_key_guards_the_api_and_the_books() {
+    assert!(RequiredKey::new("sk_live_ours").is_none());
+    let key = RequiredKey::new("sk_test_ours");
+    let mut client = TestClient::with(|settings| settings.required_key = key).await;
+    for key in [
+        "",
+        "sk_test_our",
+        "sk_test_ours2",
+        "sk_test_hers",
+        "sk_live_ours",
+    ] {
+        client.auth = Some(format!("Bearer {key}"));
+        assert_eq!(client.charge(Some("k"), "inv-1").await.status, 401, "{key}");
+        assert_eq!(client.get("/_config/books").await.status, 401, "{key}");
+    }
+    client.auth = Some("Bearer sk_test_ours".to_owned());
+    assert_eq!(client.charge(Some("k"), "inv-1").await.status, 200);
+    assert_eq!(client.get("/_config/books").await.status, 200);
 }
 
 #[tokio::test]
