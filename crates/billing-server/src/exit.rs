@@ -34,7 +34,7 @@ pub const BUG: u8 = 70;
 /// Why the process cannot start, or must exit.
 #[derive(Debug, thiserror::Error)]
 pub enum Fatal {
-    #[error("{0}")]
+    #[error("{}", store_message(.0))]
     Store(#[from] StoreError),
     /// `--bootstrap` with a folder that holds a node.
     #[error(
@@ -134,6 +134,24 @@ impl Fatal {
     }
 }
 
+/// The store's message, unless the process lacks a permission. That is no fault of the disk.
+fn store_message(error: &StoreError) -> String {
+    if let StoreError::Io {
+        doing,
+        path,
+        source,
+    } = error
+        && source.kind() == std::io::ErrorKind::PermissionDenied
+    {
+        return format!(
+            "{doing} {} failed: {source}. The data folder must exist, and it and its files must belong to the node's user. With the package: \
+             sudo install -d -m 700 /var/lib/billingd && sudo chown -R billingd: /var/lib/billingd",
+            path.display()
+        );
+    }
+    error.to_string()
+}
+
 fn store_code(error: &StoreError) -> u8 {
     match error {
         StoreError::NewerFormat { .. }
@@ -154,5 +172,29 @@ fn store_code(error: &StoreError) -> u8 {
         | StoreError::Misuse { .. }
         | StoreError::EntryTooLarge { .. }
         | StoreError::NoSnapshot { .. } => BUG,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind;
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[test]
+    fn a_missing_permission_is_not_blamed_on_the_disk() {
+        let message = |kind: ErrorKind| {
+            let error = StoreError::Io {
+                doing: "creating",
+                path: "data".into(),
+                source: Arc::new(kind.into()),
+            };
+            Fatal::Store(error).to_string()
+        };
+        let denied = message(ErrorKind::PermissionDenied);
+        assert!(denied.contains("belong to the node's user"), "{denied}");
+        assert!(!denied.contains("check the disk"), "{denied}");
+        assert!(message(ErrorKind::Other).contains("check the disk"));
     }
 }

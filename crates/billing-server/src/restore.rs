@@ -6,7 +6,7 @@
 //! work together, and `node/bootstrap/restore_meeting.rs` covers a restore that is repeated for one
 //! node.
 
-use std::io::{Read, Seek};
+use std::io::{ErrorKind, Read, Seek};
 use std::path::Path;
 
 use billing_core::{Ledger, WallTime};
@@ -28,6 +28,8 @@ use crate::raft::restore::{RestoreError, fill};
 /// The subfolder in which a restore works. At the end, `move_up` moves its files into the node's
 /// folder, which may be a mounted volume and cannot be renamed.
 const UNFINISHED: &str = "restoring";
+const COPY_FOR_NODE: &str = "Only its owner can read a backup, so restore a copy that belongs to the node's user. With the package: \
+    sudo install -m 600 -o billingd FILE /var/backups/billingd/restore.backup";
 
 /// A verified backup and the id of its restore, from which every node of the new cluster is made.
 pub struct Source<R> {
@@ -117,8 +119,13 @@ pub fn run(
     env: &Env,
 ) -> Result<Restored, Fatal> {
     let refused = |why: String| Fatal::Settings(format!("{}: {why}", file.display()));
-    let opened =
-        billing_env::open_regular_file(file).map_err(|error| refused(error.to_string()))?;
+    let opened = billing_env::open_regular_file(file).map_err(|error| {
+        if error.kind() == ErrorKind::PermissionDenied {
+            refused(format!("{error}. {COPY_FOR_NODE}"))
+        } else {
+            refused(error.to_string())
+        }
+    })?;
     let id = given_id.unwrap_or_else(|| {
         let mut drawn = [0; RestoreId::BYTES];
         env.random.fill(&mut drawn);
