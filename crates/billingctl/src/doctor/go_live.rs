@@ -16,6 +16,13 @@ const PAID_OR_DUE: [ReportGroup; 4] = [
     ReportGroup::InDoubt,
 ];
 
+/// The groups of [`PAID_OR_DUE`] that billingd has not collected.
+const DUE: [ReportGroup; 3] = [
+    ReportGroup::Open,
+    ReportGroup::Declined,
+    ReportGroup::InDoubt,
+];
+
 /// Fails unless billingctl reaches the nodes over TLS.
 pub fn security(has_tls: bool) -> Check {
     if has_tls {
@@ -80,7 +87,7 @@ pub fn no_trial() -> Check {
     Check::fail(
         "trial",
         "no invoice was charged with real money yet",
-        "charge one through the HTTP API, or with: sudo billingd-run charge-one",
+        "charge one through the HTTP API, or with: sudo billingd-run charge-one ID",
     )
 }
 
@@ -95,16 +102,23 @@ pub fn total(report: &v1::GetReportResponse, books: &[Money]) -> Check {
     books.sort();
     let said = format!("paid plus due is {} in the ledger", listed(&ledger));
     if books.is_empty() {
-        let next = "add up these invoices in your own books, and pass --total for each currency";
+        let next = "add up these invoices in your own books, the paid ones too, and pass --total for each currency";
         Check::fail("total", said, next)
     } else if books == ledger {
         Check::ok("total", format!("{said} and in your books"))
     } else {
-        Check::fail(
-            "total",
-            format!("{said}, and {} in your books", listed(&books)),
-            "subtract credit notes and refunds, then look for a missing invoice or a wrong unit: billingctl invoice list -o csv",
-        )
+        let said = format!("{said}, and {} in your books", listed(&books));
+        // A total that equals only the due invoices must not pass. The ledger shows the same sums
+        // if a paid invoice was submitted again under another id.
+        let next = if books == sums(report, &DUE) {
+            let paid = listed(&sums(report, &[ReportGroup::Collected]));
+            format!(
+                "the difference is the {paid} that is paid already. Add it, if you left it out. If you counted it, a paid invoice may be due again under another id: billingctl invoice list -o csv"
+            )
+        } else {
+            "count the paid invoices too, subtract credit notes and refunds, then look for a missing invoice or a wrong unit: billingctl invoice list -o csv".to_owned()
+        };
+        Check::fail("total", said, next)
     }
 }
 

@@ -113,6 +113,10 @@ fn votes(survey: &Survey) -> Check {
         };
     }
     let said = strength(voters);
+    if voters == 1 {
+        let next = "expected on one machine: keep its backups elsewhere. Three voters survive the loss of one: billingd join --help";
+        return Check::warn("votes", said, next);
+    }
     if tolerated(voters) == 0 {
         return Check::warn(
             "votes",
