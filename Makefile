@@ -26,10 +26,19 @@ SEED ?= 1
 SEEDS ?= 40
 STALL ?= 1
 FIRST_SEED ?= 1
-# deb, dist and test-install take the binaries from PROGRAMS. They build only the default.
+# deb, dist, image and test-install take the binaries from PROGRAMS. They build only the default.
 PROGRAMS ?= target/release
 BUILD_PROGRAMS = $(if $(filter file,$(origin PROGRAMS)),build)
 VERSION = $(shell sed -n 's/^pub const VERSION: &str = "\(.*\)";/\1/p' crates/billing-env/src/lib.rs)
+WHEEL_VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' proto/python/pyproject.toml)
+# An image's tag cannot contain the + of a local version.
+IMAGE = billingd:$(subst +,-,$(VERSION))
+# The files of a release, by the target that builds each.
+ASSETS ?= dist deb wheel image
+FILE_dist = target/dist/billingd-$(VERSION)-$(shell uname -m)-linux.tar.gz
+FILE_deb = target/deb/billingd_$(VERSION)_$(shell dpkg --print-architecture).deb
+FILE_wheel = target/wheel/billingd-$(VERSION)-py3-none-any.whl
+FILE_image = target/image/billingd-$(VERSION)-$(shell uname -m)-image.tar.gz
 PROFILED := target/profiled
 PROFILED_BUILD := $(CARGO) build --release --locked --target-dir $(PROFILED)
 PROFDATA = $(dir $(shell rustc --print target-libdir))bin/llvm-profdata
@@ -37,7 +46,7 @@ PROFDATA = $(dir $(shell rustc --print target-libdir))bin/llvm-profdata
 # is in force until a run switches it off.
 SIM_BUILD := $(CARGO) build --quiet --locked --profile sim -p billing-sim --features sabotage
 
-.PHONY: help build debug profiled deb dist check fix quick test test-stalls test-install test-release test-stripe-types test-upgrade test-switches dev demo cluster bench bench-pace bench-peers bench-crowd bench-failover bench-join peers sim sim-one sim-twice sim-events sim-canary model test-faults clean
+.PHONY: help build debug profiled deb dist wheel image release-check checksums check fix quick test test-stalls test-install test-release test-stripe-types test-upgrade test-switches dev demo cluster bench bench-pace bench-peers bench-crowd bench-failover bench-join peers sim sim-one sim-twice sim-events sim-canary model test-faults clean
 
 help: ## this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -66,6 +75,33 @@ deb: $(BUILD_PROGRAMS) ## a Debian package in target/deb (PROGRAMS=target/profil
 
 dist: $(BUILD_PROGRAMS) ## an archive in target/dist: stripped programs, manual pages, the manual, protos and licence notices (PROGRAMS and VERSION as for deb)
 	@crates/billing-server/packaging/archive '$(PROGRAMS)' '$(VERSION)' target/dist
+
+wheel: wheel-version ## the Python client's wheel in target/wheel; its version must be VERSION
+	python3 -m venv target/tools/wheel
+	target/tools/wheel/bin/pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir target/wheel ./proto/python
+
+.PHONY: wheel-version
+wheel-version:
+	@[ '$(WHEEL_VERSION)' = '$(VERSION)' ] || { echo 'proto/python/pyproject.toml has the version $(WHEEL_VERSION), and must have $(VERSION)' >&2; exit 1; }
+
+image: $(BUILD_PROGRAMS) ## the container image billingd:VERSION, also saved in target/image; needs Docker with BuildKit (PROGRAMS and VERSION as for deb)
+	rm -rf target/image/programs
+	mkdir -p target/image/programs
+	for program in billingd billingctl billing-worker billing-sandbox; do \
+	strip -o target/image/programs/$$program '$(PROGRAMS)'/$$program || exit; done
+	docker build --file crates/billing-server/packaging/container/Containerfile --build-context programs=target/image/programs --tag '$(IMAGE)' .
+	docker run --rm --network none '$(IMAGE)' billingd --version
+	set -o pipefail; docker save '$(IMAGE)' | gzip -n >'$(FILE_image).partial'
+	mv '$(FILE_image).partial' '$(FILE_image)'
+
+release-check: wheel-version ## fails unless TAG=v0.5.0 and the Python client have the programs' version
+	@[ "$$TAG" = 'v$(VERSION)' ] || { echo "the tag is '$$TAG', and must be v$(VERSION)" >&2; exit 1; }
+
+checksums: ## copies this version's archive, package, wheel and image to target/assets, and writes SHA256SUMS there (ASSETS='dist deb wheel' chooses)
+	rm -rf target/assets
+	mkdir -p target/assets
+	cp $(foreach asset,$(ASSETS),$(or $(FILE_$(asset)),$(error ASSETS has the unknown name $(asset)))) target/assets
+	cd target/assets && sums=$$(sha256sum -- *) && echo "$$sums" | tee SHA256SUMS
 
 check: ## format, clippy with warnings denied, the shipped features, and where their tools are installed licences, sources, Python and shell scripts
 	$(CARGO) fmt --all --check
@@ -119,7 +155,7 @@ test-faults: debug ## cut networks, wrong clocks, power cuts; fails if none of t
 	$(CARGO) test --locked --workspace --test faults -- $(FAULT)
 
 # Needs root. It names the tools that are missing.
-test-install: $(BUILD_PROGRAMS) ## follow the install page on empty machines with systemd; replace and upgrade nodes during a charge run (ARGS=--help)
+test-install: $(BUILD_PROGRAMS) ## follow the install page on empty machines with systemd; lose, replace and upgrade machines during a charge run (ARGS=--help)
 	@tests/install/run.py '$(PROGRAMS)' $(ARGS)
 
 dev: ## a node, the sandbox, a worker with the HTTP API on port 7300, and the web UI; Ctrl-C ends all (ARGS='--nodes 3')

@@ -175,6 +175,8 @@ async fn the_package_charges_and_has_valid_settings_and_hardened_units() -> Resu
         .arg(binary("billingd")?.with_file_name(""))
         .arg("1.2.3")
         .arg(folder.path())
+        .env("DEBFULLNAME", "Ana & Ben")
+        .env("DEBEMAIL", "ana@acme.test")
         .env("DPKG_DEB_COMPRESSOR_TYPE", "none");
     let package = run(&mut build)?.expect(0, &["billingd_1.2.3_"])?;
     let root = folder.path().join("root");
@@ -186,6 +188,7 @@ async fn the_package_charges_and_has_valid_settings_and_hardened_units() -> Resu
         "/etc/billing-worker/worker.env\n/etc/billingd/billingd.toml\n"
     );
     let shell = |line: &str| run(Command::new("sh").args(["-c", line]).current_dir(&root));
+    shell("grep Maintainer DEBIAN/control")?.expect(0, &["Ana & Ben <ana@acme.test>"])?;
     shell("grep Depends DEBIAN/control")?.expect(0, &["libc6 (>= "])?;
     shell("usr/bin/billingd check-config --config etc/billingd/billingd.toml")?
         .expect(0, &["operator_token = true"])?;

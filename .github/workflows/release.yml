@@ -1,0 +1,88 @@
+# Builds the files of a release for a tag such as v0.5.0, and attaches them to the tag's release.
+# docs/reference/releases.md describes them.
+name: Release
+
+on:
+  push:
+    tags: ['v*']
+
+permissions: {}
+
+jobs:
+  build:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    permissions:
+      contents: read
+    # The programs need the builder's glibc or a newer one, so they are built on Debian 12.
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: make release-check
+        env:
+          TAG: ${{ github.ref_name }}
+      - run: apt-get update && apt-get install --yes --no-install-recommends dpkg-dev python3-venv
+      - run: make dist deb wheel
+        env:
+          DEBFULLNAME: ${{ vars.DEBFULLNAME }}
+          DEBEMAIL: ${{ vars.DEBEMAIL }}
+      - uses: actions/upload-artifact@v4
+        with:
+          name: build
+          if-no-files-found: error
+          retention-days: 7
+          path: |
+            target/dist
+            target/deb
+            target/wheel
+
+  # Runs outside a container, because it needs the runner's Docker.
+  image:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v4
+        with:
+          name: build
+          path: target
+      - name: Unpack the archive, whose programs go into the image
+        run: mkdir target/unpacked && tar -xf target/dist/*.tar.gz -C target/unpacked --strip-components 1
+      - run: make image PROGRAMS=target/unpacked/bin
+      - run: make checksums
+      - uses: actions/upload-artifact@v4
+        with:
+          name: assets
+          if-no-files-found: error
+          retention-days: 7
+          path: target/assets
+
+  # The only job that may write. It runs no code of the repository or of its dependencies.
+  publish:
+    needs: image
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: assets
+      - run: sha256sum --check SHA256SUMS
+      - name: Attach the files to the tag's release, or to a new draft
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+          TAG: ${{ github.ref_name }}
+        run: |
+          gh release view "$TAG" >/dev/null ||
+            gh release create "$TAG" --draft --verify-tag --title "billingd $TAG" --notes 'See docs/CHANGELOG.md.'
+          gh release upload "$TAG" ./*
