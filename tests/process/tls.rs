@@ -292,6 +292,8 @@ fn a_bundle_has_valid_settings_and_only_the_keys_of_its_machine() -> Result<()> 
              --ledger-id acme --operator api-live --node 1=10.0.0.1 => 2 => HTTP API
              {new} --worker 10.0.0.1 --worker 10.0.0.9 => 0 => node 1, worker
              {new}                                     => 1 => exists
+             --join                                    => 2 => --node
+             --join --worker 10.0.0.5                  => 0 => export-settings
              --join --node 4=10.0.0.4                  => 0 => setup/10.0.0.4"
         ),
     )?;
@@ -301,10 +303,13 @@ fn a_bundle_has_valid_settings_and_only_the_keys_of_its_machine() -> Result<()> 
             .current_dir(site.path("setup")))
     };
     let keys = shell("find */ -name '*.key' | LC_ALL=C sort; find . -perm /077")?;
-    let expected = "10.0.0.1/billing-worker/provider.key 10.0.0.1/billing-worker/worker-1.key
+    let expected = "10.0.0.1/billing-worker/provider.key 10.0.0.1/billing-worker/sandbox.key
+        10.0.0.1/billing-worker/worker-1.key
         10.0.0.1/billingd/backup-1.key 10.0.0.1/billingd/node-1.key
         10.0.0.4/billingd/backup-4.key 10.0.0.4/billingd/node-4.key
-        10.0.0.9/billing-worker/provider.key 10.0.0.9/billing-worker/worker-2.key
+        10.0.0.5/billing-worker/worker-3.key
+        10.0.0.9/billing-worker/provider.key 10.0.0.9/billing-worker/sandbox.key
+        10.0.0.9/billing-worker/worker-2.key
         fd00::2/billingd/backup-2.key fd00::2/billingd/node-2.key";
     let keys = keys.expect(0, &[])?;
     assert!(keys.lines().eq(expected.split_whitespace()), "{keys}");

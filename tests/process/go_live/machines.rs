@@ -22,6 +22,8 @@ const INSTALL: &str = r#"
     for name in systemctl systemd-run journalctl id cp mv rm touch; do
         ln -s "$REPOSITORY/tests/process/go_live/systemd.sh" bin/$name
     done
+    # All workers use the site's provider.
+    rm -f bundle/billing-worker/sandbox.env
     if [ -d bundle/billing-worker ]; then cat ../provider.env >>bundle/billing-worker/worker.env; fi"#;
 
 /// The operator's desk, the machines, and a sandbox that takes test keys and live keys.

@@ -71,7 +71,7 @@ async fn a_run_waits_for_one_real_payment_and_the_total_of_the_books() -> Result
            1$ billingd-go-live --total '49.00 EUR' => 2 => without --total
            1$ echo sk_test_a | billingd-go-live => 2 => no live key
            1$ echo old >$ROOT/var/lib/billing-worker/source.state => 0
-           1$ {GO_LIVE} => 0 => acme-live
+           1$ {GO_LIVE} => 0 => acme-live => The cluster is ready
            1$ cd $ROOT/var/lib; cat billingd-rehearsal-acme/*.key billingd-rehearsal-acme/*.state => 0 => sk_test => old
            1$ ls $ROOT/var/lib/billing-worker/source.state => 2
            desk$ {test} => 0 => unauthorized
@@ -80,6 +80,7 @@ async fn a_run_waits_for_one_real_payment_and_the_total_of_the_books() -> Result
            1$ billingd-go-live --total '20.00 EUR' --help => 2 => unknown option
            desk$ {live} => 0 => "paid" => "replayed":false
            1$ billingd-go-live --total '6900.00 EUR' => 2 => 69.00 EUR in the ledger, and 6,900.00 EUR
+           1$ billingd-go-live --total '20.00 EUR' => 2 => the 49.00 EUR that is paid already
            1$ billingd-go-live --total '69.00 EUR' --total '1.00 USD' => 2 => 69.00 EUR + 1.00 USD
            1$ billingd-go-live </dev/null => 0 => acme-live
            desk$ {waiting} => 0
@@ -252,7 +253,12 @@ async fn check_interruptions(boots: bool) -> Result<()> {
     };
     let test = charge("test", 1, "inv-1");
     let live = charge("live", 1, "inv-2");
-    site.check(&format!(r#"desk$ {test} => 0 => "paid""#))?;
+    // As with several workers, a further file names the sandbox's key. A live worker refuses it.
+    site.check(&format!(
+        r#"1$ cd $ROOT/etc/billing-worker; cp provider.key sandbox.key; echo BILLING_WORKER_PROVIDER_KEY_FILE=$PWD/sandbox.key >sandbox.env => 0
+           1$ billingd-run export-settings => 2 => rehearses at a sandbox
+           desk$ {test} => 0 => "paid""#
+    ))?;
     let interrupt = site.path().join("1/interrupt");
     let mut tried = String::new();
     loop {

@@ -32,7 +32,7 @@ start() {
     : >"$ROOT/$unit.log"
     (
         eval "export $(unit_line Environment | tr '%\n' '- ')"
-        load "$(unit_line EnvironmentFile)"
+        for file in $(unit_line EnvironmentFile); do load "$file"; done
         # The time-out ends a service whose test was killed.
         exec setsid sh -c "timeout 900 $(unit_line ExecStart) & echo \$! >$ROOT/run/$unit.pid
             wait \$!; code=\$?
@@ -55,11 +55,14 @@ show() {
         ActiveState) if is_active; then echo active; else echo inactive; fi ;;
         ExecMainStatus) cat "$ROOT/run/$unit.code" ;;
         Environment) unit_line Environment | tr '%\n' '- ' ;;
-        EnvironmentFiles) echo "$(unit_line EnvironmentFile) (ignore_errors=no)" ;;
+        EnvironmentFiles) unit_line EnvironmentFile | sed 's/$/ (ignore_errors=no)/' ;;
         StatusText)
             load "$ROOT/etc/billingd/backup.env"
-            [ -n "$(billingctl cluster members -o name 2>/dev/null)" ] ||
+            if [ -n "$(billingctl cluster members -o name 2>/dev/null)" ]; then
+                echo "node follows its leader"
+            else
                 echo "node waits for the other nodes"
+            fi
             ;;
     esac
 }

@@ -9,19 +9,23 @@ pub const SETUP_EXAMPLES: &str = "\
 Examples:
   billingctl cluster setup --dir setup --ledger-id acme --operator ana --worker 10.0.0.1 \\
       --node 1=10.0.0.1
-  billingctl cluster setup --dir setup --ledger-id acme --operator ana --worker 10.0.0.1 \\
-      --node 1=10.0.0.1 --node 2=10.0.0.2 --node 3=10.0.0.3
-  billingctl cluster setup --dir setup --join --node 4=10.0.0.4";
+  billingctl cluster setup --dir setup --ledger-id acme --operator ana \\
+      --node 1=10.0.0.1 --node 2=10.0.0.2 --node 3=10.0.0.3 \\
+      --worker 10.0.0.1 --worker 10.0.0.2 --worker 10.0.0.3
+  billingctl cluster setup --dir setup --join --node 4=10.0.0.4 --worker 10.0.0.4";
 
 #[derive(Debug, Args)]
 pub struct Setup {
     /// A node's id, and the DNS names or IP addresses at which it is reached. The cluster uses the
     /// first one. Once for each node.
-    #[arg(long = "node", value_name = "ID=HOST,...", required = true, value_parser = node_hosts)]
+    #[arg(
+        long = "node", value_name = "ID=HOST,...", value_parser = node_hosts,
+        required_unless_present_all = ["join", "workers"]
+    )]
     pub nodes: Vec<NodeHosts>,
     /// A machine that runs a worker, beside a node or alone. The worker serves the HTTP API at port
-    /// 7300 of this host. Once for each worker.
-    #[arg(long = "worker", value_name = "HOST", value_parser = host, conflicts_with = "join")]
+    /// 7300 of this host. Once for each worker. All rehearse at a sandbox beside the first one.
+    #[arg(long = "worker", value_name = "HOST", value_parser = host)]
     pub workers: Vec<String>,
     /// The name of the ledger, which is part of every idempotency key. `billingd-go-live` later
     /// starts the ledger NAME-live.
@@ -36,7 +40,7 @@ pub struct Setup {
         required_unless_present = "join", conflicts_with = "join"
     )]
     pub operator: Option<String>,
-    /// Add bundles to an earlier --dir, for nodes that will join its cluster.
+    /// Add bundles to an earlier --dir, for nodes and workers that will join its cluster.
     #[arg(long)]
     pub join: bool,
     #[command(flatten)]

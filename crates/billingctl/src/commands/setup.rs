@@ -3,6 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fs,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -26,12 +27,16 @@ use crate::{
 const CLIENT_PORT: u16 = 7101;
 const RAFT_PORT: u16 = 7201;
 const API_PORT: u16 = 7300;
+const SANDBOX_PORT: u16 = 7301;
+const WORKER_ETC: &str = "/etc/billing-worker";
 /// A worker accepts one mode's tokens. So no test client moves money after `billingd-go-live`, and
 /// no real client takes a test payment for money before it.
 const API_MODES: [&str; 2] = ["test", "live"];
 /// Most of the files hold a secret. `billingd-first-start` sets the modes in `/etc`.
 const MODE: u32 = 0o600;
 const OPERATOR_SETTINGS: &str = "billingctl.env";
+const COPY_BUNDLES: &str =
+    "next: copy each bundle to its machine as `bundle`, install the package there, and run:";
 /// The name of the token for scrapes.
 const PROMETHEUS: &str = "prometheus";
 
@@ -82,19 +87,29 @@ pub fn run(mut context: Context<'_, '_>, setup: &Setup) -> Result<Exit, Problem>
         };
         plan.add_node(node, subject, &cluster, &tokens)?;
     }
-    if let Some((ledger, _)) = bootstrap
+    if setup.join {
+        for (number, host) in (last_worker_number(dir) + 1..).zip(&setup.workers) {
+            plan.add_joining_worker(host, number)?;
+        }
+    } else if let Some((ledger, _)) = bootstrap
         && !setup.workers.is_empty()
     {
         for (number, host) in (1..).zip(&setup.workers) {
             plan.add_worker(host, number, &endpoints, ledger)?;
         }
+        plan.add_shared_sandbox(&setup.workers, &*context.env.random);
         for mode in API_MODES {
             plan.add_api_token(dir, mode, &setup.workers, &*context.env.random)?;
         }
     }
     plan.write(dir)?;
     context.printer().rows("bundles", bundles, false, "")?;
-    for line in next_steps(setup) {
+    let next = if setup.join {
+        join_steps(setup)
+    } else {
+        bootstrap_steps(setup)
+    };
+    for line in next {
         context.say(&line);
     }
     Ok(Exit::Done)
@@ -213,24 +228,79 @@ impl Plan {
     ) -> Result<(), Problem> {
         let folder = Path::new(host).join("billing-worker");
         let name = format!("worker-{number}");
-        let etc = Path::new("/etc/billing-worker");
+        let etc = Path::new(WORKER_ETC);
         let settings = client_settings("BILLING_WORKER", endpoints, etc, &name).concat();
-        let api_host = address_host(host);
+        let api = api_settings(host, &name);
         let settings = format!(
             "# All variables: /usr/share/doc/billingd/docs/reference/worker.md\n\
              {settings}\
              BILLING_WORKER_LEDGER_ID={ledger}\n\
-             BILLING_WORKER_API_LISTEN={api_host}:{API_PORT}\n\
-             BILLING_WORKER_API_CERT=/etc/billing-worker/{name}.crt\n\
-             BILLING_WORKER_API_KEY=/etc/billing-worker/{name}.key\n\
-             BILLING_WORKER_API_TOKEN_HASHES=/etc/billing-worker/api-test-tokens\n"
+             {api}\
+             BILLING_WORKER_API_TOKEN_HASHES={WORKER_ETC}/api-test-tokens\n"
         );
         self.add(folder.join("worker.env"), settings);
-        self.add(folder.join("ca.crt"), self.ca_pem.clone());
         // The worker's default provider is billing-sandbox. A real key never passes the desk.
         self.add(folder.join("provider.key"), "sk_test_sandbox\n");
-        let subject = Subject::client(&name, &[Role::Worker, Role::Gate]);
-        self.issue(&folder, subject.serving(vec![host.to_owned()]))
+        self.add_worker_certificate(&folder, host, &name)
+    }
+
+    /// Adds only the certificate and the settings that differ between workers. The provider's key,
+    /// the API tokens and all other settings may have changed since the first bundles, so
+    /// `billingd-first-start` takes them from a running worker.
+    fn add_joining_worker(&mut self, host: &str, number: u64) -> Result<(), Problem> {
+        let folder = Path::new(host).join("billing-worker");
+        let name = format!("worker-{number}");
+        let api = api_settings(host, &name);
+        let settings = format!(
+            "BILLING_WORKER_CERT={WORKER_ETC}/{name}.crt\n\
+             BILLING_WORKER_KEY={WORKER_ETC}/{name}.key\n\
+             {api}"
+        );
+        self.add(folder.join("join.env"), settings);
+        self.add_worker_certificate(&folder, host, &name)
+    }
+
+    fn add_worker_certificate(
+        &mut self,
+        folder: &Path,
+        host: &str,
+        name: &str,
+    ) -> Result<(), Problem> {
+        self.add(folder.join("ca.crt"), self.ca_pem.clone());
+        let subject = Subject::client(name, &[Role::Worker, Role::Gate]);
+        self.issue(folder, subject.serving(vec![host.to_owned()]))
+    }
+
+    /// Lets several workers rehearse at one sandbox beside the first worker, so that each can
+    /// continue the others' attempts. A single worker keeps its sandbox on loopback.
+    ///
+    /// One file names both the sandbox and its key, and overrides `worker.env`. So no worker sends
+    /// the key in `provider.key` to the sandbox.
+    fn add_shared_sandbox(&mut self, workers: &[String], random: &dyn RandomSource) {
+        let [first, _, ..] = workers else {
+            return;
+        };
+        let address = format!("{}:{SANDBOX_PORT}", address_host(first));
+        let mut secret = [0; 16];
+        random.fill(&mut secret);
+        let key = format!("sk_test_{:032x}\n", u128::from_le_bytes(secret));
+        for host in workers {
+            let mut settings = format!(
+                "# Overrides worker.env: while this file exists, the worker charges at the sandbox.\n\
+                 BILLING_WORKER_PROVIDER_URL=https://{address}\n\
+                 BILLING_WORKER_PROVIDER_CA={WORKER_ETC}/ca.crt\n\
+                 BILLING_WORKER_PROVIDER_KEY_FILE={WORKER_ETC}/sandbox.key\n"
+            );
+            if host == first {
+                settings += &format!(
+                    "SANDBOX_FLAGS=--listen {address} --key-file {WORKER_ETC}/sandbox.key \
+                     --tls-cert {WORKER_ETC}/worker-1.crt --tls-key {WORKER_ETC}/worker-1.key\n"
+                );
+            }
+            let folder = Path::new(host).join("billing-worker");
+            self.add(folder.join("sandbox.env"), settings);
+            self.add(folder.join("sandbox.key"), &key);
+        }
     }
 
     /// Adds a token for the application, its hash for each worker, and a file for `curl --config`
@@ -283,6 +353,33 @@ impl Plan {
     }
 }
 
+/// The highest number of a worker whose certificate is in `dir` or in one of its bundles. At least
+/// 1, because the first start on a single machine deletes its bundle.
+fn last_worker_number(dir: &Path) -> u64 {
+    let entries = |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten();
+    let in_bundles =
+        entries(dir.to_owned()).flat_map(|bundle| entries(bundle.path().join("billing-worker")));
+    entries(dir.to_owned())
+        .chain(in_bundles)
+        .filter_map(|file| {
+            let name = file.file_name().into_string().ok()?;
+            let number = name.strip_prefix("worker-")?.strip_suffix(".crt")?;
+            number.parse::<u32>().ok()
+        })
+        .max()
+        .map_or(1, u64::from)
+}
+
+/// The variables with which the worker `name` serves the HTTP API on `host`.
+fn api_settings(host: &str, name: &str) -> String {
+    let host = address_host(host);
+    format!(
+        "BILLING_WORKER_API_LISTEN={host}:{API_PORT}\n\
+         BILLING_WORKER_API_CERT={WORKER_ETC}/{name}.crt\n\
+         BILLING_WORKER_API_KEY={WORKER_ETC}/{name}.key\n"
+    )
+}
+
 fn absolute(dir: &Path) -> Result<PathBuf, Problem> {
     std::path::absolute(dir).map_err(|error| Problem::failed(format!("--dir: {error}"), ""))
 }
@@ -323,24 +420,36 @@ fn client_settings(program: &str, endpoints: &str, dir: &Path, name: &str) -> [S
     ]
 }
 
-fn next_steps(setup: &Setup) -> Vec<String> {
-    let start = if setup.join {
-        "join --cluster HOST:PORT --replaces ID"
-    } else {
-        "--bootstrap"
-    };
+fn bootstrap_steps(setup: &Setup) -> Vec<String> {
+    let settings = shell_word(&setup.options.dir.join(OPERATOR_SETTINGS));
     let mut lines = vec![
-        "next: copy each bundle to its machine as `bundle`, install the package there, and run:"
-            .to_owned(),
-        format!("  sudo billingd-first-start --bundle bundle {start}"),
+        COPY_BUNDLES.to_owned(),
+        "  sudo billingd-first-start --bundle bundle --bootstrap".to_owned(),
+        "Add --no-prior-charges if no invoice of this ledger was ever charged. A machine without a node needs only --bundle.".to_owned(),
+        "Keep the other files here: the holder of ca.key can issue any role. Then ask the cluster:".to_owned(),
+        format!("  . {settings} && billingctl doctor"),
+        "The workers rehearse with a sandbox until you run `sudo billingd-go-live` on each machine.".to_owned(),
     ];
-    if !setup.join {
-        let settings = shell_word(&setup.options.dir.join(OPERATOR_SETTINGS));
+    if let [only] = setup.workers.as_slice()
+        && setup.nodes.len() > 1
+    {
+        lines.push(format!(
+            "Charging stops if {only} fails, because it has the only worker. You can pass --worker once for each machine."
+        ));
+    }
+    lines
+}
+
+fn join_steps(setup: &Setup) -> Vec<String> {
+    let mut start = "  sudo billingd-first-start --bundle bundle".to_owned();
+    if !setup.nodes.is_empty() {
+        start += " join --cluster HOST:PORT --replaces ID";
+    }
+    let mut lines = vec![COPY_BUNDLES.to_owned(), start];
+    if !setup.workers.is_empty() {
         lines.extend([
-            "Add --no-prior-charges if no invoice of this ledger was ever charged. A machine without a node needs only --bundle.".to_owned(),
-            "Keep the other files here: the holder of ca.key can issue any role. Then ask the cluster:".to_owned(),
-            format!("  . {settings} && billingctl doctor"),
-            "The workers rehearse with a sandbox until you run `sudo billingd-go-live` on each machine.".to_owned(),
+            "A new worker needs the key, the API tokens and the settings of a running one. Pipe this into the command:".to_owned(),
+            "  ssh RUNNING_WORKER sudo billingd-run export-settings".to_owned(),
         ]);
     }
     lines
