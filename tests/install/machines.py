@@ -5,6 +5,7 @@ The machines reach only each other. Each function registers its clean-up on an E
 
 import os
 import shutil
+import signal
 import subprocess
 import time
 from pathlib import Path
@@ -150,6 +151,12 @@ class Machine:
                 self.nspawn.wait(timeout=10)
             except subprocess.TimeoutExpired:
                 pass
+
+    def cut_power(self):
+        """Ends the machine at once. Its peers get no reset of their connections."""
+        run("ip", "-n", self.namespace, "link", "set", "eth0", "down")
+        os.kill(int(self.init), signal.SIGKILL)
+        self.nspawn.wait(timeout=TIMEOUT_S)
 
     def run(self, command, code=0, typed=""):
         """Runs a command in the shell of the machine's user, who may use sudo. `typed` is its input."""

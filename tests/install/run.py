@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
 """Follows docs/operate/install.md on empty machines, with the commands of that page.
 
-It counts the commands up to a charge in live mode, at a sandbox. During the first run it replaces
-one node, upgrades another, and watches the page in Chromium. At the end it compares the ledger
-with the provider's books. Needs root.
+It also follows the checklist and the first run of go-live.md, and the restore of backup.md. A
+sandbox stands in for live Stripe. During the first run it cuts the power of the first machine,
+replaces that machine, upgrades another, and watches the web UI in Chromium. At the end it compares
+the ledger with the provider's books. Needs root.
 """
 
 import argparse
@@ -15,25 +16,35 @@ import signal
 import subprocess
 import sys
 import tempfile
+import textwrap
 import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from machines import Failed, Machine, add_switch, make_base, run, wait_for
+from machines import TIMEOUT_S, Failed, Machine, add_switch, make_base, run, wait_for
 
 HERE = Path(__file__).resolve().parent
 REPOSITORY = HERE.parent.parent
-HOSTS = {"node1": 1, "node2": 2, "node3": 3, "node4": 4, "single": 50, "plain": 51, "desk": 100}
-FOUNDERS = ["node1", "node2", "node3"]
+HOSTS = {
+    "node1": 1, "node2": 2, "node3": 3, "node4": 4, "worker5": 5,
+    "single": 50, "plain": 51, "desk": 100,
+}
 # Both packages have the same programs. `make test-upgrade` tests a change of the release.
 OLD, NEW = "0.0.1", "0.0.2"
-# The most commands from the package to a live charge. One that runs on each node counts once.
-COMMANDS_MAX = {"one machine": 6, "three machines": 12}
-# Stands in for Stripe, in live mode.
-PROVIDER = "https://127.0.0.1:7302"
-CURL_PROVIDER = f"curl --fail --cacert /opt/provider/ca.crt {PROVIDER}"
+# Stands in for Stripe, in live mode, on the desk.
+PROVIDER_PORT = 7302
 LIVE_KEY = "sk_live_invented"
-INVOICES = 3000
+# The invoices of december.csv on three machines, and their sum on the page.
+INVOICES, FILE_TOTAL_MINOR = 2400, 120_000
+ORDER = {"amount_minor": 4900, "currency": "EUR", "customer": "cus_NffrFeUfNV2Hib"}
+# Follows the page's example of a fail-over. Charges one invoice after another until stdin is closed.
+APPLICATION = f"""
+import itertools, select, sys
+for number in itertools.count(1):
+    print(f"api-{{number}}", charge(f"api-{{number}}", {ORDER})["status"], WORKERS[0], flush=True)
+    if select.select([sys.stdin], [], [], 0)[0]:
+        break
+"""
 # Programs, and their Debian packages.
 TOOLS = {
     "debootstrap": "debootstrap",
@@ -56,13 +67,16 @@ def expect_words(text, words):
         raise Failed(f"expected {words!r} in:\n{text}")
 
 
-def read_page():
-    """For each heading of the install page, its commands as (prompt, command)."""
-    page = (REPOSITORY / "docs/operate/install.md").read_text()
+def read_page(name):
+    return (REPOSITORY / "docs/operate" / name).read_text()
+
+
+def read_commands(name):
+    """For each heading of a page, its commands as (prompt, command). Leaves out the prompt `$`."""
     sections = {}
-    for section in re.split(r"\n###? ", page):
-        blocks = "".join(re.findall(r"^```console\n(.*?)^```", section, re.M | re.S))
-        parts = re.split(r"^(\w+)\$ ", blocks, flags=re.M)
+    for section in re.split(r"\n###? ", read_page(name)):
+        blocks = re.findall(r"^ *```console\n(.*?)^ *```", section, re.M | re.S)
+        parts = re.split(r"^(\w+)\$ ", "".join(map(textwrap.dedent, blocks)), flags=re.M)
         if commands := list(zip(parts[1::2], parts[2::2])):
             sections[section.partition("\n")[0]] = commands
     return sections
@@ -72,57 +86,149 @@ class Test:
     def __init__(self, stack, args):
         self.stack, self.args = stack, args
         self.began = time.monotonic()
-        self.sections = read_page()
+        self.sections = {}
+        for page in "install.md", "go-live.md", "backup.md":
+            self.sections |= read_commands(page)
+        self.followed = set()
         self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="billingd-")))
         self.transcript = stack.enter_context((args.out / "transcript.txt").open("w"))
         self.report = stack.enter_context((args.out / "report.txt").open("w"))
         self.machines = {}
-        self.commands = 0
+        # The site that the test works on: the operator's computer, and the machines of its cluster.
+        self.desk, self.each = None, []
+        # The status of each invoice that was charged over HTTP during the run.
+        self.called = {}
 
     def say(self, line):
         for to in sys.stdout, self.report:
             print(f"{time.monotonic() - self.began:4.0f} s  {line}", file=to, flush=True)
 
-    def follow(self, heading):
-        """Runs the commands under a heading of the page. Returns their outputs."""
+    def follow(self, heading, before=None):
+        """Runs the commands under a heading. Returns what each printed on its last machine.
+
+        `before` maps a part of a command to a function, which is called before that command.
+        """
+        self.followed.add(heading)
+        first, *others = self.each
+        groups = {
+            "desk": [self.desk], "each": self.each, "any": self.each[-1:],
+            "first": [first], "others": others,
+        }
         outputs = []
-        for prompt, command in self.sections.pop(heading):
-            self.commands += 1 + command.count("&&")
-            for name in FOUNDERS if prompt == "nodes" else [prompt]:
-                typed = ""
-                if "billingd-go-live" in command:
-                    if self.machines[name].unit("UnitFileState", "billing-worker") == "enabled":
-                        self.stand_in_for_stripe(self.machines[name])
-                    typed = f"{LIVE_KEY}\n"
-                printed = self.machines[name].run(command, typed=typed)
-                print(f"{name}$ {command}{printed}\n", file=self.transcript, flush=True)
+        for prompt, command in self.sections[heading]:
+            for words, function in (before or {}).items():
+                if words in command:
+                    function()
+            if "RESTORE_ID" in command:
+                command = command.replace("RESTORE_ID", re.search(r"restore id: (\S+)", outputs[-1])[1])
+            printed = ""
+            for machine in groups[prompt] if prompt in groups else [self.machines[prompt]]:
+                typed = f"{LIVE_KEY}\n" if "billingd-go-live" in command else ""
+                # An operator sees the warnings of the package's scripts too.
+                merge = "exec 2>&1\n" if "sudo billingd-" in command else ""
+                printed = machine.run(merge + command, typed=typed)
+                print(f"{machine.name}$ {command}{printed}\n", file=self.transcript, flush=True)
+                if "billingd-go-live" in command and "Warning" in printed:
+                    raise Failed(f"{command}warned:\n{printed}")
                 if command.startswith(". "):
-                    self.machines[name].exports.append(command)
+                    machine.exports.append(command)
             outputs.append(printed)
         return outputs
 
-    def stand_in_for_stripe(self, machine):
-        """Gives the machine's worker a sandbox that takes live keys."""
-        machine.run(f"""
-            sudo billingctl cluster init-tls --dir /opt/provider --node 1=127.0.0.1
-            sudo chmod 755 /opt/provider
-            sudo systemd-run billing-sandbox --listen 127.0.0.1:7302 --live \\
-                --tls-cert /opt/provider/node-1.crt --tls-key /opt/provider/node-1.key
-            printf 'BILLING_WORKER_PROVIDER_%s\\n' URL={PROVIDER} CA=/opt/provider/ca.crt |
-                sudo tee --append /etc/billing-worker/worker.env
-            {CURL_PROVIDER}/_config/books --retry 6 --retry-connrefused
-        """)
+    def give_each(self, name):
+        """Copies a file from the desk to the machines of the cluster."""
+        for machine in self.each:
+            if machine is not self.desk:
+                self.desk.run(f"scp {name} {machine.address}:")
 
-    def expect_live_charge(self, path, machine, rehearsed, charged):
-        """Ends the count of commands. `rehearsed` and `charged` are the answers of the API."""
+    def provider(self, path, options=""):
+        """Calls the stand-in for Stripe."""
+        url = f"https://{self.desk.address}:{PROVIDER_PORT}{path}"
+        return self.desk.run(f"curl --fail --cacert provider/ca.crt {url} {options}")
+
+    def stand_in_for_stripe(self):
+        """Starts a sandbox that takes live keys, and names it as each worker's provider."""
+        address = f"{self.desk.address}:{PROVIDER_PORT}"
+        self.desk.run(f"""
+            billingctl cluster init-tls --dir provider --node 1={self.desk.address}
+            sudo systemd-run billing-sandbox --listen {address} --live \\
+                --tls-cert $PWD/provider/node-1.crt --tls-key $PWD/provider/node-1.key
+            cp provider/ca.crt provider.crt
+        """)
+        self.provider("/_config/books", "--retry 6 --retry-connrefused")
+        self.give_each("provider.crt")
+        for machine in self.each:
+            # The low concurrency makes the run outlast the changes to the cluster.
+            machine.run(f"""
+                sudo install -m 644 provider.crt /etc/billing-worker
+                printf 'BILLING_WORKER_%s\\n' PROVIDER_URL=https://{address} CONCURRENCY=10 \\
+                    PROVIDER_CA=/etc/billing-worker/provider.crt |
+                    sudo tee --append /etc/billing-worker/worker.env
+            """)
+
+    def checklist(self):
+        self.desk.run(f"""printf '%s\\n' customer_id,provider_customer,payment_method \\
+            cus-1,{ORDER["customer"]}, >payers.csv""")
+        self.give_each("payers.csv")
+        self.follow("Install the payers")
+        self.follow("Make a backup")
+        self.give_each("ledger.backup")
+        restore = "sudo -u billingd billingd restore --config /etc/billingd/billingd.toml"
+
+        def restore_without_folder():
+            self.each[0].run("sudo install -m 644 ledger.backup /tmp/readable.backup")
+            refusal = self.each[0].run(f"{restore} /tmp/readable.backup", code=6)
+            expect_words(refusal, "The data folder must exist")
+            expect_words(self.each[0].run(f"{restore} ledger.backup", code=2), "Only its owner")
+
+        self.follow("Restore", before={"install -d": restore_without_folder})
+        paid = "billingctl invoice list --status PAID -o name | grep -x inv-1"
+        wait_for("the restored ledger", lambda: self.desk.run(paid))
+        self.follow("Before you allow charges")
+        self.follow("Strike the rehearsal's transfers")
+        self.say("checklist: installed the payers, and restored a backup of the rehearsal")
+
+    def go_live(self, heading, rehearsed):
+        """Follows the checklist and the section. `rehearsed` is the API's answer in the rehearsal."""
+        self.checklist()
+        self.stand_in_for_stripe()
+        switched, charged = self.follow(heading)
+        expect_words(switched, "The cluster is ready")
         for answer in map(json.loads, (rehearsed, charged)):
             expect("the API's answer", (answer["status"], answer["replayed"]), ("paid", False))
-        expect("live charges", self.charges(machine), {"inv-1": [4900]})
-        sandbox = machine.unit("ActiveState", "billingd-sandbox")
-        expect("the sandbox of the rehearsal", sandbox, "inactive")
-        if self.commands > COMMANDS_MAX[path]:
-            raise Failed(f"{path}: {self.commands} commands, at most {COMMANDS_MAX[path]}")
-        self.say(f"{path}: a rehearsal and a live charge in {self.commands} commands")
+        expect("live charges", self.charges(), {"inv-1": [4900]})
+        for machine in self.each:
+            expect("the rehearsal's sandbox", machine.unit("ActiveState", "billingd-sandbox"), "inactive")
+        self.say(f"{len(self.each)} machine(s): a rehearsal, the checklist and a live charge")
+
+    def first_run(self, invoices, faults):
+        """Starts the run with a december.csv of so many invoices, and these faults at the provider."""
+        self.desk.run(f"""(echo invoice_id,customer_id,amount_minor,currency
+            seq -f 'inv-%g,cus-1,{FILE_TOTAL_MINOR // invoices},EUR' {invoices + 1} -1 2) >december.csv""")
+
+        def before_the_total():
+            expect("charges before the total is compared", sorted(self.charges()), ["inv-1", "inv-2"])
+            self.each[0].run("sudo billingd-go-live --total '124,900.00 EUR'", code=2)
+            self.provider("/_config/faults", f"-d '{faults}'")
+
+        self.follow("The first run", before={"--total": before_the_total})
+
+    def application(self, token, then=""):
+        """Starts the page's example of a fail-over in the desk's network, followed by `then`."""
+        example = re.search(r"^```python\n(.*?)^```", read_page("install.md"), re.M | re.S)[1]
+        program = example.replace("api-test.token", token) + then
+        with (self.args.out / "application.txt").open("w") as output:
+            process = self.stack.enter_context(subprocess.Popen(
+                ["ip", "netns", "exec", self.desk.namespace, sys.executable, "-c", program],
+                stdin=subprocess.PIPE, stdout=output, cwd=self.desk.home, env={"PATH": os.environ["PATH"]},
+            ))
+        self.stack.callback(process.terminate)
+        return process
+
+    def answers(self):
+        """The lines that the application has printed, as lists of words."""
+        lines = (self.args.out / "application.txt").read_text().splitlines()
+        return [line.split() for line in lines]
 
     def ask(self, command):
         return json.loads(self.desk.run(f"billingctl {command} -o json"))
@@ -131,17 +237,16 @@ class Test:
         url = f"https://{self.machines[name].address}:8101/readyz"
         wait_for(url, lambda: self.desk.run(f"curl --fail --cacert setup/ca.crt {url}"))
 
-    def charges(self, machine=None):
+    def charges(self):
         """The amounts that the provider has charged, by invoice."""
-        machine = machine or self.machines["node1"]
-        books = json.loads(machine.run(f"{CURL_PROVIDER}/_config/books"))
+        books = json.loads(self.provider("/_config/books"))
         return {
             invoice: [amount for _, amount, _, status in rows if status == "succeeded"]
             for invoice, rows in books["invoices"].items()
         }
 
     def wait_for_more_charges(self):
-        """Fails if the run is stuck or over. 50 are more than the worker has in flight."""
+        """Fails if the run is stuck or over. 50 are more than the workers have in flight."""
         before = len(self.charges())
         wait_for("the run to go on", lambda: len(self.charges()) >= before + 50)
         return f"{len(self.charges())} charged so far"
@@ -160,27 +265,41 @@ class Test:
             machine = Machine(self.stack, self.args.base, self.folder, switch, name, address)
             self.stack.callback(self.save_journal, machine)
             self.machines[name] = machine
-        self.desk = self.machines.get("desk") or self.machines["single"]
         script = REPOSITORY / "crates/billing-server/packaging/deb/build"
         build = ["env", "DPKG_DEB_COMPRESSOR_TYPE=none", script, self.args.programs]
         package = run(*build, OLD, self.folder)
         for name in {"desk", "single", "plain"}.intersection(names):
             shutil.copy(package, self.machines[name].home / "billingd.deb")
         if "desk" in names:
-            shutil.move(run(*build, NEW, self.folder), self.desk.home / "billingd-new.deb")
-        systemd = self.desk.run("systemctl --version").splitlines()[0]
+            shutil.move(run(*build, NEW, self.folder), self.machines["desk"].home / "billingd-new.deb")
+        systemd = self.machines["single"].run("systemctl --version").splitlines()[0]
         self.say(f"{len(names)} empty machines run {systemd}, each in a network namespace")
 
     def install(self):
-        self.commands = 0
+        self.desk = self.machines["desk"]
+        self.each = [self.machines[name] for name in ("node1", "node2", "node3")]
         self.follow("1. Write the bundles")
-        self.follow("2. Start the machines")
-        for name in FOUNDERS:
-            self.wait_until_ready(name)
+        expect_words(self.follow("2. Start the machines")[-1], "The cluster is ready")
+        for machine in self.each:
+            self.wait_until_ready(machine.name)
         rehearsed = self.follow("3. Rehearse")[0]
-        charged = self.follow("4. Go live")[-1]
-        self.expect_live_charge("three machines", self.machines["node1"], rehearsed, charged)
-        self.say("founded: " + "; ".join(self.machines[n].unit("StatusText") for n in FOUNDERS))
+        self.check_sandbox()
+        self.go_live("4. Go live", rehearsed)
+
+    def check_sandbox(self):
+        sandboxes = [machine.unit("ActiveState", "billingd-sandbox") for machine in self.each]
+        expect("the sandboxes", sandboxes, ["active", "inactive", "inactive"])
+        # The second worker has charged. The third finds that payment only at the same sandbox.
+        expect_words(self.each[2].run("sudo billingd-run reconcile --since today"), "1 charged")
+        books = "curl -o /dev/null -w '%{http_code}' --cacert setup/ca.crt https://10.0.0.1:7301/_config/books"
+        for options in "", "--user sk_test_sandbox:":
+            expect("the books without the bundles' key", self.desk.run(f"{books} {options}"), "401")
+        expect_words(self.each[1].run("sudo billingd-run export-settings", code=2), "rehearses")
+        self.each[0].run("sudo systemctl stop billing-worker")
+        expect("the example's exit code", self.application("api-test.token").wait(TIMEOUT_S), 0)
+        expect("the example's output", self.answers(), [["paid"]])
+        self.each[0].run("sudo systemctl start billing-worker")
+        self.say("three workers rehearse at one sandbox, which needs its key; the example fails over")
 
     def check_access(self):
         pause = "billingctl cluster pause-charges --reason test"
@@ -200,16 +319,28 @@ class Test:
         self.say("refused: a worker as operator, a client without a name, each other's key files")
 
     def start_run(self):
-        machine = self.machines["node1"]
-        self.desk.run(f"""(echo invoice_id,customer_id,amount_minor,currency
-            seq -f 'run-%g,cus-1,1000,EUR' {INVOICES}) | billingctl invoice submit - --timeout 2m""")
-        self.submitted = INVOICES + 1
-        expect_words(machine.run("sudo billingd-run charge-one"), "charged=1 ")
-        machine.run(f"{CURL_PROVIDER}/_config/faults -d lose_reply_every=40 -d delay_ms=500..1500")
-        expect("charges before the total is compared", len(self.charges()), 2)
-        machine.run(f"sudo billingd-go-live --total '{10 * INVOICES + 49}.00 EUR'")
+        self.first_run(INVOICES, "lose_reply_every=40&delay_ms=500..1500")
         progress = self.wait_for_more_charges()
-        self.say(f"submitted {self.submitted} invoices; every 40th reply gets lost; {progress}")
+        self.say(f"submitted {INVOICES} invoices; every 40th reply gets lost; {progress}")
+
+    def lose_first_machine(self):
+        self.make_leader(1)
+        application = self.application("api-live.token", then=APPLICATION)
+        wait_for("a charge over HTTP", lambda: self.answers()[1:])
+        expect("the application's worker", self.answers()[-1][2], "10.0.0.1:7300")
+        self.each.pop(0).cut_power()
+        self.say("cut the power of 10.0.0.1: the leader, and the worker that the application calls")
+
+        def served_by_others():
+            return [answer for answer in self.answers()[1:] if answer[2] != "10.0.0.1:7300"]
+
+        wait_for("three charges at the other workers", lambda: len(served_by_others()) >= 3)
+        application.stdin.close()
+        expect("the application's exit code", application.wait(TIMEOUT_S), 0)
+        self.called = {invoice: status for invoice, status, _ in self.answers()[1:]}
+        expect("the answers over HTTP", set(self.called.values()), {"paid"})
+        progress = self.wait_for_more_charges()
+        self.say(f"{len(served_by_others())} calls went to other workers, and the run goes on; {progress}")
 
     def open_page(self):
         """Starts Chromium in the desk's network. It trusts the cluster's authority."""
@@ -245,31 +376,40 @@ class Test:
 
         wait_for(f"node {node} to lead", leads)
 
-    def replace(self):
-        lost, new = self.machines["node2"], self.machines["node4"]
-        self.make_leader(2)
+    def lose_disk(self):
+        lost = self.machines["node2"]
         # systemd restarts the killed node, which had been started with --bootstrap.
         lost.run("sudo systemctl kill --signal STOP billingd")
         lost.run("sudo rm -r /var/lib/billingd && sudo systemctl kill --signal KILL billingd")
         wait_for("node 2 to stay down", lambda: lost.unit("ActiveState") == "failed")
         expect("exit code with an empty disk", lost.unit("ExecMainStatus"), "3")
-        rejoin = "sudo billingd-first-start join --cluster 10.0.0.1:7101 --voter"
+        rejoin = "sudo billingd-first-start join --cluster 10.0.0.3:7101 --voter"
         expect_words(lost.run(rejoin, code=9), "node 2 is a voter")
         expect("files of node 2", lost.run("sudo ls /var/lib/billingd"), "")
-        self.say("the leader, node 2, lost its disk: it stays down, and cannot rejoin as node 2")
+        self.say("node 2 lost its disk: it stays down, and cannot rejoin as node 2")
 
+    def replace(self):
+        new = self.machines["node4"]
+        self.each.append(new)
         self.follow("Replace a machine")
         members = self.ask("cluster members")["members"]
         voters = [member["node_id"] for member in members if member["voter"]]
-        expect("voters", voters, [1, 3, 4])
+        expect("voters", voters, [2, 3, 4])
         new.power_off()
         new.boot()
         self.wait_until_ready("node4")
-        self.say(f"node 4 replaced it, and came back from a reboot; {self.wait_for_more_charges()}")
+        self.charge_at(new, "api-node4")
+        self.say(f"10.0.0.4 replaced it, and came back from a reboot; {self.wait_for_more_charges()}")
+
+    def charge_at(self, machine, invoice):
+        url = f"https://{machine.address}:7300/v1/invoices/{invoice}/charge"
+        answer = self.desk.run(f"curl -K setup/api-live.curl {url} --json '{json.dumps(ORDER)}'")
+        self.called[invoice] = json.loads(answer.splitlines()[-1])["status"]
+        expect(f"the charges of {invoice}", self.charges()[invoice], [4900])
 
     def upgrade(self):
-        machine = self.machines["node1"]
-        self.make_leader(1)
+        machine = self.machines["node2"]
+        self.make_leader(2)
         worker = machine.unit("MainPID", "billing-worker")
         self.follow("Upgrade a machine")
         expect("package", machine.run("dpkg-query --show billingd"), f"billingd\t{NEW}")
@@ -277,19 +417,21 @@ class Test:
         program = machine.run(f"sudo readlink /proc/{machine.unit('MainPID')}/exe")
         expect("the node's program", program, "/usr/bin/billingd")
         expect("the worker's process", machine.unit("MainPID", "billing-worker"), worker)
-        self.wait_until_ready("node1")
+        self.wait_until_ready("node2")
         progress = self.wait_for_more_charges()
-        self.say(f"the leader, node 1, went from package {OLD} to {NEW}; {progress}")
+        self.say(f"the leader, node 2, went from package {OLD} to {NEW}; {progress}")
 
     def finish_run(self):
         self.look("running")
         self.look("nodes 10.0.0.4")
-        self.machines["node1"].run(f"{CURL_PROVIDER}/_config/faults -d delay_ms=0")
-        # The first live charge came before the run.
-        self.look(f"finished {INVOICES}")
+        self.provider("/_config/faults", "-d delay_ms=0")
+        in_run = INVOICES + len(self.called)
+        self.look(f"finished {in_run}")
         paid = self.ask("invoice list --status PAID --limit 0")["invoices"]
         ledger = {row["invoice"]["invoice_id"]: [row["invoice"]["amount_minor"]] for row in paid}
-        expect("paid invoices", len(ledger), self.submitted)
+        # The first live charge came before the run.
+        self.paid = in_run + 1
+        expect("paid invoices", len(ledger), self.paid)
         self.look(f"invoice {min(ledger)}")
         charges = self.charges()
         twice = sum(len(amounts) > 1 for amounts in charges.values())
@@ -314,39 +456,42 @@ class Test:
         backups = machine.run("sudo ls /var/backups/billingd").split()
         expect("backups", (len(backups), backups[0]), (7, "acme-live-20200102T020000Z.backup"))
         verified = machine.run(f"sudo billingctl cluster verify /var/backups/billingd/{backups[-1]}")
-        expect_words(verified, f"{self.submitted} PAID")
-        machine = self.machines["node1"]
+        expect_words(verified, f"{self.paid} PAID")
         self.run_task(machine, "reconcile")
-        machine.run(f"""{CURL_PROVIDER}/v1/charges --user {LIVE_KEY}: \\
+        self.provider("/v1/charges", f"""--user {LIVE_KEY}: \\
             -d amount=5 -d currency=eur -d source=tok_visa -d 'metadata[invoice_id]=stray'""")
         self.run_task(machine, "reconcile", failed=1)
         expect("its exit code", machine.unit("ExecMainStatus", "billingd-reconcile"), "1")
         self.say("the daily backup keeps seven; the daily reconcile reports a stray charge")
 
     def add_worker(self):
-        machine = self.machines["node4"]
-        # Each machine has a sandbox of its own, so the first worker must not take the charge.
-        self.machines["node1"].run("sudo systemctl stop billing-worker")
-        self.stand_in_for_stripe(machine)
-        self.follow("Add a worker")
-        order = {"amount_minor": 4900, "currency": "EUR", "customer": "cus_NffrFeUfNV2Hib"}
-        url = f"https://{machine.address}:7300/v1/invoices/inv-2/charge"
-        self.desk.run(f"curl -K setup/api-live.curl {url} --json '{json.dumps(order)}'")
-        expect("the new worker's charges", self.charges(machine), {"inv-2": [4900]})
-        self.say("a worker with the first one's settings charges for the same token")
+        machine = self.machines["worker5"]
+
+        def start_without_settings():
+            refusal = machine.run("sudo billingd-first-start --bundle bundle", code=2)
+            expect_words(refusal, "stdin must be the output")
+
+        self.follow("Add a worker", before={"export-settings": start_without_settings})
+        self.charge_at(machine, "api-worker5")
+        expect("its certificates", machine.run("sudo find /etc/billing-worker -name 'worker-*.key'"),
+               "/etc/billing-worker/worker-5.key")
+        self.say("a worker with another one's settings charges for the same token")
 
     def one_machine(self):
-        machine, self.commands = self.machines["single"], 0
-        *_, rehearsed, _, charged = self.follow("One machine")
-        self.expect_live_charge("one machine", machine, rehearsed, charged)
-        machine.run("sudo billingd-run reconcile --since today")
+        machine = self.desk = self.machines["single"]
+        self.each = [machine]
+        *_, started, rehearsed = self.follow("Rehearse on one machine")
+        expect_words(started, "The cluster is ready")
+        self.go_live("Go live on one machine", rehearsed)
         expect_words(machine.run("sudo billingd-run recover", code=2), "no recent restore")
         expect_words(machine.run("sudo billingd-run charge-one"), "charged=0 ")
-        machine.run("sudo billingd-go-live --total '4900.00 EUR'", code=2)
-        machine.run("sudo billingd-go-live --total '49.00 EUR'")
+        machine.run("! sudo billingd-run charge-one no-such-invoice")
+        self.first_run(3, "delay_ms=0")
+        paid = "billingctl invoice list --status PAID -o name"
+        wait_for("the run", lambda: len(machine.run(paid).split()) == 4)
         machine.power_off()
         machine.boot()
-        doctor = ". setup/billingctl.env && billingctl doctor --go-live --total '49.00 EUR'"
+        doctor = "billingctl doctor --go-live --total '1,249.00 EUR'"
         wait_for("the live ledger", lambda: machine.run(doctor))
         units = [machine.unit("ActiveState", it) for it in ("billing-worker", "billingd-sandbox")]
         expect("worker and sandbox after a reboot", units, ["active", "inactive"])
@@ -430,15 +575,17 @@ class Test:
         self.check_access()
         self.open_page()
         self.start_run()
+        self.lose_first_machine()
         self.replace()
         self.upgrade()
         self.finish_run()
         self.daily_tasks()
         self.add_worker()
+        self.lose_disk()
         self.without_bundle()
         self.mishaps()
         self.worker_alone()
-        expect("sections of the page that did not run", list(self.sections), [])
+        expect("sections that did not run", set(self.sections) - self.followed, set())
 
 
 def main():
