@@ -100,7 +100,7 @@ release-check: wheel-version ## fails unless TAG=v0.5.0 and the Python client ha
 checksums: ## copies this version's archive, package, wheel and image to target/assets, and writes SHA256SUMS there (ASSETS='dist deb wheel' chooses)
 	rm -rf target/assets
 	mkdir -p target/assets
-	cp $(foreach asset,$(ASSETS),$(or $(FILE_$(asset)),$(error ASSETS has the unknown name $(asset)))) target/assets
+	install -m 644 $(foreach asset,$(ASSETS),$(or $(FILE_$(asset)),$(error ASSETS has the unknown name $(asset)))) target/assets
 	cd target/assets && sums=$$(sha256sum -- *) && echo "$$sums" | tee SHA256SUMS
 
 check: ## format, clippy with warnings denied, the shipped features, and where their tools are installed licences, sources, Python and shell scripts

@@ -547,6 +547,8 @@ class Test:
         expect_words(machine.run(first_start, code=3), "creates a new cluster, once")
         self.desk.run(f"scp -r setup/10.0.0.3 {machine.address}:bundle")
         other = "sudo billingd-first-start --bundle bundle --bootstrap"
+        expect_words(machine.run(other, code=2), "this machine has a worker")
+        machine.run("rm -r bundle/billing-worker")
         expect_words(machine.run(other, code=2), "other settings than the bundle's")
 
         machine.run("""
