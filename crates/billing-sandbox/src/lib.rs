@@ -37,6 +37,7 @@ mod unknown_payers;
 mod webhooks;
 
 pub use amounts::Limits;
+pub use auth::RequiredKey;
 pub use defects::Defect;
 pub use faults::{Faults, RefuseAll};
 pub use limits::{
