@@ -34,8 +34,10 @@ mod settings;
 mod state_file;
 mod tls;
 mod unknown_payers;
+mod webhooks;
 
 pub use amounts::Limits;
+pub use auth::RequiredKey;
 pub use defects::Defect;
 pub use faults::{Faults, RefuseAll};
 pub use limits::{
@@ -45,3 +47,4 @@ pub use server::{Sandbox, SandboxHandle, StartError, serve_connection};
 pub use settings::Settings;
 pub use tls::{Tls, TlsError};
 pub use unknown_payers::CreatePayers;
+pub use webhooks::{WebhookEndpoint, WebhookSender};

@@ -9,12 +9,16 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use billing_env::{Env, loopback_or_insecure};
-use billing_sandbox::{CreatePayers, Defect, Faults, Limits, Sandbox, Settings, Tls};
+use billing_sandbox::{
+    CreatePayers, Defect, Faults, Limits, RequiredKey, Sandbox, Settings, Tls, WebhookEndpoint,
+};
 use clap::Parser;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
+
+const SECRET_VARIABLE: &str = "BILLING_WEBHOOK_SECRET";
 
 const ABOUT: &str =
     "A payment provider for tests, with the part of Stripe's HTTP API that a charge needs.";
@@ -26,18 +30,23 @@ Without --state, all data is lost when the sandbox ends.";
 
 const AFTER_HELP: &str = "\
 Examples:
-  billing-sandbox                                   # listens on 127.0.0.1:7301, without faults
-  billing-sandbox --lose-reply-every 7              # executes every 7th POST and loses its response
-  billing-sandbox --delay-ms 20..200 --seed 3053    # slow, with the same delays in each run
-  billing-sandbox --stripe-limits                   # 429 above Stripe's rate limits
-  billing-sandbox --ignore-keys                     # a repeated request charges again
-  billing-sandbox --tls-cert cert.pem --tls-key key.pem --live   # HTTPS, and live keys
-  billing-sandbox verdict -- python3 charge.py      # does this job charge twice?
+  billing-sandbox                         # at 127.0.0.1:7301, without faults
+  billing-sandbox --lose-reply-every 7    # loses the response to every 7th POST
+  billing-sandbox --stripe-limits         # 429 above Stripe's rate limits
+  billing-sandbox --ignore-keys           # a repeated request charges again
+  # Slow, with the same delays in each run:
+  billing-sandbox --delay-ms 20..200 --seed 3053
+  # HTTPS, and live keys:
+  billing-sandbox --tls-cert cert.pem --tls-key key.pem --live
+  # Does this job charge twice?
+  billing-sandbox verdict -- python3 charge.py
 
-  curl -u sk_test_sandbox: http://127.0.0.1:7301/v1/payment_intents -H 'Idempotency-Key: inv-1:create' \\
-       -d amount=1500 -d currency=usd -d payment_method=pm_card_visa -d confirm=true -d 'metadata[invoice_id]=inv-1'
-  curl http://127.0.0.1:7301/_config/books          # the charges of each invoice
-  curl http://127.0.0.1:7301/                       # all requests that it supports
+  curl -u sk_test_sandbox: http://127.0.0.1:7301/v1/payment_intents \\
+      -H 'Idempotency-Key: inv-1:create' -d amount=1500 -d currency=usd \\
+      -d payment_method=pm_card_visa -d confirm=true \\
+      -d 'metadata[invoice_id]=inv-1'
+  curl http://127.0.0.1:7301/_config/books    # the charges of each invoice
+  curl http://127.0.0.1:7301/                 # all requests that it supports
 
 Declined cards: 4000000000000002 (always), ...9995 (insufficient funds), ...0341 (when charged, not when attached).
 4000002760003184 needs authentication. pm_usBankAccount succeeds after --processing-ms; pm_usBankAccount_insufficientFunds, \
@@ -64,7 +73,7 @@ struct Args {
         value_name = "HOST:PORT"
     )]
     listen: String,
-    /// Allow plain HTTP on an address that other machines can reach.
+    /// Allow plain HTTP on an address that other machines can reach, and for webhooks to them.
     #[arg(long)]
     insecure: bool,
     /// Use HTTPS with this certificate (PEM, followed by any intermediate certificates).
@@ -76,6 +85,10 @@ struct Args {
     /// Accept live keys (sk_live_..., rk_live_...), too. No real money moves.
     #[arg(long, requires = "tls_cert")]
     live: bool,
+    /// Answer only requests with the test key in this file, also under /_config/. For a sandbox
+    /// that other machines can reach.
+    #[arg(long, value_name = "FILE", conflicts_with = "live")]
+    key_file: Option<PathBuf>,
     /// Write the actual address (host:port) to this file once the sandbox listens.
     #[arg(long, value_name = "FILE")]
     port_file: Option<PathBuf>,
@@ -86,6 +99,11 @@ struct Args {
     /// Idempotency keys are not kept.
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
+    /// Send webhooks over plain HTTP to this address, such as a worker's --webhook-listen. Signs
+    /// them with the variable BILLING_WEBHOOK_SECRET, and repeats each until it is accepted. With
+    /// --state, the file STATE.delivered lists the accepted events.
+    #[arg(long, value_name = "HOST:PORT")]
+    webhooks_to: Option<String>,
 
     /// How long a bank debit stays `processing`.
     #[arg(long, default_value_t = 2_000, value_name = "MS")]
@@ -138,6 +156,17 @@ fn amount_min(text: &str) -> Result<Limits, String> {
         .map_err(|_| format!("`{text}` is neither a number of minor units nor `stripe`"))
 }
 
+fn required_key(args: &Args) -> anyhow::Result<Option<RequiredKey>> {
+    let Some(path) = &args.key_file else {
+        return Ok(None);
+    };
+    let text = billing_env::read_small_text(path)
+        .with_context(|| format!("cannot read {}", path.display()))?;
+    let key = RequiredKey::new(text.trim())
+        .with_context(|| format!("{} holds no test key (sk_test_...)", path.display()))?;
+    Ok(Some(key))
+}
+
 fn tls(args: &Args) -> anyhow::Result<Option<Tls>> {
     let (Some(certificate), Some(key)) = (&args.tls_cert, &args.tls_key) else {
         return Ok(None);
@@ -156,6 +185,30 @@ fn tls(args: &Args) -> anyhow::Result<Option<Tls>> {
     Ok(Some(tls))
 }
 
+fn webhook_endpoint(args: &Args) -> anyhow::Result<Option<WebhookEndpoint>> {
+    let Some(address) = &args.webhooks_to else {
+        return Ok(None);
+    };
+    let has_port = address
+        .parse::<http::uri::Authority>()
+        .is_ok_and(|authority| authority.port().is_some());
+    ensure!(
+        has_port,
+        "--webhooks-to needs HOST:PORT, such as 127.0.0.1:7401"
+    );
+    ensure!(
+        loopback_or_insecure(address, args.insecure).is_ok(),
+        "--webhooks-to {address} would send events in plain text to another machine: name 127.0.0.1, or pass --insecure"
+    );
+    let secret = std::env::var(SECRET_VARIABLE).unwrap_or_default();
+    let secret = secret.trim();
+    ensure!(
+        !secret.is_empty(),
+        "--webhooks-to needs a signing secret: set {SECRET_VARIABLE}=whsec_..."
+    );
+    Ok(Some(WebhookEndpoint::new(address, secret)))
+}
+
 fn settings(args: &Args) -> anyhow::Result<Settings> {
     Ok(Settings {
         faults: args.faults.clone(),
@@ -169,6 +222,7 @@ fn settings(args: &Args) -> anyhow::Result<Settings> {
         state_file: args.state.clone(),
         tls: tls(args)?,
         live: args.live,
+        required_key: required_key(args)?,
         create_payers: args.create_payers,
     })
 }
@@ -207,6 +261,7 @@ async fn run(args: Args) -> anyhow::Result<()> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let settings = settings(&args)?;
+    let endpoint = webhook_endpoint(&args)?;
     let scheme = if settings.tls.is_some() {
         "https"
     } else {
@@ -214,6 +269,13 @@ async fn run(args: Args) -> anyhow::Result<()> {
     };
     tracing::info!(seed = settings.seed, faults = ?settings.faults, "behaviour");
     let sandbox = Sandbox::start(Env::real(), settings, &args.listen).await?;
+    if let Some(endpoint) = endpoint {
+        let sender = sandbox
+            .sandbox_handle()
+            .webhook_sender(endpoint)
+            .context("cannot open the list of delivered webhooks beside --state")?;
+        tokio::spawn(sender.run());
+    }
     let address = sandbox.local_addr();
     writeln!(std::io::stdout(), "listening on {scheme}://{address}")?;
     if let Some(path) = &args.port_file {

@@ -22,6 +22,8 @@ const INSTALL: &str = r#"
     for name in systemctl systemd-run journalctl id cp mv rm touch; do
         ln -s "$REPOSITORY/tests/process/go_live/systemd.sh" bin/$name
     done
+    # All workers use the site's provider.
+    rm -f bundle/billing-worker/sandbox.env
     if [ -d bundle/billing-worker ]; then cat ../provider.env >>bundle/billing-worker/worker.env; fi"#;
 
 /// The operator's desk, the machines, and a sandbox that takes test keys and live keys.
@@ -47,8 +49,11 @@ impl Site {
         let flags = ["--live", "--tls-cert", &cert, "--tls-key", &key];
         let provider = Provider::start(folder.path(), &flags).await?;
         let url = format!("https://{}", provider.address());
-        let settings =
-            format!("BILLING_WORKER_PROVIDER_URL={url}\nBILLING_WORKER_PROVIDER_CA={cert}\n");
+        let payers = "customer_id,provider_customer,payment_method\ncus-1,,pm_card_visa\n";
+        let payers = file("payers.csv", payers)?;
+        let settings = format!(
+            "BILLING_WORKER_PROVIDER_URL={url}\nBILLING_WORKER_PROVIDER_CA={cert}\nBILLING_WORKER_PAYERS={payers}\n"
+        );
         file("provider.env", &settings)?;
         // A bundle has fixed ports. No other test has this port, so none has this network.
         let [high, low] = free_ports(1)?[0].to_be_bytes();

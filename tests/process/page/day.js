@@ -31,18 +31,18 @@ async function preview(page) {
 
 async function confirm(page) {
   await page.click("button.primary");
-  await sees(page, "accepted your request");
+  await sees(page, "Your change is saved");
 }
 
-test("the overview begins with the work, and each count is that of its list", async (t) => {
+test("the overview has the money and then the work, and each count is that of its list", async (t) => {
   const page = await open(t, "/");
   const headings = await page.locator("h2").allTextContents();
-  assert.deepEqual(headings, ["Needs a decision 12", "Declined 2", "Money", "Charge run", "Pace"]);
-  await checkAccessible(page, "overview");
-  const links = await page.$$eval("main a[href^='/invoices?']:not(td a)", (all) =>
-    all.map((link) => [link.href, Number(link.textContent.match(/\d+/)[0])]),
+  assert.deepEqual(headings, ["Money", "Review 12", "Failed or retrying 2", "Charge run"]);
+  await checkAccessible(page);
+  const links = await page.$$eval("main a[href^='/invoices?']:not(.invoices a)", (all) =>
+    all.map((link) => [link.href, Number(link.textContent.match(/\d+/g).pop())]),
   );
-  assert.equal(links.length, 7);
+  assert.equal(links.length, 6);
   for (const [href, count] of links) {
     await page.goto(href);
     assert.equal((await ids(page)).length, count, href);
@@ -51,14 +51,14 @@ test("the overview begins with the work, and each count is that of its list", as
 
 test("an excess is kept by picking its payment, and a typed one is refused", async (t) => {
   const page = await open(t, "/invoice?id=keep");
-  assert.deepEqual(await offered(page), ["Record a refund", "Keep the excess", "Split the payment"]);
-  await checkAccessible(page, "invoice");
+  assert.deepEqual(await offered(page), ["Record a refund", "Keep the overpayment", "Split the payment"]);
+  await checkAccessible(page);
   await begin(page, "keep", "Split the payment", { other_invoice: "secure", amount: "20.00" });
   assert((await preview(page)).includes("Paid 0.00 20.00"), "another customer can get the excess");
-  await begin(page, "keep", "Keep the excess", { reason: "a tip" });
+  await begin(page, "keep", "Keep the overpayment", { reason: "a tip" });
   const expected = ["Owed 150.00 170.00", "Paid 170.00 170.00", "To refund 20.00 0.00"];
   assert.deepEqual(await preview(page), ["Status Review Paid", ...expected]);
-  await checkAccessible(page, "keep");
+  await checkAccessible(page);
   assert.equal(await status((await poster(page))({ reference: "4715" })), 400);
   await confirm(page);
   assert.equal(get("keep").balance.paid_minor, 17_000);
@@ -68,19 +68,20 @@ test("an excess is kept by picking its payment, and a typed one is refused", asy
     await press(page, `Record a transfer: keep, ${amount} EUR`);
     await sees(page, '"transfer 4715" is recorded already, with 170.00 EUR');
   }
-  await checkAccessible(page, "suspect");
+  await checkAccessible(page);
   assert.equal(get("keep").balance.paid_minor, 17_000);
 });
 
 test("a transfer on top of a charge is refunded once, however often the form is sent", async (t) => {
   const page = await open(t, "/invoice?id=twice");
+  await page.getByText("Technical details").click();
   await sees(page, /^Charge attempts1$/);
   const said = [await page.innerText("main"), get("twice").note];
   said.push(billingctl("invoice explain twice"), billingctl("invoice history twice"));
   assert.doesNotMatch(said.join(), /second time|other charges/);
   await begin(page, "twice", "Record a refund", { reference: "back" });
   assert((await preview(page)).includes("Refunded 0.00 20.00"));
-  await checkAccessible(page, "refund");
+  await checkAccessible(page);
   const post = await poster(page);
   assert.equal(await status(post({ amount: "2.00" })), 409, "the form has not shown that balance");
   assert.equal(await status(post({ amount: "20.01" })), 400);
@@ -105,7 +106,7 @@ test("a payment is split, and the form shows both invoices", async (t) => {
   await begin(page, "february", "Split the payment", { amount: "50.00" });
   const paid = (await preview(page)).filter((row) => row.startsWith("Paid"));
   assert.deepEqual(paid, ["Paid 130.00 80.00", "Paid 0.00 50.00"]);
-  await checkAccessible(page, "split");
+  await checkAccessible(page);
   await confirm(page);
   assert.deepEqual([get("january").status, get("february").status], ["PAID", "PAID"]);
 });
@@ -114,8 +115,8 @@ test("no step is offered that would guess a sum or charge it again", async (t) =
   const page = await open(t, "/");
   for (const [id, steps] of [
     // The row's 50 may be what the payment of 50 has left.
-    ["half", ["The row counts this payment", "Strike an entry"]],
-    ["unknown", ["State the debt"]],
+    ["half", ["The payment is already deducted", "Void an entry"]],
+    ["unknown", ["Enter the invoice amount"]],
   ]) {
     await page.goto(`/invoice?id=${id}`);
     assert.deepEqual(await offered(page), steps);
@@ -124,7 +125,7 @@ test("no step is offered that would guess a sum or charge it again", async (t) =
   assert.doesNotMatch(await page.innerText("main"), /Mark as paid/);
   await begin(page, "other-sum", "Confirm the entry", {});
   await sees(page, "This gives up 10.00 EUR.");
-  await checkAccessible(page, "confirm");
+  await checkAccessible(page);
 
   // No sum of the invoice shows this refund, so the button must.
   await begin(page, "dollars", "Record a refund", { amount: "8.00", reference: "re_1" });
@@ -154,12 +155,12 @@ test("the other steps end their reviews as the form has shown", async (t) => {
   const page = await open(t, "/");
   for (const [id, action, fields, row, status] of [
     ["other-sum", "Confirm the entry", { reason: "agreed" }, "Owed 80.00 70.00", "PAID"],
-    ["dollars", "Strike an entry", { reason: "not ours" }, "Open 80.00 80.00", "FAILED"],
-    ["row", "The row counts this payment", {}, "Open 20.00 50.00", "PENDING"],
-    ["half", "The row counts this payment", {}, "Open 0.00 50.00", "PENDING"],
+    ["dollars", "Void an entry", { reason: "not ours" }, "Open 80.00 80.00", "FAILED"],
+    ["row", "The payment is already deducted", {}, "Open 20.00 50.00", "PENDING"],
+    ["half", "The payment is already deducted", {}, "Open 0.00 50.00", "PENDING"],
     ["short", "Record a transfer", { amount: "20.00", reference: "lost" }, "Paid 60.00 80.00", "PAID"],
-    ["above", "State the debt", { amount: "85.00" }, "Owed 80.00 85.00", "PAID"],
-    ["unknown", "State the debt", { amount: "40.00", customer: "Ana" }, "Owed 0.00 40.00", "REVIEW"],
+    ["above", "Enter the invoice amount", { amount: "85.00" }, "Owed 80.00 85.00", "PAID"],
+    ["unknown", "Enter the invoice amount", { amount: "40.00", customer: "Ana" }, "Owed 0.00 40.00", "REVIEW"],
     ["unknown", "Confirm the entry", { reason: "hers" }, "Paid 40.00 40.00", "PAID"],
   ]) {
     await begin(page, id, action, fields);
@@ -173,15 +174,15 @@ test("the other steps end their reviews as the form has shown", async (t) => {
 
 test("a decline is told to the clerk, with a step that can work", async (t) => {
   const page = await open(t, "/invoice?id=secure");
-  await sees(page, 'Ask the customer to use "pay now"');
-  assert.deepEqual(await offered(page), []);
-  await checkAccessible(page, "decline");
+  await sees(page, "Ask the customer to pay on your site");
+  assert.deepEqual(await offered(page), ["Record a transfer"]);
+  await checkAccessible(page);
   for (const path of ["/invoice?id=secure", "/invoice?id=INV-2026-2001", "/"]) {
     await page.goto(path);
     assert.doesNotMatch(await page.innerText("main"), /your card/i, path);
   }
   await sees(page, "The card has expired (expired_card). Ask for another payment method.");
-  await sees(page, '(authentication_required). Offer "pay now".');
+  await sees(page, "(authentication_required). Ask the customer to pay.");
 });
 
 test("a part payment and a credit note are recorded with their dates", async (t) => {
@@ -189,11 +190,11 @@ test("a part payment and a credit note are recorded with their dates", async (t)
   const part = { amount: "100,00", reference: "Ü 17", date: "2020-02-03" };
   await begin(page, id, "Record a transfer", part);
   assert((await preview(page)).includes("Open 249.00 149.00"));
-  await checkAccessible(page, "transfer");
+  await checkAccessible(page);
   assert.equal(await status((await poster(page))({ date: "2999-01-01" })), 400);
   const backButton = await poster(page);
   await page.getByRole("button", { name: "Record a transfer" }).dblclick();
-  await sees(page, "accepted your request");
+  await sees(page, "Your change is saved");
   assert.match(await (await backButton({ preview: "1" })).text(), /has changed since you saw it/);
 
   await begin(page, id, "Record a credit note", { amount: "150.00", reference: "CN-1" });
@@ -220,7 +221,7 @@ test("invoices are found by words and dates, and a customer has totals", async (
   await sees(page, "Totals");
   const sums = ["Owed280.00 EUR", "Credited49.00 EUR", "Paid100.00 EUR", "Open180.00 EUR"];
   assert.deepEqual(await totals(), sums);
-  await checkAccessible(page, "customer");
+  await checkAccessible(page);
   for (const [date, from, to, listed] of [
     ["due", "2020-01-01", "", ["INV-2026-2001", "secure"]],
     ["due", "", "2020-01-01", []],
