@@ -18,6 +18,7 @@ const GROWING: &[&str] = &[
     "billing/v1/balance.proto",
     "billing/v1/report.proto",
     "billing/v1/debt.proto",
+    "billing/v1/journal.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -316,6 +316,7 @@ pub fn to_wire(view: InvoiceView, applied_index: u64) -> v1::InvoiceBalance {
         stop_reason: view.stop_reason.map_or(0, WireEnum::number),
         row_open_minor: view.row_open.map_or(0, |open| sum_to_wire(open.get())),
         next_step: view.next_step.as_ref().map(Into::into),
+        journal: view.journal.as_ref().map(Into::into),
         former_payers: former_payers.map(Into::into).collect(),
         invoice: Some(invoice_to_wire(view, applied_index)),
     }
@@ -326,18 +327,23 @@ fn sum_to_wire(minor: u64) -> i64 {
     minor as i64
 }
 
-impl From<&EntryView> for v1::Entry {
-    fn from(entry: &EntryView) -> v1::Entry {
-        let kind = match entry.kind {
+impl From<&EntryKind> for v1::EntryKind {
+    fn from(kind: &EntryKind) -> v1::EntryKind {
+        match kind {
             EntryKind::Payment => v1::EntryKind::Payment,
             EntryKind::Transfer => v1::EntryKind::Transfer,
             EntryKind::CreditNote => v1::EntryKind::CreditNote,
             EntryKind::Refund { .. } => v1::EntryKind::Refund,
             EntryKind::Dispute { .. } => v1::EntryKind::Dispute,
-        };
+        }
+    }
+}
+
+impl From<&EntryView> for v1::Entry {
+    fn from(entry: &EntryView) -> v1::Entry {
         v1::Entry {
             entry_id: entry.id.to_string(),
-            kind: kind.into(),
+            kind: v1::EntryKind::from(&entry.kind).into(),
             amount_minor: sum_to_wire(entry.amount),
             currency: text_or_empty(entry.currency.as_ref()),
             at: entry.at.map(timestamp),
@@ -349,6 +355,10 @@ impl From<&EntryView> for v1::Entry {
             counted_by_source: entry.counted_by_source,
             moved_minor: sum_to_wire(entry.moved),
             split_from: text_or_empty(entry.split_from.as_ref()),
+            day: text_or_empty(entry.day.as_ref()),
+            void_reason: entry.void.map_or(0, WireEnum::number),
+            is_debit: entry.is_debit,
+            is_typed: entry.is_typed,
         }
     }
 }
@@ -366,7 +376,7 @@ macro_rules! status_responses {
 
 status_responses! {
     RecordEntryResponse OpenCustomerAttemptResponse CancelDebtResponse HoldInvoiceResponse
-    SplitPaymentResponse RetryWithDefaultMethodResponse
+    SplitPaymentResponse RetryWithDefaultMethodResponse ActResponse ReportOnPaymentResponse
 }
 
 impl From<ObjectToClose> for v1::ObjectToClose {

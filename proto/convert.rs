@@ -4,11 +4,12 @@
 use std::sync::Arc;
 
 use billing_core::{
-    AccountId, AmountMinor, AttemptOutcome, AttemptState, Bill, Bound, ChargeAttempt, Charged,
-    Claimed, ClaimedInvoice, Currency, CustomerId, DeclineCode, Detail, Finality, Fingerprint,
-    InFlightMs, InvoiceId, InvoiceStatus, InvoiceView, LeaseView, Leased, MembershipReason,
-    NextStepKind, NotCharged, ObjectId, OutOfBounds, Owner, Priority, ProviderId, Reference, Retry,
-    RetryInMs, RetryWaits, SessionView, StopReason, SubmitInvoice, Terms, ValidForMs, WallTime,
+    AccountId, ActionKind, AmountMinor, AttemptOutcome, AttemptState, Bill, Bound, ChargeAttempt,
+    Charged, Claimed, ClaimedInvoice, Currency, CustomerId, DeclineCode, Detail, Finality,
+    Fingerprint, InFlightMs, InvoiceId, InvoiceStatus, InvoiceView, LeaseView, Leased,
+    MembershipReason, NextStepKind, NotCharged, ObjectId, OutOfBounds, Owner, Priority, ProviderId,
+    Reference, Retry, RetryInMs, RetryWaits, SessionView, StopReason, SubmitInvoice, Terms,
+    UndoWarning, ValidForMs, VoidReason, WallTime,
 };
 use prost_types::Timestamp;
 
@@ -107,8 +108,13 @@ wire_enums! {
     StopReason = v1::StopReason { RowClosed PaymentRunning RowRepeated }
     NextStepKind = v1::NextStepKind {
         ResolveAttempt Refund ConfirmOrStrike ListPayment CheckDispute RecordLostEntries StateDebt
-        SplitPayment TakeShare
+        SplitPayment TakeShare KeepOrRefund ExplainRefund AwaitDispute AcceptNewRules
     }
+    VoidReason = v1::VoidReason { Struck Undone Reversed }
+    ActionKind = v1::ActionKind {
+        Transfer MarkPaid CreditNote Refund Dispute Split Strike Keep Cancellation Correction Answer
+    }
+    UndoWarning = v1::UndoWarning { MoneyMovedSince NotByOperator }
 }
 
 /// Reads the status that a list is filtered by. Unspecified means every status.

@@ -113,20 +113,25 @@ fn state_debt(statement: v1::DebtStatement) -> Result<Command, OutOfBounds> {
 /// Translates the request to a command. Uses the older `RecordEntry` if that holds all fields of
 /// the request, and otherwise `RecordMoney`.
 pub fn entry_command(request: &v1::RecordEntryRequest) -> Result<Command, OutOfBounds> {
+    let money = record_money(request)?;
+    if money.awaited.is_none() && money.other_invoices.is_empty() {
+        return Ok(Command::RecordEntry(Box::new(money.record)));
+    }
+    Ok(Command::RecordMoney(Box::new(money)))
+}
+
+pub(crate) fn record_money(request: &v1::RecordEntryRequest) -> Result<RecordMoney, OutOfBounds> {
     let record = request.try_into()?;
     let others = &request.other_invoice_ids;
-    if request.awaited.is_none() && others.is_empty() {
-        return Ok(Command::RecordEntry(Box::new(record)));
-    }
     if others.len() > LISTED_INVOICES_MAX {
         return Err(OutOfBounds::new("other_invoice_ids", "at most 16 ids"));
     }
     let others: Result<_, _> = others.iter().map(|id| InvoiceId::new(id)).collect();
-    Ok(Command::RecordMoney(Box::new(RecordMoney {
+    Ok(RecordMoney {
         record,
         awaited: request.awaited.as_ref().map(awaited).transpose()?,
         other_invoices: others.map_err(in_field("other_invoice_ids"))?,
-    })))
+    })
 }
 
 fn awaited(awaited: &v1::Awaited) -> Result<Awaited, OutOfBounds> {

@@ -3,11 +3,11 @@
 //! fuzzers call them.
 
 use billing_core::{
-    AllowCharges, AttachProviderObject, AttemptOutcome, BeginCharge, BeginPayment, CancelDebt,
+    Act, AllowCharges, AttachProviderObject, AttemptOutcome, BeginCharge, BeginPayment, CancelDebt,
     CancelInvoice, ClaimInvoices, ClaimWork, CloseSession, ForceRelease, ForgetObject, HoldInvoice,
     KeepAlive, MarkInvoicePaid, OutOfBounds, PauseProvider, PostponeInvoice, RecordEntry,
-    RegisterSource, Rejection, ReleaseLease, RenewLease, RequeueInvoice, ResolveCharge,
-    RetryInvoice, SettleCharge, SplitPayment, StrikePayment, SubmitInvoice, Terms,
+    RegisterSource, Rejection, ReleaseLease, RenewLease, ReportOnPayment, RequeueInvoice,
+    ResolveCharge, RetryInvoice, SettleCharge, SplitPayment, StrikePayment, SubmitInvoice, Terms,
 };
 use prost::Message;
 use tonic::{Code, Status};
@@ -109,6 +109,10 @@ pub fn requests(bytes: &[u8]) {
     });
     command(bytes, |asked: &v1::SplitPaymentRequest| {
         SplitPayment::try_from(asked.clone())
+    });
+    command(bytes, |asked: &v1::ActRequest| Act::try_from(asked.clone()));
+    command(bytes, |asked: &v1::ReportOnPaymentRequest| {
+        ReportOnPayment::try_from(asked.clone())
     });
     command(bytes, |asked: &v1::RegisterSourceRequest| {
         RegisterSource::try_from(asked.clone())

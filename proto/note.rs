@@ -85,6 +85,14 @@ fn about_balance(view: &InvoiceView) -> Vec<String> {
     if balance.gap > 0 {
         notes.push(format!("no entry covers {}", money(balance.gap)));
     }
+    let open_disputes = view
+        .journal
+        .iter()
+        .flat_map(|journal| &journal.open_disputes);
+    notes.extend(open_disputes.map(|dispute| format!("the dispute {} is open", dispute.id)));
+    if step == Some(NextStepKind::AcceptNewRules) {
+        notes.push("an upgrade has changed its sums".to_owned());
+    }
     let in_question = view
         .entries
         .iter()
@@ -102,7 +110,8 @@ fn about_balance(view: &InvoiceView) -> Vec<String> {
 /// Whether the entry keeps the invoice in REVIEW, and a report of the invoice's row can end that.
 fn is_for_table(view: &InvoiceView, entry: &EntryView) -> bool {
     let invoiced = view.bill.as_ref().map(|bill| bill.currency);
-    entry.in_question && view.source.is_some() && entry.currency == invoiced
+    let is_refund = matches!(entry.kind, EntryKind::Refund { .. });
+    entry.in_question && !is_refund && view.source.is_some() && entry.currency == invoiced
 }
 
 /// Describes an entry that keeps the invoice in REVIEW. `billing-explain` says what to do about it.

@@ -46,7 +46,7 @@ pub(crate) fn if_known<T>(result: Result<T, Failure>) -> Result<Option<T>, Failu
     }
 }
 
-fn needs_upgrade(method: &str) -> Failure {
+pub(crate) fn needs_upgrade(method: &str) -> Failure {
     Failure::NotApplied(Status::unimplemented(format!(
         "{method} works once the upgrade of the cluster is finished: a node runs an older release"
     )))

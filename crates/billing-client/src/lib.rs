@@ -70,6 +70,7 @@ mod deadline;
 mod debts;
 mod guard;
 mod invoices;
+mod journal;
 mod keeper;
 mod lease_check;
 mod leases;

@@ -83,6 +83,15 @@ fn describe(event: &AuditEvent, invoiced: Option<Currency>) -> String {
             to,
             amount,
         } => format!("{} of {payment} to {to}", sum(*amount, None)),
+        AuditEvent::RefundExplained {
+            refund,
+            gift,
+            returned,
+        } => format!(
+            "{refund}: {} as a gift, {} of an overpayment",
+            sum(*gift, None),
+            sum(*returned, None)
+        ),
         AuditEvent::RowChanged { open: open @ 1.. } => format!("{} open", sum(*open, None)),
         AuditEvent::Resolved {
             verdict: Resolution::Charged(charged),
@@ -147,6 +156,11 @@ fn describe(event: &AuditEvent, invoiced: Option<Currency>) -> String {
         | AuditEvent::ChargeRequested
         | AuditEvent::CustomerAttemptOpened
         | AuditEvent::SourceRegistered { .. }
+        | AuditEvent::DisputeOpened { .. }
+        | AuditEvent::DisputeWon { .. }
+        | AuditEvent::Undone { .. }
+        | AuditEvent::EntryCorrected { .. }
+        | AuditEvent::NewRulesAccepted
         | AuditEvent::DefaultMethodChosen
         | AuditEvent::DebtTakenBack => event.detail(),
     }

@@ -236,6 +236,49 @@ fn sentence(
                 }
             }
         }
+        AuditEvent::DisputeOpened {
+            id,
+            payment,
+            amount,
+            currency: named,
+        } => {
+            let currency = named.as_ref().map_or(currency, |named| named.as_str());
+            let sum = money(amount.get().into(), currency);
+            format!("The customer disputed {sum} of payment {payment} ({id}).")
+        }
+        AuditEvent::DisputeWon { id } => format!("The dispute {id} was won."),
+        AuditEvent::Undone {
+            action,
+            entry,
+            reason,
+        } => {
+            let entry = entry.map_or(String::new(), |entry| format!(" {entry}"));
+            citing(
+                &format!("An operator undid the {}{entry}", action.word()),
+                reason,
+            )
+        }
+        AuditEvent::EntryCorrected {
+            id, amount, reason, ..
+        } => {
+            let sum = money(amount.get().into(), currency);
+            citing(
+                &format!("Entry {id} was corrected. Its amount was then {sum}"),
+                reason,
+            )
+        }
+        AuditEvent::RefundExplained {
+            refund,
+            gift,
+            returned,
+        } => format!(
+            "An operator explained refund {refund}: {} was a gift, and {} returned an overpayment.",
+            money(gift.into(), currency),
+            money(returned.into(), currency)
+        ),
+        AuditEvent::NewRulesAccepted => {
+            "An operator accepted the sums that an upgrade gave the invoice.".into()
+        }
         AuditEvent::RowChanged { open: 0 } => {
             "Your database showed that nothing was open any more.".into()
         }

@@ -24,4 +24,4 @@ pub use connection::Connection;
 pub use health::Health;
 pub use operators::serve_operators;
 pub use permissions::{permit, stricter_name};
-pub use serve::{MESSAGE_BYTES_MAX, client_routes, serve_clients, serve_nodes};
+pub use serve::{ClientServices, MESSAGE_BYTES_MAX, client_routes, serve_clients, serve_nodes};

@@ -3,7 +3,7 @@
 
 use billing_access::Principal;
 use billing_access::Role::{self, Backup, Gate, Node, Operator, Reader, Worker};
-use billing_core::{Command, EntryKind, Resolution, Sender};
+use billing_core::{Action, Command, EntryKind, Resolution, Sender};
 use tonic::Status;
 
 /// The roles that may call a method: any one of them is enough. Empty: every caller may. Method
@@ -28,6 +28,7 @@ fn roles_for(method: &str) -> Option<&'static [Role]> {
         | "GetReport"
         | "ListGroup"
         | "ListCustomers"
+        | "ListMovements"
         | "GetDamage"
         | "ReadAuditLog"
         | "ServerReflectionInfo" => &[Reader],
@@ -57,6 +58,13 @@ pub fn stricter_name(command: &Command) -> Option<&'static str> {
         }
         Command::RecordEntry(entry) => stricter_entry_name(&entry.kind),
         Command::RecordMoney(money) => stricter_entry_name(&money.record.kind),
+        // A worker records the transfers and credit notes of its HTTP API, and undoes nothing.
+        Command::Act(act) if act.confirmed || !matches!(act.action, Action::Record { .. }) => {
+            Some("Act other than a new entry")
+        }
+        Command::ReportOnPayment(report) if report.news.reversal(&report.payment).is_some() => {
+            Some("ReportOnPayment of a reversal")
+        }
         _ => None,
     }
 }

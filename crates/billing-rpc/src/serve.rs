@@ -10,8 +10,8 @@ use billing_proto::raft::{Payload, Relayed, raft_service_server as raft};
 use billing_proto::v1::{
     self, balance_service_server as balance, charge_service_server as charge,
     cluster_service_server as cluster, debt_service_server as debt,
-    invoice_service_server as invoice, lease_service_server as lease,
-    report_service_server as report,
+    invoice_service_server as invoice, journal_service_server as journal,
+    lease_service_server as lease, report_service_server as report,
 };
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::BoxStream;
@@ -63,16 +63,20 @@ pub type RaftHandler = Arc<
         >,
 >;
 
+/// The handlers of the services of `billing.v1`.
+pub struct ClientServices {
+    pub leases: LeaseHandler,
+    pub invoices: Arc<dyn invoice::InvoiceService>,
+    pub charges: Arc<dyn charge::ChargeService>,
+    pub balances: Arc<dyn balance::BalanceService>,
+    pub debts: Arc<dyn debt::DebtService>,
+    pub journals: Arc<dyn journal::JournalService>,
+    pub reports: Arc<dyn report::ReportService>,
+    pub cluster: ClusterHandler,
+}
+
 /// The routes of the services of `billing.v1`.
-pub fn client_routes(
-    leases: LeaseHandler,
-    invoices: Arc<dyn invoice::InvoiceService>,
-    charges: Arc<dyn charge::ChargeService>,
-    balances: Arc<dyn balance::BalanceService>,
-    debts: Arc<dyn debt::DebtService>,
-    reports: Arc<dyn report::ReportService>,
-    cluster: ClusterHandler,
-) -> RoutesBuilder {
+pub fn client_routes(services: ClientServices) -> RoutesBuilder {
     let mut routes = RoutesBuilder::default();
     macro_rules! add {
         ($server:expr) => {
@@ -84,13 +88,14 @@ pub fn client_routes(
             )
         };
     }
-    add!(lease::LeaseServiceServer::new(leases));
-    add!(invoice::InvoiceServiceServer::new(invoices));
-    add!(charge::ChargeServiceServer::new(charges));
-    add!(balance::BalanceServiceServer::new(balances));
-    add!(debt::DebtServiceServer::new(debts));
-    add!(report::ReportServiceServer::new(reports));
-    add!(cluster::ClusterServiceServer::new(cluster));
+    add!(lease::LeaseServiceServer::new(services.leases));
+    add!(invoice::InvoiceServiceServer::new(services.invoices));
+    add!(charge::ChargeServiceServer::new(services.charges));
+    add!(balance::BalanceServiceServer::new(services.balances));
+    add!(debt::DebtServiceServer::new(services.debts));
+    add!(journal::JournalServiceServer::new(services.journals));
+    add!(report::ReportServiceServer::new(services.reports));
+    add!(cluster::ClusterServiceServer::new(services.cluster));
     routes
 }
 

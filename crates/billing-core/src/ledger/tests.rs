@@ -416,7 +416,7 @@ fn i10_detects_a_status_or_an_attempt_that_contradicts_the_balance() {
         assert_eq!(broken, Err("I10"));
     };
     detects_in("pending", |invoice| invoice.phase = Phase::Paid);
-    detects_in("pending", |invoice| invoice.entries_mut().clear());
+    detects_in("pending", |invoice| invoice.open_journal().truncate(1));
     detects_in("charging", |invoice| {
         invoice.attempts[0].state = AttemptState::Open
     });

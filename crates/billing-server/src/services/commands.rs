@@ -5,11 +5,11 @@
 
 use billing_core::limits::ALL_PROVIDERS;
 use billing_core::{
-    AllowCharges, AttachProviderObject, BeginCharge, BeginPayment, CancelDebt, CancelInvoice,
+    Act, AllowCharges, AttachProviderObject, BeginCharge, BeginPayment, CancelDebt, CancelInvoice,
     ClaimInvoices, ClaimWork, CloseSession, Command, ForceRelease, ForgetObject, HoldInvoice,
     InvoiceStatus, KeepAlive, MarkInvoicePaid, OpenCustomerAttempt, OutOfBounds, PauseProvider,
-    PostponeInvoice, RegisterSource, ReleaseLease, RenewLease, Reply, RequeueInvoice,
-    ResolveCharge, RetryInvoice, SettleCharge, SplitPayment, StrikePayment,
+    PostponeInvoice, RegisterSource, ReleaseLease, RenewLease, Reply, ReportOnPayment,
+    RequeueInvoice, ResolveCharge, RetryInvoice, SettleCharge, SplitPayment, StrikePayment,
 };
 use billing_proto::{debt, request, v1};
 use futures::future::BoxFuture;
@@ -132,6 +132,14 @@ ledger_requests! {
 
     SplitPaymentRequest => SplitPaymentResponse, |_| OPERATOR,
         |request, _| SplitPayment::try_from(request).map(Command::SplitPayment),
+        Reply::Status { status } => status.into();
+
+    ActRequest => ActResponse, |_| OPERATOR,
+        |request, _| Act::try_from(request).map(|act| Command::Act(Box::new(act))),
+        Reply::Status { status } => status.into();
+
+    ReportOnPaymentRequest => ReportOnPaymentResponse, |_| CLIENT,
+        |request, _| ReportOnPayment::try_from(request).map(|report| Command::ReportOnPayment(Box::new(report))),
         Reply::Status { status } => status.into();
 
     RegisterSourceRequest => RegisterSourceResponse, |_| CLIENT,

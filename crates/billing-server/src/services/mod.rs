@@ -17,6 +17,7 @@ mod debt;
 mod failures;
 mod history;
 mod invoice;
+mod journal;
 mod lease;
 mod membership;
 mod ownership;
@@ -52,13 +53,14 @@ pub fn routes(
     readiness: Receiver<Readiness>,
 ) -> RoutesBuilder {
     let searches = Arc::new(searches);
-    billing_rpc::client_routes(
-        Arc::new(lease::Leases(backend.clone())),
-        Arc::new(invoice::Invoices(backend.clone(), searches.clone())),
-        Arc::new(charge::Charges(backend.clone())),
-        Arc::new(balance::Balances(backend.clone(), searches.clone())),
-        Arc::new(debt::Debts(backend.clone())),
-        Arc::new(report::Reports(backend.clone(), searches)),
-        Arc::new(cluster::Cluster(backend.clone(), readiness)),
-    )
+    billing_rpc::client_routes(billing_rpc::ClientServices {
+        leases: Arc::new(lease::Leases(backend.clone())),
+        invoices: Arc::new(invoice::Invoices(backend.clone(), searches.clone())),
+        charges: Arc::new(charge::Charges(backend.clone())),
+        balances: Arc::new(balance::Balances(backend.clone(), searches.clone())),
+        debts: Arc::new(debt::Debts(backend.clone())),
+        journals: Arc::new(journal::Journals(backend.clone(), searches.clone())),
+        reports: Arc::new(report::Reports(backend.clone(), searches)),
+        cluster: Arc::new(cluster::Cluster(backend.clone(), readiness)),
+    })
 }

@@ -1,0 +1,291 @@
+//! Translates the messages of `JournalService`, and what an invoice shows of its journal, to and
+//! from the types of the ledger.
+
+use billing_core::{
+    Act, Action, CancelDebt, CancelInvoice, CorrectEntry, Day, EntryDate, Evidence, InvoiceId,
+    JournalView, OpenDispute, OutOfBounds, PaymentNews, Reference, ReportOnPayment, RuleChange,
+    SplitPayment, UndoAction, UndoableAction, WallTime,
+};
+use prost_types::Timestamp;
+
+use crate::convert::{
+    WireEnum, amount_from_wire, amount_or_none, in_field, text_or_empty, timestamp, value_or_none,
+    wall_time,
+};
+use crate::debt::record_money;
+use crate::v1::{self, act_request};
+
+impl v1::ActRequest {
+    /// Creates the request for an action, on any version of the invoice and not confirmed.
+    #[must_use]
+    pub fn new(action: act_request::Action) -> Self {
+        Self {
+            action: Some(action),
+            ..Self::default()
+        }
+    }
+}
+
+impl v1::RecordAction {
+    /// Creates the action that records this entry, without a typed day.
+    #[must_use]
+    pub fn new(entry: v1::RecordEntryRequest) -> Self {
+        Self {
+            entry: Some(entry),
+            ..Self::default()
+        }
+    }
+}
+
+impl v1::CancelAction {
+    /// Creates the action that cancels an invoice which the ledger knows.
+    #[must_use]
+    pub fn new(invoice_id: &str, reason: &str) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+            reason: reason.to_owned(),
+            even_if_unknown: false,
+        }
+    }
+}
+
+impl v1::SplitAction {
+    /// Creates the action that gives `amount_minor` of the payment `entry_id` to `to_invoice_id`.
+    #[must_use]
+    pub fn new(invoice_id: &str, entry_id: &str, to_invoice_id: &str, amount_minor: i64) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+            entry_id: entry_id.to_owned(),
+            to_invoice_id: to_invoice_id.to_owned(),
+            amount_minor,
+            even_if_unknown: false,
+        }
+    }
+}
+
+impl v1::CorrectAction {
+    /// Creates a correction of this entry. Set its new amount, its new date, or both.
+    #[must_use]
+    pub fn new(invoice_id: &str, entry_id: &str) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+            entry_id: entry_id.to_owned(),
+            ..Self::default()
+        }
+    }
+}
+
+impl v1::UndoAction {
+    /// Creates the undo of an action that the invoice's journal lists.
+    #[must_use]
+    pub fn new(invoice_id: &str, action: &v1::UndoableAction, reason: &str) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+            number: action.number,
+            recorded_at: action.recorded_at,
+            reason: reason.to_owned(),
+        }
+    }
+}
+
+impl v1::ExplainRefundAction {
+    /// Creates the answer that the refund `entry_id` was a gift, or has returned an overpayment.
+    #[must_use]
+    pub fn new(invoice_id: &str, entry_id: &str, was_gift: bool) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+            entry_id: entry_id.to_owned(),
+            was_gift,
+        }
+    }
+}
+
+impl v1::AcceptNewRulesAction {
+    /// Creates the action that accepts the sums which an upgrade has given this invoice.
+    #[must_use]
+    pub fn new(invoice_id: &str) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+        }
+    }
+}
+
+impl v1::ReportOnPaymentRequest {
+    /// Creates a report that is dated now. Set the id and the amount that this news needs.
+    #[must_use]
+    pub fn new(invoice_id: &str, payment_id: &str, news: v1::PaymentNews) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+            payment_id: payment_id.to_owned(),
+            news: news.into(),
+            ..Self::default()
+        }
+    }
+}
+
+impl TryFrom<v1::ActRequest> for Act {
+    type Error = OutOfBounds;
+    fn try_from(request: v1::ActRequest) -> Result<Act, OutOfBounds> {
+        let action = request.action.ok_or(OutOfBounds::new("action", "set"))?;
+        Ok(Act {
+            action: action.try_into()?,
+            version: request.version,
+            confirmed: request.confirmed,
+        })
+    }
+}
+
+impl TryFrom<act_request::Action> for Action {
+    type Error = OutOfBounds;
+    fn try_from(action: act_request::Action) -> Result<Action, OutOfBounds> {
+        use act_request::Action as Wire;
+        Ok(match action {
+            Wire::Record(record) => {
+                let entry = record.entry.ok_or(OutOfBounds::new("entry", "set"))?;
+                Action::Record {
+                    day: entry_date(entry.at, &record.day)?.and_then(|date| date.day),
+                    money: record_money(&entry)?,
+                    even_if_paid: record.even_if_paid,
+                }
+            }
+            Wire::Strike(strike) => Action::Strike((&strike).try_into()?),
+            Wire::Cancel(cancel) => Action::Cancel(CancelDebt {
+                cancel: CancelInvoice {
+                    invoice: InvoiceId::new(&cancel.invoice_id)?,
+                    reason: reason(&cancel.reason)?,
+                },
+                stop_reason: None,
+                even_if_unknown: cancel.even_if_unknown,
+            }),
+            Wire::Resolve(resolve) => Action::Resolve(resolve.try_into()?),
+            Wire::Split(split) => Action::Split {
+                split: SplitPayment {
+                    invoice: InvoiceId::new(&split.invoice_id)?,
+                    payment: entry_id(&split.entry_id)?,
+                    to: InvoiceId::new(&split.to_invoice_id).map_err(in_field("to_invoice_id"))?,
+                    amount: amount_or_none(split.amount_minor)?,
+                },
+                even_if_unknown: split.even_if_unknown,
+            },
+            Wire::Correct(correct) => Action::Correct(CorrectEntry {
+                invoice: InvoiceId::new(&correct.invoice_id)?,
+                entry: entry_id(&correct.entry_id)?,
+                amount: amount_or_none(correct.amount_minor)?,
+                date: entry_date(correct.at, &correct.day)?,
+                reason: reason(&correct.reason)?,
+            }),
+            Wire::Undo(undo) => Action::Undo(UndoAction {
+                invoice: InvoiceId::new(&undo.invoice_id)?,
+                number: undo.number,
+                recorded_at: time_or_none(undo.recorded_at, "recorded_at")?,
+                reason: reason(&undo.reason)?,
+            }),
+            Wire::ExplainRefund(answer) => Action::ExplainRefund {
+                invoice: InvoiceId::new(&answer.invoice_id)?,
+                refund: entry_id(&answer.entry_id)?,
+                was_gift: answer.was_gift,
+            },
+            Wire::AcceptNewRules(accept) => Action::AcceptNewRules {
+                invoice: InvoiceId::new(&accept.invoice_id)?,
+            },
+        })
+    }
+}
+
+impl TryFrom<v1::ReportOnPaymentRequest> for ReportOnPayment {
+    type Error = OutOfBounds;
+    fn try_from(request: v1::ReportOnPaymentRequest) -> Result<ReportOnPayment, OutOfBounds> {
+        let id = entry_id(&request.entry_id);
+        let news = match request.news() {
+            v1::PaymentNews::Unspecified => {
+                return Err(OutOfBounds::new("news", "one of PaymentNews"));
+            }
+            v1::PaymentNews::IsDebit => PaymentNews::IsDebit,
+            v1::PaymentNews::DisputeOpened => PaymentNews::DisputeOpened {
+                id: id?,
+                amount: amount_from_wire(request.amount_minor)?,
+            },
+            v1::PaymentNews::DisputeWon => PaymentNews::DisputeWon { id: id? },
+            v1::PaymentNews::RefundFailed => PaymentNews::RefundFailed { id: id? },
+            v1::PaymentNews::Failed => PaymentNews::Failed,
+        };
+        Ok(ReportOnPayment {
+            invoice: InvoiceId::new(&request.invoice_id)?,
+            payment: Reference::new(&request.payment_id).map_err(in_field("payment_id"))?,
+            news,
+            at: time_or_none(request.at, "at")?,
+        })
+    }
+}
+
+fn entry_id(text: &str) -> Result<Reference, OutOfBounds> {
+    Reference::new(text).map_err(in_field("entry_id"))
+}
+
+fn reason(text: &str) -> Result<Option<Evidence>, OutOfBounds> {
+    value_or_none(text, Evidence::new).map_err(in_field("reason"))
+}
+
+fn time_or_none(
+    at: Option<Timestamp>,
+    field: &'static str,
+) -> Result<Option<WallTime>, OutOfBounds> {
+    at.map(|at| wall_time(&at, field)).transpose()
+}
+
+/// Refuses a day without its time.
+fn entry_date(at: Option<Timestamp>, day: &str) -> Result<Option<EntryDate>, OutOfBounds> {
+    let day = value_or_none(day, Day::new)?;
+    match time_or_none(at, "at")? {
+        None if day.is_some() => Err(OutOfBounds::new("at", "set together with day")),
+        at => Ok(at.map(|at| EntryDate { at, day })),
+    }
+}
+
+impl From<&JournalView> for v1::Journal {
+    fn from(journal: &JournalView) -> Self {
+        Self {
+            version: journal.version,
+            undoable: journal.undoable.iter().map(Into::into).collect(),
+            open_disputes: journal.open_disputes.iter().map(Into::into).collect(),
+            grace_ms: journal.grace_ms,
+            rule_change: journal.rule_change.map(Into::into),
+        }
+    }
+}
+
+impl From<&UndoableAction> for v1::UndoableAction {
+    fn from(action: &UndoableAction) -> Self {
+        Self {
+            number: action.number,
+            recorded_at: action.recorded_at.map(timestamp),
+            kind: action.kind.number(),
+            entry_id: text_or_empty(action.entry.as_ref()),
+            amount_minor: action.amount.cast_signed(),
+            other_invoice_id: text_or_empty(action.other_invoice.as_ref()),
+            warning: action.warning.map_or(0, WireEnum::number),
+        }
+    }
+}
+
+impl From<&OpenDispute> for v1::OpenDispute {
+    fn from(dispute: &OpenDispute) -> Self {
+        Self {
+            entry_id: dispute.id.to_string(),
+            payment_id: dispute.payment.to_string(),
+            amount_minor: dispute.amount.get().cast_signed(),
+            opened_at: Some(timestamp(dispute.opened_at)),
+        }
+    }
+}
+
+impl From<RuleChange> for v1::RuleChange {
+    fn from(change: RuleChange) -> Self {
+        Self {
+            old_due_minor: change.old_due.cast_signed(),
+            old_to_refund_minor: change.old_to_refund.cast_signed(),
+            new_due_minor: change.new_due.cast_signed(),
+            new_to_refund_minor: change.new_to_refund.cast_signed(),
+        }
+    }
+}
