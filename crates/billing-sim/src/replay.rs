@@ -274,6 +274,12 @@ impl Replay {
             | AuditEvent::SessionExpired { .. }
             | AuditEvent::UpgradeFinished { .. }
             | AuditEvent::EntryRecorded { .. }
+            | AuditEvent::DisputeOpened { .. }
+            | AuditEvent::DisputeWon { .. }
+            | AuditEvent::Undone { .. }
+            | AuditEvent::EntryCorrected { .. }
+            | AuditEvent::RefundExplained { .. }
+            | AuditEvent::NewRulesAccepted
             | AuditEvent::PaymentSplit { .. }
             | AuditEvent::SourceRegistered { .. }
             | AuditEvent::DefaultMethodChosen

@@ -54,6 +54,12 @@ impl Property for StaleTokenRefused {
             | AuditEvent::ObjectForgotten { .. }
             | AuditEvent::UpgradeFinished { .. }
             | AuditEvent::EntryRecorded { .. }
+            | AuditEvent::DisputeOpened { .. }
+            | AuditEvent::DisputeWon { .. }
+            | AuditEvent::Undone { .. }
+            | AuditEvent::EntryCorrected { .. }
+            | AuditEvent::RefundExplained { .. }
+            | AuditEvent::NewRulesAccepted
             | AuditEvent::PaymentSplit { .. }
             | AuditEvent::SourceRegistered { .. }
             | AuditEvent::DefaultMethodChosen
