@@ -25,6 +25,12 @@ pub struct Fact {
 }
 
 impl Fact {
+    /// Returns when the ledger heard of it, or None if an earlier release has recorded it.
+    #[must_use]
+    pub fn recorded_at(&self) -> Option<WallTime> {
+        self.recorded_at
+    }
+
     /// Returns about how many ids the fact has, as a measure of its size.
     pub(crate) fn ids(&self) -> usize {
         match &self.kind {

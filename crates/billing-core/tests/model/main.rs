@@ -68,6 +68,11 @@ fn release_3_keeps_its_rules() {
 }
 
 #[test]
+fn release_4_keeps_its_rules() {
+    run_seeds("release_4", Checks::Everything, 4, 20);
+}
+
+#[test]
 fn the_providers_books_show_one_charge_under_the_newest_release() {
     run_seeds("books", Checks::BooksAlone, RELEASE, 5);
 }
@@ -116,8 +121,9 @@ fn run_seeds(test: &str, checks: Checks, release: u32, divisor: u64) {
     );
     if env_number("MODEL_SEED").is_none() {
         assert!(done >= commands, "only {done} commands were tried");
-        // Release 3 has no rule of its own. Its run shows that it lacks those of release 4.
-        if checks == Checks::Everything && release != 3 && commands >= COMMANDS / divisor {
+        // Releases 3 and 4 have no lease or attempt rule that the newest one lacks.
+        let has_own_rules = release <= 2 || release == RELEASE;
+        if checks == Checks::Everything && has_own_rules && commands >= COMMANDS / divisor {
             let missed = tally.missed(release, TIMES_MIN / divisor);
             assert!(
                 missed.is_empty(),

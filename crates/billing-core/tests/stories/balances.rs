@@ -1,6 +1,6 @@
 //! Balances: payments, transfers and credit notes, and the charge of what remains.
 
-use crate::check::{Play, check};
+use crate::check::{Play, check, check_before_journal};
 
 #[test]
 fn two_payments_of_40_pay_an_invoice_of_80() {
@@ -54,17 +54,19 @@ fn a_known_id_changes_nothing() {
 
 #[test]
 fn a_credit_note_is_at_most_what_is_due_and_a_full_one_cancels() {
-    check("
-        from release 3
+    for (releases, struck) in [("3 until 4", "CANCELLED"), ("5", "FAILED")] {
+        check(&format!("
+        from release {releases}
          0s  op submits inv of 80                             => submitted
          1s  op records credit cn1 of 81 on inv               => refused: amount_minor must be at most 80, which is due
          1s  op records credit cn1 of 8 in USD on inv         => refused: currency must be EUR, that of the invoice
          2s  op records credit cn1 on inv                     => CANCELLED
          2s  op requeues inv                                  => refused: invoice_id must be an invoice on which something is due
-         3s  op strikes cn1 of inv                            => CANCELLED
+         3s  op strikes cn1 of inv                            => {struck}
          3s  op requeues inv                                  => PENDING
          3s  balance of inv                                   => PENDING, owed 80, due 80
-    ");
+    "));
+    }
 }
 
 #[test]
@@ -289,8 +291,8 @@ fn a_second_cancellation_keeps_no_refunded_payment() {
 }
 
 #[test]
-fn a_share_that_returns_to_a_cancelled_invoice_is_to_be_refunded() {
-    check("
+fn before_journals_a_share_that_returns_to_a_cancelled_invoice_is_to_be_refunded() {
+    check_before_journal("
         from release 4
          0s  op submits inv of 86                             => submitted
          0s  op submits other of 50                           => submitted
@@ -321,7 +323,7 @@ fn a_late_payment_may_be_refunded_from_a_kept_one() {
              alarm: inv pi_b: charged although cancelled
          6s  balance of inv                                   => REVIEW, owed 33, paid 86, refunded 33, to refund 20
     "));
-    check(&format!("
+    check_before_journal(&format!("
         {late}
          5s  hook records dispute du_a from pi_a on inv       => REVIEW
          5s  balance of inv                                   => REVIEW, owed 33, paid 53, disputed 33, to refund 20
@@ -329,8 +331,8 @@ fn a_late_payment_may_be_refunded_from_a_kept_one() {
 }
 
 #[test]
-fn a_kept_payment_that_was_recorded_twice_stays_kept() {
-    check(&format!(
+fn before_journals_a_kept_payment_that_was_recorded_twice_stays_kept() {
+    check_before_journal(&format!(
         "
         {CANCELLED_WITH_33}
          3s  op records transfer t1 of 33 on inv              => REVIEW

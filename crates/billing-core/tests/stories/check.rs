@@ -9,11 +9,15 @@
 //! `ana starts inv-7 with token 1 for 60s => L.1.inv-7 ...` stands for three lines: inv-7 is
 //! submitted, ana acquires it for 60s and gets token 1, and ana begins an attempt.
 //!
-//! A story is played under every release, unless its first line is `from release 3` or `until
-//! release 2`. Under the newest one it is played again by a ledger that archives every settled
-//! invoice at once and is read back from a snapshot after every log entry.
+//! What `clerk` does is an `Act`, as the web UI and `billingctl` send it: see `check/actions.rs`.
+//!
+//! A story is played under every release, unless its first line is `from release 3`, `until
+//! release 2` or `from release 3 until 4`. Under the newest one it is played again by a ledger that
+//! archives every settled invoice at once and is read back from a snapshot after every log entry.
 
 // With these paths, the other tests can include this file too.
+#[path = "check/actions.rs"]
+mod actions;
 #[path = "check/commands.rs"]
 mod commands;
 #[path = "check/words.rs"]
@@ -29,11 +33,20 @@ pub fn check(story: &str) {
     check_with(Config::default(), story);
 }
 
+/// Like [`check`] for a story that begins with `from release`, but only until release 4.
+pub fn check_before_journal(story: &str) {
+    let (first, rest) = story.trim_start().split_once('\n').unwrap_or_default();
+    check(&format!("{first} until 4\n{rest}"));
+}
+
 /// Like [`check`], with other bounds.
 pub fn check_with(config: Config, story: &str) {
     let (first, rest) = story.trim_start().split_once('\n').unwrap_or_default();
     let (releases, story) = match first.split_once(" release ") {
-        Some(("from", release)) => (release.parse().unwrap()..=limits::RELEASE, rest),
+        Some(("from", releases)) => match releases.split_once(" until ") {
+            Some((first, last)) => (first.parse().unwrap()..=last.parse().unwrap(), rest),
+            None => (releases.parse().unwrap()..=limits::RELEASE, rest),
+        },
         Some(("until", release)) => (1..=release.parse().unwrap(), rest),
         Some(_) | None => (1..=limits::RELEASE, story),
     };
@@ -152,7 +165,7 @@ impl Play {
             [_, "starts", ..] => self.start(command),
             [
                 "look" | "time" | "ticks" | "events" | "balance" | "entries" | "objects" | "mode"
-                | "step" | "payer",
+                | "step" | "payer" | "undoable",
                 ..,
             ] => {
                 let (_, expected) = split(command);
@@ -164,6 +177,7 @@ impl Play {
                     "objects" => self.objects_to_close(&words),
                     "mode" => self.mode(),
                     "payer" => self.payer(words[2]),
+                    "undoable" => self.undoable(words[2]),
                     "step" => self.next_step(words[2]),
                     "time" => format!("{} ms", self.ledger.now().0),
                     _ => self

@@ -1,10 +1,15 @@
 //! Money that goes back: refunds, lost disputes, returned debits and struck payments.
 
-use crate::check::check;
+use crate::check::{check, check_before_journal};
 
 /// A story that begins with inv of 80 paid by pi_1, in ana's attempt 1.
 fn paid(story: &str) {
-    check(&format!(
+    check(&after_payment(story));
+}
+
+/// Returns the story with that beginning.
+pub fn after_payment(story: &str) -> String {
+    format!(
         "
         from release 3
          0s  ana starts inv of 80 with token 1 for 60s lookup => L.1.inv within 3600000 ms
@@ -12,7 +17,7 @@ fn paid(story: &str) {
          1s  ana settles inv/1 with token 1 charged pi_1      => PAID
          {story}
     "
-    ));
+    )
 }
 
 #[test]
@@ -103,7 +108,9 @@ fn a_struck_payment_ends_no_lease() {
 
 #[test]
 fn refunds_and_disputes_need_their_payment_and_are_capped_at_its_amount() {
-    paid("
+    // A bank can also take back a payment that was refunded.
+    for (releases, refunded) in [("3 until 4", ""), ("5", " refunded 80,")] {
+        let story = after_payment(&format!("
          2s  hook records refund re_1 of 10 from pi_9 on inv  => refused: payment_id must be that of a recorded payment
          2s  hook records refund re_1 of 10 in USD from pi_1 on inv => refused: currency must be that of the payment
          3s  hook records refund re_1 of 50 from pi_1 on inv  => PAID
@@ -111,8 +118,10 @@ fn refunds_and_disputes_need_their_payment_and_are_capped_at_its_amount() {
          3s  hook records dispute re_1 of 50 from pi_1 on inv => refused: entry_id must be new: it names a refund
          3s  balance of inv                                   => PAID, owed 80, paid 80, refunded 80
          4s  hook records dispute du_1 of 500 from pi_1 on inv => FAILED
-         4s  balance of inv                                   => FAILED, owed 80, disputed 80, due 80
-    ");
+         4s  balance of inv                                   => FAILED, owed 80,{refunded} disputed 80, due 80
+    "));
+        check(&story.replace("release 3", &format!("release {releases}")));
+    }
 }
 
 #[test]
@@ -163,13 +172,13 @@ fn the_refund_of_a_struck_payment_hides_no_later_excess() {
 }
 
 #[test]
-fn only_an_operators_word_that_the_invoice_is_paid_brings_a_struck_payment_back() {
-    paid("
+fn before_journals_only_marking_the_invoice_paid_brings_a_struck_payment_back() {
+    check_before_journal(&after_payment("
          2s  hook records dispute du_1 from pi_1 on inv       => FAILED
          3s  op strikes du_1 of inv                           => refused: reference must be no dispute of a struck payment: if pi_1 stands, mark the invoice as paid with it
          3s  op records transfer pi_1 of 80 on inv            => refused: entry_id must be new: an entry with this id was struck
          4s  op marks inv paid by pi_1                        => PAID
-    ");
+    "));
 }
 
 #[test]

@@ -445,21 +445,26 @@ fn a_paid_row_may_count_the_rest_of_our_disputed_payment() {
 
 #[test]
 fn a_paid_row_may_have_booked_a_dispute_before_the_ledger_hears_of_it() {
-    check("
-        from release 4
+    let alarm = "\nalarm: inv t1: charged with another sum than invoiced";
+    for (releases, disputed, reported) in [
+        ("4 until 4", "FAILED".into(), format!("corrected{alarm}")),
+        ("5", format!("REVIEW{alarm}"), "unchanged".into()),
+    ] {
+        check(&format!("
+        from release {releases}
          0s  db reports inv of 80                                => submitted
          1s  db reports inv of 50 remainder counting pi_a        => corrected
          1s  hook records payment pi_a of 30 on inv              => PENDING
          2s  db reports inv of 60 remainder counting pi_a        => corrected
          3s  db reports inv of 60 closed counting pi_a/t1        => corrected
          3s  op records transfer t1 of 60 on inv                 => PAID
-         4s  hook records dispute du_1 of 10 from pi_a on inv    => FAILED
-         5s  db reports inv of 60 closed counting pi_a/t1        => corrected
-             alarm: inv t1: charged with another sum than invoiced
+         4s  hook records dispute du_1 of 10 from pi_a on inv    => {disputed}
+         5s  db reports inv of 60 closed counting pi_a/t1        => {reported}
          5s  step of inv                                         => CheckDispute 10, du_1
          6s  op requeues inv                                     => PAID
          6s  balance of inv                                      => PAID, owed 80, paid 80, disputed 10
-    ");
+    "));
+    }
 }
 
 #[test]

@@ -56,20 +56,20 @@ fn overpayments(journal: &[Fact], book: &Book, refund: &Line, earlier: &Returned
         });
         reading.sums(earlier).excess()
     };
-    let made_at = refund.at().map(WallTime::second);
-    let is_recorded_earlier =
-        |position: usize| journal[position].recorded_at.map(WallTime::second) <= made_at;
-    // A worker reads a row only some time after it has changed.
-    let next_report = (0..journal.len())
-        .find(|position| is_row(&journal[*position]) && !is_recorded_earlier(*position));
+    let made = (refund.at().map(WallTime::second), refund.position);
+    let is_recorded_earlier = |position: usize| {
+        (
+            journal[position].recorded_at.map(WallTime::second),
+            position,
+        ) < made
+    };
     let is_dated_earlier = |position: usize| match &journal[position].kind {
         FactKind::Entry(posting) => book
             .line(&posting.id)
             .is_some_and(|line| order_by_date(line) < order_by_date(refund)),
-        FactKind::RowReported(_) | FactKind::RowAssumed(_) => {
-            is_recorded_earlier(position) || Some(position) == next_report
-        }
         FactKind::Debt { .. }
+        | FactKind::RowReported(_)
+        | FactKind::RowAssumed(_)
         | FactKind::Cancelled { .. }
         | FactKind::Requeued
         | FactKind::RowReturned
@@ -77,8 +77,15 @@ fn overpayments(journal: &[Fact], book: &Book, refund: &Line, earlier: &Returned
         // The other facts say what was true all along.
         _ => true,
     };
+    // A worker reads a row only some time after it has changed. So the merchant may have lowered
+    // it, and then refunded the difference.
+    let next_report = (0..journal.len())
+        .find(|position| is_row(&journal[*position]) && !is_recorded_earlier(*position));
+    let with_next_report = next_report.map_or(0, |next| {
+        overpayment(&|position| position == next || is_dated_earlier(position))
+    });
     [
-        overpayment(&is_dated_earlier),
+        overpayment(&is_dated_earlier).max(with_next_report),
         overpayment(&|position| position < refund.position && is_recorded_earlier(position)),
         overpayment(&|position| position < refund.position),
     ]

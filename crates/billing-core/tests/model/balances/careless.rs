@@ -18,9 +18,11 @@ pub fn play(story: &mut Story, dice: &mut Dice) {
     }
     for _ in 0..dice.between(5, 50) {
         if story.release() < limits::RELEASE && dice.percent(8) {
-            story.say(&format!("op upgrades to {}", dice.between(3, 4)));
+            story.say(&format!("op upgrades to {}", dice.between(3, 5)));
         } else if has_debts && dice.percent(30) {
             story.say(&draw_about_debts(dice));
+        } else if story.release() >= release::JOURNAL && dice.percent(25) {
+            story.say(&draw_about_journal(story, dice));
         } else if dice.percent(8) {
             story.wait(*dice.pick(&[2, 100, 5_000]));
         } else if has_application && story.has_balances() && dice.percent(20) {
@@ -36,7 +38,7 @@ pub fn play(story: &mut Story, dice: &mut Dice) {
             story.say(&line);
         }
     }
-    story.say("op upgrades to 4");
+    story.say("op upgrades to 5");
     clear_and_charge(story);
 }
 
@@ -158,6 +160,42 @@ fn draw_about_debts(dice: &mut Dice) -> String {
     }
 }
 
+/// A command of release 5.
+fn draw_about_journal(story: &Story, dice: &mut Dice) -> String {
+    let id = *dice.pick(&["pi_1", "ch_1", "t1"]);
+    let amount = *dice.pick(&[10, 40, 80, 120]);
+    let nth = dice.between(1, 2);
+    let confirmed = *dice.pick(&["", "confirmed"]);
+    let journal = story.view().and_then(|view| view.journal);
+    let undoable = journal.map(|journal| journal.undoable).unwrap_or_default();
+    match dice.below(16) {
+        0..=4 if !undoable.is_empty() => {
+            let number = dice.pick(&undoable).number;
+            format!("clerk undoes {number} on inv {confirmed}")
+        }
+        0..=5 => format!("clerk records transfer {id} of {amount} on inv {confirmed}"),
+        6 => {
+            let entry = dice.pick(&[id, id, "cn1", "re_1"]).to_owned();
+            format!("clerk amends {entry} on inv to {amount} {confirmed}")
+        }
+        7 => format!("clerk records credit cn{nth} of {amount} on inv meant"),
+        8 => format!("clerk records refund re_{nth} of {amount} from {id} on inv"),
+        9 => format!("clerk splits {id} on inv to two giving {amount} unknown {confirmed}"),
+        10 => format!(
+            "clerk explains re_{nth} on inv as {}",
+            dice.pick(&["gift", "overpayment"])
+        ),
+        11 => "clerk accepts rules on inv".into(),
+        12 => format!("hook hears opened du_{nth} of {amount} from {id} on inv"),
+        13 => format!("hook hears won du_{nth} from {id} on inv"),
+        14 => format!("hook hears returned re_{nth} from {id} on inv"),
+        _ => format!(
+            "hook hears {} from {id} on inv",
+            dice.pick(&["debit", "failed"])
+        ),
+    }
+}
+
 fn clear_and_charge(story: &mut Story) {
     story.wait(10_000);
     story.say("op submits inv of 80");
@@ -174,6 +212,7 @@ fn clear_and_charge(story: &mut Story) {
     if let Some(object) = story.view().and_then(|view| view.object) {
         story.say(&format!("op forgets {object} of inv"));
     }
+    story.say("clerk accepts rules on inv");
     story.say("op requeues inv");
     story.say("op retries inv");
     let view = story.view().expect("submitted");

@@ -20,7 +20,11 @@ const STORIES: u64 = 3_000;
 const TIMES_MIN: u64 = 10;
 
 /// The verbs and answers that every full run must reach.
-const EXPECTED: [(&str, &str); 19] = [
+const EXPECTED: [(&str, &str); 23] = [
+    ("undoes", "=> PENDING"),
+    ("undoes", "=> PAID"),
+    ("amends", "=> P"),
+    ("hears won", "=> P"),
     ("states", "=> corrected"),
     ("awaiting", "=> WAITING"),
     ("giving", "=> P"),

@@ -37,6 +37,8 @@ impl Play {
             only_waiting: line.ends_with("if it waits"),
         };
         let command = match rest.first().copied().unwrap_or(who) {
+            "undoes" | "amends" | "explains" | "accepts" => actions::act(self.action(rest), rest),
+            "hears" => actions::report(rest),
             "tick" => Command::Tick,
             "bootstraps" => {
                 let bootstrap = Bootstrap {
@@ -300,6 +302,10 @@ impl Play {
             }
             _ => panic!("unknown command: {line}"),
         };
+        let command = match *who {
+            "clerk" => actions::as_act(command, rest),
+            _ => command,
+        };
         (Actor::new(who).unwrap(), command)
     }
 
@@ -368,7 +374,7 @@ fn awaited(words: &[&str]) -> Awaited {
     }
 }
 
-fn amount(text: &str) -> AmountMinor {
+pub(super) fn amount(text: &str) -> AmountMinor {
     AmountMinor::new(text.parse().unwrap()).unwrap()
 }
 

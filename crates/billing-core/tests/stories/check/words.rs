@@ -66,6 +66,24 @@ impl Play {
         seen
     }
 
+    /// The actions that an operator can undo, each with its number. `!`: the undo asks first.
+    pub(super) fn undoable(&self, id: &str) -> String {
+        let describe = |action: &UndoableAction| {
+            let mut seen = format!("{} {}", action.number, action.kind.word());
+            seen.extend(action.entry.as_ref().map(|entry| format!(" {entry}")));
+            seen.extend(action.warning.map(|_| "!"));
+            seen
+        };
+        let journal = self.view(id).and_then(|view| view.journal);
+        let each: Vec<String> = journal
+            .expect("a journal")
+            .undoable
+            .iter()
+            .map(describe)
+            .collect();
+        format!("[{}]", each.join("; "))
+    }
+
     /// The method of the order, and the former payers.
     pub(super) fn payer(&self, id: &str) -> String {
         let view = self.view(id).expect("a known invoice");

@@ -1,0 +1,110 @@
+//! Reads the commands of a story that need a journal: an operator's actions, and a gate's news.
+
+use super::commands::amount;
+use super::*;
+
+impl Play {
+    /// Reads `undoes 3 on inv-7`, `amends T1 on inv-7 to 30 dated 5s`, `explains re_1 on inv-7 as
+    /// gift` and `accepts rules on inv-7`.
+    pub(super) fn action(&self, words: &[&str]) -> Action {
+        let id = after(words, "on").expect("on inv-7");
+        let invoice = invoice(id);
+        match words[0] {
+            "undoes" => {
+                let number = words[1].parse().unwrap();
+                Action::Undo(UndoAction {
+                    invoice,
+                    number,
+                    recorded_at: self.recorded_at(id, number),
+                    reason: None,
+                })
+            }
+            "amends" => Action::Correct(CorrectEntry {
+                invoice,
+                entry: Reference::new(words[1]).unwrap(),
+                amount: after(words, "to").map(amount),
+                date: dated(words).map(|at| EntryDate { at, day: None }),
+                reason: None,
+            }),
+            "explains" => Action::ExplainRefund {
+                invoice,
+                refund: Reference::new(words[1]).unwrap(),
+                was_gift: words.contains(&"gift"),
+            },
+            _ => Action::AcceptNewRules { invoice },
+        }
+    }
+
+    /// Returns when the fact with this number was recorded, even if it cannot be undone.
+    fn recorded_at(&self, id: &str, number: u32) -> Option<WallTime> {
+        let journal = self.view(id)?.extension.journal?;
+        journal.get(number as usize)?.recorded_at()
+    }
+}
+
+/// Reads the endings `seeing 4`, for the version, and `confirmed`.
+pub(super) fn act(action: Action, words: &[&str]) -> Command {
+    Command::Act(Box::new(Act {
+        action,
+        version: after(words, "seeing").map(|version| version.parse().unwrap()),
+        confirmed: words.contains(&"confirmed"),
+    }))
+}
+
+/// Returns the `Act` that does the same as an older command. `meant` allows a credit note after the
+/// payment, and `unknown` a split to an invoice that is still to come.
+pub(super) fn as_act(command: Command, words: &[&str]) -> Command {
+    let record = |money| Action::Record {
+        money,
+        day: None,
+        even_if_paid: words.contains(&"meant"),
+    };
+    let action = match command {
+        Command::RecordEntry(entry) => record(RecordMoney {
+            record: *entry,
+            awaited: None,
+            other_invoices: Vec::new(),
+        }),
+        Command::RecordMoney(money) => record(*money),
+        Command::StrikePayment(strike) => Action::Strike(strike),
+        Command::WithdrawInvoice(cancel) => Action::Cancel(CancelDebt {
+            cancel,
+            stop_reason: None,
+            even_if_unknown: false,
+        }),
+        Command::ResolveCharge(resolve) => Action::Resolve(*resolve),
+        Command::SplitPayment(split) => Action::Split {
+            split,
+            even_if_unknown: words.contains(&"unknown"),
+        },
+        other => return other,
+    };
+    act(action, words)
+}
+
+/// Reads `hears opened du_1 of 30 from pi_1 on inv-7`. The news may also be `won du_1`, `returned
+/// re_1` for a failed refund, `debit` and `failed`.
+pub(super) fn report(words: &[&str]) -> Command {
+    let id = || Reference::new(words[2]).unwrap();
+    let news = match words[1] {
+        "opened" => PaymentNews::DisputeOpened {
+            id: id(),
+            amount: amount(after(words, "of").unwrap()),
+        },
+        "won" => PaymentNews::DisputeWon { id: id() },
+        "returned" => PaymentNews::RefundFailed { id: id() },
+        "debit" => PaymentNews::IsDebit,
+        "failed" => PaymentNews::Failed,
+        other => panic!("unknown news: {other}"),
+    };
+    Command::ReportOnPayment(Box::new(ReportOnPayment {
+        invoice: invoice(after(words, "on").unwrap()),
+        payment: Reference::new(after(words, "from").unwrap()).unwrap(),
+        news,
+        at: dated(words),
+    }))
+}
+
+fn dated(words: &[&str]) -> Option<WallTime> {
+    after(words, "dated").map(|time| WallTime(WALL_START_MS + ms(time)))
+}
