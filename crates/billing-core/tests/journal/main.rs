@@ -1,0 +1,159 @@
+//! Shows for random stories that order, repetition, and a mistake with its remedy change no sum in
+//! silence. `story.rs` draws what happens in the world, `oracle.rs` says what the customer then
+//! owes, `delivery.rs` tells it to a ledger in four ways, and `properties.rs` compares the two.
+//!
+//! Environment variables: `JOURNAL_STORIES` is the number of stories (5,000). `JOURNAL_SEED` runs
+//! one story. A failure prints the shortest story for each property, and the command that repeats it.
+
+#![allow(clippy::expect_used, reason = "a test: what is drawn is in bounds")]
+#![allow(
+    clippy::disallowed_macros,
+    clippy::disallowed_methods,
+    reason = "a test: it reads its settings, and prints its tally"
+)]
+
+mod commands;
+mod delivery;
+#[path = "../model/dice.rs"]
+mod dice;
+mod mistakes;
+mod office;
+mod oracle;
+mod properties;
+mod story;
+mod tally;
+mod transcript;
+
+use std::collections::BTreeMap;
+
+use delivery::{Courier, Delivery, Outcome};
+use dice::Dice;
+use mistakes::RemedyKind;
+use office::Office;
+use properties::{Property, Violation};
+use story::Story;
+use tally::Tally;
+
+const STORIES: u64 = 5_000;
+const DELIVERIES: [Delivery; 4] = [
+    Delivery::InOrder,
+    Delivery::Late,
+    Delivery::Repeated,
+    Delivery::Mistaken,
+];
+
+/// A story in which a property does not hold.
+struct Failure {
+    seed: u64,
+    delivery: Delivery,
+    violation: Violation,
+    /// The ledger at that moment.
+    office: Office,
+}
+
+fn env_number(name: &str) -> Option<u64> {
+    let text = std::env::var(name).ok()?;
+    match text.parse() {
+        Ok(number) => Some(number),
+        Err(_) => panic!("{name} must be a number, not {text:?}"),
+    }
+}
+
+#[test]
+fn order_repetition_and_mended_mistakes_change_no_sum_in_silence() {
+    let stories = env_number("JOURNAL_STORIES").unwrap_or(STORIES);
+    let only_seed = env_number("JOURNAL_SEED");
+    let empty = Office::new();
+    let mut tally = Tally::default();
+    let mut failures = BTreeMap::<_, Vec<_>>::new();
+    for seed in only_seed.map_or(1..=stories, |seed| seed..=seed) {
+        if let Err(failure) = play(seed, &empty, &mut tally) {
+            let kind = (failure.violation.property, failure.delivery);
+            let length = failure.office.ledger.audit_last_index();
+            failures
+                .entry(kind)
+                .or_default()
+                .push((length, failure.seed));
+        }
+    }
+    tally.print();
+    for seeds in failures.values_mut() {
+        seeds.sort_unstable();
+        print_failure(seeds[0].1, seeds.len());
+    }
+    assert!(
+        failures.is_empty(),
+        "these do not hold: {:?}",
+        failures.keys()
+    );
+    if only_seed.is_none() && stories >= STORIES {
+        tally.assert_coverage(stories);
+    }
+}
+
+/// Delivers one story in each way, to copies of the `empty` ledger.
+fn play(seed: u64, empty: &Office, tally: &mut Tally) -> Result<(), Box<Failure>> {
+    let mut dice = Dice::new(seed);
+    let story = Story::draw(&mut dice);
+    tally.add_story(&story);
+    let mut in_order = Outcome::default();
+    for delivery in DELIVERIES {
+        let dice = Dice::new(dice.below(u64::MAX));
+        let mut courier = Courier::new(empty.clone(), &story, delivery, dice);
+        let outcome = courier
+            .deliver_story()
+            .and_then(|outcome| check_no_trace(&outcome, &in_order).map(|()| outcome))
+            .map_err(|violation| Failure {
+                seed,
+                delivery,
+                violation,
+                office: courier.office,
+            })?;
+        tally.add_outcome(delivery, &outcome);
+        if delivery == Delivery::InOrder {
+            in_order = outcome;
+        }
+    }
+    Ok(())
+}
+
+/// Compares a story whose mistake was mended with the same story without it. A strike gives the
+/// sums of an undo, but starts no charge, so its status and schedule may differ.
+fn check_no_trace(mended: &Outcome, faultless: &Outcome) -> Result<(), Violation> {
+    let Some(remedy) = &mended.remedy else {
+        return Ok(());
+    };
+    let balances = |outcome: &Outcome| outcome.standings.map(|standing| Some(standing?.balance));
+    let is_equal = match remedy.kind {
+        RemedyKind::Strike => balances(mended) == balances(faultless),
+        RemedyKind::Undo | RemedyKind::Correction => mended.standings == faultless.standings,
+    };
+    Property::MistakeLeavesNoTrace.require(is_equal, || {
+        format!(
+            "{:?}\nwithout the mistake: {:?}",
+            mended.standings, faultless.standings
+        )
+    })
+}
+
+/// Plays a failed story again, and prints it.
+fn print_failure(seed: u64, stories: usize) {
+    let mut empty = Office::new();
+    empty.transcript = Some(Vec::new());
+    let Err(failure) = play(seed, &empty, &mut Tally::default()) else {
+        panic!("seed {seed} has failed only once");
+    };
+    let Failure {
+        delivery,
+        violation,
+        office,
+        ..
+    } = *failure;
+    println!(
+        "\n{:?} fails in {stories} stories of {delivery:?}:",
+        violation.property
+    );
+    println!("{}", office.transcript.unwrap_or_default().join("\n"));
+    println!("{}", violation.detail);
+    println!("repeat with: JOURNAL_SEED={seed} cargo test -p billing-core --test journal");
+}
