@@ -1,0 +1,11 @@
+//! Replays logs that the simulated shop wrote under release 4, and upgrades their ledgers.
+//! `tests/released/README.md` describes the logs.
+
+#![allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "a test: it reads released data, and runs xz"
+)]
+
+mod logs;
+mod replica;
