@@ -111,7 +111,7 @@ fn an_upgrade_that_would_raise_the_amount_due_asks_first() {
     };
     check(&story(
         "
-         5s  look at inv                                      => PAID
+         5s  balance of inv                                   => PAID, owed 80, paid 80, disputed 80
          6s  hook records refund re_1 of 1 from pi_1 on inv   => REVIEW
              alarm: inv pi_1: charged with another sum than invoiced
          6s  step of inv                                      => AcceptNewRules 0

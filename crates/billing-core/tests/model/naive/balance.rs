@@ -5,6 +5,7 @@
 
 use billing_core::*;
 
+use super::journal::Step;
 use super::{FinalStatus, Invoice, Model};
 
 /// A payment, a transfer or a credit note.
@@ -22,6 +23,12 @@ pub struct Entry {
     pub own: bool,
     pub struck: bool,
     pub question: Option<Question>,
+    /// From release 5 on: the question that the payment raises while it makes a difference.
+    pub doubt: Option<Question>,
+    /// An operator keeps it, although it was reported after the cancellation.
+    pub is_kept: bool,
+    /// The attempt number under which a payment or transfer is recorded.
+    pub number: Option<AttemptNumber>,
 }
 
 /// Why an operator must check a payment.
@@ -33,6 +40,8 @@ pub enum Question {
     TooLittle,
     /// This ledger charged more than was due.
     TooMuch,
+    /// It is dated before the cancellation, and was reported after it. From release 5 on.
+    BeforeCancellation,
 }
 
 /// An operator's decision about how much is owed.
@@ -66,12 +75,14 @@ impl Invoice {
         self.entries.iter().find(|entry| entry.id == *id)
     }
 
-    /// The entries that count: not struck, and in the currency of a submitted invoice.
+    /// Whether the entry is not struck, and in the currency of a submitted invoice.
+    pub fn counts(&self, entry: &Entry) -> bool {
+        let has_currency = |bill: &Bill| entry.currency.is_none_or(|own| own == bill.currency);
+        !entry.struck && self.bill.as_ref().is_some_and(has_currency)
+    }
+
     fn counted(&self) -> impl Iterator<Item = &Entry> {
-        self.entries.iter().filter(|entry| {
-            let has_currency = |bill: &Bill| entry.currency.is_none_or(|own| own == bill.currency);
-            !entry.struck && self.bill.as_ref().is_some_and(has_currency)
-        })
+        self.entries.iter().filter(|entry| self.counts(entry))
     }
 
     pub fn credited(&self) -> u64 {
@@ -105,6 +116,12 @@ impl Invoice {
 
     pub fn is_cancelled(&self) -> bool {
         matches!(self.decision(), Some(Decision::Cancelled { .. }))
+    }
+
+    /// Whether it is cancelled. From release 5 on, credit notes for the whole debt are no decision.
+    pub fn is_given_up(&self) -> bool {
+        let is_credited = self.steps.is_some() && self.credited() > 0 && self.debt() == 0;
+        self.is_cancelled() || is_credited
     }
 
     pub fn owed(&self) -> u64 {
@@ -144,33 +161,44 @@ impl Invoice {
     }
 
     /// Cancels the unpaid rest. Of 80 with 30 paid, 30 stay owed.
-    pub fn give_up_rest(&mut self) {
+    pub fn give_up_rest(&mut self, release: u32, wall: u64) {
+        self.open_journal(release);
+        if self.take_step(Step::Cancel(self.entries.len(), wall)) {
+            return;
+        }
         let kept = self.paid_sum().min(self.owed());
         self.decision = Some(Decision::Cancelled { kept });
     }
 
     /// Takes a cancellation back.
     pub fn reopen(&mut self) {
-        if matches!(self.decision, Some(Decision::Cancelled { .. })) {
+        if self.is_cancelled() && !self.take_step(Step::Requeue) {
             self.decision = None;
         }
     }
 
-    /// Whether a payment of this ledger is for a cancelled invoice, or is neither the submitted
-    /// amount nor within what the entries up to its date have left.
+    /// Whether a payment of this ledger is for a cancelled invoice, or above the debt.
     pub fn is_too_much(&self, payment: &Entry) -> bool {
+        payment.own && (self.is_cancelled() || self.is_above(payment))
+    }
+
+    /// Whether a payment is neither the submitted amount nor within what the entries up to its date
+    /// have left.
+    pub fn is_above(&self, payment: &Entry) -> bool {
         let earlier: u64 = self
             .counted()
             .filter(|entry| entry.id != payment.id && entry.at <= payment.at)
             .map(|entry| self.amount_of(entry))
             .sum();
         let amount = self.amount_of(payment);
-        let is_above = amount != self.amount() && amount + earlier > self.amount();
-        payment.own && (self.is_cancelled() || is_above)
+        amount != self.amount() && amount + earlier > self.amount()
     }
 
     /// Ends the questions whose answer would change nothing.
     fn end_needless_questions(&mut self) {
+        if self.steps.is_some() {
+            return self.read_journal();
+        }
         for at in 0..self.entries.len() {
             let entry = &self.entries[at];
             let is_needless = match entry.question {
@@ -178,7 +206,7 @@ impl Invoice {
                 Some(Question::TooMuch) => {
                     self.paid_sum() <= self.owed() || !self.is_too_much(entry)
                 }
-                Some(Question::Contradicts(_)) | None => false,
+                Some(Question::Contradicts(_) | Question::BeforeCancellation) | None => false,
             };
             if is_needless {
                 self.entries[at].question = None;
@@ -189,7 +217,7 @@ impl Invoice {
     /// Why the money needs an operator. None: it does not.
     fn review_reason(&self) -> Option<ReviewReason> {
         let is_overpaid = self.to_refund() > 0;
-        if is_overpaid && self.is_cancelled() {
+        if is_overpaid && self.is_given_up() {
             return Some(ReviewReason::WasCancelled);
         }
         if is_overpaid && self.charges.len() > 1 {
@@ -198,7 +226,7 @@ impl Invoice {
         let mut standing = self.entries.iter().filter(|entry| !entry.struck);
         match standing.find_map(|entry| entry.question) {
             Some(Question::Contradicts(reason)) => Some(reason),
-            Some(Question::TooLittle | Question::TooMuch) => Some(ReviewReason::OtherSum),
+            Some(_) => Some(ReviewReason::OtherSum),
             None => is_overpaid.then_some(ReviewReason::OtherSum),
         }
     }
@@ -214,8 +242,10 @@ impl Model {
         change: impl FnOnce(&mut Invoice),
     ) {
         let now = self.now;
+        let release = self.release;
         let invoice = self.invoice_mut(id);
         invoice.decision = invoice.decision();
+        invoice.open_journal(release);
         invoice.has_balance = true;
         let due_before = invoice.due();
         change(invoice);
@@ -237,6 +267,8 @@ impl Model {
     /// Sets the status that the balance asks for. While an attempt is unresolved, only a
     /// contradicting payment starts a review, and nothing closes the invoice.
     pub fn follow_balance(&mut self, id: &InvoiceId, kind: Change) {
+        let release = self.release;
+        let wall = self.wall_low;
         let invoice = self.invoice_mut(id);
         let is_unresolved = invoice.live().is_some();
         if let Some(reason) = invoice.review_reason() {
@@ -270,13 +302,19 @@ impl Model {
                 invoice.debt() > 0 && invoice.owed() == invoice.debt()
             }
         };
-        if is_covered && !invoice.charges.is_empty() {
-            invoice.reopen();
-            self.close(id, FinalStatus::Paid);
-        } else {
-            invoice.give_up_rest();
-            self.close(id, FinalStatus::Cancelled);
+        let is_paid = is_covered && !invoice.charges.is_empty();
+        // From release 5 on, the status is no decision.
+        match (invoice.steps.is_some(), is_paid) {
+            (true, _) => {}
+            (false, true) => invoice.reopen(),
+            (false, false) => invoice.give_up_rest(release, wall),
         }
+        let status = if is_paid {
+            FinalStatus::Paid
+        } else {
+            FinalStatus::Cancelled
+        };
+        self.close(id, status);
     }
 
     /// Asks the workers to cancel the object, if it can still be paid. From release 3 on.

@@ -89,7 +89,9 @@ impl Model {
             }
         }
         refuse_for(reasons)?;
-        self.invoice_mut(id).give_up_rest();
+        let release = self.release;
+        let wall = self.wall_low;
+        self.invoice_mut(id).give_up_rest(release, wall);
         self.close(id, FinalStatus::Cancelled);
         self.status_reply(id)
     }

@@ -42,7 +42,8 @@ impl Model {
             due_at: submit.due_at.unwrap_or(recorded.due_at),
             priority: submit.priority,
         };
-        if invoice.highest > 0 || invoice.has_balance || recorded.customer != bill.customer {
+        if invoice.highest > 0 || !invoice.entries.is_empty() || recorded.customer != bill.customer
+        {
             let mut reasons = owed_otherwise(recorded, &bill);
             if recorded.due_at != bill.due_at {
                 reasons.push(Rejection::SubmittedOtherwise {
@@ -168,7 +169,7 @@ impl Model {
         let now = self.now;
         let invoice = self.invoices.get_mut(id).expect("looked up");
         invoice.live_mut().expect("it is open").state = AttemptState::Withdrawn;
-        invoice.give_up_rest();
+        invoice.give_up_rest(self.release, self.wall_low);
         invoice.end_waits(now);
         self.changed(id)
     }
@@ -208,7 +209,7 @@ impl Model {
             ..Attempt::reported(number)
         });
         invoice.final_status = None;
-        invoice.give_up_rest();
+        invoice.give_up_rest(self.release, now_wall);
         invoice.end_waits(now);
         self.changed(id)
     }

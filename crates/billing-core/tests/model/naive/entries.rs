@@ -3,6 +3,7 @@
 use billing_core::*;
 
 use super::balance::{Change, Decision, Entry, Question};
+use super::journal::Step;
 use super::refusals::*;
 use super::{Expected, FinalStatus, Invoice, Model, Report};
 
@@ -26,6 +27,9 @@ impl Model {
             own: false,
             struck: false,
             question: None,
+            doubt: None,
+            is_kept: false,
+            number: None,
         }
     }
 
@@ -130,9 +134,10 @@ impl Model {
         }
         let ends_lease = made_by.is_some() && by_holder;
         entry.question = invoice.question_about(&entry, key, made_by, ends_lease, release);
+        entry.doubt = entry.question;
         let kind = match entry.question {
             Some(Question::Contradicts(_)) => Change::ContradictingPayment,
-            Some(Question::TooLittle | Question::TooMuch) | None => Change::Payment,
+            _ => Change::Payment,
         };
         self.change_money(id, kind, |invoice| {
             invoice.add_payment(entry, number);
@@ -191,6 +196,12 @@ impl Model {
     pub fn confirm_payment(&mut self, resolve: &ResolveCharge, charged: &Charged) -> Expected {
         let id = &resolve.invoice;
         let invoice = self.invoices.entry(id.clone()).or_default();
+        let known = invoice.entry(&charged.reference);
+        if invoice.steps.is_some() && known.is_some_and(|entry| entry.struck) {
+            return self.restore_payment(resolve, &charged.reference);
+        }
+        let is_early =
+            known.is_some_and(|entry| entry.question == Some(Question::BeforeCancellation));
         if !invoice.charges.contains(&charged.reference) {
             invoice.unstrike(&charged.reference);
             return self.record_outcome(id, resolve.key.number, charged, FencingToken::NONE);
@@ -201,13 +212,46 @@ impl Model {
         let is_second = invoice.charges.len() > 1 && invoice.to_refund() > 0;
         let awaits_operator =
             invoice.is_in_review() && invoice.live().is_none() && invoice.bill.is_some();
-        if awaits_operator && !is_part && !is_second {
+        if awaits_operator && is_early {
+            self.change_money(id, Change::Other, |invoice| {
+                invoice.entry_mut(&charged.reference).is_kept = true;
+            });
+        } else if awaits_operator && !is_part && !is_second {
             self.change_money(id, Change::Other, |invoice| {
                 invoice.end_questions();
-                let owed = invoice.paid_sum();
-                invoice.decision = (owed != invoice.debt()).then_some(Decision::Accepted { owed });
+                let owed = Some(invoice.paid_sum()).filter(|paid| *paid != invoice.debt());
+                invoice.decision = owed.map(|owed| Decision::Accepted { owed });
+                invoice.take_step(Step::Accept(invoice.entries.len(), owed));
             });
         }
+        self.changed(id)
+    }
+
+    /// From release 5 on, a struck payment counts again only as the result of the unresolved
+    /// attempt. Any other such request may be a late copy.
+    fn restore_payment(&mut self, resolve: &ResolveCharge, reference: &Reference) -> Expected {
+        let id = &resolve.invoice;
+        let key = ReportedKey {
+            number: resolve.key.number,
+            token: FencingToken::NONE,
+            is_outcome: true,
+        };
+        let made_by = self.invoices[id].attempt_that_made(reference, Some(key));
+        let made_by = made_by.ok_or_else(|| vec![invalid()])?;
+        self.change_money(id, Change::Payment, |invoice| {
+            let at = invoice.index_of(reference);
+            let steps = invoice.steps.as_mut().expect("checked");
+            steps.retain(|step| !matches!(step, Step::Strike(struck) if *struck == at));
+            invoice.entries[at].struck = false;
+            invoice.struck.retain(|struck| struck != reference);
+            invoice.charges.push(reference.clone());
+            let number = invoice.entries[at].number.expect("a payment");
+            invoice
+                .reports
+                .insert(reference.clone(), Report::of(number));
+            invoice.settle_attempt(number);
+            invoice.settle_attempt(made_by);
+        });
         self.changed(id)
     }
 
@@ -232,7 +276,8 @@ impl Model {
             return self.status_reply(id);
         }
         let rest = invoice.due_if_reopened();
-        if rest == 0 {
+        let is_struck = invoice.steps.is_some() && invoice.entry(&mark.reference).is_some();
+        if rest == 0 || is_struck {
             return Err(vec![invalid()]);
         }
         refuse_for(attempts_used_up(id, invoice).into_iter().collect())?;
@@ -242,11 +287,13 @@ impl Model {
             ..self.new_entry(&mark.reference, EntryKind::Transfer, None)
         };
         self.change_money(id, Change::Payment, |invoice| {
-            invoice.reopen();
             invoice.unstrike(&mark.reference);
             invoice.end_questions();
             let number = invoice.next_number();
             invoice.add_payment(entry, number);
+            if !invoice.take_step(Step::MarkPaid(invoice.entries.len() - 1)) {
+                invoice.reopen();
+            }
         });
         self.close_object(id);
         self.changed(id)
@@ -264,10 +311,12 @@ impl Model {
         let is_payment = entry.kind != EntryKind::CreditNote;
         self.change_money(id, Change::Other, |invoice| {
             invoice.entry_mut(&strike.reference).struck = true;
-            if !is_payment {
+            if is_payment {
+                invoice.strike_payment(&strike.reference);
+            }
+            if invoice.take_step(Step::Strike(invoice.index_of(&strike.reference))) || !is_payment {
                 return;
             }
-            invoice.strike_payment(&strike.reference);
             // The operator has accepted a sum that is not there any more.
             if let Some(Decision::Accepted { owed }) = invoice.decision
                 && (invoice.charges.is_empty() || invoice.paid_sum() < owed)
@@ -291,7 +340,13 @@ impl Invoice {
         }
     }
 
-    fn add_payment(&mut self, entry: Entry, number: AttemptNumber) {
+    fn index_of(&self, id: &Reference) -> usize {
+        let found = self.entries.iter().position(|entry| entry.id == *id);
+        found.expect("it is recorded")
+    }
+
+    fn add_payment(&mut self, mut entry: Entry, number: AttemptNumber) {
+        entry.number = Some(number);
         self.charges.push(entry.id.clone());
         self.reports.insert(entry.id.clone(), Report::of(number));
         self.settle_attempt(number);
@@ -342,10 +397,16 @@ impl Invoice {
         let is_expected = made_by.is_some() || by_object || awaits_operator;
         if is_outcome {
             // A second payment, or one for a cancelled invoice, shows in the balance instead.
-            let is_unexplained = !is_expected && self.charges.is_empty() && !self.is_cancelled();
+            let is_unexplained = !is_expected && self.charges.is_empty() && !self.is_given_up();
             return is_unexplained.then_some(Question::Contradicts(ReviewReason::AttemptNotOpen));
         }
-        if release >= 4 && !(is_as_asked && is_expected) && self.is_too_much(payment) {
+        // From release 5 on, the balance decides later whether the payment was too much.
+        let may_be_too_much = match release {
+            ..=3 => false,
+            4 => self.is_too_much(payment),
+            _ => payment.own && is_as_asked,
+        };
+        if may_be_too_much && !(is_as_asked && is_expected) {
             return Some(Question::TooMuch);
         }
         (payment.own && !is_as_asked).then_some(Question::TooLittle)

@@ -13,6 +13,7 @@ mod claims;
 mod corrections;
 mod customers;
 mod entries;
+mod journal;
 mod leases;
 mod refusals;
 mod release_2;
@@ -265,6 +266,8 @@ pub struct Invoice {
     pub entries: Vec<Entry>,
     /// Applies only with `has_balance`. Read it with [`Invoice::decision`].
     pub decision: Option<Decision>,
+    /// Set from release 5 on, with `has_balance`. `decision` follows from it.
+    pub steps: Option<Vec<journal::Step>>,
     /// A worker must cancel this object, if it is the recorded one and can still be paid.
     pub object_to_close: Option<ObjectId>,
     pub before_customer: Option<BeforeCustomerAttempt>,

@@ -171,6 +171,8 @@ impl Model {
             stop_reason: None,
             row_open: None,
             next_step: told.and_then(|told| told.next_step.clone()),
+            journal: told.and_then(|told| told.journal.clone()),
+            movements: told.map(|told| told.movements.clone()).unwrap_or_default(),
             row_closed: false,
             waiters: invoice.waiters.len() as u64,
             next_try_in_ms: match told {
