@@ -184,7 +184,8 @@ pub(super) fn least_unpaid_since(
     let is_later =
         |line: &&Line| line.at() > payment.at() || line.kind().payment() == Some(payment.id());
     let (mut later, earlier): (Vec<_>, Vec<_>) = book.counted().partition(is_later);
-    later.sort_by_key(|line| (line.at(), effect(line) < 0));
+    // At the same time, a loss comes first, so that less is charged.
+    later.sort_by_key(|line| (line.at(), effect(line) > 0));
 
     let credited: u64 = book.credit_notes().map(|note| note.amount).sum();
     let mut unpaid =

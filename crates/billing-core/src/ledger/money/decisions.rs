@@ -257,7 +257,7 @@ impl Ledger {
             (_, Some(_)) => {
                 return Err(invalid(
                     "reference",
-                    "that of a payment which has not failed",
+                    "that of a payment which has not failed, and was not undone",
                 ));
             }
             (None, None) => {

@@ -248,8 +248,9 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    /// A known payment changes no sum, but it can be news about the unresolved attempt. Only a
-    /// debit that had failed counts again, because its object has succeeded since.
+    /// A known payment changes no sum, but it can be news about the unresolved attempt. The provider's
+    /// report lets two void ones count again: a debit that had failed and has succeeded since, and a
+    /// transfer that an operator has typed under the payment's id and undone.
     fn repeat_money_in(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -264,13 +265,19 @@ impl Ledger {
             .book
             .line(id)
             .filter(|line| line.kind().is_money_in());
-        let has_failed = |line: &&Line| {
-            line.void
-                .is_some_and(|void| void.reason == VoidReason::Reversed)
+        let is_proven = |line: &&Line| match line.void.map(|void| void.reason) {
+            Some(VoidReason::Reversed) => true,
+            Some(VoidReason::Undone) => line.posting.share_of.is_none(),
+            Some(VoidReason::Struck) | None => false,
         };
-        if let Some(failed) = line.filter(has_failed) {
+        if let Some(void) = line.filter(is_proven) {
+            let proven = Posting {
+                amount: payment.amount.or(void.posting.amount),
+                date: payment.date,
+                ..void.posting.clone()
+            };
             self.change_money(invoice, MoneyChangeCause::Payment, |ledger, invoice| {
-                ledger.count_again(invoice, failed, payment.date);
+                ledger.count_again(invoice, &proven);
                 if let Some(number) = made_by {
                     invoice.change().settle_attempt(number, id);
                 }

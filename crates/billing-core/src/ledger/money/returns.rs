@@ -97,11 +97,11 @@ impl Ledger {
     /// Notes that the provider shows an entry which an operator has typed. It cannot be undone any
     /// more, and counts again if it was.
     pub(super) fn verify(&mut self, invoice: &mut InvoiceHandle, account: &Account, line: &Line) {
-        let is_by_provider =
-            self.context.origin == Origin::Program && line.origin == Origin::Operator;
+        // A provider knows nothing of the refund of a transfer.
         let payment = line.kind().payment().and_then(|id| account.book.line(id));
-        let is_at_provider = *payment.unwrap_or(line).kind() == EntryKind::Payment;
-        if !is_by_provider || !is_at_provider || line.is_verified {
+        let is_at_provider = payment.is_none_or(|payment| !payment.is_typed_transfer());
+        let is_by_provider = self.context.origin == Origin::Program && is_at_provider;
+        if !is_by_provider || !line.is_typed(account) || !invoice.has_journal() {
             return;
         }
         let verified = FactKind::Verified {
@@ -112,7 +112,7 @@ impl Ledger {
             .is_some_and(|void| void.reason == VoidReason::Undone)
         {
             self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
-                ledger.count_again(invoice, line, line.posting.date);
+                ledger.count_again(invoice, &line.posting);
             });
         } else {
             self.append_fact(invoice, verified);
@@ -120,24 +120,16 @@ impl Ledger {
     }
 
     /// Lets a void entry count again, because the provider shows it.
-    pub(super) fn count_again(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        line: &Line,
-        date: Option<EntryDate>,
-    ) {
-        let entry = line.id().clone();
-        if let Ok(amount) = AmountMinor::new(line.amount) {
-            let entry = entry.clone();
-            self.append_fact(
-                invoice,
-                FactKind::Corrected {
-                    entry,
-                    amount,
-                    date,
-                },
-            );
-            self.audit_entry(invoice, &line.posting);
+    pub(super) fn count_again(&mut self, invoice: &mut InvoiceHandle, shown: &Posting) {
+        let entry = shown.id.clone();
+        if let Some(amount) = shown.amount {
+            let corrected = FactKind::Corrected {
+                entry: entry.clone(),
+                amount,
+                date: shown.date,
+            };
+            self.append_fact(invoice, corrected);
+            self.audit_entry(invoice, shown);
         }
         self.append_fact(invoice, FactKind::Verified { entry });
     }

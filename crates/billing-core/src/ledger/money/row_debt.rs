@@ -187,7 +187,8 @@ impl RowHistory {
                 continue;
             }
             let is_unexplained = matches!(payment.doubt, Some((Doubt::UnexplainedAmount, _)));
-            if is_paid && is_unexplained && !self.ever_listed.contains(id) {
+            if is_paid && is_unexplained && payment.is_received() && !self.ever_listed.contains(id)
+            {
                 self.paid_with = Some(self.listed_at_closing(book));
             }
             set(&mut self.unlisted, id, false);

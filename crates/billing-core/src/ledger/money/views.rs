@@ -73,15 +73,18 @@ impl Invoice {
 }
 
 impl Line {
+    /// Whether it is a transfer, but no share, and no payment that the provider shows.
+    pub(super) fn is_typed_transfer(&self) -> bool {
+        *self.kind() == EntryKind::Transfer && self.posting.share_of.is_none() && !self.is_verified
+    }
+
     /// Whether a person has recorded the entry, and the provider does not show it. Only such an
     /// entry can be undone or corrected. A share changes with its split.
     pub(super) fn is_typed(&self, account: &Account) -> bool {
         let payment = self.kind().payment().and_then(|id| account.book.line(id));
-        let is_of_transfer = payment.is_some_and(|payment| {
-            *payment.kind() == EntryKind::Transfer && payment.posting.share_of.is_none()
-        });
+        let is_of_transfer = payment.is_some_and(Line::is_typed_transfer);
         match self.kind() {
-            EntryKind::Transfer => self.posting.share_of.is_none(),
+            EntryKind::Transfer => self.is_typed_transfer(),
             EntryKind::CreditNote => true,
             EntryKind::Refund { .. } | EntryKind::Dispute { .. } if is_of_transfer => true,
             _ => self.origin == Origin::Operator && !self.is_verified,

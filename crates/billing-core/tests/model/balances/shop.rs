@@ -250,7 +250,10 @@ impl Shop<'_> {
         payment.refunded_excess += amount.min(excess);
         let from = &payment.id;
         let line = format!("hook records refund {id} of {amount} from {from} on inv");
+        // Within one second, the dates would not say what came before the refund.
+        self.story.wait(1);
         self.story.tell(&line);
+        self.story.wait(1);
     }
 
     /// The bank takes money back, or an operator strikes a payment of which nothing is left.

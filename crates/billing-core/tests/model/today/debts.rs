@@ -20,7 +20,10 @@ struct DebtModel {
     /// Our payment from before a restore.
     charged: u64,
     disputed: u64,
-    gap: u64,
+    /// The lowest debt since the first statement, or since the last one for a PAID invoice.
+    lowest: u64,
+    /// The most that payments and credit notes have covered at any time.
+    covered_max: u64,
     /// The money that had come when the rest was cancelled, less its disputes since.
     kept: Option<u64>,
     status: Option<InvoiceStatus>,
@@ -39,29 +42,38 @@ impl DebtModel {
         self.owed().saturating_sub(self.paid)
     }
 
+    /// The part of the debt that was not covered at any time, although we charged all that was due.
+    fn gap(&self) -> u64 {
+        let never_covered = self.lowest.saturating_sub(self.covered_max);
+        if self.charged > 0 {
+            never_covered.min(self.lacking())
+        } else {
+            0
+        }
+    }
+
     fn state(&mut self, owner: Owner, amount: u64, is_entitled: bool) -> bool {
         let has_entries = self.paid + self.credited + self.disputed > 0;
         let is_draft = !has_entries && owner == Owner::Operator;
         if self.owner.is_some() && amount != self.amount {
             let is_owner = owner == Owner::Api || self.owner == Some(owner);
             let is_open = match self.status {
-                Some(Paid) => self.gap > 0 && amount + self.gap >= self.amount,
-                _ => self.kept.is_none() || is_draft,
+                Some(Paid) => self.gap() > 0 && amount + self.gap() >= self.amount,
+                status => (self.kept.is_none() && status != Some(Cancelled)) || is_draft,
             };
             if !(is_owner && is_open && (is_entitled || is_draft)) {
                 return false;
             }
         }
-        if amount != self.amount {
+        let is_new = amount != self.amount;
+        if is_new {
             self.revision += 1;
         }
         self.amount = amount;
-        if self.owner.is_none() && self.charged > 0 {
-            self.gap = self.lacking().saturating_sub(self.disputed);
+        if self.owner.is_none() || (is_new && self.status == Some(Paid)) {
+            self.lowest = amount;
         }
-        if self.status == Some(Paid) {
-            self.gap = self.lacking();
-        }
+        self.lowest = self.lowest.min(amount);
         self.owner.get_or_insert(owner);
         self.decide();
         if owner == Owner::Api && !matches!(self.status, Some(Paid | Cancelled)) {
@@ -71,8 +83,8 @@ impl DebtModel {
     }
 
     fn decide(&mut self) {
-        self.gap = self.gap.min(self.whole().saturating_sub(self.paid));
-        let is_due = self.lacking() > self.gap;
+        self.covered_max = self.covered_max.max(self.paid + self.credited);
+        let is_due = self.lacking() > self.gap();
         self.status = Some(match self.status {
             _ if self.owner.is_none() => Waiting,
             _ if self.paid > self.owed() => Review,
@@ -82,9 +94,6 @@ impl DebtModel {
             _ if self.kept.is_none() && self.paid > 0 => Paid,
             _ => Cancelled,
         });
-        if self.status == Some(Cancelled) {
-            self.kept = Some(self.paid);
-        }
     }
 }
 
@@ -95,6 +104,7 @@ impl ReferenceModel for DebtModel {
         let is_stated = self.owner.is_some();
         let is_entitled = dice.percent(70);
         let early = "on inv awaiting anyone";
+        let dated = format!("dated {}s", nth + 1);
         let line = match dice.below(8) {
             0 => {
                 let line = format!(
@@ -113,7 +123,7 @@ impl ReferenceModel for DebtModel {
                 return (line, self.state(Owner::Api, debt, is_entitled));
             }
             3 if is_stated || self.credited == 0 => {
-                let line = format!("op records credit c{nth} of {sum} {early}");
+                let line = format!("op records credit c{nth} of {sum} {dated} {early}");
                 if is_stated && sum > self.lacking() {
                     return (line, false);
                 }
@@ -129,7 +139,7 @@ impl ReferenceModel for DebtModel {
                 self.disputed += 10;
                 self.paid -= 10;
                 self.kept = self.kept.map(|kept| kept - 10);
-                format!("op records dispute d{nth} of 10 from pi_1 on inv")
+                format!("op records dispute d{nth} of 10 {dated} from pi_1 on inv")
             }
             6 if matches!(self.status, Some(Pending | Failed)) => {
                 self.kept = Some(self.paid);
@@ -137,7 +147,7 @@ impl ReferenceModel for DebtModel {
             }
             _ => {
                 self.paid += sum;
-                format!("op records transfer t{nth} of {sum} {early}")
+                format!("op records transfer t{nth} of {sum} {dated} {early}")
             }
         };
         self.decide();
@@ -149,7 +159,7 @@ impl ReferenceModel for DebtModel {
         assert_eq!(Some(view.status), self.status, "{story}");
         let stated = view.stated.map(|stated| (stated.owner, stated.revision));
         assert_eq!(stated, self.owner.zip(Some(self.revision)), "{story}");
-        let gap = self.gap.min(self.lacking());
+        let gap = self.gap();
         let excess = self
             .owner
             .map_or(0, |_| self.paid.saturating_sub(self.owed()));
