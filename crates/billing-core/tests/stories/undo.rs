@@ -220,7 +220,7 @@ fn a_payment_that_the_provider_shows_outlasts_the_undo_of_a_transfer_with_its_id
     ",
     );
     open("
-         1s  clerk marks inv paid by pi_1                     => PAID
+         1s  clerk records transfer pi_1 of 8 on inv          => PENDING
          2s  hook records payment pi_1 of 80 on inv           => PAID
          3s  clerk undoes 1 on inv                            => refused: number must be that of an operator's action which still stands
     ");

@@ -7,7 +7,7 @@ use super::status::MoneyChangeCause;
 use crate::command::{Charged, MarkInvoicePaid, RecordEntry};
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Reference};
-use crate::journal::{Doubt, EntryDate, FactKind, Posting};
+use crate::journal::{Doubt, EntryDate, FactKind, Origin, Posting};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::record::audit::AuditEvent;
@@ -267,7 +267,9 @@ impl Ledger {
             .filter(|line| line.kind().is_money_in());
         let is_proven = |line: &&Line| match line.void.map(|void| void.reason) {
             Some(VoidReason::Reversed) => true,
-            Some(VoidReason::Undone) => line.posting.share_of.is_none(),
+            Some(VoidReason::Undone) => {
+                line.is_typed_transfer() && self.context.origin == Origin::Program
+            }
             Some(VoidReason::Struck) | None => false,
         };
         if let Some(void) = line.filter(is_proven) {
@@ -308,8 +310,17 @@ impl Ledger {
             if by_holder {
                 self.end_lease_by_command(invoice);
             }
-        } else if let Some(line) = line.filter(|_| payment.kind == EntryKind::Payment) {
-            self.verify(invoice, account, line);
+        }
+        if let Some(line) = line.filter(|line| line.counts && payment.kind == EntryKind::Payment) {
+            let is_same_currency = payment
+                .currency
+                .is_none_or(|paid| Some(paid) == invoice.currency());
+            self.verify(
+                invoice,
+                account,
+                line,
+                payment.amount.filter(|_| is_same_currency),
+            );
         }
         invoice.status_reply()
     }

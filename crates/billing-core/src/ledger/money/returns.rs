@@ -8,7 +8,7 @@ use super::status::MoneyChangeCause;
 use crate::command::{PaymentNews, RecordEntry, ReportOnPayment};
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, Detail, Evidence, FencingToken, Reference};
-use crate::journal::{EntryDate, FactKind, OpenDispute, Origin};
+use crate::journal::{FactKind, OpenDispute, Origin, Posting};
 use crate::ledger::Ledger;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -31,7 +31,7 @@ impl Ledger {
         };
         match account.book.line(&record.id) {
             Some(known) if *known.kind() == record.kind => {
-                self.verify(invoice, &account, known);
+                self.verify(invoice, &account, known, record.amount);
                 return invoice.status_reply();
             }
             Some(known) => {
@@ -95,8 +95,14 @@ impl Ledger {
     }
 
     /// Notes that the provider shows an entry which an operator has typed. It cannot be undone any
-    /// more, and counts again if it was.
-    pub(super) fn verify(&mut self, invoice: &mut InvoiceHandle, account: &Account, line: &Line) {
+    /// more, counts again if it was, and has the provider's amount.
+    pub(super) fn verify(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        account: &Account,
+        line: &Line,
+        amount: Option<AmountMinor>,
+    ) {
         // A provider knows nothing of the refund of a transfer.
         let payment = line.kind().payment().and_then(|id| account.book.line(id));
         let is_at_provider = payment.is_none_or(|payment| !payment.is_typed_transfer());
@@ -104,22 +110,25 @@ impl Ledger {
         if !is_by_provider || !line.is_typed(account) || !invoice.has_journal() {
             return;
         }
-        let verified = FactKind::Verified {
-            entry: line.id().clone(),
+        let shown = Posting {
+            amount: amount.or(line.posting.amount),
+            ..line.posting.clone()
         };
-        if line
-            .void
-            .is_some_and(|void| void.reason == VoidReason::Undone)
-        {
+        let is_news = match line.void {
+            Some(void) => void.reason == VoidReason::Undone,
+            None => shown != line.posting,
+        };
+        if is_news {
             self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
-                ledger.count_again(invoice, &line.posting);
+                ledger.count_again(invoice, &shown);
             });
         } else {
-            self.append_fact(invoice, verified);
+            let entry = shown.id;
+            self.append_fact(invoice, FactKind::Verified { entry });
         }
     }
 
-    /// Lets a void entry count again, because the provider shows it.
+    /// Lets an entry count as the provider shows it, even if it was void.
     pub(super) fn count_again(&mut self, invoice: &mut InvoiceHandle, shown: &Posting) {
         let entry = shown.id.clone();
         if let Some(amount) = shown.amount {
