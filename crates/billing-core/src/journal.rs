@@ -116,6 +116,8 @@ pub(crate) enum FactKind {
     RulesAccepted,
     /// The fact at this position no longer counts. For an entry, see [`FactKind::Retracted`].
     Undone { position: u32 },
+    /// At least this much of the refund was a gift. The rest is still in question.
+    GiftConfirmed { refund: Reference, gift: u64 },
 }
 
 /// An entry as it was first recorded.

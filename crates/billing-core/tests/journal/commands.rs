@@ -22,6 +22,12 @@ pub fn invoice_id(invoice: usize) -> InvoiceId {
     InvoiceId::new(INVOICE_IDS[invoice]).expect("a word")
 }
 
+/// The inverse of [`invoice_id`].
+pub fn index_of(id: &InvoiceId) -> usize {
+    let index = INVOICE_IDS.iter().position(|known| *known == id.as_str());
+    index.expect("an invoice of the story")
+}
+
 pub fn entry_id(day: Day) -> Reference {
     Reference::new(&format!("e{day}")).expect("a word")
 }

@@ -340,7 +340,6 @@ impl<'a> Courier<'a> {
     }
 
     fn deliver_copy(&mut self, command: Command) -> Result<(), Violation> {
-        self.office.send(Command::Tick)?;
         let before = properties::standings(&self.office);
         self.office.note(|| "a copy:".to_owned());
         // The ledger may refuse a copy, such as a form for an older version.
@@ -367,7 +366,11 @@ impl<'a> Courier<'a> {
             }
             Message::Remedy(remedy) => {
                 let before = properties::standings(&self.office);
-                self.office.act(remedy.action)?;
+                // A later fact may have replaced the mistake, as a won dispute does its strike.
+                // The invoice must be right all the same.
+                if !is_replaced(&self.office, &remedy.action) {
+                    self.office.act(remedy.action)?;
+                }
                 if remedy.kind != RemedyKind::Strike {
                     self.outcome.graces += properties::check_grace(&self.office, &before)?;
                 }
@@ -438,6 +441,20 @@ impl<'a> Courier<'a> {
     }
 }
 
+/// Whether this is the undo of an action that the ledger no longer lists.
+fn is_replaced(office: &Office, action: &Action) -> bool {
+    let Action::Undo(undo) = action else {
+        return false;
+    };
+    let journal = office.journal(commands::index_of(&undo.invoice));
+    journal.is_some_and(|journal| {
+        journal
+            .undoable
+            .iter()
+            .all(|made| made.number != undo.number)
+    })
+}
+
 /// Carries out a decision. Fails if the ledger refuses it, ignores it, or shows the operator other
 /// facts than those on which the decision rests.
 fn decide(
@@ -462,6 +479,7 @@ fn decide(
     let Some(view) = office.view(invoice).filter(|view| view.bill.is_some()) else {
         return require(false, "needs the invoice");
     };
+    let version = office.version(invoice);
     // A cancellation withdraws a charge that the operator sees running.
     let is_charging = truth.invoices[invoice].charging.is_some();
     require(
@@ -511,6 +529,6 @@ fn decide(
         }
         _ => panic!("{event:?} is a report"),
     }
-    let version = view.journal.map_or(0, |journal| journal.version);
+
     require(office.version(invoice) > version, "has changed nothing")
 }

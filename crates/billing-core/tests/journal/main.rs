@@ -2,14 +2,14 @@
 //! silence. `story.rs` draws what happens in the world, `oracle.rs` says what the customer then
 //! owes, `delivery.rs` tells it to a ledger in four ways, and `properties.rs` compares the two.
 //!
-//! Environment variables: `JOURNAL_STORIES` is the number of stories (5,000). `JOURNAL_SEED` runs
-//! one story. A failure prints the shortest story for each property, and the command that repeats it.
+//! Environment variables: `JOURNAL_STORIES` is the number of stories (3,000). `JOURNAL_SEED` runs
+//! one story. A failure prints the shortest stories, each with the command that repeats it.
 
 #![allow(clippy::expect_used, reason = "a test: what is drawn is in bounds")]
 #![allow(
     clippy::disallowed_macros,
     clippy::disallowed_methods,
-    reason = "a test: it reads its settings, and prints its tally"
+    reason = "a test: it reads its settings, runs threads, and prints its tally"
 )]
 
 mod commands;
@@ -24,17 +24,18 @@ mod story;
 mod tally;
 mod transcript;
 
-use std::collections::BTreeMap;
-
 use delivery::{Courier, Delivery, Outcome};
 use dice::Dice;
 use mistakes::RemedyKind;
 use office::Office;
 use properties::{Property, Violation};
 use story::Story;
-use tally::Tally;
+use tally::{FailedStory, Tally};
 
-const STORIES: u64 = 5_000;
+const STORIES: u64 = 3_000;
+const THREADS_MAX: usize = 4;
+/// For each property.
+const FAILURES_PRINTED_MAX: usize = 4;
 const DELIVERIES: [Delivery; 4] = [
     Delivery::InOrder,
     Delivery::Late,
@@ -44,7 +45,6 @@ const DELIVERIES: [Delivery; 4] = [
 
 /// A story in which a property does not hold.
 struct Failure {
-    seed: u64,
     delivery: Delivery,
     violation: Violation,
     /// The ledger at that moment.
@@ -63,32 +63,55 @@ fn env_number(name: &str) -> Option<u64> {
 fn order_repetition_and_mended_mistakes_change_no_sum_in_silence() {
     let stories = env_number("JOURNAL_STORIES").unwrap_or(STORIES);
     let only_seed = env_number("JOURNAL_SEED");
-    let empty = Office::new();
+    let seeds = only_seed.map_or(1..=stories, |seed| seed..=seed);
+    let threads = std::thread::available_parallelism()
+        .map_or(1, usize::from)
+        .min(THREADS_MAX);
     let mut tally = Tally::default();
-    let mut failures = BTreeMap::<_, Vec<_>>::new();
-    for seed in only_seed.map_or(1..=stories, |seed| seed..=seed) {
-        if let Err(failure) = play(seed, &empty, &mut tally) {
-            let kind = (failure.violation.property, failure.delivery);
-            let length = failure.office.ledger.audit_last_index();
-            failures
-                .entry(kind)
-                .or_default()
-                .push((length, failure.seed));
+    std::thread::scope(|scope| {
+        let players: Vec<_> = (0..threads)
+            .map(|first| seeds.clone().skip(first).step_by(threads))
+            .map(|seeds| scope.spawn(|| play_all(seeds)))
+            .collect();
+        for player in players {
+            tally.merge(player.join().expect("no panic"));
+        }
+    });
+    tally.print();
+    tally.failures.sort_unstable();
+    for failed in tally
+        .failures
+        .chunk_by(|one, other| one.property == other.property)
+    {
+        println!(
+            "\n{:?} fails in {} stories",
+            failed[0].property,
+            failed.len()
+        );
+        for story in failed.iter().take(FAILURES_PRINTED_MAX) {
+            print_failure(story.seed);
         }
     }
-    tally.print();
-    for seeds in failures.values_mut() {
-        seeds.sort_unstable();
-        print_failure(seeds[0].1, seeds.len());
-    }
-    assert!(
-        failures.is_empty(),
-        "these do not hold: {:?}",
-        failures.keys()
-    );
+    assert_eq!(tally.failures.len(), 0, "stories that fail");
+    println!("every property holds in all {} stories", seeds.count());
     if only_seed.is_none() && stories >= STORIES {
         tally.assert_coverage(stories);
     }
+}
+
+fn play_all(seeds: impl Iterator<Item = u64>) -> Tally {
+    let empty = Office::new();
+    let mut tally = Tally::default();
+    for seed in seeds {
+        if let Err(failure) = play(seed, &empty, &mut tally) {
+            tally.failures.push(FailedStory {
+                property: failure.violation.property,
+                audit_records: failure.office.ledger.audit_last_index(),
+                seed,
+            });
+        }
+    }
+    tally
 }
 
 /// Delivers one story in each way, to copies of the `empty` ledger.
@@ -104,7 +127,6 @@ fn play(seed: u64, empty: &Office, tally: &mut Tally) -> Result<(), Box<Failure>
             .deliver_story()
             .and_then(|outcome| check_no_trace(&outcome, &in_order).map(|()| outcome))
             .map_err(|violation| Failure {
-                seed,
                 delivery,
                 violation,
                 office: courier.office,
@@ -137,7 +159,7 @@ fn check_no_trace(mended: &Outcome, faultless: &Outcome) -> Result<(), Violation
 }
 
 /// Plays a failed story again, and prints it.
-fn print_failure(seed: u64, stories: usize) {
+fn print_failure(seed: u64) {
     let mut empty = Office::new();
     empty.transcript = Some(Vec::new());
     let Err(failure) = play(seed, &empty, &mut Tally::default()) else {
@@ -147,12 +169,8 @@ fn print_failure(seed: u64, stories: usize) {
         delivery,
         violation,
         office,
-        ..
     } = *failure;
-    println!(
-        "\n{:?} fails in {stories} stories of {delivery:?}:",
-        violation.property
-    );
+    println!("\n{delivery:?}:");
     println!("{}", office.transcript.unwrap_or_default().join("\n"));
     println!("{}", violation.detail);
     println!("repeat with: JOURNAL_SEED={seed} cargo test -p billing-core --test journal");

@@ -104,7 +104,7 @@ pub fn act_needlessly(office: &mut Office, truth: &Oracle, dice: &mut Dice) -> O
             let actions = office
                 .journal(invoice)
                 .into_iter()
-                .flat_map(|journal| journal.undoable);
+                .flat_map(|journal| journal.undoable.clone());
             actions.map(move |action| (invoice, action))
         };
         of_invoice(FIRST)

@@ -1,14 +1,15 @@
 //! A ledger with its clock, and the ways in which workers and operators use it. Judges nothing.
 
+use std::cell::OnceCell;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use billing_core::*;
 
-use crate::commands::{DAY_MS, invoice_id, minor, wall_time};
-use crate::oracle::{FIRST, SECOND};
+use crate::commands::{DAY_MS, index_of, invoice_id, minor, wall_time};
 
 /// Longer than any story, so that the wait after a decline shows in the last schedule.
-const RETRY_IN_MS: u64 = 25 * DAY_MS;
+const RETRY_IN_MS: u64 = 29 * DAY_MS;
 
 /// A copy is cheap, so a caller can try an action on one first.
 #[derive(Clone)]
@@ -16,6 +17,8 @@ pub struct Office {
     pub ledger: Ledger,
     pub now_ms: u64,
     requests: u8,
+    /// The views since the last command. Building them takes most of a run's time.
+    views: [OnceCell<Option<Rc<InvoiceView>>>; 2],
     /// The accepted commands that are safe to repeat. The caller takes them.
     pub repeatable: Vec<Command>,
     /// Set while a failed story is played again: what was sent, and what the ledger then showed.
@@ -34,6 +37,7 @@ impl Office {
             ledger: Ledger::new(Config::default()),
             now_ms: 0,
             requests: 0,
+            views: Default::default(),
             repeatable: Vec::new(),
             transcript: None,
         };
@@ -56,12 +60,13 @@ impl Office {
         self.now_ms = self.now_ms.max(ms);
     }
 
-    pub fn view(&self, invoice: usize) -> Option<InvoiceView> {
-        self.ledger.invoice_view(&invoice_id(invoice))
+    pub fn view(&self, invoice: usize) -> Option<&InvoiceView> {
+        let read = || self.ledger.invoice_view(&invoice_id(invoice)).map(Rc::new);
+        self.views[invoice].get_or_init(read).as_deref()
     }
 
-    pub fn journal(&self, invoice: usize) -> Option<JournalView> {
-        self.view(invoice)?.journal
+    pub fn journal(&self, invoice: usize) -> Option<&JournalView> {
+        self.view(invoice)?.journal.as_ref()
     }
 
     pub fn version(&self, invoice: usize) -> u32 {
@@ -84,6 +89,7 @@ impl Office {
         };
         let batch = [(Actor::new("op").expect("a word"), command)];
         let mut applied = self.ledger.apply(stamp, &batch);
+        self.views = Default::default();
         assert_eq!(applied.failed_self_checks, []);
         let result = applied.results.remove(0);
         if self.transcript.is_some() && batch[0].1 != Command::Tick {
@@ -105,11 +111,7 @@ impl Office {
     /// An entry, a split, a correction and an undo name what they change, so their copies must be
     /// harmless without a version. Any other action, and a confirmed one, comes from a form.
     pub fn act(&mut self, action: Action) -> Result<(), Rejection> {
-        let invoice = if *action.invoice() == invoice_id(FIRST) {
-            FIRST
-        } else {
-            SECOND
-        };
+        let invoice = index_of(action.invoice());
         let names_its_target = matches!(
             action,
             Action::Record { .. } | Action::Split { .. } | Action::Correct(_) | Action::Undo(_)

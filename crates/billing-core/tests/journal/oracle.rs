@@ -139,8 +139,9 @@ pub struct Invoice {
     /// None: the invoice is still to come.
     pub debt: Option<i64>,
     pub credited: i64,
-    /// The overpayment that the merchant has decided to keep.
-    pub kept: i64,
+    /// The payment whose overpayment the merchant keeps, with that amount. The next decision about
+    /// the debt ends this, and it rests while the bank has the whole payment.
+    pub kept: Option<(Day, i64)>,
     pub cancelled_on: Option<Day>,
     /// The amount of the attempt that is running.
     pub charging: Option<i64>,
@@ -170,6 +171,7 @@ impl Oracle {
         match event {
             Event::Debt { invoice, amount } | Event::DebtCorrected { invoice, amount } => {
                 self.invoices[invoice].debt = Some(amount);
+                self.invoices[invoice].kept = None;
             }
             Event::CreditNote { invoice, amount } => self.invoices[invoice].credited += amount,
             Event::AttemptBegun { invoice, amount } => {
@@ -218,11 +220,15 @@ impl Oracle {
             }
             Event::DisputeLost { dispute } => self.decide(dispute, DisputeState::Lost),
             Event::DisputeWon { dispute } => self.decide(dispute, DisputeState::Won),
-            Event::Cancelled { invoice } => self.invoices[invoice].cancelled_on = Some(day),
+            Event::Cancelled { invoice } => {
+                self.invoices[invoice].cancelled_on = Some(day);
+                self.invoices[invoice].kept = None;
+            }
             Event::Requeued { invoice } => self.invoices[invoice].cancelled_on = None,
             Event::Kept { payment } => {
                 let invoice = self.payment(payment).invoice;
-                self.invoices[invoice].kept += self.overpaid(invoice);
+                let amount = self.kept(invoice) + self.overpaid(invoice);
+                self.invoices[invoice].kept = Some((payment, amount));
             }
             Event::Split { payment, amount } => {
                 let split = self.payments.iter_mut().find(|made| made.day == payment);
@@ -304,6 +310,13 @@ impl Oracle {
         self.refunds_of(invoice).map(|refund| refund.gift).sum()
     }
 
+    fn kept(&self, invoice: usize) -> i64 {
+        match self.invoices[invoice].kept {
+            Some((payment, amount)) if self.lost(payment) < self.payment(payment).amount => amount,
+            _ => 0,
+        }
+    }
+
     /// Returns what the customer must still pay.
     pub fn due(&self, invoice: usize) -> i64 {
         let terms = self.invoices[invoice];
@@ -319,7 +332,7 @@ impl Oracle {
         if terms.debt.is_none() {
             return 0;
         }
-        let mut may_keep = terms.price() + terms.kept;
+        let mut may_keep = terms.price() + self.kept(invoice);
         if let Some(day) = terms.cancelled_on {
             let returned: i64 = self
                 .refunds_of(invoice)

@@ -67,17 +67,19 @@ impl From<Rejection> for Violation {
 pub struct Standing {
     pub status: InvoiceStatus,
     pub balance: Balance,
-    /// Only while the invoice is PENDING.
-    pub next_try_in_ms: Option<u64>,
+    /// When a PENDING invoice is tried again, if that is after the end of the story.
+    pub next_try_ms: Option<u64>,
 }
 
 pub fn standings(office: &Office) -> [Option<Standing>; 2] {
     [FIRST, SECOND].map(|invoice| {
         let view = office.view(invoice).filter(|view| view.bill.is_some())?;
+        // The retries of a story lie beyond its end. A shorter wait is the hour of grace.
+        let is_waiting = view.status == InvoiceStatus::Pending && view.next_try_in_ms > HOUR_MS;
         Some(Standing {
             status: view.status,
             balance: view.balance,
-            next_try_in_ms: (view.status == InvoiceStatus::Pending).then_some(view.next_try_in_ms),
+            next_try_ms: is_waiting.then(|| office.ledger.now().0 + view.next_try_in_ms),
         })
     })
 }
@@ -103,8 +105,8 @@ pub fn check(office: &Office, truth: &Oracle) -> Result<Vec<NextStepKind>, Viola
             .map(|movement| movement.amount)
             .sum::<i64>();
         if truth.invoices[invoice].debt.is_some() {
-            check_invoice(&view, truth, invoice)?;
-            questions.extend(question(&view).map(|step| step.kind));
+            check_invoice(view, truth, invoice)?;
+            questions.extend(question(view).map(|step| step.kind));
         }
     }
     let held = truth.held(FIRST) + truth.held(SECOND);
@@ -141,9 +143,14 @@ fn check_invoice(view: &InvoiceView, truth: &Oracle, invoice: usize) -> Result<(
     Property::PaidHasMoney.require(view.status != InvoiceStatus::Paid || is_covered, detail)?;
 
     if question(view).is_some() || view.open_attempt.is_some() {
-        // This question offers the refund as one of its two answers.
-        let is_offer = step == Some(NextStepKind::KeepOrRefund);
-        let is_below = due <= true_due && (to_refund <= true_to_refund || is_offer);
+        // An operator may keep or refund a payment that the cancellation has missed. Until then
+        // the ledger shows it as a sum to refund.
+        let offered: u64 = (view.entries.iter())
+            .filter(|entry| entry.in_question && entry.kind.is_money_in())
+            .filter(|entry| day_of(&entry.id) < truth.invoices[invoice].cancelled_on)
+            .map(|entry| entry.amount)
+            .sum();
+        let is_below = due <= true_due && to_refund <= true_to_refund + offered.cast_signed();
         return Property::NoSumAboveTruth.require(is_below, detail);
     }
     Property::SumsAreTrue.require(due == true_due && to_refund == true_to_refund, detail)?;
@@ -169,7 +176,7 @@ pub fn answer_questions(office: &mut Office, truth: &Oracle) -> Result<(), Viola
 fn answer_up_to(answers: usize, office: &mut Office, truth: &Oracle) -> Result<(), Violation> {
     let asked = [FIRST, SECOND].into_iter().find_map(|invoice| {
         let view = office.view(invoice)?;
-        Some((invoice, question(&view)?.clone()))
+        Some((invoice, question(view)?.clone()))
     });
     let Some((invoice, step)) = asked else {
         return check(office, truth).map(drop);

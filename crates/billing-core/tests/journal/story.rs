@@ -19,7 +19,7 @@ pub struct Story {
 impl Story {
     pub fn draw(dice: &mut Dice) -> Self {
         let mut author = Author {
-            has_second: dice.percent(35),
+            has_second: dice.percent(40),
             dice,
             oracle: Oracle::default(),
             story: Self {
@@ -81,7 +81,10 @@ impl Author<'_> {
         {
             return Some(event);
         }
-        match self.dice.weighted(&[14, 24, 6, 14, 5, 10, 22, 3, 8, 8, 14]) {
+        match self
+            .dice
+            .weighted(&[12, 26, 5, 13, 5, 10, 26, 5, 14, 10, 30])
+        {
             0 => {
                 let amount = *self.dice.pick(&AMOUNTS);
                 let channel = *self.dice.pick(&[Channel::OtherProgram, Channel::Transfer]);
@@ -269,7 +272,9 @@ impl Author<'_> {
             .invoices
             .iter()
             .any(|terms| terms.charging.is_some());
-        if !self.has_second || is_charging || payment.share.is_some() {
+        // Our own charge took exactly what was due, so it is for no other invoice.
+        let is_whole = payment.share.is_none() && payment.channel != Channel::Attempt;
+        if !self.has_second || is_charging || !is_whole {
             return None;
         }
         let lacking = match self.oracle.invoices[SECOND].debt {

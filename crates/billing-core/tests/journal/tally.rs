@@ -7,6 +7,7 @@ use billing_core::NextStepKind;
 
 use crate::delivery::{Delivery, Outcome};
 use crate::oracle::{DisputeState, Event, SECOND};
+use crate::properties::Property;
 use crate::story::Story;
 
 /// In how many of 100 stories the ledger may ask what a refund was for, or whether a payment is
@@ -67,6 +68,15 @@ const STORIES_PER_CASE_MAX: u64 = 1_000;
 pub struct Tally {
     deliveries: BTreeMap<Delivery, DeliveryTally>,
     cases: BTreeMap<String, u64>,
+    pub failures: Vec<FailedStory>,
+}
+
+/// Sorts by property, and then the shortest story first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub struct FailedStory {
+    pub property: Property,
+    pub audit_records: u64,
+    pub seed: u64,
 }
 
 #[derive(Default)]
@@ -113,6 +123,19 @@ impl Tally {
         self.count("total: copies".into(), outcome.copies);
         self.count("total: hours of grace".into(), outcome.graces);
         self.count("total: late reports".into(), outcome.late_reports);
+    }
+
+    pub fn merge(&mut self, other: Self) {
+        for (delivery, other) in other.deliveries {
+            let tally = self.deliveries.entry(delivery).or_default();
+            tally.stories += other.stories;
+            tally.asked += other.asked;
+            tally.asked_about_share += other.asked_about_share;
+        }
+        for (case, times) in other.cases {
+            *self.cases.entry(case).or_default() += times;
+        }
+        self.failures.extend(other.failures);
     }
 
     pub fn print(&self) {

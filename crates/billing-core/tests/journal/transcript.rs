@@ -13,10 +13,7 @@ pub fn line(office: &Office, command: &Command, result: &Result<Reply, Rejection
             let views = [FIRST, SECOND]
                 .into_iter()
                 .filter_map(|invoice| office.view(invoice));
-            views
-                .map(|view| invoice(&view))
-                .collect::<Vec<_>>()
-                .join(" | ")
+            views.map(invoice).collect::<Vec<_>>().join(" | ")
         }
         Err(rejection) => format!("refused: {rejection}"),
     };

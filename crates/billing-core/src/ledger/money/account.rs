@@ -6,11 +6,11 @@
 
 use super::balance::{Reading, Sums, least_unpaid_since};
 use super::book::{Book, Line, Returned, standing_facts};
-use super::refunds::{self, Bound};
+use super::refunds::Purposes;
 use super::row_debt::RowHistory;
 use crate::currency::Currency;
 use crate::entry::{Balance, EntryKind, Row, VoidReason};
-use crate::ids::{Reference, WallTime};
+use crate::ids::Reference;
 use crate::journal::{Doubt, Fact, FactKind};
 use crate::journal_view::RuleChange;
 use crate::reply::ReviewReason;
@@ -51,8 +51,7 @@ pub(crate) struct Account {
     pub balance: Balance,
     /// In the order of their entries.
     pub questions: Vec<(Reference, Question)>,
-    /// The least and the most that each refund has returned of an overpayment.
-    pub returned: (Returned, Returned),
+    pub purposes: Purposes,
     pub rule_change: Option<RuleChange>,
     /// Money went back or was struck while the invoice was closed, and no operator has requeued it
     /// since. Only an operator starts the next charge.
@@ -66,18 +65,18 @@ impl Account {
         let reading = Reading::new(journal, currency, |_| true);
 
         // 2. What each refund was for, at the least and at the most, and the sums for both.
-        let least = refunds::returned(journal, &reading.book, Bound::Least);
-        let most = refunds::returned(journal, &reading.book, Bound::Most);
-        let sums = reading.sums(&most);
+        let purposes = Purposes::new(journal, &reading.book);
+        let Purposes { least, most, .. } = &purposes;
+        let sums = reading.sums(most);
         let mut balance = sums.balance;
         let if_gifts = if least == most {
             balance
         } else {
-            reading.sums(&least).balance
+            reading.sums(least).balance
         };
 
         // 3. The questions.
-        let mut questions = entry_questions(&reading, &sums, &most);
+        let mut questions = entry_questions(&reading, &sums, most);
         if (if_gifts.due, if_gifts.to_refund) != (balance.due, balance.to_refund) {
             let unclear = (reading.book.refunds()).filter(|line| least.by(line) != most.by(line));
             questions.extend(unclear.map(|line| (line.id().clone(), Question::RefundPurpose)));
@@ -86,6 +85,11 @@ impl Account {
         // 4. Only what is sure is due, or to be refunded.
         balance.due = balance.due.min(if_gifts.due);
         balance.to_refund = balance.to_refund.min(if_gifts.to_refund);
+        // What a cancellation has kept moves no money, so it is worth no question. The dates decide.
+        let cancellation = reading.book.cancellation;
+        if least != most && cancellation.is_some_and(|cancellation| !cancellation.by_row) {
+            balance.owed = reading.sums(&purposes.by_dates).balance.owed;
+        }
         let is_debt_unsure = |(_, question): &(Reference, Question)| {
             matches!(question, Question::OtherDebt | Question::AboveDebt)
         };
@@ -98,13 +102,13 @@ impl Account {
             balance.to_refund = 0;
         }
         Self {
-            is_stopped_by_loss: is_stopped_by_loss(journal, &reading.book),
+            is_stopped_by_loss: is_stopped_by_loss(journal, &reading.book, most),
             book: reading.book,
             row: reading.row,
             sums,
             balance,
             questions,
-            returned: (least, most),
+            purposes,
             rule_change,
         }
     }
@@ -157,7 +161,8 @@ impl Account {
 
     /// Whether a cancellation, the table or credit notes have given up the unpaid rest.
     pub fn is_given_up(&self) -> bool {
-        let is_credited = self.balance.credited > 0 && self.sums.whole == 0;
+        let is_credited =
+            self.balance.credited > 0 && self.sums.whole == 0 && self.balance.due == 0;
         self.book.cancellation.is_some() || self.is_closed_by_row() || is_credited
     }
 
@@ -213,19 +218,40 @@ fn is_loss(line: &Line) -> bool {
     }
 }
 
-fn is_stopped_by_loss(journal: &[Fact], book: &Book) -> bool {
+fn is_stopped_by_loss(journal: &[Fact], book: &Book, returned: &Returned) -> bool {
     let requeued_at = journal
         .iter()
         .rposition(|fact| fact.kind == FactKind::Requeued);
-    let closed = [
-        InvoiceStatus::Paid,
-        InvoiceStatus::Cancelled,
-        InvoiceStatus::Review,
-    ];
     book.lines
         .iter()
         .filter(|line| is_loss(line) && Some(line.changed_at) > requeued_at)
-        .any(|line| closed.contains(&journal[line.changed_at].status))
+        .any(|line| was_closed_before(journal, book, returned, line.changed_at))
+}
+
+/// Whether the invoice was closed or in REVIEW when the fact at `position` came. If an operator has
+/// mended an earlier mistake since, the status of that time may be due to the mistake, so the sums
+/// without it decide.
+fn was_closed_before(journal: &[Fact], book: &Book, returned: &Returned, position: usize) -> bool {
+    let is_earlier = |id| book.line(id).is_some_and(|line| line.position < position);
+    let is_remedy = |later: usize| match &journal[later].kind {
+        FactKind::Undone { position: undone } => (*undone as usize) < position,
+        FactKind::Retracted { entry } | FactKind::Corrected { entry, .. } => is_earlier(entry),
+        FactKind::Split { payment, to, .. } => journal[..position].iter().any(|fact| {
+            matches!(&fact.kind, FactKind::Split { payment: split, to: other, amount: 1.. }
+                if split == payment && other == to)
+        }),
+        _ => false,
+    };
+    if !(position + 1..journal.len()).any(is_remedy) {
+        return matches!(
+            journal[position].status,
+            InvoiceStatus::Paid | InvoiceStatus::Cancelled | InvoiceStatus::Review
+        );
+    }
+    let reading = Reading::new(journal, book.currency, |other| {
+        other < position || (other > position && is_remedy(other))
+    });
+    reading.sums(returned).balance.due == 0
 }
 
 /// Returns both sums while those of an earlier release differ from today's, and no operator has
@@ -260,9 +286,8 @@ fn entry_questions(
         let is_unclear = (sums.row.iter()).any(|row| row.unclear.contains(line.id()));
         let is_late_for_cancellation = book.cancellation.is_some_and(|cancellation| {
             line.is_from_outside()
-                && line.position > cancellation.position
-                && line.at().map(WallTime::second) < cancellation.at.map(WallTime::second)
-                && !(cancellation.by_row || line.is_kept)
+                && cancellation.has_missed(line)
+                && !line.is_kept
                 && sums.balance.to_refund > 0
         });
         doubt_that_matters(reading, sums, returned, line)

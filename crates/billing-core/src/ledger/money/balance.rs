@@ -42,7 +42,9 @@ pub(crate) struct Sums {
 impl Sums {
     /// The part of the whole debt that no money covers.
     pub fn lacking(&self) -> u64 {
-        self.whole.saturating_sub(self.covered)
+        self.whole
+            .saturating_sub(self.covered)
+            .max(self.balance.due)
     }
 
     /// The money above the least that is owed. Unlike the sum to refund, it includes payments that
@@ -75,7 +77,8 @@ impl Reading {
         let credited: u64 = book.credit_notes().map(|note| note.amount).sum();
         let paid: u64 = book.payments().map(Line::worth).sum();
         let refunded: u64 = book.payments().map(|payment| payment.refunded).sum();
-        let covered = paid.saturating_sub(book.refunds().map(|refund| returned.by(refund)).sum());
+        let given_back: u64 = book.refunds().map(|refund| returned.by(refund)).sum();
+        let covered = paid.saturating_sub(given_back);
         let kept = book
             .cancellation
             .map(|cancellation| kept_by(book, cancellation, returned));
@@ -94,7 +97,13 @@ impl Reading {
         // An accepted sum never makes more due than the invoice or its row does.
         let is_closed = row.as_ref().is_some_and(|row| row.is_closed);
         let collectable = if is_closed { 0 } else { least.min(whole) };
-        let uncovered = collectable.saturating_sub(covered);
+        // A bank can take back an overpayment that was refunded, so the customer has it twice. A
+        // cancellation gives that up too, and a row states its own amount.
+        let overdrawn = match (&row, kept) {
+            (None, None) => given_back.saturating_sub(paid),
+            _ => 0,
+        };
+        let uncovered = collectable.saturating_sub(covered) + overdrawn;
         let shortfall = shortfall(book, returned, whole);
         let gap = uncovered.min(shortfall);
         Sums {
@@ -126,7 +135,9 @@ fn kept_by(book: &Book, cancellation: Cancellation, returned: &Returned) -> u64 
     let kept = book
         .payments()
         .filter(|payment| is_earlier(payment) || payment.is_kept);
-    let given_back = book.refunds().filter(is_earlier);
+    let given_back = book
+        .refunds()
+        .filter(|refund| is_earlier(refund) || cancellation.has_missed(refund));
     kept.map(Line::worth)
         .sum::<u64>()
         .saturating_sub(given_back.map(|refund| returned.by(refund)).sum())

@@ -57,6 +57,8 @@ pub(crate) struct Line {
     pub is_kept: bool,
     /// For a refund: the part that has returned an overpayment, by an operator's word.
     pub explained: Option<u64>,
+    /// For a refund: the least that was a gift, by an operator's word.
+    pub sure_gift: u64,
     /// For a payment: what refunds, lost disputes and splits have taken from it.
     pub refunded: u64,
     pub lost: u64,
@@ -139,6 +141,15 @@ pub(crate) struct Cancellation {
     pub by_row: bool,
 }
 
+impl Cancellation {
+    /// Whether the entry is dated before this cancellation, and was reported after it.
+    pub fn has_missed(&self, line: &Line) -> bool {
+        line.position > self.position
+            && line.at().map(WallTime::second) < self.at.map(WallTime::second)
+            && !self.by_row
+    }
+}
+
 /// One version of the invoice's total.
 #[derive(Clone, Copy)]
 pub(crate) struct Statement {
@@ -212,6 +223,9 @@ impl Book {
             FactKind::RefundExplained { refund, returned } => {
                 self.change(refund, |line| line.explained = Some(*returned));
             }
+            FactKind::GiftConfirmed { refund, gift } => {
+                self.change(refund, |line| line.sure_gift = *gift);
+            }
             FactKind::Split {
                 payment,
                 to,
@@ -254,6 +268,7 @@ impl Book {
             is_verified: origin == Origin::Program && posting.kind != EntryKind::Transfer,
             is_kept: false,
             explained: None,
+            sure_gift: 0,
             refunded: 0,
             lost: 0,
             moved: 0,
@@ -405,6 +420,15 @@ impl Book {
             .iter()
             .filter(|line| line.kind().is_money_in() && line.position < position)
             .all(|payment| payment.changed_at < position && !is_lost_since(payment))
+    }
+
+    /// Lets the cancellation keep the payments that it has missed, as if the ledger had known them.
+    pub(super) fn keep_late_payments(&mut self) {
+        if let Some(cancellation) = self.cancellation {
+            for line in &mut self.lines {
+                line.is_kept |= line.is_from_outside() && cancellation.has_missed(line);
+            }
+        }
     }
 
     pub fn line(&self, id: &Reference) -> Option<&Line> {

@@ -383,8 +383,11 @@ impl Ledger {
         }
         let confirmed = self.fact(invoice, FactKind::Accepted { owed: None });
         let sums = invoice.account_after([confirmed]).sums;
+        // A gift has lowered the overpayment already, so the merchant keeps only what it holds.
+        let held = sums.balance.paid.saturating_sub(sums.balance.refunded);
+        let kept = sums.covered.min(held.max(sums.whole));
         // Without a sum, the invoice still follows its row. A closed row would ask again.
-        let owed = (sums.covered != sums.whole || is_about_closed_row).then_some(sums.covered);
+        let owed = (kept != sums.whole || is_about_closed_row).then_some(kept);
         self.append_facts(
             invoice,
             MoneyChangeCause::Other,
@@ -392,8 +395,11 @@ impl Ledger {
         )
     }
 
-    /// Records an operator's word that a refund was a gift, or has returned an overpayment. Refused
-    /// unless the ledger asks. A repeat changes nothing.
+    /// Records an operator's word that the part of a refund in question was a gift, or has returned
+    /// an overpayment. After a gift, a further part may be in question. Refused unless the ledger
+    /// asks. The repeat of the last answer changes nothing.
+    ///
+    /// The invoice goes on as after a correction, because the question often follows one.
     pub(super) fn explain_refund(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -415,21 +421,26 @@ impl Ledger {
             };
         };
         invoice.check_room()?;
-        let (least, most) = &account.returned;
+        let purposes = &account.purposes;
         let returned = if was_gift {
-            least.by(line)
+            purposes.below_most.by(line)
         } else {
-            most.by(line)
+            purposes.most.by(line)
         };
+        let gift = line.amount - returned;
         let what = AuditEvent::RefundExplained {
             refund: refund.clone(),
-            gift: line.amount - returned,
+            gift,
             returned,
         };
         self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
         let refund = refund.clone();
-        let explained = FactKind::RefundExplained { refund, returned };
-        self.append_facts(invoice, MoneyChangeCause::Other, [explained])
+        let answer = if was_gift && returned > purposes.least.by(line) {
+            FactKind::GiftConfirmed { refund, gift }
+        } else {
+            FactKind::RefundExplained { refund, returned }
+        };
+        self.append_facts(invoice, MoneyChangeCause::Correction, [answer])
     }
 
     /// Lets the invoice go on with the sums of today's rules. If something is due, an operator then

@@ -94,11 +94,9 @@ fn step_about_entry(account: &Account) -> Option<InvoiceNextStep> {
         Question::Uncounted => (NextStepKind::ListPayment, line.amount),
         Question::PaidBeforeCancellation => (NextStepKind::KeepOrRefund, to_refund),
         Question::RefundPurpose => {
-            let (least, most) = &account.returned;
-            (
-                NextStepKind::ExplainRefund,
-                most.by(line).abs_diff(least.by(line)),
-            )
+            let purposes = &account.purposes;
+            let unclear = purposes.most.by(line) - purposes.below_most.by(line);
+            (NextStepKind::ExplainRefund, unclear)
         }
         Question::NotSubmitted
         | Question::OtherSum

@@ -2,9 +2,8 @@
 //!
 //! A refund has returned an overpayment as far as there was one, and the rest was a gift. That
 //! matters once money is missing: a returned overpayment is owed again, and a gift never is. The
-//! provider does not say which it was, so the ledger looks at the overpayment in three ways: by the
-//! dates of the facts, as it knew them when the refund was made, and as it knew them when the
-//! refund was reported. If they disagree, both the least and the most are possible.
+//! provider does not say which it was, so the ledger looks at the overpayment from each [`Vantage`].
+//! If they disagree, each of their answers is possible.
 //!
 //! For example, a transfer of 80 overpays an invoice, the merchant refunds 80, and the transfer is
 //! then struck. By the dates the refund was a gift, but the ledger had shown an overpayment.
@@ -14,81 +13,205 @@ use super::book::{Book, Line, Returned};
 use crate::ids::WallTime;
 use crate::journal::{Fact, FactKind};
 
-/// Which end of the possible range to take.
+/// How much each refund can have returned of an overpayment.
+#[derive(Default)]
+pub(crate) struct Purposes {
+    pub least: Returned,
+    pub most: Returned,
+    /// The highest possible amount below `most`, or else `most`. An operator is asked about the
+    /// difference.
+    pub below_most: Returned,
+    /// The amount if every date is exact.
+    pub by_dates: Returned,
+}
+
+/// A way to tell which facts came before a refund.
 #[derive(Clone, Copy)]
-pub(super) enum Bound {
-    Least,
-    Most,
+enum Vantage {
+    /// As the ledger knew them when the refund was made.
+    WhenMade,
+    /// As the ledger knew them when the refund was reported.
+    WhenReported,
+    /// By their dates. Two kinds of fact have no exact date.
+    ByDates {
+        /// The provider dates a lost dispute by its opening. It was lost between then and its
+        /// report.
+        is_lost_at_opening: bool,
+        /// The merchant may have known of a split, a won dispute or a failed refund before its
+        /// date.
+        with_hindsight: bool,
+    },
 }
 
-/// Returns for each refund the least or the most that it can have returned of an overpayment. An
-/// operator's explanation replaces both.
-pub(super) fn returned(journal: &[Fact], book: &Book, bound: Bound) -> Returned {
-    let mut refunds: Vec<&Line> = book.refunds().collect();
-    refunds.sort_by_key(|refund| order_by_date(refund));
-    let mut returned = Returned::default();
-    for refund in refunds {
-        let amount = refund.explained.unwrap_or_else(|| {
-            let [by_dates, when_made, when_reported] =
-                overpayments(journal, book, refund, &returned);
-            match bound {
-                Bound::Least => by_dates.min(when_made).min(when_reported),
-                Bound::Most => by_dates.max(when_made).max(when_reported),
+/// The first one gives [`Purposes::by_dates`].
+const VANTAGES: [Vantage; 6] = [
+    Vantage::by_dates(false, false),
+    Vantage::by_dates(false, true),
+    Vantage::by_dates(true, false),
+    Vantage::by_dates(true, true),
+    Vantage::WhenMade,
+    Vantage::WhenReported,
+];
+
+impl Purposes {
+    /// An operator's explanation replaces what the facts say.
+    pub(super) fn new(journal: &[Fact], book: &Book) -> Self {
+        let mut refunds: Vec<&Line> = book.refunds().collect();
+        refunds.sort_by(|one, other| order_by_date(one).cmp(&order_by_date(other)));
+        let mut purposes = Self::default();
+        for refund in refunds {
+            let mut possible = match refund.explained {
+                Some(returned) => vec![returned],
+                None => Past {
+                    journal,
+                    book,
+                    refund,
+                }
+                .overpayments(&purposes),
+            };
+            for amount in &mut possible {
+                *amount = refund.amount.saturating_sub(refund.sure_gift).min(*amount);
             }
-        });
-        returned
-            .0
-            .push((refund.id().clone(), amount.min(refund.amount)));
+            let least = possible.iter().copied().min().unwrap_or(0);
+            let most = possible.iter().copied().max().unwrap_or(0);
+            let by_dates = possible.first().copied().unwrap_or(0);
+            let below_most = possible.into_iter().filter(|amount| *amount < most).max();
+            let id = refund.id();
+            purposes.least.0.push((id.clone(), least));
+            purposes.most.0.push((id.clone(), most));
+            purposes.by_dates.0.push((id.clone(), by_dates));
+            (purposes.below_most.0).push((id.clone(), below_most.unwrap_or(most)));
+        }
+        purposes
     }
-    returned
 }
 
-/// The overpayment before this refund, in each of the three ways.
-fn overpayments(journal: &[Fact], book: &Book, refund: &Line, earlier: &Returned) -> [u64; 3] {
-    // Money may come before its debt, and is then compared with the first statement and its row.
-    let first_debt = book.statements.first().map_or(0, |first| first.position);
-    let is_first_statement = |position: usize| {
-        position == first_debt || (position == first_debt + 1 && is_row(&journal[position]))
-    };
-    let overpayment = |is_known: &dyn Fn(usize) -> bool| {
-        let reading = Reading::new(journal, book.currency, |position| {
-            position != refund.position && (is_first_statement(position) || is_known(position))
+impl Vantage {
+    const fn by_dates(is_lost_at_opening: bool, with_hindsight: bool) -> Self {
+        Self::ByDates {
+            is_lost_at_opening,
+            with_hindsight,
+        }
+    }
+}
+
+/// The journal, as it bears on one refund.
+struct Past<'a> {
+    journal: &'a [Fact],
+    book: &'a Book,
+    refund: &'a Line,
+}
+
+/// The facts before a refund, from one vantage.
+#[derive(PartialEq, Eq)]
+struct Selection {
+    /// For each position in the journal.
+    is_earlier: Vec<bool>,
+    /// A cancellation also keeps the payments that are dated before it and were reported later.
+    keeps_late_payments: bool,
+    /// A worker reads a row only some time after it has changed. So the merchant may have lowered
+    /// it, and then refunded the difference. This is the position of the row's next report.
+    next_row: Option<usize>,
+}
+
+impl Past<'_> {
+    /// Returns the overpayments that there may have been before the refund.
+    fn overpayments(&self, earlier: &Purposes) -> Vec<u64> {
+        // Most vantages agree, and a reading is costly.
+        let mut selections = Vec::new();
+        for selection in VANTAGES.map(|vantage| self.select(vantage)) {
+            if !selections.contains(&selection) {
+                selections.push(selection);
+            }
+        }
+        let mut overpayments = Vec::new();
+        for selection in &selections {
+            let reading = self.read(selection, None);
+            let with_next_row = (selection.next_row).map(|next| self.read(selection, Some(next)));
+            let overpayment = |returned: &Returned| {
+                let excess = |reading: &Reading| reading.sums(returned).excess();
+                excess(&reading).max(with_next_row.as_ref().map_or(0, excess))
+            };
+            overpayments.push(overpayment(&earlier.by_dates));
+            if earlier.least != earlier.most {
+                overpayments.extend([&earlier.least, &earlier.most].map(overpayment));
+            }
+        }
+        overpayments
+    }
+
+    fn select(&self, vantage: Vantage) -> Selection {
+        let journal = self.journal;
+        // Money may come before its debt, and is then compared with the first statement and its row.
+        let first_debt = (self.book.statements.first()).map_or(0, |first| first.position);
+        let is_first_statement = |position: usize| {
+            position == first_debt || (position == first_debt + 1 && is_row(&journal[position]))
+        };
+        let is_earlier = |position: usize| {
+            position != self.refund.position
+                && (is_first_statement(position) || self.is_earlier(vantage, position))
+        };
+        let is_next_row =
+            |position: &usize| is_row(&journal[*position]) && !self.is_recorded_earlier(*position);
+        let is_by_dates = matches!(vantage, Vantage::ByDates { .. });
+        let is_cancellation = |fact: &Fact| matches!(fact.kind, FactKind::Cancelled { .. });
+        Selection {
+            is_earlier: (0..journal.len()).map(is_earlier).collect(),
+            keeps_late_payments: is_by_dates && journal.iter().any(is_cancellation),
+            next_row: (0..journal.len()).find(is_next_row).filter(|_| is_by_dates),
+        }
+    }
+
+    fn read(&self, selection: &Selection, next_row: Option<usize>) -> Reading {
+        let mut reading = Reading::new(self.journal, self.book.currency, |position| {
+            selection.is_earlier[position] || Some(position) == next_row
         });
-        reading.sums(earlier).excess()
-    };
-    let made = (refund.at().map(WallTime::second), refund.position);
-    let is_recorded_earlier = |position: usize| {
-        (
-            journal[position].recorded_at.map(WallTime::second),
-            position,
-        ) < made
-    };
-    let is_dated_earlier = |position: usize| match &journal[position].kind {
-        FactKind::Entry(posting) => book
-            .line(&posting.id)
-            .is_some_and(|line| order_by_date(line) < order_by_date(refund)),
-        FactKind::Debt { .. }
-        | FactKind::RowReported(_)
-        | FactKind::RowAssumed(_)
-        | FactKind::Cancelled { .. }
-        | FactKind::Requeued
-        | FactKind::RowReturned
-        | FactKind::Accepted { .. } => is_recorded_earlier(position),
-        // The other facts say what was true all along.
-        _ => true,
-    };
-    // A worker reads a row only some time after it has changed. So the merchant may have lowered
-    // it, and then refunded the difference.
-    let next_report = (0..journal.len())
-        .find(|position| is_row(&journal[*position]) && !is_recorded_earlier(*position));
-    let with_next_report = next_report.map_or(0, |next| {
-        overpayment(&|position| position == next || is_dated_earlier(position))
-    });
-    [
-        overpayment(&is_dated_earlier).max(with_next_report),
-        overpayment(&|position| position < refund.position && is_recorded_earlier(position)),
-        overpayment(&|position| position < refund.position),
-    ]
+        if selection.keeps_late_payments {
+            reading.book.keep_late_payments();
+        }
+        reading
+    }
+
+    fn is_earlier(&self, vantage: Vantage, position: usize) -> bool {
+        let is_known = position < self.refund.position;
+        let is_recorded_earlier = self.is_recorded_earlier(position);
+        let (is_lost_at_opening, with_hindsight) = match vantage {
+            Vantage::WhenMade => return is_known && is_recorded_earlier,
+            Vantage::WhenReported => return is_known,
+            Vantage::ByDates {
+                is_lost_at_opening,
+                with_hindsight,
+            } => (is_lost_at_opening, with_hindsight),
+        };
+        match &self.journal[position].kind {
+            FactKind::Entry(posting) => self.book.line(&posting.id).is_some_and(|line| {
+                let may_be_later = (line.is_dispute() && !is_lost_at_opening)
+                    || (posting.share_of.is_some() && !with_hindsight);
+                order_by_date(line) < order_by_date(self.refund)
+                    && (is_recorded_earlier || !may_be_later)
+            }),
+            FactKind::Reversed { at, .. } => {
+                with_hindsight || Some(at.second()) <= self.refund.at().map(WallTime::second)
+            }
+            FactKind::Split { .. } => with_hindsight || is_recorded_earlier,
+            FactKind::Debt { .. }
+            | FactKind::RowReported(_)
+            | FactKind::RowAssumed(_)
+            | FactKind::Cancelled { .. }
+            | FactKind::Requeued
+            | FactKind::RowReturned
+            | FactKind::Accepted { .. }
+            | FactKind::DisputeOpened(_) => is_recorded_earlier,
+            // The other facts say what was true all along.
+            _ => true,
+        }
+    }
+
+    fn is_recorded_earlier(&self, position: usize) -> bool {
+        let recorded_at = self.journal[position].recorded_at.map(WallTime::second);
+        let made_at = self.refund.at().map(WallTime::second);
+        (recorded_at, position) < (made_at, self.refund.position)
+    }
 }
 
 fn is_row(fact: &Fact) -> bool {
@@ -100,12 +223,7 @@ fn is_row(fact: &Fact) -> bool {
 
 /// Orders entries without regard to their arrival. Providers date by the second. Within one, money
 /// comes in, is refunded, and is disputed, in this order.
-fn order_by_date(line: &Line) -> impl Ord + use<> {
+fn order_by_date(line: &Line) -> impl Ord {
     let second = line.at().map(WallTime::second);
-    (
-        second,
-        line.is_dispute(),
-        line.is_refund(),
-        line.id().clone(),
-    )
+    (second, line.is_dispute(), line.is_refund(), line.id())
 }

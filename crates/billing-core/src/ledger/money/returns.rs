@@ -17,7 +17,8 @@ use crate::rejection::{Rejection, invalid};
 use crate::reply::{InvoiceStatus, Reply};
 
 impl Ledger {
-    /// Records a refund or a lost dispute, for at most what such entries have left of the payment.
+    /// Records a refund or a lost dispute. It counts for at most what such entries have left of the
+    /// payment, and an operator cannot type more.
     /// `is_old`: the ledger has only just heard of the payment, so a row may know more.
     pub(super) fn record_return(
         &mut self,
@@ -57,7 +58,10 @@ impl Ledger {
             };
         // The provider's amount stays whole, because an earlier entry may be reversed later.
         let amount = match record.amount {
-            Some(amount) if self.context.origin == Origin::Operator => amount.get().min(left),
+            Some(amount) if self.context.origin == Origin::Operator && amount.get() > left => {
+                let bound = format!("at most {left}, which is left of the payment");
+                return Err(invalid("amount_minor", bound));
+            }
             Some(amount) => amount.get().min(payment.amount),
             None => left,
         };

@@ -236,8 +236,16 @@ impl Ledger {
         });
         let gone = line.refunded + line.lost + line.moved;
         if *line.kind() == EntryKind::CreditNote && rise > 0 {
-            self.context.act.even_if_paid |= self.context.act.confirmed && line.counts;
-            self.check_credit(invoice, account, Some(rise))
+            self.context.act.even_if_paid |= line.counts;
+            self.check_credit(invoice, account, Some(rise))?;
+            let is_paid = rise > account.balance.due + account.balance.gap;
+            if is_paid && !self.context.act.confirmed && !invoice.awaits_debt() {
+                return Err(invalid(
+                    "confirmed",
+                    "true: the credit note is then above the amount due",
+                ));
+            }
+            Ok(())
         } else if left.is_some_and(|left| rise > left) {
             Err(invalid(
                 "amount_minor",
@@ -415,6 +423,10 @@ fn action_of<'a>(
         FactKind::Kept { payment } => Some((ActionKind::Keep, Some(payment), amount_of(payment))),
         FactKind::RefundExplained { refund, returned } => {
             Some((ActionKind::Answer, Some(refund), *returned))
+        }
+        FactKind::GiftConfirmed { refund, gift } => {
+            let returned = amount_of(refund).saturating_sub(*gift);
+            Some((ActionKind::Answer, Some(refund), returned))
         }
         FactKind::Confirmed { entry } if fact.origin == Origin::Operator => {
             Some((ActionKind::Answer, Some(entry), amount_of(entry)))
