@@ -273,8 +273,9 @@ impl RowHistory {
         let is_unknown_loss = |line: &Line| {
             let is_loss = match line.kind().payment() {
                 Some(payment) => {
+                    // A strike of the payment does not hide its dispute.
                     line.is_dispute()
-                        && line.counts
+                        && line.void.is_none()
                         && self.lists(payment)
                         && !self.lists(line.id())
                 }
