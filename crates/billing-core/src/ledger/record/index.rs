@@ -19,6 +19,10 @@ use crate::recent::RecentSet;
 use crate::reply::{AttemptState, InvoiceStatus};
 use crate::table::hash_bytes;
 
+/// A fact has about 300 bytes at most, so this many take the room of one attempt in an archived
+/// record.
+const FACTS_PER_ATTEMPT: usize = 5;
+
 /// Derived from the records, so that no read has to go through all of them.
 #[derive(Clone, Default)]
 pub(crate) struct Index {
@@ -257,7 +261,7 @@ impl Invoice {
             .sum::<usize>();
         let declines =
             (self.extension.suspended.as_ref()).map_or(0, |before| before.declines.len());
-        self.attempts.len() + declines <= ARCHIVED_ATTEMPTS_MAX
+        self.attempts.len() + declines + facts / FACTS_PER_ATTEMPT <= ARCHIVED_ATTEMPTS_MAX
             && facts <= ARCHIVED_FACTS_MAX
             && entries + counted + payers + kept <= ARCHIVED_ATTEMPTS_MAX
             && self.charges.len() + struck <= ARCHIVED_ATTEMPTS_MAX
