@@ -7,5 +7,6 @@
     reason = "a test: it reads released data, and runs xz"
 )]
 
+mod conversion;
 mod logs;
 mod replica;

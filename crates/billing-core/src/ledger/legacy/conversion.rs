@@ -61,6 +61,7 @@ impl Invoice {
     pub(crate) fn convert_to_journal(&mut self) {
         let journal = self.first_journal();
         let stated = self.stated();
+        let may_have_failed = self.may_have_failed();
         let extension = &mut self.extension;
         extension.journal = Some(journal);
         extension.stated = stated;
@@ -69,16 +70,36 @@ impl Invoice {
         extension.gap = None;
         extension.kept_payments = None;
         if let Some(sharing) = &mut extension.sharing {
+            sharing.was_failed = false;
             for offer in &mut sharing.offered {
                 offer.shares.clear();
             }
-            if std::mem::take(&mut sharing.was_failed) {
-                extension.suspended = Some(Box::new(SuspendedSchedule {
-                    was_failed: true,
-                    ..SuspendedSchedule::default()
-                }));
-            }
         }
+        if may_have_failed {
+            extension.suspended = Some(Box::new(SuspendedSchedule {
+                was_failed: true,
+                ..SuspendedSchedule::default()
+            }));
+        }
+    }
+
+    /// Whether only an operator may charge this closed invoice again after an undo. An earlier
+    /// release has not kept its retry schedule, so a decline may have been the last one allowed.
+    fn may_have_failed(&self) -> bool {
+        let sharing = self.extension.sharing.as_ref();
+        let newest = self
+            .attempts
+            .iter()
+            .rfind(|attempt| attempt.terms.is_some());
+        let decline = newest.and_then(|attempt| attempt.decline.as_ref());
+        let is_declined = match self.phase {
+            Phase::Ready | Phase::Failed => false,
+            Phase::Review(_) => {
+                decline.is_some_and(|decline| !decline.retryable) && self.retries > 0
+            }
+            Phase::Paid | Phase::Cancelled => decline.is_some(),
+        };
+        is_declined || sharing.is_some_and(|sharing| sharing.was_failed)
     }
 
     /// Returns the journal that says what this record's older fields say.
@@ -132,6 +153,11 @@ impl Invoice {
             journal.extend(row.map(fact));
         }
         journal.extend(entries.iter().filter_map(question_fact));
+        // The record has only the newest version of its debt and of its row.
+        let is_corrected = self.stated().is_some_and(|stated| stated.revision > 1);
+        if is_corrected || self.extension.row.is_some() {
+            journal.extend(entries.iter().filter_map(refund_fact));
+        }
 
         let old = self.sums_v4().balance;
         let new = Account::new(&journal, self.currency()).balance;
@@ -166,12 +192,17 @@ impl Invoice {
                 .or_else(|| self.number_of_struck(entry)),
             share_of: self.split_from_v4(&entry.id),
         };
-        // After a loss, only an operator charges again, unless one has done so.
-        let status = match self.phase {
-            Phase::Ready => InvoiceStatus::Pending,
-            _ => InvoiceStatus::Review,
-        };
-        fact_while(status, FactKind::Entry(Box::new(posting)))
+        fact_while(self.status_at_loss(), FactKind::Entry(Box::new(posting)))
+    }
+
+    /// Returns the status that a dispute or a strike is taken to have met. After a loss in REVIEW,
+    /// only an operator charges again. If workers are charging the invoice, one has allowed that.
+    fn status_at_loss(&self) -> InvoiceStatus {
+        if self.phase == Phase::Ready {
+            InvoiceStatus::Pending
+        } else {
+            InvoiceStatus::Review
+        }
     }
 
     /// Returns the strike of an entry. A payment that its disputes have struck needs none.
@@ -180,7 +211,7 @@ impl Invoice {
             && self.taken_from_v4(entries, entry).1 == self.amount_of_v4(entry).max(1);
         // A row includes a strike unless the invoice was PAID.
         let status = if entry.loss_counted {
-            InvoiceStatus::Pending
+            self.status_at_loss()
         } else {
             InvoiceStatus::Paid
         };
@@ -215,6 +246,15 @@ impl Invoice {
             .take_while(|entry| !entry.kind.is_money_in());
         count + others.count()
     }
+}
+
+/// Returns the part of a refund that the earlier release took for a returned overpayment.
+fn refund_fact(entry: &Entry) -> Option<Fact> {
+    let assumed = FactKind::RefundAssumed {
+        refund: entry.id.clone(),
+        returned: entry.excess,
+    };
+    (entry.excess > 0).then(|| fact(assumed))
 }
 
 /// Returns the entry's question as a doubt, or else that the row includes this dispute.

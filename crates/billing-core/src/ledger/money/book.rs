@@ -57,6 +57,8 @@ pub(crate) struct Line {
     pub is_kept: bool,
     /// For a refund: the part that has returned an overpayment, by an operator's word.
     pub explained: Option<u64>,
+    /// The same by the rules of an earlier release: see [`FactKind::RefundAssumed`].
+    pub assumed: Option<u64>,
     /// For a payment: what refunds, lost disputes and splits have taken from it.
     pub refunded: u64,
     pub lost: u64,
@@ -212,6 +214,9 @@ impl Book {
             FactKind::RefundExplained { refund, returned } => {
                 self.change(refund, |line| line.explained = Some(*returned));
             }
+            FactKind::RefundAssumed { refund, returned } => {
+                self.change(refund, |line| line.assumed = Some(*returned));
+            }
             FactKind::Split {
                 payment,
                 to,
@@ -254,6 +259,7 @@ impl Book {
             is_verified: origin == Origin::Program && posting.kind != EntryKind::Transfer,
             is_kept: false,
             explained: None,
+            assumed: None,
             refunded: 0,
             lost: 0,
             moved: 0,

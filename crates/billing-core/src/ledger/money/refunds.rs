@@ -31,9 +31,10 @@ pub(super) fn returned(journal: &[Fact], book: &Book, bound: Bound) -> Returned 
         let amount = refund.explained.unwrap_or_else(|| {
             let [by_dates, when_made, when_reported] =
                 overpayments(journal, book, refund, &returned);
+            let assumed = refund.assumed.unwrap_or(by_dates);
             match bound {
-                Bound::Least => by_dates.min(when_made).min(when_reported),
-                Bound::Most => by_dates.max(when_made).max(when_reported),
+                Bound::Least => by_dates.min(when_made).min(when_reported).min(assumed),
+                Bound::Most => by_dates.max(when_made).max(when_reported).max(assumed),
             }
         });
         returned
@@ -57,8 +58,11 @@ fn overpayments(journal: &[Fact], book: &Book, refund: &Line, earlier: &Returned
         reading.sums(earlier).excess()
     };
     let made_at = refund.at().map(WallTime::second);
-    let is_recorded_earlier =
-        |position: usize| journal[position].recorded_at.map(WallTime::second) <= made_at;
+    let is_recorded_earlier = |position: usize| match journal[position].recorded_at {
+        Some(recorded_at) => Some(recorded_at.second()) <= made_at,
+        // An earlier release has kept only the order.
+        None => position < refund.position,
+    };
     // A worker reads a row only some time after it has changed.
     let next_report = (0..journal.len())
         .find(|position| is_row(&journal[*position]) && !is_recorded_earlier(*position));
