@@ -59,6 +59,8 @@ pub(crate) struct Line {
     pub explained: Option<u64>,
     /// For a refund: the least that was a gift, by an operator's word.
     pub sure_gift: u64,
+    /// For a refund: see [`FactKind::RefundAssumed`].
+    pub assumed: Option<u64>,
     /// For a payment: what refunds, lost disputes and splits have taken from it.
     pub refunded: u64,
     pub lost: u64,
@@ -226,6 +228,9 @@ impl Book {
             FactKind::GiftConfirmed { refund, gift } => {
                 self.change(refund, |line| line.sure_gift = *gift);
             }
+            FactKind::RefundAssumed { refund, returned } => {
+                self.change(refund, |line| line.assumed = Some(*returned));
+            }
             FactKind::Split {
                 payment,
                 to,
@@ -269,6 +274,7 @@ impl Book {
             is_kept: false,
             explained: None,
             sure_gift: 0,
+            assumed: None,
             refunded: 0,
             lost: 0,
             moved: 0,

@@ -137,6 +137,7 @@ impl Past<'_> {
                 overpayments.extend([&earlier.least, &earlier.most].map(overpayment));
             }
         }
+        overpayments.extend(self.refund.assumed);
         overpayments
     }
 
@@ -210,7 +211,8 @@ impl Past<'_> {
     fn is_recorded_earlier(&self, position: usize) -> bool {
         let recorded_at = self.journal[position].recorded_at.map(WallTime::second);
         let made_at = self.refund.at().map(WallTime::second);
-        (recorded_at, position) < (made_at, self.refund.position)
+        // An earlier release has kept only the order of its facts.
+        (recorded_at.or(made_at), position) < (made_at, self.refund.position)
     }
 }
 
