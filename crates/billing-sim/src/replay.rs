@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use billing_core::{
-    AuditEvent, AuditRecord, ClusterTime, IdempotencyKey, InvoiceId, ObjectId, SessionId,
+    ActionKind, AuditEvent, AuditRecord, ClusterTime, EntryKind, IdempotencyKey, InvoiceId,
+    ObjectId, SessionId,
 };
 
 use crate::clock::true_wall_ms;
@@ -66,7 +67,18 @@ pub struct Invoice {
     pub lease: Option<Lease>,
     pub attempt: Option<Attempt>,
     pub object: Option<ObjectId>,
+    /// The payments and transfers that count.
     pub charges: Vec<String>,
+    /// The payments and transfers that no longer count. An undo, a correction or a won dispute can
+    /// bring one back.
+    struck: Vec<String>,
+    /// The payment of each lost dispute, by the dispute's id.
+    disputed: BTreeMap<String, String>,
+    /// When an operator has last undone or corrected something.
+    mended_at: Option<ClusterTime>,
+    /// When an undo or a correction has reopened the invoice. An operator's retry or requeue clears
+    /// it.
+    pub reopened_by_undo_at: Option<ClusterTime>,
     /// PAID, FAILED, REVIEW or CANCELLED: no lease is granted.
     pub closed: bool,
 }
@@ -78,6 +90,13 @@ impl Invoice {
         let is_paid =
             |object: &ObjectId| self.charges.iter().any(|charge| charge == object.as_str());
         self.object.as_ref().filter(|object| !is_paid(object))
+    }
+
+    /// Lets a struck payment count again. `entry` is that payment, or its lost dispute.
+    fn count_again(&mut self, entry: &str) {
+        let payment = self.disputed.get(entry).map_or(entry, String::as_str);
+        let returning = self.struck.extract_if(.., |struck| struck == payment);
+        self.charges.extend(returning);
     }
 }
 
@@ -210,12 +229,30 @@ impl Replay {
                 invoice.charges.push(reference.as_str().to_owned())
             }
             AuditEvent::PaymentStruck { reference, .. } => {
-                invoice
-                    .charges
-                    .retain(|charge| charge != reference.as_str());
+                let gone = (invoice.charges).extract_if(.., |charge| charge == reference.as_str());
+                invoice.struck.extend(gone);
                 invoice
                     .object
                     .take_if(|object| object.as_str() == reference.as_str());
+            }
+            AuditEvent::EntryRecorded {
+                id,
+                kind: EntryKind::Dispute { payment },
+                ..
+            } => {
+                invoice.disputed.insert(id.to_string(), payment.to_string());
+            }
+            AuditEvent::DisputeWon { id } => invoice.count_again(id.as_str()),
+            // The records that follow say which payment has gone, and give the new status.
+            AuditEvent::Undone { action, entry, .. } => {
+                invoice.mended_at = Some(record.at);
+                if let (ActionKind::Strike | ActionKind::Dispute, Some(entry)) = (action, entry) {
+                    invoice.count_again(entry.as_str());
+                }
+            }
+            AuditEvent::EntryCorrected { id, .. } => {
+                invoice.mended_at = Some(record.at);
+                invoice.count_again(id.as_str());
             }
             AuditEvent::Declined { proven: true, .. }
             | AuditEvent::NotCharged { proven: true, .. }
@@ -246,11 +283,13 @@ impl Replay {
                     attempt.withdrawn = true;
                 }
             }
-            AuditEvent::Requeued { .. }
-            | AuditEvent::ChargeRequested
-            | AuditEvent::DebtTakenBack => {
+            AuditEvent::Requeued { .. } => {
+                let is_by_undo = invoice.mended_at == Some(record.at);
+                invoice.reopened_by_undo_at = is_by_undo.then_some(record.at);
                 invoice.closed = false;
             }
+            AuditEvent::RetriedNow { .. } => invoice.reopened_by_undo_at = None,
+            AuditEvent::ChargeRequested | AuditEvent::DebtTakenBack => invoice.closed = false,
             AuditEvent::CustomerAttemptOpened => {
                 invoice.attempt = begun;
                 invoice.closed = false;
@@ -261,7 +300,6 @@ impl Replay {
             | AuditEvent::Unknown { .. }
             | AuditEvent::WaitingEnded
             | AuditEvent::Postponed { .. }
-            | AuditEvent::RetriedNow { .. }
             | AuditEvent::Corrected { .. }
             | AuditEvent::Submitted { .. }
             | AuditEvent::Bootstrapped { .. }
@@ -275,9 +313,6 @@ impl Replay {
             | AuditEvent::UpgradeFinished { .. }
             | AuditEvent::EntryRecorded { .. }
             | AuditEvent::DisputeOpened { .. }
-            | AuditEvent::DisputeWon { .. }
-            | AuditEvent::Undone { .. }
-            | AuditEvent::EntryCorrected { .. }
             | AuditEvent::RefundExplained { .. }
             | AuditEvent::NewRulesAccepted
             | AuditEvent::PaymentSplit { .. }

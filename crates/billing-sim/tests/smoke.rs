@@ -81,8 +81,8 @@ fn clients_can_believe_what_they_are_told_about_leases() -> Result<()> {
 fn every_kind_of_event_occurs_in_the_shop() -> Result<()> {
     /// These had all kinds together. When a change gives them other events, more seeds follow.
     const SEEDS: [u64; 8] = [18, 10, 3023, 1, 3019, 12, 3008, 5];
-    /// Few seeds leave an invoice undisturbed.
-    const UNDISTURBED: (&str, u64) = ("shop_stories", 45);
+    /// Few seeds leave an invoice undisturbed, or have the rarer undos and questions.
+    const STORIES: [u64; 5] = [45, 60, 61, 62, 63];
     let folder = tempfile::tempdir()?;
     let mut counts = BTreeMap::<String, u64>::new();
     let trace = folder.path().join("trace");
@@ -92,7 +92,7 @@ fn every_kind_of_event_occurs_in_the_shop() -> Result<()> {
         .map(|seed| ("shop", seed))
         .collect();
     // After the first seed, which names all kinds.
-    runs.insert(1, UNDISTURBED);
+    runs.splice(1..1, STORIES.map(|story| ("shop_stories", story)));
     for (scenario, seed) in runs {
         let output = Command::new(env!("CARGO_BIN_EXE_billing-sim"))
             .args(["run", scenario, "--seed", &seed.to_string(), "--trace"])

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Context;
+use billing_core::AuditEvent;
 use clap::{Parser, Subcommand};
 
 use crate::properties::BrokenProperty;
@@ -171,8 +172,13 @@ fn run_seed(run: &Run) -> anyhow::Result<bool> {
         }
         eprintln!("broken: {property}\n{repeat}");
     }
+    let undos = world
+        .records()
+        .iter()
+        .filter(|seen| matches!(seen.record.what, AuditEvent::Undone { .. }))
+        .count();
     println!(
-        "scenario={} seed={} simulated_ms={} events={}{} trace={}",
+        "scenario={} seed={} simulated_ms={} events={} undos={undos}{} trace={}",
         scenario.name,
         run.seed,
         world.elapsed().as_millis(),

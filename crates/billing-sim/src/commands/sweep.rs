@@ -28,6 +28,7 @@ pub struct RunResult {
 #[derive(Default)]
 struct Totals {
     simulated: Duration,
+    undos: u64,
     exemptions: BTreeMap<String, u64>,
 }
 
@@ -40,6 +41,8 @@ impl Totals {
             let number = number.parse().unwrap_or(0);
             if let Some(name) = key.strip_prefix("exempt.") {
                 *self.exemptions.entry(name.to_owned()).or_default() += number;
+            } else if key == "undos" {
+                self.undos += number;
             } else if key == "simulated_ms" {
                 self.simulated += Duration::from_millis(number);
             }
@@ -237,13 +240,14 @@ impl Sweep {
         done.values().for_each(|line| totals.add(line));
         let wall = began.elapsed().as_secs_f64().max(0.001);
         println!(
-            "scenario={} seeds={} resumed={} simulated_h={:.2} simulated_s_per_wall_s={:.1} wall_s={:.0}{} failures={}{}",
+            "scenario={} seeds={} resumed={} simulated_h={:.2} simulated_s_per_wall_s={:.1} wall_s={:.0} undos={}{} failures={}{}",
             self.scenario,
             ran + done.len() as u64,
             done.len(),
             totals.simulated.as_secs_f64() / 3_600.0,
             simulated.as_secs_f64() / wall,
             wall,
+            totals.undos,
             exemption_pairs(&totals.exemptions),
             failed.len(),
             if failed.is_empty() {

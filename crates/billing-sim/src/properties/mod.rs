@@ -25,6 +25,7 @@ pub mod stale_token_refused;
 #[cfg(test)]
 mod tests;
 pub mod tokens_grow;
+pub mod undo_waits;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -155,6 +156,7 @@ pub fn all() -> Vec<NamedProperty> {
         named::<tokens_grow::TokensGrow>("tokens_grow"),
         named::<one_holder::OneHolder>("one_holder"),
         named::<one_open_attempt::OneOpenAttempt>("one_open_attempt"),
+        named::<undo_waits::UndoWaits>("undo_waits"),
         named::<stale_token_refused::StaleTokenRefused>("stale_token_refused"),
         named::<doubt_needs_evidence::DoubtNeedsEvidence>("doubt_needs_evidence"),
         named::<issued_keys_only::IssuedKeysOnly>("issued_keys_only"),

@@ -122,6 +122,30 @@ fn a_token_that_does_not_grow_is_reported() {
     check_report(|| tokens_grow::TokensGrow, &log(6), &log(5));
 }
 
+/// A PAID invoice is reopened by an undo at 1 s.
+fn reopened_by_undo() -> Log {
+    let undone = AuditEvent::Undone {
+        action: billing_core::ActionKind::Transfer,
+        entry: None,
+        reason: None,
+    };
+    Log::held(5)
+        .then(1, 0, AuditEvent::Paid)
+        .then(1_000, 0, undone)
+        .then(1_000, 0, AuditEvent::Requeued { reason: None })
+}
+
+#[test]
+fn an_attempt_within_an_hour_of_an_undo_is_reported() {
+    let begun_at = |at_ms| reopened_by_undo().then(at_ms, 5, AuditEvent::Begun);
+    let early = begun_at(3_600_999);
+    check_report(|| undo_waits::UndoWaits, &begun_at(3_601_000), &early);
+    let retried = reopened_by_undo()
+        .then(2_000, 0, AuditEvent::RetriedNow { reason: None })
+        .then(3_000, 5, AuditEvent::Begun);
+    check_report(|| undo_waits::UndoWaits, &retried, &early);
+}
+
 #[test]
 fn a_grant_beside_another_lease_is_reported() {
     let whole = Log::held(5).then(1, 5, released()).then(2, 6, acquired());

@@ -6,14 +6,12 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
 use billing_client::v1::{self, EntryKind, NextStepKind};
-use billing_core::{AttemptNumber, IdempotencyKey, InvoiceId, LedgerId};
 use billing_worker::reconcile::{Finding, OperatorStep};
 
 use super::debt::Way;
 use super::operator::Request;
 use super::state::{Shop, VISIT};
 use super::table::Table;
-use crate::machines::node::LEDGER;
 use crate::properties::broken;
 
 /// One session of the operator, who takes no step twice in it.
@@ -124,6 +122,14 @@ impl InvoiceReview<'_, '_> {
         let excess = truth.excess_over(truth.price);
         match step.kind() {
             NextStepKind::Refund => self.refund(entry, amount)?,
+            NextStepKind::KeepOrRefund if excess == 0 => self.confirm(entry)?,
+            NextStepKind::KeepOrRefund => self.refund(entry, amount.min(excess))?,
+            NextStepKind::ExplainRefund => self.ask(Request::ExplainRefund {
+                id: entry.clone(),
+                was_gift: self.shop.debts[debt].gift_ids.contains(entry),
+            }),
+            // The bank decides later, and a new step follows.
+            NextStepKind::AwaitDispute => {}
             NextStepKind::ConfirmOrStrike if excess == 0 => self.confirm(entry)?,
             NextStepKind::ConfirmOrStrike if excess < amount => self.refund(entry, excess)?,
             NextStepKind::ConfirmOrStrike => {
@@ -209,24 +215,9 @@ impl InvoiceReview<'_, '_> {
         self.shop.ask(self.debt, request);
     }
 
-    /// `billingctl charge resolve --charged`, which uses the invoice's newest key, or else its
-    /// first.
+    /// `billingctl charge resolve --charged`.
     fn confirm(&mut self, entry: &str) -> Result<()> {
-        let id = &self.shop.debts[self.debt].id;
-        let key = self
-            .shop
-            .world
-            .records()
-            .iter()
-            .filter(|record| record.is_of(id))
-            .flat_map(|record| &record.record.key)
-            .max_by_key(|key| key.number);
-        let first = IdempotencyKey {
-            ledger: LedgerId::new(LEDGER)?,
-            number: AttemptNumber::FIRST,
-            invoice: InvoiceId::new(id)?,
-        };
-        let key = key.unwrap_or(&first).to_string();
+        let key = self.shop.newest_key(self.debt)?;
         let entry = entry.to_owned();
         self.ask(Request::Confirm { key, entry });
         Ok(())

@@ -27,6 +27,8 @@ pub struct Payment {
     pub by_debit: bool,
     pub refunded: u64,
     pub disputed: bool,
+    /// The ids of its disputes that the bank has not decided yet.
+    pub open_disputes: Vec<String>,
     /// What the bank took back for good.
     pub lost: u64,
 }
@@ -112,6 +114,11 @@ fn payment(intent: &Value, parts: &[&Value]) -> Payment {
         by_debit: parts.iter().any(is_debit),
         refunded: sum("refund", "succeeded"),
         disputed: parts.iter().any(|part| part["object"] == "dispute"),
+        open_disputes: parts
+            .iter()
+            .filter(|part| part["object"] == "dispute" && part["status"] == "under_review")
+            .map(|dispute| text(&dispute["id"]).to_owned())
+            .collect(),
         lost: sum("dispute", "lost"),
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use billing_core::{AuditEvent, EntryKind, Evidence};
+use billing_core::{ActionKind, AuditEvent, EntryKind, Evidence};
 use billing_gate::Payer;
 
 use super::books::{Payment, Payments};
@@ -83,6 +83,10 @@ pub struct Debt {
     /// The sum of goodwill refunds: those for which there was no overpayment. billingd may or may
     /// not set a later overpayment off against them.
     pub gifts: u64,
+    /// The refunds of which at least a part was such a gift.
+    pub gift_ids: BTreeSet<String>,
+    /// The operator has made a mistake on the invoice, or on the customer's other one.
+    pub had_mistake: bool,
     /// Each change of [`DebtSums::chargeable`], with its time.
     pub history: Vec<(Duration, u64)>,
 }
@@ -314,6 +318,14 @@ impl Debt {
             match &seen.record.what {
                 AuditEvent::PaymentStruck { reference, .. } => {
                     recorded.remove(reference.as_str());
+                }
+                AuditEvent::Undone {
+                    action: ActionKind::Strike,
+                    entry: Some(id),
+                    ..
+                }
+                | AuditEvent::EntryCorrected { id, .. } => {
+                    recorded.insert(id.to_string());
                 }
                 // The operator refunds a transfer only if it was not owed.
                 AuditEvent::EntryRecorded {

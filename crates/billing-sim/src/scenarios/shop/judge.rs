@@ -301,6 +301,19 @@ impl Ending<'_> {
                 self.was_lost || self.was_cancelled_early || is_too_large
             }
             NextStepKind::RecordLostEntries => self.was_lost,
+            NextStepKind::KeepOrRefund => {
+                let is_outside = payment.map_or(debt.transfers.contains_key(id), |paid| !paid.ours);
+                is_outside && (self.truth.cancelled || debt.closed_with.is_some())
+            }
+            // Without an overpayment, real or typed, every refund was a gift.
+            NextStepKind::ExplainRefund => {
+                self.truth.refunded > 0 && (debt.overpaid_most > 0 || debt.had_mistake)
+            }
+            NextStepKind::AwaitDispute => {
+                (self.payments.of(&debt.id)).any(|payment| payment.open_disputes.contains(id))
+            }
+            // No run has an upgrade.
+            NextStepKind::AcceptNewRules => false,
             // Stripe can always say how an attempt has ended.
             _ => false,
         };
@@ -328,9 +341,14 @@ impl Ending<'_> {
     fn refund_is_owed(&self) -> Option<String> {
         let given_back = self.truth.refunded.saturating_sub(self.debt.gifts);
         let most = (self.truth.paid).saturating_sub(self.truth.price_least + given_back);
+        let about_excess = [
+            NextStepKind::Refund,
+            NextStepKind::KeepOrRefund,
+            NextStepKind::AwaitDispute,
+        ];
         let named = self
             .step()
-            .filter(|step| step.kind() == NextStepKind::Refund)
+            .filter(|step| about_excess.contains(&step.kind()))
             .map_or(0, |step| step.amount_minor)
             .max(self.balance().to_refund_minor);
         let is_final = [InvoiceStatus::Paid, InvoiceStatus::Cancelled].contains(&self.status());

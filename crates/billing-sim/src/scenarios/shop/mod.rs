@@ -11,6 +11,7 @@ mod application;
 mod books;
 mod debt;
 mod judge;
+mod mistakes;
 mod operator;
 mod recovery;
 mod state;
@@ -33,7 +34,7 @@ use crate::world::{World, WorldSettings};
 const VISITS: u64 = 14;
 const DEBTS_MAX: usize = 8;
 /// The trace ends with a count of each act and of these, also if it is zero.
-const COUNTED: [&str; 18] = [
+const COUNTED: [&str; 28] = [
     "answer paid",
     "answer processing",
     "answer declined",
@@ -52,6 +53,16 @@ const COUNTED: [&str; 18] = [
     "answer stated",
     "step Refund",
     "step ListPayment",
+    "step ExplainRefund",
+    "step AwaitDispute",
+    "undo Transfer",
+    "undo MarkPaid",
+    "undo CreditNote",
+    "undo Split",
+    "undo Strike",
+    "undo Keep",
+    "undo Cancellation",
+    "correction",
 ];
 
 /// The settings of the simulated world for this scenario.
@@ -144,6 +155,7 @@ fn visit(shop: &mut Shop, people: &mut OutsideActors, acts: &[Act]) -> Result<()
     let until = shop.world.elapsed() + VISIT;
     while shop.world.elapsed() < until {
         shop.step()?;
+        people.finish_mending(shop);
         let leased = shop.random.pick(&shop.just_leased);
         let debts = match leased {
             Some(debt) if shop.random.below(3) == 0 => debt..debt + 1,

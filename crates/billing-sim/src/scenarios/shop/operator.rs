@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use billing_client::v1::act_request::Action;
+use billing_client::v1::resolve_charge_request::{Charged, Word};
 use billing_client::{Client, Failure, Rejection, v1};
 use billing_core::CustomerId;
 use billing_gate::{Endpoint, Gate, GateConfig, Payers, Profile, SHIPPED, SecretKey};
@@ -23,6 +25,8 @@ use crate::world::World;
 
 /// Unlike [`BY_OPERATOR`], this reason changes no true debt.
 const AS_ADVISED: &str = "billingd has advised it";
+/// Neither does this one.
+const BY_MISTAKE: &str = "the operator has the wrong invoice";
 
 /// A request about an invoice.
 #[derive(Debug, Clone)]
@@ -64,6 +68,17 @@ pub enum Request {
     },
     CancelAsAdvised,
     RequeueAsAdvised,
+    CancelByMistake,
+    /// Gives a typed entry another amount.
+    Correct {
+        id: String,
+        amount: u64,
+    },
+    Undo(v1::UndoableAction),
+    ExplainRefund {
+        id: String,
+        was_gift: bool,
+    },
 }
 
 impl Request {
@@ -73,15 +88,27 @@ impl Request {
         Request::Record { id, kind, amount }
     }
 
-    async fn send(&self, client: &Client, invoice: &str) -> Result<(), Failure> {
-        let record = async |id: &str, kind, amount: u64, payment: &str| {
-            let mut entry = v1::RecordEntryRequest::new(invoice, id, kind);
-            entry.amount_minor = amount.cast_signed();
-            entry.currency = "USD".to_owned();
-            entry.payment_id = payment.to_owned();
-            entry.awaited = payment.is_empty().then(v1::Awaited::default);
-            client.record_entry(entry).await.map(drop)
+    /// Sends the request until the ledger has applied or refused it, and traces the answer.
+    pub async fn send_until_answered(
+        self,
+        client: Client,
+        record: RunRecord,
+        invoice: String,
+        manner: Manner,
+    ) {
+        let send = async move |client: Client| {
+            let answer = match self.send(&client, &invoice, manner).await {
+                Err(Failure::Rejected(refusal)) => refusal.to_string(),
+                sent => sent.map(|()| "done".to_owned())?,
+            };
+            record.note(format_args!("operator on {invoice}: {self:?}: {answer}"));
+            Ok(())
         };
+        until_done(client, send).await;
+    }
+
+    async fn send(&self, client: &Client, invoice: &str, manner: Manner) -> Result<(), Failure> {
+        let act = async |action| manner.act(client, action).await;
         match self {
             Request::Submit(bill) => {
                 let mut statement = v1::DebtStatement::new(bill.clone(), v1::Owner::Operator);
@@ -96,48 +123,75 @@ impl Request {
                 match client.mark_invoice_paid(invoice, reference).await {
                     Err(Failure::Rejected(
                         Rejection::NotFound { .. } | Rejection::NotSubmitted { .. },
-                    )) => record(reference, v1::EntryKind::Transfer, 0, "").await,
+                    )) => act(record(invoice, reference, v1::EntryKind::Transfer, 0, "")).await,
                     marked => marked.map(drop),
                 }
             }
-            Request::Record { id, kind, amount } => record(id, *kind, *amount, "").await,
+            Request::Record { id, kind, amount } => {
+                act(record(invoice, id, *kind, *amount, "")).await
+            }
             Request::Refunded {
                 id,
                 payment,
                 amount,
-            } => record(id, v1::EntryKind::Refund, *amount, payment).await,
-            Request::Cancel => {
-                let mut cancel =
-                    v1::CancelDebtRequest::new(invoice, BY_OPERATOR, v1::StopReason::Unspecified);
-                cancel.even_if_unknown = true;
-                client.cancel_debt(cancel).await.map(drop)
-            }
+            } => act(record(invoice, id, v1::EntryKind::Refund, *amount, payment)).await,
+            Request::Cancel => act(cancel(invoice, BY_OPERATOR, true)).await,
+            Request::CancelAsAdvised => act(cancel(invoice, AS_ADVISED, false)).await,
+            Request::CancelByMistake => act(cancel(invoice, BY_MISTAKE, false)).await,
             Request::Confirm { key, entry } => {
-                let charged = Some(v1::resolve_charge_request::Charged {
+                let charged = Charged {
                     reference: entry.clone(),
                     ..Default::default()
-                });
-                client
-                    .resolve_charge(invoice, key, charged, AS_ADVISED)
-                    .await
-                    .map(drop)
+                };
+                let resolve = v1::ResolveChargeRequest {
+                    invoice_id: invoice.to_owned(),
+                    idempotency_key: key.clone(),
+                    word: Some(Word::Charged(charged)),
+                    evidence: AS_ADVISED.to_owned(),
+                };
+                act(Action::Resolve(resolve)).await
             }
-            Request::Strike(id) => client
-                .strike_payment(invoice, id, AS_ADVISED)
-                .await
-                .map(drop),
+            Request::Strike(id) => {
+                let strike = v1::StrikePaymentRequest {
+                    invoice_id: invoice.to_owned(),
+                    reference: id.clone(),
+                    evidence: AS_ADVISED.to_owned(),
+                };
+                act(Action::Strike(strike)).await
+            }
             Request::Counted(id) => client.count_payment(invoice, id).await.map(drop),
             Request::Split {
                 payment,
                 to,
                 amount,
             } => {
-                let split =
-                    v1::SplitPaymentRequest::new(invoice, payment, to, amount.cast_signed());
-                client.split_payment(split).await.map(drop)
+                let mut split = v1::SplitAction::default();
+                split.invoice_id = invoice.to_owned();
+                split.entry_id = payment.clone();
+                split.to_invoice_id = to.clone();
+                split.amount_minor = amount.cast_signed();
+                act(Action::Split(split)).await
             }
-            Request::CancelAsAdvised => {
-                client.withdraw_invoice(invoice, AS_ADVISED).await.map(drop)
+            Request::Correct { id, amount } => {
+                let mut correct = v1::CorrectAction::default();
+                correct.invoice_id = invoice.to_owned();
+                correct.entry_id = id.clone();
+                correct.amount_minor = amount.cast_signed();
+                act(Action::Correct(correct)).await
+            }
+            Request::Undo(action) => {
+                let mut undo = v1::UndoAction::default();
+                undo.invoice_id = invoice.to_owned();
+                undo.number = action.number;
+                undo.recorded_at = action.recorded_at;
+                act(Action::Undo(undo)).await
+            }
+            Request::ExplainRefund { id, was_gift } => {
+                let mut explain = v1::ExplainRefundAction::default();
+                explain.invoice_id = invoice.to_owned();
+                explain.entry_id = id.clone();
+                explain.was_gift = *was_gift;
+                act(Action::ExplainRefund(explain)).await
             }
             Request::RequeueAsAdvised => {
                 client.requeue_invoice(invoice, AS_ADVISED).await.map(drop)
@@ -145,6 +199,59 @@ impl Request {
             Request::Requeue => client.requeue_invoice(invoice, BY_OPERATOR).await.map(drop),
             Request::Retry => client.retry_invoice(invoice, BY_OPERATOR).await.map(drop),
             Request::ForceRelease => client.force_release(invoice, BY_OPERATOR).await.map(drop),
+        }
+    }
+}
+
+/// Builds the action that records a typed entry. `payment` is empty unless the entry is a refund.
+fn record(invoice: &str, id: &str, kind: v1::EntryKind, amount: u64, payment: &str) -> Action {
+    let mut entry = v1::RecordEntryRequest::new(invoice, id, kind);
+    entry.amount_minor = amount.cast_signed();
+    entry.currency = "USD".to_owned();
+    entry.payment_id = payment.to_owned();
+    entry.awaited = payment.is_empty().then(v1::Awaited::default);
+    let mut record = v1::RecordAction::default();
+    record.entry = Some(entry);
+    Action::Record(record)
+}
+
+fn cancel(invoice: &str, reason: &str, even_if_unknown: bool) -> Action {
+    let mut cancel = v1::CancelAction::default();
+    cancel.invoice_id = invoice.to_owned();
+    cancel.reason = reason.to_owned();
+    cancel.even_if_unknown = even_if_unknown;
+    Action::Cancel(cancel)
+}
+
+/// How the operator sends an action on money.
+#[derive(Debug, Clone, Copy)]
+pub struct Manner {
+    /// The version of the journal that the operator has seen, as a form of the web UI names it.
+    pub version: Option<u32>,
+    /// The operator says yes if the ledger asks first, but never brings a void entry back.
+    pub confirms: bool,
+}
+
+impl Manner {
+    /// A command that the operator has just typed.
+    pub const COMMAND: Manner = Manner {
+        version: None,
+        confirms: true,
+    };
+
+    async fn act(self, client: &Client, action: Action) -> Result<(), Failure> {
+        let confirms = self.confirms && !matches!(action, Action::Record(_));
+        let mut request = v1::ActRequest::default();
+        request.version = self.version;
+        request.action = Some(action);
+        match client.act(request.clone()).await {
+            Err(Failure::Rejected(Rejection::InvalidArgument { field, .. }))
+                if field == "confirmed" && confirms =>
+            {
+                request.confirmed = true;
+                client.act(request).await.map(drop)
+            }
+            answer => answer.map(drop),
         }
     }
 }
@@ -204,15 +311,8 @@ impl Operator {
         };
         self.made.push((invoice.clone(), request.clone()));
         let record = world.record.clone();
-        let send = async move |client: Client| {
-            let answer = match request.send(&client, &invoice).await {
-                Err(Failure::Rejected(refusal)) => refusal.to_string(),
-                sent => sent.map(|()| "done".to_owned())?,
-            };
-            record.note(format_args!("operator on {invoice}: {request:?}: {answer}"));
-            Ok(())
-        };
-        self.current = Some(world.start_as_operator(|client| until_done(client, send))?);
+        let send = |client| request.send_until_answered(client, record, invoice, Manner::COMMAND);
+        self.current = Some(world.start_as_operator(send)?);
         Ok(())
     }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use billing_client::v1::{self, InvoiceStatus};
-use billing_core::AuditEvent;
+use billing_core::{AttemptNumber, AuditEvent, IdempotencyKey, InvoiceId, LedgerId};
 use billing_gate::Payer;
 use billing_worker::reconcile::Finding;
 use billing_worker::reconcile::FindingKind::{BookedOnly, NotBooked, ReusedId, RowLost};
@@ -27,6 +27,7 @@ use super::judge::{ChargesWhatIsOwed, Ending, Exemption};
 use super::operator::{self, Operator, Request};
 use super::table::{Mapping, Table};
 use crate::faults::{Faults, Kind};
+use crate::machines::node::LEDGER;
 use crate::machines::webhook_sender::WebhookSender;
 use crate::machines::worker::SourceFiles;
 use crate::machines::worker_name;
@@ -236,6 +237,25 @@ impl<'w> Shop<'w> {
         self.wait_until("the operator is done", |shop| shop.operator.is_idle())
     }
 
+    /// The key with which `billingctl charge resolve` names an attempt of the debt's invoice: its
+    /// newest, or else its first.
+    pub fn newest_key(&self, debt: usize) -> Result<String> {
+        let id = &self.debts[debt].id;
+        let newest = self
+            .world
+            .records()
+            .iter()
+            .filter(|record| record.is_of(id))
+            .flat_map(|record| &record.record.key)
+            .max_by_key(|key| key.number);
+        let first = IdempotencyKey {
+            ledger: LedgerId::new(LEDGER)?,
+            number: AttemptNumber::FIRST,
+            invoice: InvoiceId::new(id)?,
+        };
+        Ok(newest.unwrap_or(&first).to_string())
+    }
+
     /// Adds `times` to the count of this kind of event.
     pub fn count(&mut self, event: &str, times: u64) {
         *self.counts.entry(event.to_owned()).or_default() += times;
@@ -313,6 +333,8 @@ impl<'w> Shop<'w> {
             undisturbed: method == "pm_card_visa" && sibling.is_none(),
             overpaid_most: 0,
             gifts: 0,
+            gift_ids: BTreeSet::new(),
+            had_mistake: false,
             history: Vec::new(),
         });
         self.publish(new)?;
@@ -497,6 +519,12 @@ impl<'w> Shop<'w> {
                 AuditEvent::Acquired { .. } => self.just_leased.push(debt),
                 AuditEvent::ObjectAttached { object } => {
                     self.attached.insert(object.to_string());
+                }
+                AuditEvent::Undone { action, .. } => {
+                    *self.counts.entry(format!("undo {action:?}")).or_default() += 1;
+                }
+                AuditEvent::EntryCorrected { .. } => {
+                    *self.counts.entry("correction".to_owned()).or_default() += 1;
                 }
                 _ => {}
             }

@@ -272,6 +272,56 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
     ]),
     // 54. The customer passes 3-D Secure on a declined payment.
     (Files, Prompt, &[Bill(ASKS), Work, Do(Act::CompleteChallenge), Work, Expect(Paid)]),
+    // 55. The operator marks the wrong invoice as paid. After the undo it waits for an hour.
+    (Files, Absent, &[
+        Bill(POOR), Work, Do(Act::NewCustomer), Do(Act::WrongMarkPaid), Work, Expect(Paid), Days(2), Work, Chores,
+        Work, Work, Expect(Pending), Charged(0), Days(1), Work, Days(1), Work, Expect(Paid), Charged(1),
+    ]),
+    // 56. billingd charges the 50 that a wrong credit note leaves, and after the undo the other 30.
+    (Files, Absent, &[
+        BillDueIn(1), Work, Part(30), Do(Act::WrongCreditNote), Work, Days(1), Work, Expect(Paid), Chores, Work,
+        Days(1), Work, Expect(Paid), Charged(2),
+    ]),
+    // 57. A transfer of 30 is typed as 60, and corrected after the charge of the rest.
+    (Files, Absent, &[
+        BillDueIn(1), Work, Part(30), Do(Act::WrongAmount), Work, Days(1), Work, Expect(Paid), Chores, Work,
+        Days(1), Work, Expect(Paid), Charged(2),
+    ]),
+    // 58. The operator strikes the payment of a row.
+    (TableWithPayments, Prompt, &[
+        Bill(VISA), Work, Do(Act::WrongStrike), Work, Work, Expect(Failed), Chores, Work, Expect(Paid), Charged(1),
+    ]),
+    // 59. The operator cancels the wrong invoice of an application. Its schedule goes on.
+    (Api, Absent, &[
+        Bill(POOR), Work, Work, Do(Act::WrongCancel), Work, Expect(Cancelled), Chores, Work, Expect(Pending),
+        Days(2), Work, Work, Declines(2),
+    ]),
+    // 60. A debit succeeds after the cancellation, and the operator keeps it by mistake.
+    (Files, Absent, &[
+        Bill(DEBIT), Work, Do(Act::Cancel), Work, Days(5), Work, Work, Expect(Review), Do(Act::WrongKeep), Work,
+        Expect(Paid), Chores, Work, Expect(Review),
+    ]),
+    // 61. The operator gives the transfer of one invoice to the customer's other one.
+    (Files, Absent, &[
+        Bill(POOR), BillAgain(POOR), Work, Do(Act::MarkPaid), Work, Expect(Paid), Do(Act::WrongSplit), Work,
+        Expect(Failed), Chores, Work, Expect(Paid),
+    ]),
+    // 62. The shop makes a gift while a wrong transfer overpays the invoice. After the undo billingd
+    // asks what the refund was for.
+    (Files, Prompt, &[
+        Bill(VISA), Work, Part(30), Do(Act::WrongTransfer), Work, Days(1), Do(Act::RefundPart), Work, Expect(Paid),
+        Chores, Work, Expect(Review), Do(Act::FollowAdvice), Expect(Paid), Charged(1),
+    ]),
+    // 63. The customer pays twice, and disputes a payment. No refund is advised until the bank decides.
+    (Files, Prompt, &[
+        Bill(ASKS), Work, Do(Act::Transfer), Do(Act::CompleteChallenge), Work, Chores, Work, Do(Act::WinDispute), Work,
+        Do(Act::FollowAdvice), Expect(Review), Chores, Work, Do(Act::FollowAdvice), Expect(Paid),
+    ]),
+    // 64. The backup has a wrong transfer on a row, and a restore loses its undo.
+    (TableWithPayments, Absent, &[
+        Bill(POOR), Work, Do(Act::WrongTransfer), Work, Backup, Chores, Work, Do(Act::RestoreBackup),
+        Do(Act::NewCustomer), Days(2), Work, Days(2), Work, Work, Expect(Paid), Charged(1),
+    ]),
 ];
 
 /// Runs the story whose number is the seed. Seed 1 is the first story, and the numbers wrap around.

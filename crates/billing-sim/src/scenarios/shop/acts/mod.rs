@@ -8,6 +8,8 @@
 //! billingd may go by. To *mend* a worker is to restart it with the correct configuration. `VISIT`
 //! is the time that workers need to scan and charge after the clock has skipped ahead.
 
+mod wrong;
+
 use anyhow::Result;
 use billing_client::v1::EntryKind;
 use billing_core::{AttemptNumber, AuditEvent};
@@ -16,6 +18,7 @@ use tokio::sync::oneshot;
 use super::advice::OperatorSession;
 use super::books::{Payment, text};
 use super::debt::{Share, Statement, Way, is_stated};
+use super::mistakes::OpenMistake;
 use super::operator::Request;
 use super::recovery::restore_cluster;
 use super::state::{SecondWorker, Shop, VISIT};
@@ -123,6 +126,54 @@ acts! {
     RestoreInHaste,
     /// The operator takes all next steps now, and not only when the shop closes.
     FollowAdvice,
+    /// This and the next acts are mistakes of the operator, who mends each as a chore.
+    WrongTransfer,
+    WrongMarkPaid,
+    WrongAmount,
+    WrongCreditNote,
+    WrongSplit,
+    WrongStrike,
+    WrongCancel,
+    WrongKeep,
+}
+
+impl Act {
+    fn is_of_the_whole_shop(self) -> bool {
+        matches!(
+            self,
+            Act::RestoreDatabase
+                | Act::Reconcile
+                | Act::Rehearse
+                | Act::StartWithoutSource
+                | Act::RestoreBackup
+                | Act::RestoreInHaste
+                | Act::FollowAdvice
+        )
+    }
+
+    /// Whether the application or the operator relies on what billingd shows of the invoice. While
+    /// a mistake stands, that is wrong.
+    fn relies_on_invoice(self) -> bool {
+        matches!(
+            self,
+            Act::ChangeCard
+                | Act::NewCustomer
+                | Act::Reopen
+                | Act::MarkPaid
+                | Act::Cancel
+                | Act::Retry
+                | Act::CallAgain
+                | Act::CallWithOtherAmount
+                | Act::PayNow
+                | Act::TryAgain
+                | Act::AddFee
+                | Act::Discount
+                | Act::LateCorrection
+                | Act::PayBoth
+                | Act::PayBothListed
+                | Act::CallForRow
+        )
+    }
 }
 
 /// The acts that use the HTTP API. They are drawn a second time, so that they are frequent in some
@@ -146,6 +197,7 @@ enum FollowUp {
         status: &'static str,
     },
     MendSecondWorker,
+    NoticeMistake,
     FirstCall {
         debt: usize,
     },
@@ -173,6 +225,8 @@ pub struct OutsideActors {
     papers: u64,
     /// The payments for two invoices. Only the operator refunds them, and no bank takes them back.
     for_both: Vec<String>,
+    /// The operator makes one mistake at a time.
+    mistake: Option<OpenMistake>,
 }
 
 impl OutsideActors {
@@ -207,20 +261,18 @@ impl OutsideActors {
     /// each debt that is in `Shop::lost`, or that billingd charged in its due second.
     pub fn act(&mut self, shop: &mut Shop, act: Act, debt: usize) -> Result<bool> {
         shop.read_books()?;
+        self.finish_mending(shop);
+        if act.relies_on_invoice() && self.has_mistake(shop, debt) {
+            return Ok(false);
+        }
+        if [Act::FollowAdvice, Act::RestoreBackup, Act::RestoreInHaste].contains(&act) {
+            self.mend_now(shop)?;
+        }
         let Some(done) = self.attempt(shop, act, debt) else {
             return Ok(false);
         };
         done?;
-        let of_the_whole_shop = matches!(
-            act,
-            Act::RestoreDatabase
-                | Act::Reconcile
-                | Act::Rehearse
-                | Act::StartWithoutSource
-                | Act::RestoreBackup
-                | Act::RestoreInHaste
-                | Act::FollowAdvice
-        );
+        let of_the_whole_shop = act.is_of_the_whole_shop();
         shop.debts[debt].undisturbed &= of_the_whole_shop;
         // Only its due date ties a row to a payment that the database has lost. A restore of the
         // ledger loses that date. So does a charge in the due second, where it looks like `now()`.
@@ -346,6 +398,14 @@ impl OutsideActors {
                 self.pay_both(shop, sibling?, debt, act == Act::PayBothListed)?
             }
             Act::FollowAdvice => follow_advice(shop),
+            Act::WrongTransfer
+            | Act::WrongMarkPaid
+            | Act::WrongAmount
+            | Act::WrongCreditNote
+            | Act::WrongSplit
+            | Act::WrongStrike
+            | Act::WrongCancel
+            | Act::WrongKeep => self.make_mistake(shop, act, debt)?,
             Act::CallWithOtherAmount => {
                 // As the first call, it would be the invoice.
                 shop.world.records().iter().find(|seen| {
@@ -412,10 +472,8 @@ impl OutsideActors {
                     0 => payment.amount,
                     excess => excess.min(payment.amount),
                 };
-                shop.debts[debt].gifts +=
-                    amount.saturating_sub(truth.excess_over(truth.price_least));
-                let form = format!("payment_intent={}&amount={amount}", payment.id);
-                post(shop, "/v1/refunds", &form)
+                let gift = amount.saturating_sub(truth.excess_over(truth.price_least));
+                refund(shop, debt, &payment.id, amount, gift)
             }
             Act::RestoreDatabase => match shop.table.as_mut()?.restore() {
                 Ok(false) => return None,
@@ -558,6 +616,7 @@ impl OutsideActors {
     pub fn close(mut self, mut shop: Shop) -> Result<()> {
         shop.fault_kinds.clear();
         shop.end_faults()?;
+        self.mend_now(&mut shop)?;
         self.do_chores(&mut shop, true)?;
         while !self.chores.is_empty() {
             shop.skip(4 * DAY, true)?;
@@ -610,7 +669,11 @@ impl OutsideActors {
                 FollowUp::UseForm { debt } => {
                     pay_in_form(shop, debt, shop.random.one_of(&IN_FORM)).transpose()?;
                 }
+                FollowUp::FirstCall { debt } if self.has_mistake(shop, debt) => {
+                    self.chores.push(FollowUp::FirstCall { debt });
+                }
                 FollowUp::FirstCall { debt } => shop.state(debt)?,
+                FollowUp::NoticeMistake => self.mistake.iter_mut().for_each(OpenMistake::notice),
                 FollowUp::MendSecondWorker => {
                     shop.start_second_worker(SecondWorker::LikeTheFirst)?
                 }
@@ -698,6 +761,18 @@ fn part_of(shop: &Shop, whole: u64) -> Option<u64> {
 
 fn post(shop: &Shop, path: &str, form: &str) -> Result<()> {
     shop.world.provider.execute("POST", path, form).map(drop)
+}
+
+/// The shop refunds `amount` of the payment. `gift` is the part for which there was no overpayment.
+fn refund(shop: &mut Shop, debt: usize, payment: &str, amount: u64, gift: u64) -> Result<()> {
+    let form = format!("payment_intent={payment}&amount={amount}");
+    let refund = shop.world.provider.execute("POST", "/v1/refunds", &form)?;
+    let debt = &mut shop.debts[debt];
+    debt.gifts += gift;
+    if gift > 0 {
+        debt.gift_ids.insert(text(&refund["id"]).to_owned());
+    }
+    Ok(())
 }
 
 fn challenge(shop: &Shop, intent: &str, completes: bool) -> Result<()> {
