@@ -7,8 +7,8 @@ use billing_client::{Begun, Client, LeaseGuard};
 use billing_core::{
     AccountId, AmountMinor, AttemptOutcome, AuditRecord, Bill, CHAIN_START, Detail, EntryKind,
     Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId,
-    OutOfBounds, ProviderId, RecordEntry, RecordMoney, Reference, Rejection, SubmitInvoice, Terms,
-    WallTime,
+    OutOfBounds, PaymentNews, ProviderId, RecordEntry, RecordMoney, Reference, Rejection,
+    ReportOnPayment, SubmitInvoice, Terms, WallTime,
 };
 use billing_proto::{Failure, convert, v1};
 use tonic::Status;
@@ -91,6 +91,11 @@ impl LedgerPort for Client {
         convert::status_from_wire(struck.await?.into()).map_err(unreadable)
     }
 
+    async fn report(&self, report: ReportOnPayment) -> Result<(), Failure> {
+        self.report_on_payment(report_request(&report)).await?;
+        Ok(())
+    }
+
     async fn attach(
         &self,
         invoice: &InvoiceId,
@@ -160,8 +165,6 @@ fn entry_request(entry: &RecordEntry) -> v1::RecordEntryRequest {
         EntryKind::Dispute { payment } => (v1::EntryKind::Dispute, Some(payment)),
     };
     let mut request = v1::RecordEntryRequest::new(entry.invoice.as_str(), entry.id.as_str(), kind);
-    // The cluster refuses an amount of this size.
-    let on_wire = |amount: AmountMinor| i64::try_from(amount.get()).unwrap_or(i64::MAX);
     request.amount_minor = entry.amount.map_or(0, on_wire);
     request.currency = entry
         .currency
@@ -183,6 +186,29 @@ fn entry_request(entry: &RecordEntry) -> v1::RecordEntryRequest {
         dispute.at = lost.at.map(convert::timestamp);
     }
     request
+}
+
+fn report_request(report: &ReportOnPayment) -> v1::ReportOnPaymentRequest {
+    let (news, entry) = match &report.news {
+        PaymentNews::IsDebit => (v1::PaymentNews::IsDebit, None),
+        PaymentNews::DisputeOpened { id, .. } => (v1::PaymentNews::DisputeOpened, Some(id)),
+        PaymentNews::DisputeWon { id } => (v1::PaymentNews::DisputeWon, Some(id)),
+        PaymentNews::RefundFailed { id } => (v1::PaymentNews::RefundFailed, Some(id)),
+        PaymentNews::Failed => (v1::PaymentNews::Failed, None),
+    };
+    let mut request =
+        v1::ReportOnPaymentRequest::new(report.invoice.as_str(), report.payment.as_str(), news);
+    request.entry_id = entry.map(Reference::to_string).unwrap_or_default();
+    if let PaymentNews::DisputeOpened { amount, .. } = report.news {
+        request.amount_minor = on_wire(amount);
+    }
+    request.at = report.at.map(convert::timestamp);
+    request
+}
+
+/// Returns `i64::MAX` for an amount that does not fit, which the cluster refuses.
+fn on_wire(amount: AmountMinor) -> i64 {
+    i64::try_from(amount.get()).unwrap_or(i64::MAX)
 }
 
 impl HeldLease for LeaseGuard {

@@ -38,6 +38,7 @@ mod orders;
 mod payment_search;
 mod payments_cache;
 mod refusals;
+mod returns;
 mod settle;
 mod shared_search;
 mod transactions;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use billing_core::{
     AmountMinor, AttachProviderObject, AttemptOutcome, AuditRecord, BeginCharge, BeginPayment,
     Command, Detail, Evidence, FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView,
-    ObjectId, PostponeInvoice, RecordEntry, RecordMoney, Reference, Rejection, Reply, RetryInMs,
-    SettleCharge, StrikePayment, Terms,
+    ObjectId, PostponeInvoice, RecordEntry, RecordMoney, Reference, Rejection, Reply,
+    ReportOnPayment, RetryInMs, SettleCharge, StrikePayment, Terms,
 };
 use billing_env::BootTime;
 use billing_proto::{Failure, balance, v1};
@@ -89,6 +89,10 @@ impl<L: LocalLedger> LedgerPort for L {
             evidence: evidence.clone(),
         };
         new_status(self, Command::StrikePayment(strike))
+    }
+
+    async fn report(&self, report: ReportOnPayment) -> Result<(), Failure> {
+        new_status(self, Command::ReportOnPayment(Box::new(report))).map(drop)
     }
 
     async fn attach(

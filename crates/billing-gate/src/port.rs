@@ -6,7 +6,8 @@ use std::time::Duration;
 use billing_core::{
     AccountId, AmountMinor, AttemptOutcome, AttemptState, AuditRecord, ChargeAttempt, Charged,
     Detail, EntryKind, Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId,
-    InvoiceStatus, ObjectId, ProviderId, RecordEntry, RecordMoney, Reference, Rejection, Terms,
+    InvoiceStatus, ObjectId, ProviderId, RecordEntry, RecordMoney, Reference, Rejection,
+    ReportOnPayment, Terms,
 };
 use billing_env::BootTime;
 use billing_proto::{Failure, v1};
@@ -205,6 +206,18 @@ pub trait LedgerPort: Send + Sync {
         _evidence: &Evidence,
     ) -> impl Future<Output = Result<InvoiceStatus, Failure>> + Send {
         async { Err(no_balances()) }
+    }
+
+    /// Records what the provider shows about a recorded payment, other than an entry. The gate calls
+    /// it only for an invoice whose balance shows a journal. By default, a win or a failure strikes
+    /// its entry, and other news is dropped.
+    fn report(&self, report: ReportOnPayment) -> impl Future<Output = Result<(), Failure>> + Send {
+        async move {
+            if let Some((entry, evidence)) = report.news.reversal(&report.payment) {
+                self.strike(&report.invoice, entry, &evidence).await?;
+            }
+            Ok(())
+        }
     }
 
     /// Records the attempt's payment object unless another one is recorded already. Returns the

@@ -21,3 +21,8 @@ pub(crate) fn is_known(recorded: &v1::InvoiceBalance) -> bool {
 pub(crate) fn entries(recorded: &v1::InvoiceBalance) -> impl Iterator<Item = &v1::Entry> {
     recorded.balance.iter().flat_map(|balance| &balance.entries)
 }
+
+/// Whether the entry is a payment that counts only because an operator has resolved it as charged.
+pub(crate) fn is_unconfirmed_payment(entry: &v1::Entry) -> bool {
+    entry.kind() == v1::EntryKind::Payment && entry.is_typed && !entry.struck
+}

@@ -82,6 +82,10 @@ impl ProviderCharge {
 pub struct NamedCharge {
     pub charge: ProviderCharge,
     pub paid_by: PaidBy,
+    /// A bank debit, which the customer's bank can return even after a refund.
+    pub is_debit: bool,
+    /// It has a dispute or an inquiry, even if that has ended.
+    pub(crate) was_disputed: bool,
     /// A different id under the second metadata key. See [`NamedCharge::choose_invoice`].
     pub(crate) second_invoice: Option<InvoiceId>,
 }
@@ -185,6 +189,12 @@ impl ProviderReturn {
     pub fn is_final(&self, kind: ReturnKind) -> bool {
         self.kind == kind && self.state == ReturnState::Final
     }
+
+    /// Whether this is a dispute or an inquiry that can still take the money.
+    pub fn is_open_dispute(&self) -> bool {
+        self.kind == ReturnKind::Dispute
+            && matches!(self.state, ReturnState::Open | ReturnState::Inquiry)
+    }
 }
 
 /// Who sent money back to the customer.
@@ -205,8 +215,11 @@ pub enum ReturnState {
     Final,
     /// Not decided yet.
     Open,
-    /// The merchant keeps the money: a failed refund, a won dispute, or an inquiry.
+    /// The merchant keeps the money: a failed refund, a won dispute, or a closed inquiry.
     Void,
+    /// The customer's bank asks about the payment. It holds no money yet, but may go on to a
+    /// chargeback under the same id.
+    Inquiry,
 }
 
 /// A single-use payment object that names an invoice, and has neither succeeded nor been cancelled.
@@ -299,6 +312,10 @@ pub struct TransactionsPage {
     pub charges: Vec<NamedCharge>,
     pub returns: Vec<ProviderReturn>,
     pub objects: Vec<OpenObject>,
+    /// In a list of charges: the invoices that its failed bank debits name.
+    pub failed_debits: Vec<InvoiceId>,
+    /// For `TransactionsQuery::Charge`: the charge exists, has moved no money, and never will.
+    pub has_failed: bool,
     /// Set if there is another page: the id and creation time of this page's last item.
     pub more_after: Option<(ObjectId, u64)>,
 }

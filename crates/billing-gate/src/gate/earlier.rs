@@ -95,10 +95,10 @@ impl Gate {
                 continue;
             };
             let found = self.look_up_payment(payment.id.as_str()).await;
-            let Some(FoundPayment { charge, returns }) = found.map_err(try_later)? else {
+            let Some(found) = found.map_err(try_later)? else {
                 continue; // An authorization that was released.
             };
-            let ignored = self.record_as(ledger, FencingToken::NONE, &target, &charge, &returns);
+            let ignored = self.record_as(ledger, FencingToken::NONE, &target, &found);
             match ignored.await? {
                 None => seen = PayerPayments::Recorded,
                 Some(IgnoreReason::Known | IgnoreReason::Struck) => {}
@@ -282,7 +282,7 @@ impl Gate {
                 return Err(self.unreadable(job, format!("{id} of this invoice: {error}")));
             }
         };
-        let FoundPayment { charge, returns } = &found;
+        let charge = &found.charge;
         if charge.state == ChargeState::Pending {
             return Err(self.other_payment_processing(job, &charge.id));
         }
@@ -295,6 +295,9 @@ impl Gate {
             .await
             .map_err(|failure| self.unreadable(job, failure.to_string()))?;
         if self.is_struck(job, &recorded, &found).await? {
+            if self.counts_again(job, &recorded, &found).await? {
+                return Ok(true);
+            }
             // An operator may strike (void) an outside payment because the merchant's SQL table
             // counts it already.
             let by_table = !recorded.source.is_empty()
@@ -324,7 +327,7 @@ impl Gate {
         }
         let token = job.lease.token();
         let target = PaymentTarget::new(invoice, recorded, invoice.as_str());
-        let ignored = self.record_as(job.ledger, token, &target, charge, returns);
+        let ignored = self.record_as(job.ledger, token, &target, &found);
         match ignored.await {
             Ok(None) => {
                 tracing::warn!(%invoice, reference = %id, "recorded another payment of the invoice");
@@ -337,6 +340,30 @@ impl Gate {
             // next holder completes the balance before the ledger decides the status.
             Err(error) => Err(Finding::Unclear(not_recorded(charged, &error.reason()))),
         }
+    }
+
+    /// Records the refunds and disputes of a struck payment, and returns whether it counts again. It
+    /// does if the bank had taken all of it, and the merchant has won since.
+    async fn counts_again(
+        &self,
+        job: &ChargeJob<'_, impl LedgerPort>,
+        recorded: &v1::InvoiceBalance,
+        found: &FoundPayment,
+    ) -> Result<bool, Finding> {
+        if recorded.journal.is_none() {
+            return Ok(false);
+        }
+        let invoice = &job.bill.invoice;
+        let target = PaymentTarget::new(invoice, recorded.clone(), invoice.as_str());
+        let ignored = self.record_as(job.ledger, job.lease.token(), &target, found);
+        match ignored.await {
+            Ok(None) => {}
+            Ok(Some(_)) => return Ok(false),
+            Err(error) => return Err(self.unreadable(job, error.reason())),
+        }
+        let changed = job.ledger.balance(invoice).await;
+        let changed = changed.map_err(|failure| self.unreadable(job, failure.to_string()))?;
+        Ok(!self.is_struck(job, &changed, found).await?)
     }
 
     fn unreadable<L>(&self, job: &ChargeJob<'_, L>, why: String) -> Finding {

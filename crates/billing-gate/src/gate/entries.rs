@@ -1,22 +1,23 @@
-//! Records a payment as an entry in its invoice's balance, with its refunds and lost disputes
-//! (together: its returns). Webhooks, the search before a charge and reconciliation all use this
-//! file. It sends no charge, and each step can be repeated. The ledger decides what the entries
+//! Records a payment as an entry in its invoice's balance. `returns.rs` then adds its refunds and
+//! disputes (together: its returns). Webhooks, the search before a charge and reconciliation all use
+//! this file. It sends no charge, and each step can be repeated. The ledger decides what the entries
 //! mean.
 
 use billing_core::limits::LISTED_INVOICES_MAX;
 use billing_core::{
-    AmountMinor, AttemptOutcome, Awaited, Charged, EntryKind, Evidence, FencingToken,
-    IdempotencyKey, InvoiceId, InvoiceStatus, LostDispute, ObjectId, RecordEntry, RecordMoney,
-    Reference, Rejection, WallTime,
+    AmountMinor, AttemptOutcome, Awaited, Charged, EntryKind, FencingToken, IdempotencyKey,
+    InvoiceId, InvoiceStatus, LostDispute, ObjectId, RecordEntry, RecordMoney, Reference,
+    Rejection, WallTime,
 };
 use billing_proto::{Failure, v1};
 
 use super::Gate;
 use super::invoice_matching::{PaymentTarget, target_of};
 use crate::port::{LedgerPort, ModeConflict, read_or_empty};
-use crate::recorded::{debt, entries, is_known};
+use crate::recorded::{debt, entries, is_known, is_unconfirmed_payment};
 use crate::transactions::{
-    BooksError, ChargeState, PaidBy, ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
+    BooksError, ChargeState, NamedCharge, PaidBy, ProviderCharge, ProviderReturn, ReturnKind,
+    ReturnState,
 };
 use crate::webhooks::{EventError, Receipt, RowPayers, try_later, unusable};
 
@@ -52,6 +53,7 @@ impl IgnoreReason {
 pub(super) struct FoundPayment {
     pub charge: ProviderCharge,
     pub returns: Vec<ProviderReturn>,
+    pub is_debit: bool,
 }
 
 impl FoundPayment {
@@ -110,11 +112,10 @@ impl Gate {
             return Ok(IgnoreReason::NotOurs.receipt());
         };
         target.provider_customer = charge.paid_by.at_provider().and_then(|id| id.parse().ok());
-        let is_new = target
-            .recorded
-            .invoice
-            .iter()
-            .all(|read| id_among(&read.charge_references, &charge).is_none());
+        let is_new = target.recorded.invoice.iter().all(|read| {
+            id_among(&read.charge_references, &charge).is_none()
+                && id_among(&read.struck_references, &charge).is_none()
+        });
         if is_new
             && !self
                 .is_payer(&charge.paid_by, &target.recorded, rows)
@@ -122,9 +123,8 @@ impl Gate {
         {
             return Ok(Receipt::Ignored("the payment names another customer"));
         }
-        let returns = self.returns_of(&charge).await.map_err(try_later)?;
-        self.record_without_lease(ledger, &target, &charge, &returns)
-            .await
+        let found = self.with_returns(charge).await.map_err(try_later)?;
+        self.record_without_lease(ledger, &target, &found).await
     }
 
     /// Whether the paying customer is a payer of the invoice, so that the payment counts for it.
@@ -159,13 +159,14 @@ impl Gate {
         Ok(paid_by.is_among(&payer_ids))
     }
 
-    /// Records the payment with its date, refunds and lost disputes, and strikes (voids) a recorded
-    /// refund that has failed since. If the ledger lacks the invoice, it records only a payment
-    /// with one of this ledger's idempotency keys. That entry then waits for the invoice's amount
-    /// to be submitted.
+    /// Records the payment with its date, its refunds and its disputes, also those that are open,
+    /// won or have failed. If the ledger lacks the invoice, it records only a payment with one of
+    /// this ledger's idempotency keys. That entry then waits for the invoice's amount to be
+    /// submitted.
     ///
-    /// Ignores a payment that is pending or struck. A gate in test mode also ignores the payments
-    /// of an invoice that is charged in live mode.
+    /// Ignores a payment that is pending. A struck (voided) payment stays struck, and gets only its
+    /// refunds and disputes. A gate in test mode ignores the payments of an invoice that is charged
+    /// in live mode.
     ///
     /// Needs no lease. After `TryLater` a part may be recorded, and a repeat completes it. After
     /// `Unusable` nothing has changed.
@@ -178,18 +179,21 @@ impl Gate {
     ) -> Result<Receipt, EventError> {
         let recorded = read_or_empty(ledger, invoice).await?;
         let target = PaymentTarget::new(invoice, recorded, charge.named());
-        self.record_without_lease(ledger, &target, charge, returns)
-            .await
+        let found = FoundPayment {
+            charge: charge.clone(),
+            returns: returns.to_vec(),
+            is_debit: false,
+        };
+        self.record_without_lease(ledger, &target, &found).await
     }
 
     async fn record_without_lease(
         &self,
         ledger: &impl LedgerPort,
         target: &PaymentTarget,
-        charge: &ProviderCharge,
-        returns: &[ProviderReturn],
+        found: &FoundPayment,
     ) -> Result<Receipt, EventError> {
-        let ignored = self.record_as(ledger, FencingToken::NONE, target, charge, returns);
+        let ignored = self.record_as(ledger, FencingToken::NONE, target, found);
         Ok(ignored
             .await?
             .map_or(Receipt::Recorded, IgnoreReason::receipt))
@@ -203,9 +207,11 @@ impl Gate {
         ledger: &impl LedgerPort,
         token: FencingToken,
         target: &PaymentTarget,
-        charge: &ProviderCharge,
-        returns: &[ProviderReturn],
+        found: &FoundPayment,
     ) -> Result<Option<IgnoreReason>, EventError> {
+        let FoundPayment {
+            charge, returns, ..
+        } = found;
         let invoice = &target.invoice;
         let recorded = &target.recorded;
         let unknown = v1::GetInvoiceResponse::default();
@@ -217,8 +223,16 @@ impl Gate {
             return Ok(Some(IgnoreReason::Pending));
         }
         let known = id_among(&read.charge_references, charge);
-        if known.is_none() && id_among(&read.struck_references, charge).is_some() {
-            return Ok(Some(IgnoreReason::Struck));
+        if known.is_none()
+            && let Some(struck) = id_among(&read.struck_references, charge)
+        {
+            // An operator can undo a strike, and a win brings back a payment that the bank took.
+            if recorded.journal.is_none() {
+                return Ok(Some(IgnoreReason::Struck));
+            }
+            let id = Reference::new(struck).map_err(unusable)?;
+            let changed = self.record_returns(ledger, invoice, recorded, &id, found);
+            return Ok(changed.await?.is_none().then_some(IgnoreReason::Struck));
         }
         let id = Reference::new(known.unwrap_or(charge.reference())).map_err(unusable)?;
         // A known payment that lists other invoices is sent again, because the ledger may have
@@ -227,7 +241,10 @@ impl Gate {
         let is_payment = |entry: &v1::Entry| {
             entry.entry_id == id.as_str() && entry.kind() == v1::EntryKind::Payment
         };
-        if known.is_none() || (!target.others.is_empty() && entries(recorded).any(is_payment)) {
+        let entry = entries(recorded).find(|entry| is_payment(entry));
+        // The repeat of a payment that an operator has resolved tells that the provider shows it.
+        let is_new = known.is_none() || entry.is_some_and(is_unconfirmed_payment);
+        if is_new || (!target.others.is_empty() && entry.is_some()) {
             let charged = Charged {
                 reference: id.clone(),
                 amount: Some(AmountMinor::new(charge.amount_minor).map_err(unusable)?),
@@ -251,9 +268,9 @@ impl Gate {
             }
         }
         let changed = self
-            .record_returns(ledger, invoice, recorded, &id, charge, returns)
+            .record_returns(ledger, invoice, recorded, &id, found)
             .await?;
-        Ok((known.is_some() && changed.is_none()).then_some(IgnoreReason::Known))
+        Ok((!is_new && changed.is_none()).then_some(IgnoreReason::Known))
     }
 
     /// Records the payment of an attempt with its refunds and lost disputes, and returns the
@@ -295,15 +312,15 @@ impl Gate {
             None => ledger.record(entry).await?,
         };
         let found = own.found.filter(|_| recorded.balance.is_some());
-        let Some(FoundPayment { charge, returns }) = found else {
+        let Some(found) = found else {
             return Ok(status);
         };
-        let changed = self.record_returns(ledger, invoice, &recorded, &id, charge, returns);
+        let changed = self.record_returns(ledger, invoice, &recorded, &id, found);
         Ok(changed.await?.unwrap_or(status))
     }
 
-    /// Reads the refunds and disputes of each recorded payment that is not struck. Records the new
-    /// ones, and strikes the recorded ones that have failed or were won since.
+    /// Reads the refunds and disputes of each recorded payment, and records what has changed. A
+    /// ledger without journals takes none for a struck payment.
     pub(super) async fn update_returns(
         &self,
         ledger: &impl LedgerPort,
@@ -311,11 +328,11 @@ impl Gate {
         recorded: &v1::InvoiceBalance,
     ) -> Result<(), EventError> {
         let payments = entries(recorded).filter(|entry| entry.kind() == v1::EntryKind::Payment);
-        for payment in payments.filter(|payment| !payment.struck) {
+        for payment in payments.filter(|payment| !payment.struck || recorded.journal.is_some()) {
             let found = self.look_up_payment(&payment.entry_id).await;
-            if let Some(FoundPayment { charge, returns }) = found.map_err(try_later)? {
+            if let Some(found) = found.map_err(try_later)? {
                 let id = Reference::new(&payment.entry_id).map_err(unusable)?;
-                self.record_returns(ledger, invoice, recorded, &id, &charge, &returns)
+                self.record_returns(ledger, invoice, recorded, &id, &found)
                     .await?;
             }
         }
@@ -328,11 +345,18 @@ impl Gate {
         &self,
         payment: &str,
     ) -> Result<Option<FoundPayment>, BooksError> {
-        let Some(charge) = self.find_charge(payment).await? else {
+        let Some(charge) = self.find_named_charge(payment).await? else {
             return Ok(None);
         };
-        let returns = self.returns_of(&charge).await?;
-        Ok(Some(FoundPayment { charge, returns }))
+        self.with_returns(charge).await.map(Some)
+    }
+
+    async fn with_returns(&self, named: NamedCharge) -> Result<FoundPayment, BooksError> {
+        Ok(FoundPayment {
+            returns: self.returns_of_named(&named).await?,
+            is_debit: named.is_debit,
+            charge: named.charge,
+        })
     }
 
     /// Whether this gate runs in test mode while the invoice's last attempt was in live mode. False
@@ -355,75 +379,6 @@ impl Gate {
             test: !self.is_live(),
             ..RecordEntry::new(invoice, &charged.reference, EntryKind::Payment)
         }
-    }
-
-    /// Records the charge's new refunds and lost disputes, and strikes the recorded ones that have
-    /// failed or were won since. `payment` is the id under which the ledger has the charge. Returns
-    /// the invoice's new status, or None if nothing has changed.
-    async fn record_returns(
-        &self,
-        ledger: &impl LedgerPort,
-        invoice: &InvoiceId,
-        recorded: &v1::InvoiceBalance,
-        payment: &Reference,
-        charge: &ProviderCharge,
-        returns: &[ProviderReturn],
-    ) -> Result<Option<InvoiceStatus>, Failure> {
-        let mut status = None;
-        let of_payment = || entries(recorded).filter(|entry| entry.payment_id == payment.as_str());
-        let mut counted: Vec<&str> = of_payment()
-            .filter(|entry| !entry.struck)
-            .map(|entry| entry.entry_id.as_str())
-            .collect();
-        // A charge whose only refund has failed shows no refund, so `returns` may lack it.
-        let mut refunds_in_doubt = of_payment().any(|entry| {
-            let listed = returns
-                .iter()
-                .any(|back| back.id.as_str() == entry.entry_id);
-            entry.kind() == v1::EntryKind::Refund && !entry.struck && !listed
-        });
-        for back in returns {
-            let known = of_payment().any(|entry| entry.entry_id == back.id.as_str());
-            let amount = AmountMinor::new(back.amount_minor).ok();
-            if known || back.state != ReturnState::Final || amount.is_none() {
-                continue;
-            }
-            let payment = payment.clone();
-            let kind = match back.kind {
-                ReturnKind::Refund => EntryKind::Refund { payment },
-                ReturnKind::Dispute => EntryKind::Dispute { payment },
-            };
-            self.env.pauses.reach("before_return").await;
-            let entry = RecordEntry {
-                amount,
-                currency: Some(charge.currency),
-                at: Some(date(back.created)),
-                test: !self.is_live(),
-                ..RecordEntry::new(invoice, &reference(&back.id)?, kind)
-            };
-            status = Some(ledger.record(entry).await?);
-            tracing::info!(%invoice, id = %back.id, "recorded money that went back to the customer");
-            counted.push(back.id.as_str());
-            // Another worker may have seen this refund fail before it was recorded.
-            refunds_in_doubt |= back.kind == ReturnKind::Refund;
-        }
-        let refunds = if refunds_in_doubt {
-            self.refunds_of(charge).await.map_err(not_applied)?
-        } else {
-            Vec::new()
-        };
-        for back in returns.iter().chain(&refunds) {
-            if back.state == ReturnState::Void && counted.contains(&back.id.as_str()) {
-                let evidence = Evidence::new(match back.kind {
-                    ReturnKind::Refund => "the refund has failed at the provider",
-                    ReturnKind::Dispute => "the dispute was won after all",
-                });
-                let id = reference(&back.id)?;
-                let evidence = evidence.map_err(not_applied)?;
-                status = Some(ledger.strike(invoice, &id, &evidence).await?);
-            }
-        }
-        Ok(status)
     }
 }
 
@@ -527,14 +482,14 @@ pub(super) fn id_among<'a>(references: &'a [String], charge: &ProviderCharge) ->
         .find(|id| charge.has_reference(id))
 }
 
-fn date(unix_s: u64) -> WallTime {
+pub(super) fn date(unix_s: u64) -> WallTime {
     WallTime(unix_s.saturating_mul(1_000))
 }
 
-fn reference(id: &ObjectId) -> Result<Reference, Failure> {
+pub(super) fn reference(id: &ObjectId) -> Result<Reference, Failure> {
     Reference::new(id.as_str()).map_err(not_applied)
 }
 
-fn not_applied(why: impl ToString) -> Failure {
+pub(super) fn not_applied(why: impl ToString) -> Failure {
     Failure::NotApplied(tonic::Status::unavailable(why.to_string()))
 }

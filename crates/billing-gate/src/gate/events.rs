@@ -7,7 +7,7 @@ use std::time::Duration;
 use billing_client::{AcquireOptions, Client};
 use billing_core::{AttemptOutcome, FencingToken, Rejection, rule};
 use billing_proto::Failure;
-use billing_proto::v1::{GetInvoiceResponse, InvoiceStatus};
+use billing_proto::v1::{GetInvoiceResponse, InvoiceBalance, InvoiceStatus};
 
 use super::entries::IgnoreReason;
 use super::invoice_matching::KnownInvoices;
@@ -15,6 +15,7 @@ use super::{ChargeJob, Finding, Gate, is_customer_attempt};
 use crate::client::bill_of;
 use crate::port::{Account, Attempt, ModeConflict, read_or_empty};
 use crate::provider::ChargeParams;
+use crate::recorded::{entries, is_unconfirmed_payment};
 use crate::webhooks::{
     Event, EventError, PaymentChange, Receipt, ReportedPayment, RowPayers, WebhookSecrets,
     try_later,
@@ -106,16 +107,28 @@ impl EventRecorder {
     ) -> Result<Receipt, EventError> {
         // A restore may have lost the invoice. The ledger still records a payment with its key.
         let recorded = read_or_empty(&self.client, &payment.invoice).await?;
-        let invoice = recorded.invoice.unwrap_or_default();
-        match change {
-            _ if self.gate.is_other_mode(&invoice) => Ok(IgnoreReason::Live.receipt()),
-            _ if lists(&invoice.struck_references, payment) => Ok(IgnoreReason::Struck.receipt()),
-            PaymentChange::Failed(_) => self.failed(payment, &invoice).await,
-            PaymentChange::Cancelled(_) => self.cancelled(payment, &invoice).await,
-            PaymentChange::Succeeded(_) | PaymentChange::Returned(_) => {
-                self.succeeded(payment, &invoice, rows).await
-            }
+        let invoice = recorded.invoice.clone().unwrap_or_default();
+        if self.gate.is_other_mode(&invoice) {
+            return Ok(IgnoreReason::Live.receipt());
         }
+        if lists(&invoice.struck_references, payment) {
+            return Ok(IgnoreReason::Struck.receipt());
+        }
+        let of_attempt = match change {
+            PaymentChange::Succeeded(_) | PaymentChange::Returned(_) => {
+                return self.succeeded(payment, &recorded, rows).await;
+            }
+            PaymentChange::Failed(_) => self.failed(payment, &invoice).await?,
+            PaymentChange::Cancelled(_) => self.cancelled(payment, &invoice).await?,
+        };
+        // An operator may have ended the attempt while its debit was running.
+        let failures = self
+            .gate
+            .record_failures(&self.client, &payment.invoice, &recorded);
+        Ok(match failures.await? {
+            Receipt::Recorded => Receipt::Recorded,
+            Receipt::Ignored(_) => of_attempt,
+        })
     }
 
     /// Records a payment that an event reports as succeeded. Reads its current state from the
@@ -123,12 +136,15 @@ impl EventRecorder {
     async fn succeeded(
         &self,
         payment: &ReportedPayment,
-        invoice: &GetInvoiceResponse,
+        recorded: &InvoiceBalance,
         rows: Option<&dyn RowPayers>,
     ) -> Result<Receipt, EventError> {
         // Most events are about a payment that the ledger has, and cost no request. Refunds and
         // disputes have events of their own.
-        if lists(&invoice.charge_references, payment) {
+        let mut invoice = recorded.invoice.iter();
+        if invoice.any(|invoice| lists(&invoice.charge_references, payment))
+            && !entries(recorded).any(is_unconfirmed_payment)
+        {
             return Ok(IgnoreReason::Known.receipt());
         }
         let named = payment.invoice.as_str();

@@ -7,7 +7,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use billing_core::ObjectId;
+use billing_core::{InvoiceId, ObjectId};
 use billing_env::doubled;
 use futures::stream::{FuturesUnordered, StreamExt};
 
@@ -74,19 +74,47 @@ impl Gate {
         Ok(self.read_charges(query).await?.charges.pop())
     }
 
+    /// Whether the provider shows that this charge, or the newest charge of this payment object,
+    /// has moved no money and never will. False for an id that the provider does not know.
+    pub async fn has_failed(&self, reference: &str) -> Result<bool, BooksError> {
+        if !self.is_payment_id(reference) {
+            return Ok(false);
+        }
+        let query = TransactionsQuery::Charge(reference.to_owned());
+        Ok(self.read_page(query).await?.has_failed)
+    }
+
     /// Returns the refunds and disputes of a charge, the oldest first. Sends no request if the
-    /// charge shows neither.
+    /// charge shows neither, and so may leave out a refund that has failed, a dispute that was won,
+    /// and an inquiry.
     pub async fn returns_of(
         &self,
         charge: &ProviderCharge,
+    ) -> Result<Vec<ProviderReturn>, BooksError> {
+        self.read_all_returns(charge, false).await
+    }
+
+    /// Returns the refunds and disputes as [`Gate::returns_of`] does, and also the inquiries and the
+    /// disputes that were won.
+    pub async fn returns_of_named(
+        &self,
+        named: &NamedCharge,
+    ) -> Result<Vec<ProviderReturn>, BooksError> {
+        self.read_all_returns(named, named.was_disputed).await
+    }
+
+    async fn read_all_returns(
+        &self,
+        charge: &ProviderCharge,
+        was_disputed: bool,
     ) -> Result<Vec<ProviderReturn>, BooksError> {
         let mut returns = Vec::new();
         if charge.refunded_minor > 0 {
             returns = self.refunds_of(charge).await?;
         }
         // The state `Refunded` hides a dispute.
-        if !matches!(charge.state, ChargeState::Succeeded | ChargeState::Pending) {
-            returns.extend(self.read_returns(ReturnKind::Dispute, charge).await?);
+        if was_disputed || !matches!(charge.state, ChargeState::Succeeded | ChargeState::Pending) {
+            returns.extend(self.disputes_of(charge).await?);
         }
         returns.sort_by_key(|returned| returned.created);
         Ok(returns)
@@ -99,6 +127,14 @@ impl Gate {
         charge: &ProviderCharge,
     ) -> Result<Vec<ProviderReturn>, BooksError> {
         Ok(charge.own_returns(self.read_returns(ReturnKind::Refund, charge).await?))
+    }
+
+    /// Returns the disputes of a charge. Always asks the provider.
+    pub(super) async fn disputes_of(
+        &self,
+        charge: &ProviderCharge,
+    ) -> Result<Vec<ProviderReturn>, BooksError> {
+        self.read_returns(ReturnKind::Dispute, charge).await
     }
 
     /// Returns the charge's refunds or disputes, the oldest first. Fails if they fill more than one
@@ -157,9 +193,22 @@ impl Gate {
     pub async fn list_named_charges(
         &self,
         created: Range<u64>,
+        found: impl FnMut(NamedCharge),
+    ) -> Result<(), BooksError> {
+        self.list_charges_and_failed_debits(created, found, drop)
+            .await
+    }
+
+    /// Lists charges as [`Gate::list_named_charges`] does. Also calls `failed` with the invoice of
+    /// each bank debit that has failed.
+    pub async fn list_charges_and_failed_debits(
+        &self,
+        created: Range<u64>,
         mut found: impl FnMut(NamedCharge),
+        mut failed: impl FnMut(InvoiceId),
     ) -> Result<(), BooksError> {
         self.list(TransactionList::Charges, created.clone(), |page| {
+            page.failed_debits.into_iter().for_each(&mut failed);
             page.charges
                 .into_iter()
                 .filter(|charge| created.contains(&charge.created))
@@ -283,7 +332,7 @@ impl Gate {
         for NamedCharge { charge, .. } in &mut page.charges {
             // A charge stays marked as disputed after the merchant has won.
             if charge.state == ChargeState::Disputed {
-                let disputes = self.read_returns(ReturnKind::Dispute, charge).await?;
+                let disputes = self.disputes_of(charge).await?;
                 let has = |state| disputes.iter().any(|dispute| dispute.state == state);
                 charge.state = if disputes.is_empty() || has(ReturnState::Open) {
                     ChargeState::DisputeOpen

@@ -80,10 +80,6 @@ impl RawEvent {
         let object = &self.data.object;
         // The PaymentIntent of a charge has events of its own.
         let direct = object["payment_intent"].is_null();
-        let decided = matches!(
-            object["status"].as_str(),
-            Some("lost" | "won" | "prevented")
-        );
         let change = match self.kind.as_str() {
             "payment_intent.succeeded" => PaymentChange::Succeeded,
             "charge.succeeded" | "charge.captured" if direct => PaymentChange::Succeeded,
@@ -95,9 +91,7 @@ impl RawEvent {
                 return returned(&object["charge"]);
             }
             // A returned debit is a lost dispute too. The payment's status stays `succeeded`.
-            kind if kind.starts_with("charge.dispute.") && decided => {
-                return returned(&object["charge"]);
-            }
+            kind if kind.starts_with("charge.dispute.") => return returned(&object["charge"]),
             _ => return Ok(None),
         };
         Ok(reported_payment(object, keys)?.map(change))

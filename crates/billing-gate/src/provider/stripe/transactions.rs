@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::Currency;
+use billing_core::{Currency, InvoiceId};
 use http::StatusCode;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -38,7 +38,25 @@ struct RawCharge {
     disputed: bool,
     #[serde(default)]
     customer: serde_json::Value,
+    #[serde(default)]
+    payment_method_details: serde_json::Value,
     metadata: BTreeMap<String, String>,
+}
+
+impl RawCharge {
+    /// Whether it is a bank debit, such as `sepa_debit`, `bacs_debit` or `us_bank_account`.
+    fn is_debit(&self) -> bool {
+        let method = self.payment_method_details["type"].as_str();
+        method.is_some_and(|method| method.ends_with("_debit") || method.ends_with("_bank_account"))
+    }
+
+    /// Returns the metadata of the charge and of its PaymentIntent. Stripe copies the latter only
+    /// when it creates the charge, and localstripe never does.
+    fn metadata_with(&self, intent: Option<&RawIntent>) -> BTreeMap<String, String> {
+        let mut metadata = self.metadata.clone();
+        metadata.extend(intent.iter().flat_map(|intent| intent.metadata.clone()));
+        metadata
+    }
 }
 
 #[derive(Deserialize)]
@@ -191,6 +209,7 @@ fn page(
             page.charges = read_all(response, |row: &ChargeWithIntent| {
                 charge(&row.charge, row.payment_intent.as_ref(), keys)
             })?;
+            page.failed_debits = read_all(response, |row| Ok(invoice_of_failed_debit(row, keys)))?;
         }
         TransactionList::Returns(kind) => {
             page.returns = read_all(response, |raw| returned(raw, kind))?
@@ -211,6 +230,14 @@ fn read_all<Raw: DeserializeOwned, T>(
         .iter()
         .filter_map(|raw| read(raw).transpose())
         .collect()
+}
+
+fn invoice_of_failed_debit(row: &ChargeWithIntent, keys: &InvoiceKeys) -> Option<InvoiceId> {
+    if row.charge.status != "failed" || !row.charge.is_debit() {
+        return None;
+    }
+    let metadata = row.charge.metadata_with(row.payment_intent.as_ref());
+    keys.names(&metadata, None).invoice.parse().ok()
 }
 
 /// Converts a PaymentIntent that can still be paid. None: it has ended, or names no invoice.
@@ -243,8 +270,10 @@ fn returned(raw: &RawReturn, kind: ReturnKind) -> Result<Option<ProviderReturn>,
         // A chargeback is prevented either by blocking it or by paying the customer back.
         (ReturnKind::Dispute, "prevented") if has_paid_out => ReturnState::Final,
         (ReturnKind::Dispute, "won" | "prevented") => ReturnState::Void,
-        // An inquiry withdraws no money.
-        (ReturnKind::Dispute, status) if status.starts_with("warning_") => ReturnState::Void,
+        // An inquiry can become a chargeback until Stripe closes it, after 120 days. See
+        // docs.stripe.com/disputes/how-disputes-work.
+        (ReturnKind::Dispute, "warning_closed") => ReturnState::Void,
+        (ReturnKind::Dispute, status) if status.starts_with("warning_") => ReturnState::Inquiry,
         _ => ReturnState::Open,
     };
     let amount_minor = from_stripe(amount, &raw.currency.to_ascii_uppercase())
@@ -266,24 +295,26 @@ fn single(
     response: &HttpResponse,
     keys: &InvoiceKeys,
 ) -> Result<TransactionsPage, String> {
-    let found = if id.starts_with(INTENT_PREFIX) {
+    let (raw, intent) = if id.starts_with(INTENT_PREFIX) {
         let raw: IntentWithCharge = response.json()?;
-        raw.latest_charge
-            .map_or(Ok(None), |latest| charge(&latest, Some(&raw.intent), keys))?
+        (raw.latest_charge, Some(raw.intent))
     } else {
         let raw: ChargeWithIntent = response.json()?;
-        charge(&raw.charge, raw.payment_intent.as_ref(), keys)?
+        (Some(raw.charge), raw.payment_intent)
     };
-    match found {
-        Some(other) if !other.has_reference(id) => Err(format!(
-            "the response describes another charge, {}",
-            other.id
-        )),
-        found => Ok(TransactionsPage {
-            charges: found.into_iter().collect(),
-            ..TransactionsPage::default()
-        }),
+    let Some(raw) = raw else {
+        return Ok(TransactionsPage::default());
+    };
+    if raw.id != id && intent.as_ref().is_none_or(|intent| intent.id != id) {
+        let other = object_id(&raw.id)?;
+        return Err(format!("the response describes another charge, {other}"));
     }
+    let found = charge(&raw, intent.as_ref(), keys)?;
+    Ok(TransactionsPage {
+        has_failed: found.is_none(),
+        charges: found.into_iter().collect(),
+        ..TransactionsPage::default()
+    })
 }
 
 #[derive(Deserialize)]
@@ -325,10 +356,7 @@ fn charge(
     let refunded = raw
         .amount_refunded
         .saturating_sub(raw.amount.saturating_sub(amount));
-    // Stripe copies the PaymentIntent's metadata only when it creates the charge. localstripe
-    // never copies it.
-    let mut metadata = raw.metadata.clone();
-    metadata.extend(intent.iter().flat_map(|intent| intent.metadata.clone()));
+    let mut metadata = raw.metadata_with(intent);
     let names = keys.names(&metadata, id_of(&raw.customer).as_deref());
     let charge = ProviderCharge {
         object: intent.map(|intent| object_id(&intent.id)).transpose()?,
@@ -349,6 +377,8 @@ fn charge(
     Ok(Some(NamedCharge {
         charge,
         paid_by: names.paid_by,
+        is_debit: raw.is_debit(),
+        was_disputed: raw.disputed,
         second_invoice: names.second_invoice,
     }))
 }
@@ -454,7 +484,7 @@ mod tests {
     #[test]
     fn money_has_gone_back_only_after_a_lost_dispute_or_a_refund_that_stands() {
         use ReturnKind::{Dispute, Refund};
-        use ReturnState::{Final, Open, Void};
+        use ReturnState::{Final, Inquiry, Open, Void};
         let nothing = json!([]);
         let withdrawn = json!([{"amount": -300}]);
         for (kind, status, moved, state) in [
@@ -462,6 +492,8 @@ mod tests {
             (Dispute, "prevented", &withdrawn, Final),
             (Dispute, "won", &nothing, Void),
             (Dispute, "warning_closed", &nothing, Void),
+            (Dispute, "warning_needs_response", &nothing, Inquiry),
+            (Dispute, "warning_under_review", &nothing, Inquiry),
             (Dispute, "lost", &withdrawn, Final),
             (Dispute, "under_review", &withdrawn, Open),
             (Refund, "pending", &nothing, Final),
