@@ -118,7 +118,7 @@ struct Args {
     faults: Faults,
     /// Forget idempotency keys after this time.
     // In the help, it stands after `--decline-share`, which has the same order.
-    #[arg(long, default_value = "24h", value_name = "TIME", value_parser = humantime::parse_duration, help_heading = "Faults", display_order = 22)]
+    #[arg(long, default_value = "24h", value_name = "TIME", value_parser = humantime::parse_duration, help_heading = "Faults", display_order = 23)]
     key_retention: Duration,
     /// Seed of ids and random faults.
     #[arg(long, value_name = "N", help_heading = "Faults")]
