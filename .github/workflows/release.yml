@@ -85,4 +85,4 @@ jobs:
         run: |
           gh release view "$TAG" >/dev/null ||
             gh release create "$TAG" --draft --verify-tag --title "billingd $TAG" --notes 'See docs/CHANGELOG.md.'
-          gh release upload "$TAG" ./*
+          gh release upload --clobber "$TAG" ./*

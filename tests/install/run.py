@@ -485,7 +485,9 @@ class Test:
         self.go_live("Go live on one machine", rehearsed)
         expect_words(machine.run("sudo billingd-run recover", code=2), "no recent restore")
         expect_words(machine.run("sudo billingd-run charge-one"), "charged=0 ")
-        machine.run("! sudo billingd-run charge-one no-such-invoice")
+        unknown = machine.run("sudo billingd-run charge-one no-such-invoice 2>&1 || echo exit=$?")
+        expect_words(unknown, "no invoice with the id")
+        expect_words(unknown, "exit=1")
         self.first_run(3, "delay_ms=0")
         paid = "billingctl invoice list --status PAID -o name"
         wait_for("the run", lambda: len(machine.run(paid).split()) == 4)

@@ -39,7 +39,7 @@ pub fn strike_advice(state: &InvoiceFacts, entry_id: &str) -> String {
             quoted(entry_id)
         )
     } else {
-        "take it off this invoice, which refunds nothing (read billingctl charge strike --help first)"
+        "remove it from the balance, which moves no money (read billingctl charge strike --help first)"
             .to_owned()
     }
 }

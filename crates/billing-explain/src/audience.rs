@@ -38,11 +38,13 @@ pub fn is_technical(text: &str) -> bool {
         let singular = word.strip_suffix('s').unwrap_or(word);
         TECHNICAL_WORDS.contains(&singular)
     };
-    text.contains(" --")
-        || text
-            .to_lowercase()
-            .split(|c: char| !c.is_alphabetic())
-            .any(is_technical_word)
+    // A customer id such as `City%20Lease%20Ltd` is one word.
+    let lower_case = text.to_lowercase();
+    let mut words = lower_case
+        .split_whitespace()
+        .map(|word| word.trim_end_matches("'s"))
+        .map(|word| word.trim_matches(|c: char| !c.is_alphabetic()));
+    text.contains(" --") || text.contains("billing-worker") || words.any(is_technical_word)
 }
 
 #[cfg(test)]
@@ -60,5 +62,6 @@ mod tests {
         assert!(!is_technical(&Audience::Clerk.reason(technical)));
         assert!(is_technical("Workers stopped"));
         assert!(!is_technical("please release it"));
+        assert!(!is_technical("customer City%20Lease%20Ltd has no card"));
     }
 }

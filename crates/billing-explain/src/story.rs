@@ -201,10 +201,7 @@ fn sentence(
         AuditEvent::WithdrawalAsked { reason } => {
             citing("An operator asked to cancel the open payment", reason)
         }
-        AuditEvent::InvoiceCancelled { reason } => citing(
-            "The invoice was cancelled",
-            reason.map(|reason| audience.reason(reason.as_str())),
-        ),
+        AuditEvent::InvoiceCancelled { reason } => citing("The invoice was cancelled", reason),
         AuditEvent::Requeued { reason } => citing("The invoice was reopened for charging", reason),
         AuditEvent::RetriedNow { reason } => citing("The retry was brought forward", reason),
         AuditEvent::PutInReview { reason } => {

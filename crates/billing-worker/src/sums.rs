@@ -67,7 +67,7 @@ impl SumKind {
             SumKind::Running => "still processing",
             SumKind::InDoubt => "in doubt",
             SumKind::Declined => "declined",
-            SumKind::Rejected => "rejected by the provider",
+            SumKind::Rejected => "rejected",
             SumKind::HeldBack => "held back",
         }
     }

@@ -89,10 +89,18 @@ pub fn sums(visit: &Visit<'_>, report: &Result<GetReportResponse, Status>) -> Ma
                 Ok(report) => {
                     (table(visit, &report.currencies))
                     (rare_sums(visit, &report.currencies))
+                    @if visit.ledger.live && has_test_payments(report) {
+                        p.note { "Test payments are in the list of collected invoices, but not in its sum." }
+                    }
                 }
             }
         }
     }
+}
+
+fn has_test_payments(report: &GetReportResponse) -> bool {
+    let mut currencies = report.currencies.iter();
+    currencies.any(|currency| Sum::of(currency, ReportGroup::CollectedInTest).is_some())
 }
 
 /// As [`Sum::of`]. In a live ledger, the collected sum leaves out test payments.

@@ -90,7 +90,7 @@ fn sentence(tried: &TriedCharge) -> String {
         SumKind::Running => format!("{charge} has begun."),
         SumKind::InDoubt => format!("{charge} is in doubt."),
         SumKind::Declined => format!("{charge} was declined."),
-        SumKind::Rejected => format!("{charge} was rejected by the provider."),
+        SumKind::Rejected => format!("{charge} was rejected, and no bank was asked."),
         SumKind::HeldBack => format!("{charge} is held back."),
     }
 }
@@ -120,7 +120,10 @@ async fn report_invoice(
         return Ok(true);
     }
     let mut sentences = story::summary(&invoice);
-    if tried.is_none() {
+    // A charge that was sent and has no result leaves its attempt open, or the invoice paid.
+    if tried.is_none() && is_paid {
+        sentences.insert(0, "This command recorded no charge.".to_owned());
+    } else if tried.is_none() && invoice.open_attempt.is_none() {
         sentences.insert(0, "Nothing was charged.".to_owned());
     }
     if invoice.is_submitted() {

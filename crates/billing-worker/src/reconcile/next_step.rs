@@ -73,7 +73,7 @@ impl OperatorStep {
             OperatorStep::Fix => "run `billing-worker reconcile --fix`. If this stays, its log says why".to_owned(),
             OperatorStep::Wait => "collect nothing and give nothing back until the running payment or the dispute has ended".to_owned(),
             OperatorStep::Strike { entry_id } => format!(
-                "check that the key belongs to the right account. If it does, take {} off this invoice, which refunds nothing (read billingctl charge strike --help first)",
+                "check that the key belongs to the right account. If it does, remove {} from the balance, which moves no money (read billingctl charge strike --help first)",
                 quoted(entry_id)
             ),
             OperatorStep::IdentifyPayment { payment } => format!(

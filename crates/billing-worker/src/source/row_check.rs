@@ -10,7 +10,6 @@ use anyhow::Result;
 use billing_client::{LeaseGuard, v1};
 use billing_core::Bill;
 use billing_core::ledger::ROW_CLOSED;
-use billing_explain::text::customer_name;
 use billing_gate::{Payer, PayerChoice, RowPayers};
 use billing_source::{Error, Row};
 use futures::future::BoxFuture;
@@ -150,7 +149,7 @@ impl RowCheck {
         } else if self.source.payers_only_in_rows {
             PayerChoice::Withheld(format!(
                 "customer {} has no payment method: add it to the row",
-                customer_name(bill.customer.as_str())
+                bill.customer
             ))
         } else {
             PayerChoice::Configured

@@ -238,14 +238,14 @@ async fn file(
     let outcome = call_each(payments, mark, |(payment, marked, is_early_part)| {
         match (marked, is_early_part) {
             (Ok(InvoiceStatus::Paid), _) => {
- report.paid += 1;
- report.recorded.push(payment.invoice_id);
-}
+                report.paid += 1;
+                report.recorded.push(payment.invoice_id);
+            }
             (Ok(_), Some(false)) => {
                 let note = "recorded; its invoice is not submitted yet, and will not be charged";
                 reporter.line(payment.line, note);
                 report.paid += 1;
- report.recorded.push(payment.invoice_id);
+                report.recorded.push(payment.invoice_id);
             }
             (Ok(open), None) if has_open_payment(open) || open == InvoiceStatus::Review => {
                 let see = quoted(&payment.invoice_id);
@@ -254,7 +254,7 @@ async fn file(
                 );
                 reporter.line(payment.line, &note);
                 report.unknown += 1;
- report.recorded.push(payment.invoice_id);
+                report.recorded.push(payment.invoice_id);
             }
             (Ok(_), _) => {
                 let message = Message::new(PAYS_A_PART, "the rest needs a reference of its own");

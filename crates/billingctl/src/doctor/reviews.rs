@@ -118,7 +118,7 @@ mod tests {
         assert_eq!((alarms.level, review.level), (Level::Fail, Level::Ok));
         assert_eq!(
             alarms.next,
-            "inv-1: refund pi_2, then: take it off this invoice, which refunds nothing (read \
+            "inv-1: refund pi_2, then: remove it from the balance, which moves no money (read \
              billingctl charge strike --help first)"
         );
     }
