@@ -49,7 +49,7 @@ async fn only_the_chosen_invoice_is_charged_and_only_if_a_run_would_charge_it() 
     let paid = "4,900 JPY to Müller & Söhne for invoice yen succeeded, with payment pi_";
     for (id, code, words) in [
         ("yen", 0, paid),
-        ("yen", 0, "Nothing was charged."),
+        ("yen", 0, "This command recorded no charge."),
         ("poor", 1, "20.00 EUR to ben for invoice poor was declined"),
         ("poor", 1, "Nothing was charged."),
         ("void", 1, "cancelled"),
