@@ -16,7 +16,7 @@ use super::{http, ports::Port};
 use crate::failure::Problem;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// For one step of the month, such as the first attempts of all invoices.
+/// How long the month may make no progress.
 const STEP_WAIT_MAX: Duration = Duration::from_secs(90);
 const DAY_S: i64 = 24 * 60 * 60;
 const GOOD_CARD: &str = "pm_card_mastercard";
@@ -160,24 +160,29 @@ impl Sample {
     }
 
     /// Reads the invoices until `is_wanted` holds for all, and returns them in the same order.
-    /// Fails after [`STEP_WAIT_MAX`], and names an invoice that is behind.
+    /// Fails if no further one gets there within [`STEP_WAIT_MAX`], and names one that is behind.
     async fn wait_for(
         &self,
         sales: &[Sale],
         is_wanted: fn(&Sale, &Shown) -> bool,
     ) -> Result<Vec<Shown>, Problem> {
         let clock = &self.client.env().clock;
-        let start = clock.monotonic();
+        let mut advanced_at = clock.monotonic();
+        let mut behind_min = sales.len();
         loop {
             let all = self.read(sales).await?;
-            let behind = sales
+            let behind: Vec<_> = sales
                 .iter()
                 .zip(&all)
-                .find(|(sale, shown)| !is_wanted(sale, shown));
-            let Some((sale, _)) = behind else {
+                .filter(|(sale, shown)| !is_wanted(sale, shown))
+                .collect();
+            let Some((sale, _)) = behind.first() else {
                 return Ok(all);
             };
-            if clock.monotonic().since(start) > STEP_WAIT_MAX {
+            if behind.len() < behind_min {
+                behind_min = behind.len();
+                advanced_at = clock.monotonic();
+            } else if clock.monotonic().since(advanced_at) > STEP_WAIT_MAX {
                 let limit = format_duration(STEP_WAIT_MAX);
                 let why = format!("it has not advanced within {limit}; worker.log may say why");
                 return Err(unfilled(&sale.id, &why));
