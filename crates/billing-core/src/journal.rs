@@ -111,7 +111,7 @@ pub(crate) enum FactKind {
     /// This much of the refund has returned an overpayment. The rest was a gift.
     RefundExplained { refund: Reference, returned: u64 },
     /// An earlier release has taken this much of the refund for a returned overpayment. It knew a
-    /// version of the debt or of its row that the journal lacks.
+    /// cancellation, or a version of the debt or of its row, that the journal lacks.
     RefundAssumed { refund: Reference, returned: u64 },
     /// The rules of an earlier release gave these sums, and today's rules give others.
     RulesChanged { due: u64, to_refund: u64 },

@@ -19,7 +19,7 @@ pub struct JournalView {
     pub open_disputes: Vec<OpenDispute>,
     /// How long nothing is charged after an undo or a correction. 0: no such wait.
     pub grace_ms: u64,
-    /// Set until an operator has chosen between the sums of two releases.
+    /// Set until an operator has accepted the sums that an upgrade has changed.
     pub rule_change: Option<RuleChange>,
 }
 

@@ -8,7 +8,8 @@ use crate::day::Day;
 use crate::ids::*;
 use crate::journal::EntryDate;
 
-/// An operator's action on an invoice's money. Safe to repeat.
+/// An operator's action on an invoice's money. A repeat changes nothing, or is refused for its
+/// version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Act {
     pub action: Action,

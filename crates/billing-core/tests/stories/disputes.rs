@@ -90,9 +90,13 @@ fn a_debit_that_was_resolved_as_charged_and_fails_reopens_the_invoice() {
          0s  ana attaches pi_1 to inv with token 1            => attached pi_1";
     check(&format!("{running}
          1s  ana settles inv/1 with token 1 pending 5d        => WAITING
+         2s  clerk records transfer pi_1 of 80 on inv         => refused: entry_id must be new: it names the payment of the open attempt
          2s  clerk resolves inv/1 charged pi_1                => PAID
          3s  hook hears failed from pi_1 on inv               => FAILED
          3s  balance of inv                                   => FAILED, owed 80, due 80, closing pi_1
+         4s  clerk revokes inv                                => IN_DOUBT
+         5s  hook records payment pi_1 of 80 on inv           => REVIEW
+             alarm: inv pi_1: charged although cancelled
     "));
     check(&format!("{running}
          1s  ana settles inv/1 with token 1 charged pi_1      => PAID

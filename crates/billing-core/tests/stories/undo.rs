@@ -225,3 +225,88 @@ fn a_payment_that_the_provider_shows_outlasts_the_undo_of_a_transfer_with_its_id
          3s  clerk undoes 1 on inv                            => refused: number must be that of an operator's action which still stands
     ");
 }
+
+#[test]
+fn a_lowered_mark_as_paid_leaves_the_invoice_cancelled() {
+    open(
+        "
+         1s  clerk revokes inv                                => CANCELLED
+         2s  clerk marks inv paid by t1                       => PAID
+         3s  clerk amends t1 on inv to 30                     => REVIEW
+             alarm: inv t1: charged although cancelled
+         3s  balance of inv                                   => REVIEW, paid 30, to refund 30
+    ",
+    );
+}
+
+#[test]
+fn an_undone_reference_returns_only_with_its_amount() {
+    open("
+         1s  clerk records transfer t1 of 8 on inv            => PENDING
+         2s  clerk undoes 1 on inv                            => PENDING
+         3s  clerk records transfer t1 on inv confirmed       => refused: amount_minor must be set: an entry with this id was struck or undone
+         3s  app offers inv lookup                            => refused: invoice inv is not due for another 3599000 ms
+    ");
+}
+
+#[test]
+fn a_corrected_date_leaves_a_kept_overpayment_kept() {
+    open(
+        "
+         1s  clerk records transfer t1 of 100 on inv          => REVIEW
+             alarm: inv t1: charged with another sum than invoiced
+         2s  clerk resolves inv/1 charged t1                  => PAID
+         3s  clerk amends t1 on inv dated 0s                  => PAID
+    ",
+    );
+}
+
+/// 130 are paid on inv, and `other` of 50 waits for the split.
+const SHARED: &str = "
+         0s  op submits other of 50                           => submitted
+         1s  hook records payment pi_1 of 130 on inv          => REVIEW
+             alarm: inv pi_1: charged with another sum than invoiced";
+
+#[test]
+fn after_an_undo_the_invoice_waits_for_the_split_again() {
+    open(&format!(
+        "{SHARED}
+         2s  clerk records transfer t1 of 50 on other         => PAID
+         3s  clerk undoes 1 on other                          => PENDING
+         3s  step of other                                    => TakeShare 50, pi_1, inv
+    "
+    ));
+}
+
+#[test]
+fn a_dispute_on_a_share_stands_and_counts_once() {
+    for who in ["clerk", "hook"] {
+        open(&format!("{SHARED}
+         2s  clerk splits pi_1 on inv to other giving 50      => PAID
+         3s  {who} records dispute du_1 from pi_1 on other    => FAILED
+         3s  balance of other                                 => FAILED, owed 50, disputed 50, due 50
+         4s  hook records dispute du_1 from pi_1 on inv       => FAILED
+         4s  balance of other                                 => FAILED, owed 50, disputed 50, due 50
+        "));
+    }
+}
+
+#[test]
+fn a_share_whose_dispute_has_the_id_of_another_entry_is_given_up() {
+    open(&format!("{SHARED}
+         2s  clerk splits pi_1 on inv to other giving 40      => PENDING
+         3s  clerk records credit du_1 of 10 on other         => PAID
+         4s  hook records dispute du_1 from pi_1 on inv       => FAILED
+         4s  balance of other                                 => FAILED, owed 40, credited 10, due 40
+    "));
+}
+
+#[test]
+fn a_refunded_share_stays_with_its_invoice() {
+    open(&format!("{SHARED}
+         2s  clerk splits pi_1 on inv to other giving 50      => PAID
+         3s  clerk records refund re_1 from pi_1 on other     => PAID
+         4s  clerk splits pi_1 on inv to other giving 10      => refused: amount_minor must be at least what was refunded or split off: undo that first
+         4s  clerk strikes pi_1 of other                      => refused: amount_minor must be at least what was refunded or split off: undo that first
+    "));
+}

@@ -153,11 +153,8 @@ impl Invoice {
             journal.extend(row.map(fact));
         }
         journal.extend(entries.iter().filter_map(question_fact));
-        // The record has only the newest version of its debt and of its row.
-        let is_corrected = self.stated().is_some_and(|stated| stated.revision > 1);
-        if is_corrected || self.extension.row.is_some() {
-            journal.extend(entries.iter().filter_map(refund_fact));
-        }
+        // The record has only the newest version of its debt, its row and its cancellation.
+        journal.extend(entries.iter().filter_map(refund_fact));
 
         let old = self.sums_v4().balance;
         let new = Account::new(&journal, self.currency()).balance;

@@ -131,7 +131,7 @@ impl Reading {
 /// An invoice of 86 is cancelled with 33 paid, and 53 more arrive. If a bank then takes 11 of the
 /// 33 back, 22 are owed, and all 53 are to be refunded.
 fn kept_by(book: &Book, cancellation: Cancellation, returned: &Returned) -> u64 {
-    let is_earlier = |line: &&Line| line.position < cancellation.position;
+    let is_earlier = |line: &&Line| line.counts_since < cancellation.position;
     let kept = book
         .payments()
         .filter(|payment| is_earlier(payment) || payment.is_kept);

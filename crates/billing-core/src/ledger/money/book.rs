@@ -41,6 +41,10 @@ pub(crate) struct Line {
     pub origin: Origin,
     /// Of the newest fact that has recorded, corrected or voided it.
     pub changed_at: usize,
+    /// The same, without the corrections of its date alone.
+    pub sum_changed_at: usize,
+    /// Of the fact that has recorded it, or has let it count again.
+    pub counts_since: usize,
     /// 0: it has no amount, and the debt is not stated yet.
     pub amount: u64,
     pub void: Option<Void>,
@@ -146,7 +150,7 @@ pub(crate) struct Cancellation {
 impl Cancellation {
     /// Whether the entry is dated before this cancellation, and was reported after it.
     pub fn has_missed(&self, line: &Line) -> bool {
-        line.position > self.position
+        line.counts_since > self.position
             && line.at().map(WallTime::second) < self.at.map(WallTime::second)
             && !self.by_row
     }
@@ -264,6 +268,8 @@ impl Book {
             position,
             origin,
             changed_at: position,
+            sum_changed_at: position,
+            counts_since: position,
             amount: 0,
             void: earlier.map(|nth| self.void_ids.remove(nth).1),
             was_retracted: false,
@@ -295,6 +301,12 @@ impl Book {
         date: Option<EntryDate>,
     ) {
         self.change(id, |line| {
+            if line.void.is_some() {
+                line.counts_since = position;
+            }
+            if line.void.is_some() || line.posting.amount != Some(amount) {
+                line.sum_changed_at = position;
+            }
             line.posting.amount = Some(amount);
             line.posting.date = date;
             line.void = None;
@@ -311,6 +323,7 @@ impl Book {
             line.void = Some(void);
             line.was_retracted |= reason == VoidReason::Undone;
             line.changed_at = position;
+            line.sum_changed_at = position;
         });
     }
 
@@ -410,8 +423,13 @@ impl Book {
         matches!(fact.kind, FactKind::Accepted { .. }) || self.is_marked_paid_by(fact)
     }
 
+    /// Whether the fact has marked the invoice as paid, and that was not struck, undone or lowered.
     fn is_marked_paid_by(&self, fact: &Fact) -> bool {
-        matches!(&fact.kind, FactKind::Entry(posting) if posting.pays_rest && !self.is_void(&posting.id))
+        let FactKind::Entry(posting) = &fact.kind else {
+            return false;
+        };
+        let stands = |line: &Line| line.void.is_none() && line.posting.amount >= posting.amount;
+        posting.pays_rest && self.line(&posting.id).is_some_and(stands)
     }
 
     /// Whether no payment from before this position was voided, corrected or lost in full since.
@@ -425,7 +443,7 @@ impl Book {
         self.lines
             .iter()
             .filter(|line| line.kind().is_money_in() && line.position < position)
-            .all(|payment| payment.changed_at < position && !is_lost_since(payment))
+            .all(|payment| payment.sum_changed_at < position && !is_lost_since(payment))
     }
 
     /// Lets the cancellation keep the payments that it has missed, as if the ledger had known them.

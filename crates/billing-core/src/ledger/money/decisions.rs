@@ -312,6 +312,14 @@ impl Ledger {
         let id = &charged.reference;
         let keyed = ReportedAttempt::resolved(resolve.key.number);
         let made_by = invoice.attempt_paid_by(id, Some(keyed));
+        let account = invoice.account();
+        let line = account.book.line(id);
+        if line.is_some_and(|line| line.posting.share_of.is_some()) {
+            return Err(invalid(
+                "reference",
+                "that of no share: split its payment again",
+            ));
+        }
         if made_by.is_none() && !self.context.act.confirmed {
             return Err(invalid(
                 "reference",
@@ -322,7 +330,7 @@ impl Ledger {
         let undone = FactKind::Undone {
             position: struck_at as u32,
         };
-        if invoice.account().book.line(id).is_none() {
+        if line.is_none() {
             // Release 2 has kept only the id, so the payment is recorded anew.
             self.append_fact(invoice, undone);
             self.follow_journal(invoice);
@@ -361,6 +369,7 @@ impl Ledger {
         if invoice.share_question().is_some()
             || is_asked(Question::OtherDebt)
             || is_asked(Question::RefundPurpose)
+            || account.rule_change.is_some_and(|change| change.old_due > 0)
         {
             return invoice.status_reply();
         }

@@ -34,7 +34,7 @@ impl Invoice {
     pub(super) fn check_entry_limit(&self, account: &Account) -> Result<(), Rejection> {
         let lines = &account.book.lines;
         let standing = lines.iter().filter(|line| line.void.is_none()).count();
-        Bound::ChargesPerInvoice.check(standing, ENTRIES_MAX)?;
+        Bound::ChargesPerInvoice.check(standing + account.book.open_disputes.len(), ENTRIES_MAX)?;
         Bound::ChargesPerInvoice.check(self.journal().len(), FACTS_MAX)
     }
 
@@ -265,6 +265,9 @@ impl Ledger {
             .book
             .line(id)
             .filter(|line| line.kind().is_money_in());
+        let is_same_currency = payment
+            .currency
+            .is_none_or(|paid| Some(paid) == invoice.currency());
         let is_proven = |line: &&Line| match line.void.map(|void| void.reason) {
             Some(VoidReason::Reversed) => true,
             Some(VoidReason::Undone) => {
@@ -272,7 +275,7 @@ impl Ledger {
             }
             Some(VoidReason::Struck) | None => false,
         };
-        if let Some(void) = line.filter(is_proven) {
+        if let Some(void) = line.filter(is_proven).filter(|_| is_same_currency) {
             let proven = Posting {
                 amount: payment.amount.or(void.posting.amount),
                 date: payment.date,
@@ -312,9 +315,6 @@ impl Ledger {
             }
         }
         if let Some(line) = line.filter(|line| line.counts && payment.kind == EntryKind::Payment) {
-            let is_same_currency = payment
-                .currency
-                .is_none_or(|paid| Some(paid) == invoice.currency());
             self.verify(
                 invoice,
                 account,
@@ -406,6 +406,13 @@ impl Ledger {
     ) -> Result<Reply, Rejection> {
         if Self::is_typed_again(invoice, &invoice.account(), record)? {
             return invoice.status_reply();
+        }
+        // That would settle the attempt, although its debit may still fail.
+        if invoice.attempt_paid_by(&record.id, None).is_some() {
+            return Err(invalid(
+                "entry_id",
+                "new: it names the payment of the open attempt",
+            ));
         }
         let mut transfer = self.posting(record);
         if record.amount.is_none() {

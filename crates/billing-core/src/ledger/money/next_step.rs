@@ -23,8 +23,8 @@ fn step(kind: NextStepKind, entry: Option<&Reference>, amount: u64) -> InvoiceNe
 impl Ledger {
     /// Returns what a person must do next about the invoice, or None if it needs no decision.
     /// Outside REVIEW, that is only to state a missing debt, or to record the entries that explain
-    /// a gap. In REVIEW, the order is: state the debt, resolve the attempt, choose between the sums
-    /// of two releases, split a payment, decide about an entry, wait for a dispute, refund.
+    /// a gap. In REVIEW, the order is: state the debt, resolve the attempt, accept the sums
+    /// of an upgrade, split a payment, decide about an entry, wait for a dispute, refund.
     pub(crate) fn next_step(
         &self,
         invoice: &Invoice,

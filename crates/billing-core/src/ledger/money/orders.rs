@@ -299,6 +299,11 @@ impl Ledger {
             changed.next_try = now;
             return invoice.status_reply();
         }
+        if let Some(until) = invoice.extension.grace_until.filter(|until| *until > now) {
+            let invoice = id.clone();
+            let due_in_ms = now.ms_until(until);
+            return Err(Rejection::NotDue { invoice, due_in_ms });
+        }
         if invoice.object_to_close().is_some() || invoice.is_requested() {
             let invoice = id.clone();
             let due_in_ms = CLOSING_OBJECT_MS;

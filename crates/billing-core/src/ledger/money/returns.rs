@@ -69,6 +69,9 @@ impl Ledger {
             return invoice.status_reply();
         };
         invoice.check_entry_limit(&account)?;
+        if self.context.origin == Origin::Operator {
+            invoice.check_room()?;
+        }
         let mut entry = self.posting(record);
         entry.amount = Some(amount);
         entry.currency = payment.posting.currency;

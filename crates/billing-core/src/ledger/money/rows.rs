@@ -86,6 +86,9 @@ impl Ledger {
             let row = invoice.row_after(report, ledger.wall_latest());
             if invoice.extension.row.as_deref() != Some(&row) {
                 invoice.check_room()?;
+                if !report.closed {
+                    invoice.check_room_for_row()?;
+                }
             }
             let reply = if follows_row {
                 UNCHANGED

@@ -146,7 +146,8 @@ impl Ledger {
             .invoice(&payment.0)
             .filter(|invoice| invoice.account().sums.excess() > 0)
             .into_iter()
-            .flat_map(|invoice| self.related_invoices(invoice));
+            .flat_map(|invoice| self.related_invoices(invoice))
+            .filter(|other| !other.is_settled());
         for other in others.map(|other| other.id.clone()).collect::<Vec<_>>() {
             self.review_if_covered(&other, payment);
         }

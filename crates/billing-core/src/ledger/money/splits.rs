@@ -17,6 +17,7 @@ use crate::ledger::Ledger;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
+use crate::limits::FACTS_MAX;
 use crate::rejection::{Rejection, invalid};
 use crate::reply::{InvoiceStatus, Reply};
 
@@ -88,6 +89,7 @@ impl Ledger {
                 "that of an invoice that never had this payment",
             ));
         }
+        known.map_or(Ok(()), |share| share.check_keeps_outflows(amount))?;
         let is_earlier = |kind: &FactKind| {
             matches!(kind, FactKind::Split { payment, to, amount: earlier }
                 if payment == id && *to == split.to && *earlier == amount)
@@ -249,12 +251,21 @@ impl Ledger {
         let Some(share) = account.book.line(wanted.payment.id()) else {
             return;
         };
+        // If another entry has the dispute's id, the share cannot take its part, and is given up.
+        let is_taken = |dispute: &Line| {
+            let own = account.book.line(dispute.id());
+            dispute.is_dispute() && own.is_some_and(|own| own.kind() != dispute.kind())
+        };
+        let is_blocked = wanted.lost > 0 && wanted.holder.book.returns_of(share.id()).any(is_taken);
+        let amount = if is_blocked { 0 } else { wanted.amount };
+        let wanted = WantedShare { amount, ..*wanted };
         let mut facts = Vec::new();
         facts.extend(wanted.change_of_amount(share, cause));
-        if wanted.amount > 0 {
-            facts.extend(self.changes_of_disputes(&account, wanted));
+        if amount > 0 {
+            facts.extend(self.changes_of_disputes(&account, &wanted));
         }
-        if facts.is_empty() {
+        // Each change queues the payment again. The limit ends that, even after a bug in these rules.
+        if facts.is_empty() || invoice.journal().len() >= 2 * FACTS_MAX {
             return;
         }
         self.change_money(invoice, cause, |ledger, invoice| {
@@ -277,7 +288,7 @@ impl Ledger {
         let mut facts = Vec::new();
         let copies: Vec<&Line> = (account.book.lines.iter())
             .filter(|line| line.is_dispute() && line.kind().payment() == Some(id))
-            .filter(|line| line.void.is_none() && line.origin != Origin::Operator)
+            .filter(|line| line.void.is_none() && wanted.holder.book.line(line.id()).is_some())
             .collect();
         let recorded: u64 = copies
             .iter()
@@ -370,6 +381,7 @@ impl Ledger {
 }
 
 /// What another invoice should have of a payment.
+#[derive(Clone, Copy)]
 struct WantedShare<'a> {
     holder: &'a Account,
     payment: &'a Line,
@@ -397,6 +409,18 @@ impl WantedShare<'_> {
             Err(_) if cause == MoneyChangeCause::Correction => Some(FactKind::Retracted { entry }),
             Err(_) => Some(FactKind::Struck { entry }),
         }
+    }
+}
+
+impl Line {
+    /// Refuses to lower a share below the money that has left it. A refund of the share would stop
+    /// counting, and the payment's own invoice would advise it again.
+    pub(super) fn check_keeps_outflows(&self, amount: u64) -> Result<(), Rejection> {
+        if amount < (self.refunded + self.moved).min(self.amount) {
+            let bound = "at least what was refunded or split off: undo that first";
+            return Err(invalid("amount_minor", bound));
+        }
+        Ok(())
     }
 }
 

@@ -12,7 +12,7 @@ use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Charge, Invoice, Phase};
 use crate::limits::{CORRECTION_GRACE_MS, FACTS_MAX, FACTS_RESERVED, STRUCK_KEPT_MAX};
 use crate::order::OrderStage;
-use crate::rejection::{Bound, Rejection};
+use crate::rejection::{Rejection, invalid};
 use crate::reply::{Alarm, AttemptState, ReviewReason};
 use crate::rule;
 
@@ -43,10 +43,25 @@ impl Invoice {
         self.extension.journal.get_or_insert_default()
     }
 
-    /// Refuses an operator's or a table's fact if the journal is nearly full. The last places are
-    /// for money that the provider reports.
+    /// Refuses an operator's fact, or the closing of a row, if the journal is nearly full. The last
+    /// places are for money that the provider reports.
     pub(super) fn check_room(&self) -> Result<(), Rejection> {
-        Bound::ChargesPerInvoice.check(self.journal().len(), FACTS_MAX - FACTS_RESERVED)
+        self.check_facts(FACTS_MAX - FACTS_RESERVED)
+    }
+
+    /// Refuses the report of an open row earlier still. A row that gains a late fee every day must
+    /// leave room for its payment or its cancellation.
+    pub(super) fn check_room_for_row(&self) -> Result<(), Rejection> {
+        self.check_facts(FACTS_MAX - FACTS_RESERVED - FACTS_RESERVED / 2)
+    }
+
+    fn check_facts(&self, max: usize) -> Result<(), Rejection> {
+        if self.journal().len() >= max {
+            let bound =
+                format!("that of an invoice whose money has changed fewer than {max} times");
+            return Err(invalid("invoice_id", bound));
+        }
+        Ok(())
     }
 
     /// Whether workers or an application may charge the invoice, now or after a retry.
@@ -86,9 +101,10 @@ impl Invoice {
         for charge in &gone {
             let object = self.object.clone();
             self.strike(&charge.reference, evidence);
-            // The customer can pay the object of a failed debit again.
+            // The customer can pay the object of a failed debit again. So it may be with an object
+            // whose id an operator has typed by mistake.
             let void = account.book.void_of(&charge.reference);
-            if void.is_some_and(|void| void.reason == VoidReason::Reversed) {
+            if void.is_some_and(|void| void.reason != VoidReason::Struck) {
                 self.object = object;
             }
         }

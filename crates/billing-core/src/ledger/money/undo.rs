@@ -70,13 +70,20 @@ impl Ledger {
     fn record_typed(&mut self, money: &RecordMoney) -> Result<Reply, Rejection> {
         let record = &money.record;
         let account = self.invoice(&record.invoice).map(Invoice::account);
-        let is_replaced = account.is_some_and(|account| {
+        let has_void_one = |account: &Account| {
             account.book.line(&record.id).is_some_and(|line| {
-                line.void.is_some() && *line.kind() == record.kind && line.is_typed(&account)
+                line.void.is_some() && *line.kind() == record.kind && line.is_typed(account)
             })
-        });
-        if !is_replaced {
+        };
+        let Some(account) = account.filter(has_void_one) else {
             return self.record_money(money);
+        };
+        if record.amount.is_none() {
+            let bound = "set: an entry with this id was struck or undone";
+            return Err(invalid("amount_minor", bound));
+        }
+        if record.currency.is_some() && record.currency != account.book.currency {
+            return Err(invalid("currency", "that of the invoice"));
         }
         let correct = CorrectEntry {
             invoice: record.invoice.clone(),
@@ -94,7 +101,8 @@ impl Ledger {
     }
 
     /// Runs an undo or a correction, and carries it to the invoices that share a payment with this
-    /// one. If more of a payment is left over afterwards, the ledger asks again whom it is for.
+    /// one. If more of a payment is left over afterwards, or more is due, the ledger asks again whom
+    /// the customer's overpayments are for.
     fn mend(
         &mut self,
         id: &InvoiceId,
@@ -105,6 +113,9 @@ impl Ledger {
         let (Some(before), Some(after)) = (before, self.invoice(id).map(Invoice::account)) else {
             return Ok(reply);
         };
+        if after.balance.due > before.balance.due {
+            self.context.stated.push(id.clone());
+        }
         let has_more_left = after.sums.excess() > before.sums.excess();
         for line in after
             .book
@@ -129,13 +140,15 @@ impl Ledger {
     pub(crate) fn strike(&mut self, strike: &StrikePayment) -> Result<Reply, Rejection> {
         let id = &strike.reference;
         let account = self.invoice(&strike.invoice).map(Invoice::account);
-        let share = account.as_ref().and_then(|account| account.book.line(id));
-        if let Some(holder) = share
-            .filter(|line| line.counts)
-            .and_then(|line| line.posting.share_of.clone())
-        {
-            self.invoice(&holder).map_or(Ok(()), Invoice::check_room)?;
-            let payment = (holder, id.clone());
+        let share =
+            (account.as_ref().and_then(|account| account.book.line(id))).filter(|line| line.counts);
+        let holder = share
+            .and_then(|share| self.invoice(share.posting.share_of.as_ref()?))
+            .filter(|holder| holder.account().book.share(id, &strike.invoice).is_some());
+        if let Some((share, holder)) = share.zip(holder) {
+            share.check_keeps_outflows(0)?;
+            holder.check_room()?;
+            let payment = (holder.id.clone(), id.clone());
             self.append_split(&payment, &strike.invoice, 0, MoneyChangeCause::Other);
         }
         self.on_invoice(&strike.invoice, strike, Self::strike_entry)
