@@ -5,6 +5,7 @@ use billing_core::Owner;
 use billing_proto::v1::{self, EntryKind, NextStepKind};
 
 use crate::facts::{EntryFacts, InvoiceFacts, StepFacts};
+use crate::journal::debit_warning;
 use crate::text::{decimal, quoted};
 
 /// Returns what an operator does for this step, with the `billingctl` commands. The text begins in
@@ -53,7 +54,10 @@ fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
     let strike = strike_advice(state, entry);
     let confirm = format!("billingctl charge resolve {id} --charged {reference} --evidence TEXT");
     let requeue = format!("billingctl invoice requeue {id} --reason TEXT");
+    let answer = format!("billingctl invoice answer {id}");
     let is_read = state.status.is_some();
+    // A lost dispute would take the money a second time.
+    let may_refund = state.open_disputes().is_empty();
     match step.kind {
         NextStepKind::ResolveAttempt if is_read && state.open_attempt.is_none() => {
             format!("{requeue}, or billingctl invoice cancel {id} --reason TEXT")
@@ -77,7 +81,7 @@ fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
             // An early transfer of 30 then counts as 30. A charge of another sum closes the invoice.
             let is_early = |entry: &EntryFacts| !entry.own && entry.currency == state.currency;
             let asked = state.entry(entry);
-            let does = match (asked, state.partial_excess(step)) {
+            let does = match (asked, state.partial_excess(step).filter(|_| may_refund)) {
                 (Some(entry), _) if is_early(entry) => "belongs to this invoice".to_owned(),
                 (_, Some(excess)) => format!(
                     "is for this invoice, refund up to {} that your books show as not owed, and \
@@ -92,9 +96,14 @@ fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
                     "if the rest came another way: billingctl invoice paid {id} --reference TEXT; "
                 ),
             };
+            let or_refund = if may_refund {
+                ", or refund it if it pays nothing"
+            } else {
+                "; refund nothing while a dispute is open"
+            };
             format!(
                 "{rest}if {entry} {does}: {confirm}; if not: {strike}, then record it where it \
-                 belongs, or refund it if it pays nothing"
+                 belongs{or_refund}"
             )
         }
         // The answer depends on whether the row is closed.
@@ -103,6 +112,10 @@ fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
                 "say whether the table counts {entry}; the commands: billingctl invoice get {id}"
             )
         }
+        NextStepKind::ListPayment if state.row_closed && !may_refund => format!(
+            "the row is closed: if your books show that {entry} was owed: {confirm}; if not, refund \
+             nothing while a dispute is open"
+        ),
         NextStepKind::ListPayment if state.row_closed => format!(
             "the row is closed: compare {entry} with your books and refund only what was not owed, \
              then: {confirm}"
@@ -151,6 +164,25 @@ fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
             split(step.other_invoice_id(), entry, invoice_id)
         ),
         NextStepKind::TakeShare => split(step.other_invoice_id(), entry, invoice_id),
+        NextStepKind::KeepOrRefund if !may_refund || sum.is_empty() => {
+            format!("to keep {entry}: {confirm}; refund nothing while a dispute is open")
+        }
+        NextStepKind::KeepOrRefund => format!(
+            "if the cancellation only gave up the unpaid rest, keep {entry}: {confirm}; if not, {}",
+            refund(state, step)
+        ),
+        NextStepKind::ExplainRefund => format!(
+            "if {entry} was a gift, which the customer never owes: {answer} --gift {reference}; if \
+             it has returned an overpayment: {answer} --overpayment {reference}"
+        ),
+        NextStepKind::AwaitDispute => format!(
+            "refund nothing until the bank has decided the dispute {entry}; a webhook or \
+             billing-worker reconcile --fix records the decision"
+        ),
+        NextStepKind::AcceptNewRules => format!(
+            "compare both sums with your books, and record or undo what is missing or wrong, then: \
+             {answer} --new-sums"
+        ),
         _ => format!("use the billingctl of the cluster's version: billingctl invoice get {id}"),
     }
 }
@@ -177,8 +209,10 @@ fn refund(state: &InvoiceFacts, step: &StepFacts) -> String {
     } else {
         ""
     };
+    let warning = debit_warning(state, payment).map(|warning| format!("; note that {warning}"));
+    let warning = warning.unwrap_or_default();
     format!(
-        "{check}{wait}refund {} of {payment} {how}",
+        "{check}{wait}refund {} of {payment} {how}{warning}",
         state.amount_text(minor)
     )
 }

@@ -39,7 +39,7 @@ pub fn csv_detail(record: &v1::AuditRecord) -> String {
 
 /// None: a newer server has written a kind of record that this program cannot decode. The hash is
 /// not checked.
-fn event(record: &v1::AuditRecord) -> Option<AuditEvent> {
+pub(crate) fn event(record: &v1::AuditRecord) -> Option<AuditEvent> {
     let decoded = AuditRecord::from_canonical(&record.canonical, CHAIN_START);
     decoded.ok().map(|record| record.what)
 }
@@ -83,6 +83,22 @@ fn describe(event: &AuditEvent, invoiced: Option<Currency>) -> String {
             to,
             amount,
         } => format!("{} of {payment} to {to}", sum(*amount, None)),
+        AuditEvent::DisputeOpened {
+            id,
+            payment,
+            amount,
+            currency,
+        } => format!("{id} of {payment}: {}", sum(amount.get(), *currency)),
+        AuditEvent::EntryCorrected {
+            id,
+            amount,
+            currency,
+            reason,
+        } => {
+            let because = reason.as_ref().map(|reason| format!(": {reason}"));
+            let amount = sum(amount.get(), *currency);
+            format!("{id} to {amount}{}", because.unwrap_or_default())
+        }
         AuditEvent::RefundExplained {
             refund,
             gift,
@@ -156,10 +172,8 @@ fn describe(event: &AuditEvent, invoiced: Option<Currency>) -> String {
         | AuditEvent::ChargeRequested
         | AuditEvent::CustomerAttemptOpened
         | AuditEvent::SourceRegistered { .. }
-        | AuditEvent::DisputeOpened { .. }
         | AuditEvent::DisputeWon { .. }
         | AuditEvent::Undone { .. }
-        | AuditEvent::EntryCorrected { .. }
         | AuditEvent::NewRulesAccepted
         | AuditEvent::DefaultMethodChosen
         | AuditEvent::DebtTakenBack => event.detail(),

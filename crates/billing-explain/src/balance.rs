@@ -4,14 +4,15 @@
 //! Amounts are signed here, because a difference can be negative. Each sum of the facts was an
 //! `int64` on the wire, so no cast loses anything.
 
-use billing_core::{InvoiceStatus, Owner, Reference};
+use billing_core::{Day, InvoiceStatus, Owner, Reference};
 use billing_proto::convert::timestamp;
-use billing_proto::v1::{EntryKind, NextStepKind};
+use billing_proto::v1::{EntryKind, NextStepKind, VoidReason};
+use jiff::tz::TimeZone;
 use prost_types::Timestamp;
 
 use crate::{
     facts::{EntryFacts, InvoiceFacts, StepFacts},
-    text::money,
+    text::{local, money},
 };
 
 /// The words for the customer's default payment method. Only a worker can ask the provider which
@@ -123,6 +124,11 @@ impl InvoiceFacts {
             .map(timestamp)
     }
 
+    /// Returns the day that a person has typed for [`InvoiceFacts::payment_date`].
+    pub fn payment_day(&self) -> Option<Day> {
+        self.receipts().max_by_key(|entry| entry.at)?.day
+    }
+
     /// Returns the part of a payment that no refund, dispute or split has taken.
     /// It is negative if those add up to more than the payment.
     pub fn kept_minor(&self, payment: &EntryFacts) -> i64 {
@@ -134,17 +140,24 @@ impl InvoiceFacts {
             })
     }
 
-    /// Returns the id of the payment that can cover the most of this step's refund, and that
-    /// amount. For example, if 50 are too much and no payment has more than 30 left, that is 30.
-    /// The next step then names the other 20. Without a payment in the invoice's currency, returns
-    /// the step's own entry and amount.
+    /// Returns the id of the payment to refund for this step, and how much of it. That is the
+    /// payment which the ledger names as the safest. A cluster without journals does not weigh the
+    /// risks, so there it is the payment that can cover the most.
+    ///
+    /// For example, if 50 are too much and the payment has 30 left, the amount is 30. The next step
+    /// then names the other 20. Without a payment in the invoice's currency, returns the step's own
+    /// entry and amount.
     pub fn refund_for<'a>(&'a self, step: &'a StepFacts) -> (&'a str, i64) {
         let part = |entry: &EntryFacts| self.kept_minor(entry).min(step.amount.cast_signed());
         let receipts = self
             .receipts()
             .filter(|receipt| receipt.currency == self.currency);
-        match receipts.max_by_key(|receipt| (part(receipt), receipt.id.as_str() == step.entry_id()))
-        {
+        let rank = |receipt: &&EntryFacts| {
+            let is_named = receipt.id.as_str() == step.entry_id();
+            let is_safest = is_named && self.journal.is_some() && part(receipt) > 0;
+            (is_safest, part(receipt), is_named)
+        };
+        match receipts.max_by_key(rank) {
             Some(best) => (best.id.as_str(), part(best)),
             None => (step.entry_id(), step.amount.cast_signed()),
         }
@@ -293,8 +306,34 @@ pub fn entry_amount(entry: &EntryFacts) -> String {
     }
 }
 
+/// Formats when the money moved: the day that a person has typed, which is the same in every time
+/// zone, or else the time in `zone`. Empty: a version before 0.3 has recorded the entry.
+pub fn entry_date(entry: &EntryFacts, zone: &TimeZone) -> String {
+    match (entry.day, entry.at) {
+        (Some(day), _) => day.to_string(),
+        (None, Some(at)) => local(at.0, zone),
+        (None, None) => String::new(),
+    }
+}
+
 /// Returns remarks on an entry's special properties, such as `of pi_1` and `test mode`.
 pub fn entry_remarks(entry: &EntryFacts) -> Vec<String> {
+    let mut remarks = csv_remarks(entry);
+    let why_void = match (entry.void_reason, entry.kind) {
+        (VoidReason::Undone, _) => Some("undone"),
+        (VoidReason::Reversed, EntryKind::Dispute) => Some("won"),
+        (VoidReason::Reversed, _) => Some("failed"),
+        _ => None,
+    };
+    remarks.extend(why_void.map(str::to_owned));
+    if entry.is_debit {
+        remarks.insert(0, "bank debit".to_owned());
+    }
+    remarks
+}
+
+/// Returns the remarks of the released CSV column `entries`, whose contents never change.
+pub(crate) fn csv_remarks(entry: &EntryFacts) -> Vec<String> {
     let mut remarks = Vec::new();
     if let Some(payment) = &entry.payment {
         remarks.push(format!("of {payment}"));

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use billing_core::{Currency, OutOfBounds, Reference};
-use billing_proto::v1::{EntryKind, RecordEntryRequest};
+use billing_proto::v1::{CorrectAction, EntryKind, RecordAction, RecordEntryRequest};
 use billing_sheets::{BadTime, TimeArg, typed_amount};
 use jiff::{Timestamp, Zoned};
 
@@ -32,6 +32,7 @@ pub enum Mistake {
     Amount(String),
     Date(BadTime),
     FutureDate(Timestamp),
+    /// The entry was struck or undone. Only a confirmed correction brings it back.
     Struck {
         reference: String,
     },
@@ -60,7 +61,7 @@ impl fmt::Display for Mistake {
                 "date is in the future: {}",
                 crate::text::date(&at.to_string())
             ),
-            Self::Struck { reference } => write!(f, "{reference} was struck"),
+            Self::Struck { reference } => write!(f, "{reference} was struck or undone"),
             Self::Recorded { reference, amount } => {
                 write!(f, "{reference} is recorded already, with {amount}")
             }
@@ -81,15 +82,26 @@ impl fmt::Display for Mistake {
 }
 
 impl TypedEntry<'_> {
-    /// Builds the request that records this entry. Refuses a malformed value, a date in the future,
-    /// a reference that is recorded with other values, a struck reference with an amount, a credit
-    /// note above the open amount, and a refund above the remainder of its payment. `state` is the
-    /// invoice as it was just read. `now` has the time zone of the date.
+    /// Builds the action that records this entry. Refuses what [`TypedEntry::parse`] and
+    /// [`check_against_balance`] refuse.
+    pub fn action(&self, state: &InvoiceFacts, now: &Zoned) -> Result<RecordAction, Mistake> {
+        let action = self.parse(state, now)?;
+        check_against_balance(state, &action)?;
+        Ok(action)
+    }
+
+    /// As [`TypedEntry::action`], without the typed day.
     pub fn request(
         &self,
         state: &InvoiceFacts,
         now: &Zoned,
     ) -> Result<RecordEntryRequest, Mistake> {
+        Ok(self.action(state, now)?.entry.unwrap_or_default())
+    }
+
+    /// Builds the action that records this entry, and does not compare it with the balance. Refuses
+    /// a malformed value, and a date in the future. `now` has the time zone of the date.
+    pub fn parse(&self, state: &InvoiceFacts, now: &Zoned) -> Result<RecordAction, Mistake> {
         Reference::new(self.reference).map_err(Mistake::Reference)?;
         let mut request = RecordEntryRequest::new(state.invoice_id(), self.reference, self.kind);
         self.payment.clone_into(&mut request.payment_id);
@@ -106,19 +118,64 @@ impl TypedEntry<'_> {
             // A correction may have changed the invoice's currency since it was read.
             code.clone_into(&mut request.currency);
         }
-        if let Some(date) = self.date {
-            let at = date.start(now).map_err(Mistake::Date)?;
-            if at > now.timestamp() {
-                return Err(Mistake::FutureDate(at));
-            }
-            request.at = Some(prost_types::Timestamp {
-                seconds: at.as_second(),
-                nanos: at.subsec_nanosecond(),
-            });
-        }
-        check_against_balance(state, &request)?;
-        Ok(request)
+        let date = self.date.map(|date| typed_date(date, now)).transpose()?;
+        request.at = date.as_ref().map(|date| date.at);
+        let mut action = RecordAction::new(request);
+        action.day = date.map(|date| date.day).unwrap_or_default();
+        Ok(action)
     }
+}
+
+/// Builds the action that gives a recorded entry another amount or date. `None` leaves that value
+/// as it is. `now` has the time zone of the date.
+pub fn correction(
+    state: &InvoiceFacts,
+    reference: &str,
+    amount: Option<&str>,
+    date: Option<TimeArg>,
+    now: &Zoned,
+) -> Result<CorrectAction, Mistake> {
+    Reference::new(reference).map_err(Mistake::Reference)?;
+    let mut action = CorrectAction::new(state.invoice_id(), reference);
+    if let Some(text) = amount {
+        let entry = state.entry(reference);
+        let code = entry.map_or(state.currency_code(), |entry| entry.currency_code());
+        action.amount_minor = minor_units(text, currency_of(text, code))?;
+    }
+    if let Some(date) = date {
+        let date = typed_date(date, now)?;
+        action.at = Some(date.at);
+        action.day = date.day;
+    }
+    Ok(action)
+}
+
+/// The date of an entry, as a request has it.
+pub struct TypedDate {
+    pub at: prost_types::Timestamp,
+    /// Such as `2026-12-01`. Empty if the operator has named an instant, such as `now`, whose day
+    /// depends on the reader's time zone.
+    pub day: String,
+}
+
+/// Reads the date of an entry in the time zone of `now`. Refuses a date in the future.
+pub fn typed_date(date: TimeArg, now: &Zoned) -> Result<TypedDate, Mistake> {
+    let at = date.start(now).map_err(Mistake::Date)?;
+    if at > now.timestamp() {
+        return Err(Mistake::FutureDate(at));
+    }
+    let day = at.to_zoned(now.time_zone().clone()).date();
+    Ok(TypedDate {
+        at: prost_types::Timestamp {
+            seconds: at.as_second(),
+            nanos: at.subsec_nanosecond(),
+        },
+        day: if date.depends_on_zone() {
+            day.to_string()
+        } else {
+            String::new()
+        },
+    })
 }
 
 /// Returns `known`. If that is empty, returns the currency that the operator typed in `amount`.
@@ -144,13 +201,19 @@ pub fn share_minor(text: &str, currency: &str) -> Result<i64, Mistake> {
     }
 }
 
-fn check_against_balance(state: &InvoiceFacts, new: &RecordEntryRequest) -> Result<(), Mistake> {
+/// Refuses a reference that is struck or is recorded with other values, a credit note above the
+/// open amount unless it has `even_if_paid`, and a refund above the remainder of its payment.
+/// `state` is the invoice as it was just read.
+pub fn check_against_balance(state: &InvoiceFacts, action: &RecordAction) -> Result<(), Mistake> {
+    let Some(new) = &action.entry else {
+        return Ok(());
+    };
     let reference = new.entry_id.clone();
     let known = state.entry(&reference);
     if known.is_some_and(|entry| entry.struck) || state.has_struck_payment(&reference) {
-        // A payment of all that is open may count again.
+        // Without a journal, a payment of all that is open may count again.
         return match new.amount_minor {
-            0 => Ok(()),
+            0 if state.journal.is_none() => Ok(()),
             _ => Err(Mistake::Struck { reference }),
         };
     }
@@ -169,7 +232,8 @@ fn check_against_balance(state: &InvoiceFacts, new: &RecordEntryRequest) -> Resu
         return Err(Mistake::Recorded { reference, amount });
     }
     let uncovered = state.uncovered_minor();
-    if new.kind() == EntryKind::CreditNote && state.is_submitted() && new.amount_minor > uncovered {
+    let is_limited = new.kind() == EntryKind::CreditNote && !action.even_if_paid;
+    if is_limited && state.is_submitted() && new.amount_minor > uncovered {
         let credit = state.amount_text(new.amount_minor);
         let open = state.amount_text(uncovered);
         return Err(Mistake::CreditAboveOpen { credit, open });

@@ -12,13 +12,14 @@ use prost_types::Timestamp;
 
 use crate::{
     attempt::{account, attempt_lines, lease_lines, mode},
-    balance::{entry_amount, entry_remarks, kind_name},
+    balance::{csv_remarks, entry_amount, entry_date, entry_remarks, kind_name},
     decline::last_decline,
-    facts::{EntryFacts, InvoiceFacts},
+    facts::{ActionFacts, EntryFacts, InvoiceFacts},
     invoice::{due, payments, terms},
+    journal::{action_name, dispute_amount, grace_sentence, refund_reason},
     json::{self, Json, enum_name, object, status, time},
     schedule::{next_attempt, next_attempt_in_ms},
-    text::{customer_name, decimal, local_stamp, with_customer_names},
+    text::{customer_name, decimal, local, with_customer_names},
 };
 
 impl From<v1::Invoice> for Json {
@@ -53,9 +54,63 @@ impl From<v1::Entry> for Json {
             currency: entry.currency, at: entry.at.as_ref().map(time), payment_id: entry.payment_id,
             test: entry.test, own: entry.own, struck: entry.struck, doubtful: entry.doubtful,
             counted_by_source: entry.counted_by_source, moved_minor: entry.moved_minor,
-            split_from: entry.split_from,
+            split_from: entry.split_from, day: (!entry.day.is_empty()).then_some(entry.day),
+            void_reason: name_if_set(entry.void_reason, v1::VoidReason::as_str_name, "VOID_REASON_"),
+            is_debit: entry.is_debit, is_typed: entry.is_typed,
         }
     }
+}
+
+/// As [`enum_name`]. None: the value is UNSPECIFIED.
+fn name_if_set<E: TryFrom<i32>>(number: i32, name: fn(&E) -> &str, prefix: &str) -> Option<String> {
+    (number != 0).then(|| enum_name(number, name, prefix))
+}
+
+impl From<&ActionFacts> for Json {
+    fn from(action: &ActionFacts) -> Json {
+        let warning = action.warning.map(|warning| {
+            enum_name(
+                warning.into(),
+                v1::UndoWarning::as_str_name,
+                "UNDO_WARNING_",
+            )
+        });
+        object! {
+            action: action.id.to_string(),
+            recorded_at: action.id.recorded_at.map(|at| time(&timestamp(at))),
+            kind: enum_name(action.kind.into(), v1::ActionKind::as_str_name, "ACTION_KIND_"),
+            entry_id: action.entry.as_ref().map_or("", |entry| entry.as_str()),
+            amount_minor: action.amount, other_invoice_id: action.other_invoice_id(), warning,
+        }
+    }
+}
+
+impl From<v1::OpenDispute> for Json {
+    fn from(dispute: v1::OpenDispute) -> Json {
+        object! {
+            entry_id: dispute.entry_id, payment_id: dispute.payment_id,
+            amount_minor: dispute.amount_minor, opened_at: dispute.opened_at.as_ref().map(time),
+        }
+    }
+}
+
+impl From<v1::RuleChange> for Json {
+    fn from(change: v1::RuleChange) -> Json {
+        object! {
+            old_due_minor: change.old_due_minor, old_to_refund_minor: change.old_to_refund_minor,
+            new_due_minor: change.new_due_minor, new_to_refund_minor: change.new_to_refund_minor,
+        }
+    }
+}
+
+/// None: the cluster keeps no journals.
+fn journal_json(state: &InvoiceFacts) -> Option<Json> {
+    let journal = state.message().journal.clone()?;
+    let undoable: Vec<_> = state.undoable().iter().collect();
+    Some(object! {
+        version: journal.version, undoable, open_disputes: journal.open_disputes,
+        grace_ms: journal.grace_ms, rule_change: journal.rule_change,
+    })
 }
 
 impl From<v1::Balance> for Json {
@@ -95,6 +150,7 @@ fn balance_json(state: &InvoiceFacts, payment_date: Option<Timestamp>) -> Json {
         closing_object: state.closing_object, attempt_outdated: state.attempt_outdated,
         owner: owner(state), revision: state.revision, awaits_debt: state.awaits_debt(),
         next_step: step_message(state),
+        payment_day: state.payment_day().map(|day| day.to_string()), journal: journal_json(state),
     }
 }
 
@@ -112,8 +168,7 @@ fn step_message(state: &InvoiceFacts) -> Option<v1::NextStep> {
 
 /// `OPERATOR`, `API` or `SOURCE`. None: the debt is not stated.
 fn owner(state: &InvoiceFacts) -> Option<String> {
-    let owner = state.message().owner;
-    (owner != 0).then(|| enum_name(owner, v1::Owner::as_str_name, "OWNER_"))
+    name_if_set(state.message().owner, v1::Owner::as_str_name, "OWNER_")
 }
 
 /// `API, revision 2`
@@ -188,6 +243,7 @@ impl InvoiceRow {
         "payment_date",
         "entries",
         "customer_name",
+        "payment_day",
     ];
 
     /// The columns of [`InvoiceRow::sheet`].
@@ -206,6 +262,7 @@ impl InvoiceRow {
         "mode",
         "reference",
         "reason",
+        "payment_day",
     ];
 
     /// Makes a row whose `paid_at` is not looked up yet.
@@ -238,6 +295,7 @@ impl InvoiceRow {
         ];
         cells.extend(balance_cells(state, self.payment_date()).map(|(_, cell)| cell));
         cells.push(customer_name(state.customer_id()));
+        cells.push(payment_day(state));
         cells
     }
 
@@ -272,6 +330,7 @@ impl InvoiceRow {
                 "" => last_decline(state).unwrap_or_default().to_owned(),
                 reason => with_customer_names(reason),
             },
+            payment_day(state),
         ]
     }
 
@@ -347,7 +406,11 @@ pub fn lines(
         lines.push(("charge", state.payment_ids().join(", ")));
     } else {
         let entries = state.entries.iter();
-        lines.extend(entries.map(|entry| (kind_name(entry.kind), entry_line(entry, zone))));
+        lines.extend(entries.map(|entry| {
+            let line = entry_line(entry, entry_date(entry, zone), entry_remarks(entry));
+            (kind_name(entry.kind), line)
+        }));
+        lines.extend(journal_lines(state, now_ms, zone));
     }
     let attempts = match reader {
         Reader::Person => state.charge_attempts().to_string(),
@@ -378,7 +441,35 @@ pub fn lines(
     lines.push(("owner", owner_line(state)));
     if reader == Reader::Program {
         lines.push(("customer name", customer_name(state.customer_id())));
+        lines.push(("payment day", payment_day(state)));
     }
+    lines
+}
+
+/// The day that a person has typed for the payment date. Empty: none.
+fn payment_day(state: &InvoiceFacts) -> String {
+    let day = state.payment_day();
+    day.map(|day| day.to_string()).unwrap_or_default()
+}
+
+/// The open disputes, why money is to be refunded, the wait after an undo, and the actions that can
+/// be undone.
+fn journal_lines(
+    state: &InvoiceFacts,
+    now_ms: u64,
+    zone: &TimeZone,
+) -> Vec<(&'static str, String)> {
+    let mut lines = Vec::new();
+    for dispute in state.open_disputes() {
+        let mut parts = vec![dispute.id.to_string(), dispute_amount(state, dispute)];
+        parts.extend(dispute.opened_at.map(|at| local(at.0, zone)));
+        parts.push(format!("of {}", dispute.payment));
+        lines.push(("open dispute", parts.join(", ")));
+    }
+    lines.extend(refund_reason(state).map(|reason| ("why refund", reason)));
+    lines.extend(grace_sentence(state, now_ms, zone).map(|grace| ("wait", grace)));
+    let undoable = state.undoable().iter();
+    lines.extend(undoable.map(|action| ("can undo", action_name(state, action))));
     lines
 }
 
@@ -443,11 +534,9 @@ pub fn balance_cells(
         .entries
         .iter()
         .map(|entry| {
-            format!(
-                "{} {}",
-                kind_name(entry.kind),
-                entry_line(entry, &TimeZone::UTC)
-            )
+            let date = entry.at.map(|at| local(at.0, &TimeZone::UTC));
+            let line = entry_line(entry, date.unwrap_or_default(), csv_remarks(entry));
+            format!("{} {line}", kind_name(entry.kind))
         })
         .collect();
     let more = [
@@ -460,10 +549,9 @@ pub fn balance_cells(
 }
 
 /// `re_1, 10.00 EUR, 2026-12-01 10:00 CET, of pi_1`
-fn entry_line(entry: &EntryFacts, zone: &TimeZone) -> String {
-    let mut parts = vec![entry.id.to_string(), entry_amount(entry)];
-    parts.extend(entry.at.map(|at| local_stamp(&timestamp(at), zone)));
-    parts.extend(entry_remarks(entry));
+fn entry_line(entry: &EntryFacts, date: String, remarks: Vec<String>) -> String {
+    let mut parts = vec![entry.id.to_string(), entry_amount(entry), date];
+    parts.extend(remarks);
     parts.retain(|part| !part.is_empty());
     parts.join(", ")
 }

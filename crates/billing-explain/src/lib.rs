@@ -12,6 +12,7 @@ pub mod entry;
 pub mod facts;
 pub mod fields;
 pub mod invoice;
+pub mod journal;
 pub mod json;
 pub mod refusal;
 pub mod schedule;

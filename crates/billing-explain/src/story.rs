@@ -2,7 +2,8 @@
 //! and "charge", and leave out workers, attempts, leases, tokens and keys.
 
 use billing_core::{
-    AuditEvent, AuditRecord, CHAIN_START, EntryKind, FencingToken, Resolution, ReviewReason,
+    ActionKind, AuditEvent, AuditRecord, CHAIN_START, EntryKind, FencingToken, Reference,
+    Resolution, ReviewReason,
 };
 use billing_proto::note::review_reason;
 use billing_proto::v1::{self, InvoiceStatus, NextStepKind};
@@ -13,6 +14,7 @@ use crate::audience::Audience;
 use crate::decline::{self, Remedy, last_decline};
 use crate::facts::InvoiceFacts;
 use crate::invoice::{due, is_by_bank};
+use crate::journal::{dispute_sentence, grace_sentence, refund_reason, rule_change_clause};
 use crate::schedule::{next_attempt, next_attempt_in_ms};
 use crate::text::{customer_name, local, local_stamp, money, span};
 
@@ -54,8 +56,9 @@ pub fn events_for(
     zone: &TimeZone,
 ) -> Vec<Event> {
     let mut events: Vec<Event> = Vec::new();
-    for record in records {
+    for (nth, record) in records.iter().enumerate() {
         let text = match AuditRecord::from_canonical(&record.canonical, CHAIN_START) {
+            Ok(decoded) if is_told_by_neighbour(&decoded.what, records, nth) => None,
             Ok(decoded) => sentence(audience, decoded, currency, zone),
             // A newer server has kinds of records that this program cannot decode.
             Err(_) => Some(format!("{}: {}", record.what, record.detail)),
@@ -75,6 +78,47 @@ pub fn events_for(
         }
     }
     events
+}
+
+/// Whether the event of `records[nth]` is a strike that only follows from an undo or a won dispute.
+/// The ledger audits both in one command, for readers that know only strikes.
+fn is_told_by_neighbour(event: &AuditEvent, records: &[v1::AuditRecord], nth: usize) -> bool {
+    let AuditEvent::PaymentStruck { reference, .. } = event else {
+        return false;
+    };
+    let neighbour = |other: Option<usize>| {
+        let record = records.get(other?)?;
+        let is_same_command = record.cluster_time_ms == records[nth].cluster_time_ms;
+        crate::audit::event(record).filter(|_| is_same_command)
+    };
+    matches!(
+        neighbour(nth.checked_sub(1)),
+        Some(AuditEvent::Undone { .. })
+    ) || matches!(neighbour(Some(nth + 1)), Some(AuditEvent::DisputeWon { id }) if id == *reference)
+}
+
+/// Says what an undo has taken back, without a full stop.
+fn undone(action: ActionKind, entry: Option<&Reference>) -> String {
+    let what = match (action, entry) {
+        (ActionKind::Cancellation, _) => "the cancellation".to_owned(),
+        (ActionKind::Keep, None) => "the decision to keep what was paid".to_owned(),
+        (ActionKind::Answer, None) => "the acceptance of the new sums".to_owned(),
+        (_, None) => format!("the {}", action.word()),
+        (ActionKind::MarkPaid, Some(id)) => format!("the marking as paid by \"{id}\""),
+        (ActionKind::Split, Some(id)) => format!("a split of \"{id}\""),
+        (ActionKind::Strike, Some(id)) => format!("the voiding of \"{id}\", so it counts again"),
+        (ActionKind::Keep, Some(id)) => format!("the decision to keep \"{id}\""),
+        (ActionKind::Correction, Some(id)) => format!("the correction of \"{id}\""),
+        (ActionKind::Answer, Some(id)) => format!("the answer about \"{id}\""),
+        (
+            ActionKind::Transfer
+            | ActionKind::CreditNote
+            | ActionKind::Refund
+            | ActionKind::Dispute,
+            Some(id),
+        ) => format!("the {} \"{id}\"", action.word()),
+    };
+    format!("An operator undid {what}")
 }
 
 /// Ends a sentence, with the words of an operator, a worker or the provider if there are any.
@@ -244,26 +288,26 @@ fn sentence(
         } => {
             let currency = named.as_ref().map_or(currency, |named| named.as_str());
             let sum = money(amount.get().into(), currency);
-            format!("The customer disputed {sum} of payment {payment} ({id}).")
+            format!("The customer opened a dispute about {sum} of payment {payment} ({id}).")
         }
-        AuditEvent::DisputeWon { id } => format!("The dispute {id} was won."),
+        AuditEvent::DisputeWon { id } => {
+            format!("The dispute {id} was won, so you keep that money.")
+        }
         AuditEvent::Undone {
             action,
             entry,
             reason,
-        } => {
-            let entry = entry.map_or(String::new(), |entry| format!(" {entry}"));
-            citing(
-                &format!("An operator undid the {}{entry}", action.word()),
-                reason,
-            )
-        }
+        } => citing(&undone(action, entry.as_ref()), reason),
         AuditEvent::EntryCorrected {
-            id, amount, reason, ..
+            id,
+            amount,
+            currency: named,
+            reason,
         } => {
+            let currency = named.as_ref().map_or(currency, |named| named.as_str());
             let sum = money(amount.get().into(), currency);
             citing(
-                &format!("Entry {id} was corrected. Its amount was then {sum}"),
+                &format!("Entry \"{id}\" was corrected, and then counted with {sum}"),
                 reason,
             )
         }
@@ -271,11 +315,18 @@ fn sentence(
             refund,
             gift,
             returned,
-        } => format!(
-            "An operator explained refund {refund}: {} was a gift, and {} returned an overpayment.",
-            money(gift.into(), currency),
-            money(returned.into(), currency)
-        ),
+        } => {
+            let purpose = match (gift, returned) {
+                (_, 0) => "was a gift".to_owned(),
+                (0, _) => "returned an overpayment".to_owned(),
+                _ => format!(
+                    "returned an overpayment of {}, and that the other {} were a gift",
+                    money(returned.into(), currency),
+                    money(gift.into(), currency)
+                ),
+            };
+            format!("An operator said that refund {refund} {purpose}.")
+        }
         AuditEvent::NewRulesAccepted => {
             "An operator accepted the sums that an upgrade gave the invoice.".into()
         }
@@ -348,7 +399,10 @@ pub fn summary(state: &InvoiceFacts) -> Vec<String> {
         ),
     }];
     sentences.push(status_sentence(Audience::Operator, state));
+    sentences.extend(refund_reason(state));
     sentences.extend(balance_sentences(state));
+    let disputes = state.open_disputes().iter();
+    sentences.extend(disputes.map(|dispute| dispute_sentence(state, dispute)));
     if state.receipts().any(|entry| entry.test) {
         sentences.push("It has a payment in test mode, which moves no real money.".into());
     } else if state.newest_account().is_some_and(|account| !account.live) {
@@ -422,6 +476,7 @@ pub fn question(state: &InvoiceFacts) -> String {
     let entry = step.entry_id();
     let other = step.other_invoice_id();
     let is_counted = "it is not known whether the open amount in your database counts";
+    let sum = state.amount_text(step.amount.cast_signed());
     match step.kind {
         NextStepKind::Refund if step.amount > 0 => format!(
             "the customer has paid {} too much.",
@@ -431,6 +486,23 @@ pub fn question(state: &InvoiceFacts) -> String {
         NextStepKind::CheckDispute => format!("{is_counted} chargeback {entry}."),
         NextStepKind::SplitPayment => format!("\"{entry}\" may also pay invoice {other}."),
         NextStepKind::TakeShare => format!("\"{entry}\" of invoice {other} may pay it too."),
+        NextStepKind::KeepOrRefund => {
+            format!("\"{entry}\" was paid before the cancellation, but reported after it.")
+        }
+        NextStepKind::ExplainRefund => format!(
+            "it is not known whether {sum} of refund \"{entry}\" were a gift or returned an \
+             overpayment."
+        ),
+        NextStepKind::AwaitDispute => {
+            format!("the customer has paid {sum} too much, but the dispute {entry} is still open.")
+        }
+        NextStepKind::AcceptNewRules => match state.rule_change() {
+            Some(change) => format!(
+                "an upgrade has changed its sums: {}.",
+                rule_change_clause(state, change)
+            ),
+            None => "an upgrade has changed its sums.".to_owned(),
+        },
         // The rest of the note repeats the balance.
         _ => {
             let cause = state.note.split("; ").next().unwrap_or_default();
@@ -576,8 +648,11 @@ pub fn next_step(state: &InvoiceFacts, now_ms: u64, zone: &TimeZone, remedy: &st
         InvoiceStatus::Cancelled => format!("No charge follows. To charge it after all: {remedy}"),
         InvoiceStatus::Unspecified => "Use the billingctl of the cluster's version.".into(),
     };
-    match open_at_provider(state) {
-        Some(open) => format!("{open} {step}"),
-        None => step,
-    }
+    let sentences = [
+        open_at_provider(state),
+        grace_sentence(state, now_ms, zone),
+        Some(step),
+    ];
+    let sentences: Vec<_> = sentences.into_iter().flatten().collect();
+    sentences.join(" ")
 }

@@ -11,11 +11,13 @@ mod tests;
 use std::sync::LazyLock;
 
 use billing_core::{
-    AttemptNumber, Awaited, Balance, Bill, Currency, DeclineCode, InvoiceId, InvoiceStatus,
+    AttemptNumber, Awaited, Balance, Bill, Currency, Day, DeclineCode, InvoiceId, InvoiceStatus,
     MethodId, ObjectId, Owner, ProviderAccount, Reference, SourceId, StopReason, SubmitInvoice,
     WallTime,
 };
 use billing_proto::v1::{self, EntryKind};
+
+use crate::journal::ActionId;
 
 /// What the ledger knows under one invoice id. The default is an id that it does not know.
 ///
@@ -59,6 +61,8 @@ pub struct InvoiceFacts {
     pub payments: Vec<Reference>,
     /// The ids of the payments that were struck, the newest last.
     pub struck_payments: Vec<Reference>,
+    /// `None`: the cluster is older than 0.5, or its upgrade is not finished.
+    pub journal: Option<JournalFacts>,
 
     /// Whether a client holds the lease.
     pub is_leased: bool,
@@ -119,6 +123,8 @@ pub struct EntryFacts {
     pub currency: Option<Currency>,
     /// When the money moved. `None`: a version before 0.3 recorded the payment.
     pub at: Option<WallTime>,
+    /// The day that a person has typed for `at`. It is that day in every time zone.
+    pub day: Option<Day>,
     /// For a refund or dispute: the payment from which it takes money.
     pub payment: Option<Reference>,
     /// The provider was in test mode, so no money moved.
@@ -127,6 +133,8 @@ pub struct EntryFacts {
     pub own: bool,
     /// It does not count: an operator has struck it, or the bank took all of it back.
     pub struck: bool,
+    /// Why it is `struck`. `Unspecified` if the bank took all of it back, and without a journal.
+    pub void_reason: v1::VoidReason,
     /// The invoice is in REVIEW because of this entry.
     pub doubtful: bool,
     /// The open amount of the invoice's row has this entry subtracted already.
@@ -135,6 +143,62 @@ pub struct EntryFacts {
     pub moved: u64,
     /// For a share of another invoice's payment: that invoice.
     pub split_from: Option<InvoiceId>,
+    /// The payment is a bank debit, which the customer's bank can return even after a refund.
+    pub is_debit: bool,
+    /// A person has recorded it, and the provider has not reported it. False without a journal.
+    pub is_typed: bool,
+}
+
+/// What the facts about an invoice's money show besides the balance.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JournalFacts {
+    /// Rises with each fact, and with each correction of the debt.
+    pub version: u32,
+    /// The operators' actions that can be undone, the oldest first.
+    pub undoable: Vec<ActionFacts>,
+    pub open_disputes: Vec<DisputeFacts>,
+    /// How long nothing is charged, after an undo or a correction that has made money due.
+    pub grace_ms: u64,
+    /// Set until an operator has accepted the sums that an upgrade has given the invoice.
+    pub rule_change: Option<RuleChangeFacts>,
+}
+
+/// An operator's action that can be undone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ActionFacts {
+    pub id: ActionId,
+    /// `Unspecified`: a kind that this version does not know.
+    pub kind: v1::ActionKind,
+    pub entry: Option<Reference>,
+    /// In minor units. 0: the action has no amount.
+    pub amount: u64,
+    /// For a split: the invoice that has got the part.
+    pub other_invoice: Option<InvoiceId>,
+    /// Set if the undo must be confirmed. `Unspecified`: this version does not know why.
+    pub warning: Option<v1::UndoWarning>,
+}
+
+/// A dispute that the bank has not decided yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DisputeFacts {
+    pub id: Reference,
+    pub payment: Reference,
+    /// In minor units of the payment's currency.
+    pub amount: u64,
+    pub opened_at: Option<WallTime>,
+}
+
+/// The sums of an invoice by the rules before an upgrade, and by today's, in minor units.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RuleChangeFacts {
+    pub old_due: u64,
+    pub old_to_refund: u64,
+    pub new_due: u64,
+    pub new_to_refund: u64,
 }
 
 /// A charge attempt without a final outcome.
@@ -309,6 +373,30 @@ impl InvoiceFacts {
         }
     }
 
+    /// Returns the actions that can be undone, the oldest first.
+    pub fn undoable(&self) -> &[ActionFacts] {
+        self.journal
+            .as_ref()
+            .map_or(&[], |journal| &journal.undoable)
+    }
+
+    /// Returns the disputes that the bank has not decided yet.
+    pub fn open_disputes(&self) -> &[DisputeFacts] {
+        self.journal
+            .as_ref()
+            .map_or(&[], |journal| &journal.open_disputes)
+    }
+
+    /// Returns how long nothing is charged after an undo or a correction, or 0.
+    pub fn grace_ms(&self) -> u64 {
+        self.journal.as_ref().map_or(0, |journal| journal.grace_ms)
+    }
+
+    /// Returns both sums while an upgrade's change of them is not accepted.
+    pub fn rule_change(&self) -> Option<&RuleChangeFacts> {
+        self.journal.as_ref()?.rule_change.as_ref()
+    }
+
     /// Returns the entry with this id, even if it is struck.
     pub fn entry(&self, id: &str) -> Option<&EntryFacts> {
         self.entries.iter().find(|entry| entry.id.as_str() == id)
@@ -331,6 +419,13 @@ impl StepFacts {
         self.entry.as_ref().map_or("", Reference::as_str)
     }
 
+    /// Returns the id of the other invoice. May be empty.
+    pub fn other_invoice_id(&self) -> &str {
+        self.other_invoice.as_ref().map_or("", InvoiceId::as_str)
+    }
+}
+
+impl ActionFacts {
     /// Returns the id of the other invoice. May be empty.
     pub fn other_invoice_id(&self) -> &str {
         self.other_invoice.as_ref().map_or("", InvoiceId::as_str)

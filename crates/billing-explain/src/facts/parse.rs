@@ -5,7 +5,7 @@
 //! - `attempt_outdated`: a worker must cancel the open attempt, because the amount due has changed.
 
 use billing_core::{
-    Awaited, Balance, Bill, Currency, Owner, Priority, ProviderAccount, Reference, StopReason,
+    Awaited, Balance, Bill, Currency, Day, Owner, Priority, ProviderAccount, Reference, StopReason,
     WallTime,
 };
 use billing_proto::convert::{WireEnum, status_from_wire, wall_time};
@@ -13,7 +13,11 @@ use billing_proto::v1;
 use prost_types::Timestamp;
 use serde::de::{DeserializeOwned, IntoDeserializer, value};
 
-use super::{AttemptFacts, DeclineFacts, EntryFacts, InvoiceFacts, OrderFacts, StepFacts};
+use super::{
+    ActionFacts, AttemptFacts, DeclineFacts, DisputeFacts, EntryFacts, InvoiceFacts, JournalFacts,
+    OrderFacts, RuleChangeFacts, StepFacts,
+};
+use crate::journal::ActionId;
 
 /// Replaces a currency that is not three letters, which no node sends. ISO 4217 has no such code,
 /// so it equals the currency of no call, row or payment.
@@ -40,6 +44,7 @@ impl From<v1::InvoiceBalance> for InvoiceFacts {
             entries: entries.map(entry).collect(),
             payments: references(crate::invoice::payments(invoice)),
             struck_payments: references(&invoice.struck_references),
+            journal: message.journal.as_ref().map(journal),
             is_leased: invoice.lease.is_some(),
             leased_id: invoice
                 .lease
@@ -187,14 +192,60 @@ fn entry(entry: &v1::Entry) -> EntryFacts {
         amount: minor(entry.amount_minor),
         currency: (!entry.currency.is_empty()).then(|| currency(&entry.currency)),
         at: time(entry.at.as_ref()),
+        day: Day::new(&entry.day).ok(),
         payment: id_or_none(&entry.payment_id),
         test: entry.test,
         own: entry.own,
         struck: entry.struck,
+        void_reason: entry.void_reason(),
         doubtful: entry.doubtful,
         counted_by_source: entry.counted_by_source,
         moved: minor(entry.moved_minor),
         split_from: id_or_none(&entry.split_from),
+        is_debit: entry.is_debit,
+        is_typed: entry.is_typed,
+    }
+}
+
+fn journal(journal: &v1::Journal) -> JournalFacts {
+    JournalFacts {
+        version: journal.version,
+        undoable: journal.undoable.iter().map(action).collect(),
+        open_disputes: journal.open_disputes.iter().map(dispute).collect(),
+        grace_ms: journal.grace_ms,
+        rule_change: journal.rule_change.as_ref().map(rule_change),
+    }
+}
+
+fn action(action: &v1::UndoableAction) -> ActionFacts {
+    ActionFacts {
+        id: ActionId {
+            number: action.number,
+            recorded_at: time(action.recorded_at.as_ref()),
+        },
+        kind: action.kind(),
+        entry: id_or_none(&action.entry_id),
+        amount: minor(action.amount_minor),
+        other_invoice: id_or_none(&action.other_invoice_id),
+        warning: (action.warning != 0).then(|| action.warning()),
+    }
+}
+
+fn dispute(dispute: &v1::OpenDispute) -> DisputeFacts {
+    DisputeFacts {
+        id: id(&dispute.entry_id),
+        payment: id(&dispute.payment_id),
+        amount: minor(dispute.amount_minor),
+        opened_at: time(dispute.opened_at.as_ref()),
+    }
+}
+
+fn rule_change(change: &v1::RuleChange) -> RuleChangeFacts {
+    RuleChangeFacts {
+        old_due: minor(change.old_due_minor),
+        old_to_refund: minor(change.old_to_refund_minor),
+        new_due: minor(change.new_due_minor),
+        new_to_refund: minor(change.new_to_refund_minor),
     }
 }
 

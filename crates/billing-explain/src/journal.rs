@@ -1,0 +1,227 @@
+//! What an invoice's journal shows besides the balance, in sentences for a clerk: open disputes,
+//! the wait after an undo, the actions that can be undone, and why money is to be refunded.
+
+use std::fmt;
+use std::str::FromStr;
+
+use billing_core::{Reference, StopReason, WallTime};
+use billing_proto::convert::timestamp;
+use billing_proto::v1::{self, ActionKind, EntryKind, UndoWarning};
+use jiff::tz::TimeZone;
+
+use crate::balance::kind_name;
+use crate::facts::{ActionFacts, DisputeFacts, InvoiceFacts, RuleChangeFacts};
+use crate::text::{local, money, span};
+
+/// Names one action of an invoice for good, such as `3-1796083200000`: its position in the journal
+/// and its time. The position alone can name another action after a restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ActionId {
+    pub number: u32,
+    /// `None`: a version before 0.5 has recorded the action.
+    pub recorded_at: Option<WallTime>,
+}
+
+impl ActionId {
+    /// Builds the undo of this action. `reason` may be empty.
+    pub fn undo(self, invoice_id: &str, reason: &str) -> v1::UndoAction {
+        let mut action = v1::UndoableAction::default();
+        action.number = self.number;
+        action.recorded_at = self.recorded_at.map(timestamp);
+        v1::UndoAction::new(invoice_id, &action, reason)
+    }
+}
+
+impl fmt::Display for ActionId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.recorded_at {
+            Some(at) => write!(f, "{}-{}", self.number, at.0),
+            None => write!(f, "{}", self.number),
+        }
+    }
+}
+
+impl FromStr for ActionId {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<ActionId, Self::Err> {
+        const EXPECTED: &str = "expected the id of an action, such as 3-1796083200000";
+        let (number, unix_ms) = match text.split_once('-') {
+            Some((number, unix_ms)) => (number, Some(unix_ms.parse().map_err(|_| EXPECTED)?)),
+            None => (text, None),
+        };
+        Ok(ActionId {
+            number: number.parse().map_err(|_| EXPECTED)?,
+            recorded_at: unix_ms.map(WallTime),
+        })
+    }
+}
+
+/// Names an action as the object of "undo", such as `the transfer "t1" of 40.00 EUR`. A reference
+/// is quoted, because it may be a customer's text from a bank statement.
+pub fn action_name(state: &InvoiceFacts, action: &ActionFacts) -> String {
+    let id = action.entry.as_ref().map_or("", Reference::as_str);
+    let entry = state.entry(id);
+    let currency = entry.and_then(|entry| entry.currency).or(state.currency);
+    let code = currency.as_ref().map_or("", |currency| currency.as_str());
+    let sum = money(action.amount.into(), code);
+    let kind = kind_name(entry.map_or(EntryKind::Unspecified, |entry| entry.kind));
+    let named = format!("{kind} \"{id}\"");
+    let of_sum = match action.amount {
+        0 => String::new(),
+        _ => format!(" of {sum}"),
+    };
+    match action.kind {
+        ActionKind::Transfer
+        | ActionKind::CreditNote
+        | ActionKind::Refund
+        | ActionKind::Dispute => {
+            format!("the {named}{of_sum}")
+        }
+        ActionKind::MarkPaid => format!("the marking as paid by {named}{of_sum}"),
+        ActionKind::Split => format!(
+            "the split that gave {sum} of {named} to invoice {}",
+            action.other_invoice_id()
+        ),
+        ActionKind::Strike => format!("the voiding of {named}{of_sum}"),
+        ActionKind::Keep if entry.is_some() => format!("the decision to keep {named}{of_sum}"),
+        ActionKind::Keep => "the decision to keep what was paid".to_owned(),
+        ActionKind::Cancellation => "the cancellation".to_owned(),
+        ActionKind::Correction => format!("the correction of {named}, now {sum}"),
+        ActionKind::Answer if entry.is_some() => format!("the answer about {named}"),
+        ActionKind::Answer => "the acceptance of the new sums".to_owned(),
+        _ => "an action that this version does not know".to_owned(),
+    }
+}
+
+/// Says why the undo of this action must be confirmed. `None`: it need not be.
+pub fn undo_warning(action: &ActionFacts) -> Option<&'static str> {
+    Some(match action.warning? {
+        UndoWarning::MoneyMovedSince => {
+            "Money was charged, refunded or marked as paid afterwards, perhaps because of this \
+             action. The undo does not take that back."
+        }
+        UndoWarning::NotByOperator => {
+            "A program or an earlier version has voided this entry, perhaps because a refund has \
+             failed or a dispute was won. Check at the provider that the entry still holds."
+        }
+        _ => "The cluster asks for a confirmation, for a reason that this version does not know.",
+    })
+}
+
+/// Says that a dispute is open, and what that means for refunds.
+pub fn dispute_sentence(state: &InvoiceFacts, dispute: &DisputeFacts) -> String {
+    format!(
+        "The customer disputes {} of payment {} ({}). Refund nothing until the bank has decided.",
+        dispute_amount(state, dispute),
+        dispute.payment,
+        dispute.id
+    )
+}
+
+/// Formats the disputed amount in the currency of its payment.
+pub fn dispute_amount(state: &InvoiceFacts, dispute: &DisputeFacts) -> String {
+    let payment = state.entry(dispute.payment.as_str());
+    let currency = payment.map_or(state.currency_code(), |payment| payment.currency_code());
+    money(dispute.amount.into(), currency)
+}
+
+/// Says how long nothing is charged after an undo or a correction. `None`: there is no such wait.
+pub fn grace_sentence(state: &InvoiceFacts, now_ms: u64, zone: &TimeZone) -> Option<String> {
+    let wait_ms = state.grace_ms();
+    (wait_ms > 0).then(|| {
+        format!(
+            "An undo or a correction has made money due, so nothing is charged for {}, until {}.",
+            span(wait_ms),
+            local(now_ms.saturating_add(wait_ms), zone)
+        )
+    })
+}
+
+/// Warns that a bank can still return a debit of this invoice, in lower case and without a full
+/// stop. `refunded` is the payment that is to be refunded. `None`: the invoice has no such debit.
+pub fn debit_warning(state: &InvoiceFacts, refunded: &str) -> Option<String> {
+    let debit = state
+        .receipts()
+        .filter(|receipt| receipt.is_debit)
+        .max_by_key(|debit| debit.id.as_str() == refunded)?;
+    let consequence = if debit.id.as_str() == refunded {
+        "even after its refund, and you would then lose the money twice"
+    } else {
+        "and the refunded amount would then be missing"
+    };
+    Some(format!(
+        "{} is a bank debit: the customer's bank can still return it, {consequence}",
+        debit.id
+    ))
+}
+
+/// Says why money is to be refunded, with the sums that lead to it. `None`: nothing is to be
+/// refunded, or another question comes first.
+pub fn refund_reason(state: &InvoiceFacts) -> Option<String> {
+    let sums = state.sums();
+    if sums.to_refund == 0 || state.step()?.kind != v1::NextStepKind::Refund {
+        return None;
+    }
+    let sum = |minor: u64| money(minor.into(), state.currency_code());
+    let mut paid = match state.receipts().count() {
+        0 | 1 => format!("{} were paid", sum(sums.paid)),
+        count => format!("{count} payments have brought {}", sum(sums.paid)),
+    };
+    if sums.refunded > 0 {
+        paid += &format!(", of which {} were refunded", sum(sums.refunded));
+    }
+    let owed = match sums.owed {
+        0 => "nothing is owed".to_owned(),
+        minor => format!("only {} are owed", sum(minor)),
+    };
+    let is_cancelled = state.stop_reason == Some(StopReason::RowClosed)
+        || state
+            .undoable()
+            .iter()
+            .any(|action| action.kind == ActionKind::Cancellation);
+    let cause = if state.row_closed {
+        ", because your database has closed the invoice".to_owned()
+    } else if is_cancelled {
+        ", because the invoice was cancelled".to_owned()
+    } else if sums.credited > 0 {
+        format!(" after credit notes of {}", sum(sums.credited))
+    } else if state.revision > 1 {
+        " since the invoice was corrected".to_owned()
+    } else {
+        String::new()
+    };
+    Some(format!("{paid}, but {owed}{cause}."))
+}
+
+/// Compares the sums before and after an upgrade, in lower case and without a full stop.
+pub fn rule_change_clause(state: &InvoiceFacts, change: &RuleChangeFacts) -> String {
+    let sum = |minor: u64| money(minor.into(), state.currency_code());
+    let sums = |due, to_refund| match (due, to_refund) {
+        (0, 0) => "nothing open or to refund".to_owned(),
+        (due, 0) => format!("{} open", sum(due)),
+        (0, to_refund) => format!("{} to refund", sum(to_refund)),
+        (due, to_refund) => format!("{} open and {} to refund", sum(due), sum(to_refund)),
+    };
+    format!(
+        "the earlier rules gave {}, and the new ones give {}",
+        sums(change.old_due, change.old_to_refund),
+        sums(change.new_due, change.new_to_refund)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_action_id_is_read_as_it_is_printed() {
+        for text in ["3-1796083200000", "3"] {
+            let id = text.parse::<ActionId>();
+            assert_eq!(id.map(|id| id.to_string()).as_deref(), Ok(text));
+        }
+        for text in ["", "-3", "3-", "3-4-5", "last"] {
+            assert!(text.parse::<ActionId>().is_err(), "{text}");
+        }
+    }
+}
