@@ -10,7 +10,7 @@ use billing_testkit::harness::{binary, run};
 use crate::common::TestBed;
 
 /// Runs `billingctl LINE`, checks its exit code and words, and returns its standard output.
-fn ctl(test: &TestBed, line: &str, code: i32, words: &[&str]) -> Result<String> {
+pub fn ctl(test: &TestBed, line: &str, code: i32, words: &[&str]) -> Result<String> {
     let mut shell = Command::new("sh");
     shell
         .args(["-c", &format!("\"$0\" {line}")])
@@ -20,7 +20,7 @@ fn ctl(test: &TestBed, line: &str, code: i32, words: &[&str]) -> Result<String> 
 }
 
 /// The command that submits these lines.
-fn submit(test: &TestBed, lines: &str) -> Result<String> {
+pub fn submit(test: &TestBed, lines: &str) -> Result<String> {
     let text = format!("invoice_id,customer_id,amount_minor,currency\n{lines}\n");
     Ok(format!(
         "invoice submit {}",
@@ -36,7 +36,7 @@ fn advised(test: &TestBed, id: &str) -> Result<String> {
 }
 
 /// Runs a worker, and returns all amounts that the provider has taken.
-async fn charged(test: &TestBed) -> Result<Vec<u64>> {
+pub async fn charged(test: &TestBed) -> Result<Vec<u64>> {
     test.charge_all(&[], &[]).await?;
     let books = test.provider.books().await?;
     Ok(books

@@ -43,6 +43,7 @@ mod sample;
 mod source;
 mod tls;
 mod traces;
+mod undo;
 mod verdict;
 mod webhooks;
 mod wrong_ports;

@@ -21,6 +21,7 @@ crate::unary::unary! {
         SplitPayment(SplitPaymentRequest) -> SplitPaymentResponse,
         RegisterSource(RegisterSourceRequest) -> RegisterSourceResponse,
         RetryWithDefaultMethod(RetryWithDefaultMethodRequest) -> RetryWithDefaultMethodResponse,
+        PreviewChange(PreviewChangeRequest) -> PreviewChangeResponse,
     }
 }
 
@@ -95,6 +96,16 @@ impl Client {
         retry.reason = reason.to_owned();
         let reply = self.call_upgraded(Repeat::DoubtingRefusals, request);
         Ok(reply.await?.value.status())
+    }
+
+    /// Returns invoices as they are, and as they would be after a change. Changes nothing, and is
+    /// refused as the change itself would be.
+    pub async fn preview_change(
+        &self,
+        request: v1::PreviewChangeRequest,
+    ) -> Result<v1::PreviewChangeResponse, Failure> {
+        let reply = self.call_upgraded(Repeat::Freely, request).await;
+        Ok(reply.map_err(Failure::of_read)?.value)
     }
 
     /// Binds the name of a source to one table. Refused with [`Rejection::InvalidArgument`] if the

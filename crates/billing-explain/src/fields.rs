@@ -103,8 +103,8 @@ impl From<v1::RuleChange> for Json {
     }
 }
 
-/// None: the cluster keeps no journals.
-fn journal_json(state: &InvoiceFacts) -> Option<Json> {
+/// The field `journal` of an invoice. None: the cluster keeps no journals.
+pub fn journal_json(state: &InvoiceFacts) -> Option<Json> {
     let journal = state.message().journal.clone()?;
     let undoable: Vec<_> = state.undoable().iter().collect();
     Some(object! {

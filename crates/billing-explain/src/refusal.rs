@@ -79,7 +79,28 @@ pub fn in_words_with(rejection: &Rejection, currencies: Currencies<'_>) -> Strin
             "the wall clocks of the nodes are {} apart, and no node can tell which is right",
             span(*apart_ms)
         ),
+        Rejection::InvalidArgument { field, bound } => {
+            about_action(field, bound, currencies.recorded).unwrap_or_else(|| rejection.to_string())
+        }
         other => other.to_string(),
+    }
+}
+
+/// Rewords the bounds of an operator's action, which name fields of the API and minor units. None:
+/// the ledger's own words are good enough.
+fn about_action(field: &str, bound: &str, currency: &str) -> Option<String> {
+    match field {
+        "confirmed" => bound.strip_prefix("true: ").map(str::to_owned),
+        "version" => Some("the invoice has changed since it was read".to_owned()),
+        "number" => {
+            Some("the invoice has no such action, or it can no longer be undone".to_owned())
+        }
+        "amount_minor" if !currency.is_empty() => {
+            let (most, why) = bound.strip_prefix("at most ")?.split_once(", ")?;
+            let most = money(most.parse().ok()?, currency);
+            Some(format!("the amount must be at most {most}, {why}"))
+        }
+        _ => None,
     }
 }
 

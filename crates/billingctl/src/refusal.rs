@@ -87,6 +87,12 @@ fn next_after(rejection: &Rejection) -> String {
         |why: &str, invoice: &InvoiceId| format!("{why}: billingctl invoice get {}", id(invoice));
     match rejection {
         Rejection::NotBootstrapped => "start every initial member once with --bootstrap".to_owned(),
+        Rejection::InvalidArgument { field, bound }
+            if field == "to_invoice_id" && bound == "that of another invoice" =>
+        {
+            "check --to; if the id is right and its invoice comes later, add --even-if-unknown"
+                .to_owned()
+        }
         Rejection::StaleToken { .. }
         | Rejection::LeaseExpired { .. }
         | Rejection::LeaseEnded { .. } => {

@@ -55,18 +55,24 @@ pub enum Charge {
     /// --charged also confirms a payment that is recorded for an invoice in REVIEW: what was paid
     /// counts as what was owed, and the invoice is PAID. A reference is refused if it has paid
     /// another invoice, or if it is another payment (pi_...) than the attempt's own.
+    ///
+    /// Do not resolve a running bank debit as charged: billingd learns its outcome by itself. If
+    /// you do and the debit fails, its amount is open again.
     #[command(group = clap::ArgGroup::new("word").required(true), after_help = RESOLVE_EXAMPLES)]
     Resolve(Resolve),
     /// Remove a payment, credit note or refund from an invoice's balance. Audited.
     ///
-    /// Use this for an entry that does not belong to the invoice, such as a mistyped transfer or a
-    /// test payment. It moves no money. The remaining entries decide the invoice's status, and
-    /// later reports of the removed entry are ignored. If you strike a real payment, the customer
-    /// gets nothing back, and may be charged again.
+    /// Use this for an entry that does not belong to the invoice, such as a test payment. It moves
+    /// no money. The remaining entries decide the invoice's status, and later reports of the
+    /// removed entry are ignored. If you strike a real payment, the customer gets nothing back, and
+    /// may be charged again.
     ///
     /// The amount of a struck payment is open again. A PAID invoice becomes FAILED, and is charged
     /// again only if an operator retries it. Cancel it if it must never be charged. To record a
     /// refund that leaves the invoice PAID, see `invoice refunded`.
+    ///
+    /// For an entry that a person has typed, prefer `invoice undo`, which also returns the invoice
+    /// to its schedule, or `invoice correct`. `invoice undo` can take a strike back too.
     #[command(after_help = STRIKE_EXAMPLES)]
     Strike {
         /// The invoice's id.

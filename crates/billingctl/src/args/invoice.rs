@@ -3,6 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use billing_core::Money;
+use billing_explain::journal::ActionId;
 use billing_proto::v1::InvoiceStatus;
 use billing_sheets::TimeArg;
 use clap::builder::{NonEmptyStringValueParser, TypedValueParser};
@@ -67,6 +68,16 @@ const REFUNDED_EXAMPLES: &str = "\
 Example:
   billingctl invoice refunded inv-7 --amount 40.00 \\
       --reference \"bank transfer 815\"";
+
+const UNDO_EXAMPLES: &str = "\
+Examples:
+  billingctl invoice undo inv-7    # what can be undone
+  billingctl invoice undo inv-7 --action 3-1796083200000 --reason \"wrong invoice\"";
+
+const CORRECT_EXAMPLES: &str = "\
+Example:
+  billingctl invoice correct inv-7 --reference \"bank transfer 4711\" \\
+      --amount 593.81";
 
 const CANCEL_EXAMPLES: &str = "\
 Examples:
@@ -139,7 +150,8 @@ pub enum Invoice {
     /// Without --amount it pays all that is open, and the invoice is PAID. After a part payment
     /// workers charge only the rest. If the customer has paid too much, the invoice is in REVIEW
     /// with the sum to refund. The same reference again changes nothing. A reference that has paid
-    /// another invoice is refused, since that is usually a typing error.
+    /// another invoice is refused, since that is usually a typing error. So is one that was struck
+    /// or undone: only `invoice correct` and `invoice undo` bring it back.
     ///
     /// If a charge attempt is open, the payment is recorded and the exit code is 3: a worker
     /// cancels that charge at the provider, and its money may have moved already.
@@ -151,9 +163,9 @@ pub enum Invoice {
     Paid(Paid),
     /// Record a credit note. Workers charge only what is still open.
     ///
-    /// The same reference again changes nothing. A credit note above the open amount is refused. So
-    /// is one for the invoice of a table: lower the amount in the table. An open charge attempt is
-    /// cancelled first, as for `invoice paid`.
+    /// The same reference again changes nothing. A credit note above the open amount needs
+    /// --even-if-paid. One for the invoice of a table is refused: lower the amount in the table. An
+    /// open charge attempt is cancelled first, as for `invoice paid`.
     #[command(after_help = CREDIT_EXAMPLES)]
     Credit(Credit),
     /// Give a part of a payment to another invoice.
@@ -161,6 +173,9 @@ pub enum Invoice {
     /// One payment may be meant for several invoices. Those that it could cover wait in REVIEW
     /// until you have said how much is for each. The other invoice gets a transfer with the
     /// payment's reference. This moves no money, and is safe to repeat.
+    ///
+    /// Another amount for the same invoice replaces the earlier one. If that makes money due,
+    /// nothing is charged for an hour.
     #[command(after_help = SPLIT_EXAMPLES)]
     Split(Split),
     /// Record a refund that billingd cannot read at the provider, such as one by bank transfer.
@@ -170,6 +185,39 @@ pub enum Invoice {
     /// command: webhooks and `billing-worker reconcile --fix` record them.
     #[command(after_help = REFUNDED_EXAMPLES)]
     Refunded(Refunded),
+    /// Take back an operator's action on an invoice's money.
+    ///
+    /// Without --action this only lists what can be undone: a transfer, credit note, refund, split,
+    /// strike, correction, cancellation, or the answer to a REVIEW. What the provider has reported
+    /// cannot be undone.
+    ///
+    /// The invoice then has the balance, the status and the schedule that it would have had without
+    /// the action. If that makes money due, nothing is charged for an hour. This moves no money,
+    /// and is safe to repeat.
+    ///
+    /// billingctl asks first if money was charged or refunded after the action, or if a worker or
+    /// an earlier version has made the strike. Without a terminal, --yes is needed then.
+    #[command(after_help = UNDO_EXAMPLES)]
+    Undo(Undo),
+    /// Correct the amount or the date of a transfer, credit note or refund that a person has typed.
+    ///
+    /// The entry keeps its reference. If the correction makes money due, nothing is charged for an
+    /// hour. This moves no money, and is safe to repeat. To correct a split, repeat `invoice split`
+    /// with the right amount.
+    ///
+    /// billingctl asks first if the entry was struck or undone, if it has had these values before,
+    /// or if a credit note would then exceed the open amount. Without a terminal, --yes is needed
+    /// then.
+    #[command(
+        group = clap::ArgGroup::new("value").required(true).multiple(true),
+        after_help = CORRECT_EXAMPLES
+    )]
+    Correct(Correct),
+    /// Answer a REVIEW that asks what a refund was for, or whether an upgrade's sums are right.
+    ///
+    /// `invoice explain` shows the question. `invoice undo` takes the answer back.
+    #[command(group = clap::ArgGroup::new("word").required(true))]
+    Answer(Answer),
     /// Cancel an invoice. It is not charged unless it is requeued. A part payment is kept.
     ///
     /// If a charge attempt is open, a worker first cancels the payment at the provider. Until then
@@ -328,6 +376,10 @@ pub struct Credit {
     /// the currency too: "10.00 EUR".
     #[arg(long)]
     pub even_if_unknown: bool,
+    /// The credit note may exceed the open amount, but not the debt. The invoice is then in REVIEW
+    /// with the sum to refund.
+    #[arg(long)]
+    pub even_if_paid: bool,
 }
 
 #[derive(Debug, Args)]
@@ -344,6 +396,73 @@ pub struct Split {
     /// and continues as before.
     #[arg(long, value_name = "AMOUNT")]
     pub amount: String,
+    /// If the id of --to is not known yet, let the part wait for an invoice of the same customer.
+    #[arg(long)]
+    pub even_if_unknown: bool,
+    #[command(flatten)]
+    pub preview: Preview,
+}
+
+// The flags of a command that says what it changes before it does.
+#[derive(Debug, Args)]
+pub struct Preview {
+    /// Only show what would change.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask if the change needs a confirmation. Needed then without a terminal.
+    #[arg(long, short)]
+    pub yes: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct Undo {
+    /// The invoice's id.
+    pub invoice_id: String,
+    /// The action to undo, as the list shows it.
+    #[arg(long, value_name = "ACTION", required_if_eq("yes", "true"))]
+    pub action: Option<ActionId>,
+    /// The reason, for the audit log.
+    #[arg(long, value_name = "TEXT", requires = "action")]
+    pub reason: Option<String>,
+    #[command(flatten)]
+    pub preview: Preview,
+}
+
+#[derive(Debug, Args)]
+pub struct Correct {
+    /// The invoice's id.
+    pub invoice_id: String,
+    /// The entry's reference, as `invoice get` shows it.
+    #[arg(long, value_name = "REFERENCE")]
+    pub reference: String,
+    /// The right amount, with its decimal places: 40.00 or 40,00.
+    #[arg(long, value_name = "AMOUNT", group = "value")]
+    pub amount: Option<String>,
+    /// The right date: 2026-12-01, RFC 3339, or yesterday.
+    #[arg(long, value_name = "TIME", group = "value")]
+    pub date: Option<TimeArg>,
+    #[command(flatten)]
+    pub zone: Zone,
+    /// The reason, for the audit log.
+    #[arg(long, value_name = "TEXT")]
+    pub reason: Option<String>,
+    #[command(flatten)]
+    pub preview: Preview,
+}
+
+#[derive(Debug, Args)]
+pub struct Answer {
+    /// The invoice's id.
+    pub invoice_id: String,
+    /// This refund was a gift. The customer never owes that money again.
+    #[arg(long, value_name = "REFUND", group = "word")]
+    pub gift: Option<String>,
+    /// This refund has returned an overpayment. If that overpayment is gone, the money is due.
+    #[arg(long, value_name = "REFUND", group = "word")]
+    pub overpayment: Option<String>,
+    /// Accept the sums that an upgrade has given the invoice. This starts no charge.
+    #[arg(long, group = "word")]
+    pub new_sums: bool,
 }
 
 // A credit note or a refund.

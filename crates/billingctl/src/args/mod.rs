@@ -34,7 +34,8 @@ pub use cluster::{Add, Backup, Cluster, PauseProvider, Promote, Remove, Restore}
 pub use dev::Dev;
 pub use doctor::Doctor;
 pub use invoice::{
-    Cancel, Credit, Entry, Generate, Invoice, List, Paid, Refunded, Retry, Split, Submit,
+    Answer, Cancel, Correct, Credit, Entry, Generate, Invoice, List, Paid, Preview, Refunded,
+    Retry, Split, Submit, Undo,
 };
 pub use lease::{Acquire, Lease, Watch};
 pub use selection::{Filter, Selection};

@@ -10,7 +10,7 @@ const AN_ID: &str = "ID";
 
 /// The words that a user may type, the command that serves their purpose, and that purpose. A word
 /// with two meanings has two rows.
-const SUGGESTIONS: [(&[&str], &str, &str); 14] = [
+const SUGGESTIONS: [(&[&str], &str, &str); 15] = [
     (
         &["status", "info", "health"],
         "billingctl cluster status",
@@ -99,9 +99,14 @@ const SUGGESTIONS: [(&[&str], &str, &str); 14] = [
         "billingd pays nothing back; to record a refund that you have made",
     ),
     (
-        &["strike", "invoice strike", "invoice undo"],
+        &["undo", "charge undo", "strike", "invoice strike"],
+        "billingctl invoice undo ID",
+        "to take back an action that was a mistake",
+    ),
+    (
+        &["strike", "invoice strike"],
         "billingctl charge strike --help",
-        "to remove an entry that was recorded by mistake",
+        "to remove a payment that does not belong to the invoice",
     ),
     (
         &["export", "invoice export"],

@@ -2,9 +2,10 @@
 //! provider first, and the money may move before that: the exit code is 0 only for CANCELLED.
 
 use billing_explain::story::question;
-use billing_proto::v1::{CancelDebtRequest, InvoiceStatus, StopReason};
+use billing_proto::v1::{CancelAction, InvoiceStatus, act_request};
 
 use super::{
+    act,
     bulk::{self, Action},
     cancellation::{has_open_payment, outcome, send},
     context::Context,
@@ -42,10 +43,9 @@ pub async fn run(mut context: Context<'_, '_>, cancel: Cancel) -> Result<Exit, P
             .await?
             .awaits_debt()
     {
-        let mut request =
-            CancelDebtRequest::new(&invoice_id, &reason.reason, StopReason::Unspecified);
-        request.even_if_unknown = true;
-        client.cancel_debt(request).await?
+        let mut action = CancelAction::new(&invoice_id, &reason.reason);
+        action.even_if_unknown = true;
+        act::send(&client, act_request::Action::Cancel(action)).await?
     } else {
         let sent = send(&client, &invoice_id, &reason.reason).await;
         sent.map_err(with_advice_for_unknown)?

@@ -4,14 +4,21 @@ use std::time::Duration;
 
 use billing_client::{Client, Rejection};
 use billing_env::Clock;
-use billing_proto::{Failure, v1::InvoiceStatus};
+use billing_proto::{
+    Failure,
+    v1::{CancelAction, InvoiceStatus, act_request::Action},
+};
 
+use super::act;
 use crate::{cluster::Cluster, failure::Problem, output::InvoiceFacts, text::quoted};
 
 /// How often `--wait` reads the invoice.
 const READ_EVERY: Duration = Duration::from_millis(500);
 
-/// Cancels the invoice, or withdraws it if a charge attempt is open.
+/// Cancels the invoice, or withdraws it if a charge attempt is open. An operator can undo both.
+///
+/// `Act` always withdraws, so it would leave a declined invoice IN_DOUBT until a worker has
+/// cancelled its payment. `CancelInvoice` closes that invoice at once.
 pub async fn send(
     client: &Client,
     invoice_id: &str,
@@ -19,7 +26,11 @@ pub async fn send(
 ) -> Result<InvoiceStatus, Failure> {
     match client.cancel_invoice(invoice_id, reason).await {
         Err(Failure::Rejected(Rejection::AttemptOpen { .. })) => {
-            client.withdraw_invoice(invoice_id, reason).await
+            act::send(
+                client,
+                Action::Cancel(CancelAction::new(invoice_id, reason)),
+            )
+            .await
         }
         answer => answer,
     }

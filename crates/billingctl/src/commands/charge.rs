@@ -2,10 +2,15 @@
 //! decisions about them. References are checked before they are recorded.
 
 use billing_explain::invoice::same_kind;
-use billing_proto::v1::{InvoiceStatus, resolve_charge_request::Charged};
+use billing_proto::v1::{
+    ActionKind, InvoiceStatus, ResolveChargeRequest, StrikePaymentRequest,
+    act_request::Action,
+    resolve_charge_request::{Charged, NotCharged, Word},
+};
 use futures::{StreamExt, TryStreamExt};
 
 use super::{
+    act,
     context::{Context, list_request, page_size},
     paid::refuse_used_reference,
 };
@@ -57,14 +62,20 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
             evidence,
         } => {
             let client = context.cluster.client().await?;
-            let struck = client
-                .strike_payment(&invoice_id, &reference, &evidence)
-                .await;
+            let strike = StrikePaymentRequest {
+                invoice_id: invoice_id.clone(),
+                reference: reference.clone(),
+                evidence,
+            };
+            let struck = act::send(&client, Action::Strike(strike)).await;
             let now = struck.map_err(|failure| {
                 let id = quoted(&invoice_id);
                 Problem::from(failure)
                     .if_refused(format!("see its payments: billingctl invoice get {id}"))
             })?;
+            if let Some(note) = undo_note(context.cluster, &invoice_id, &reference).await {
+                context.say(&format!("note: {note}"));
+            }
             (invoice_id, now)
         }
         Verb::ForgetObject {
@@ -84,6 +95,26 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
         context.say(&format!("next: {next}"));
     }
     Ok(Exit::Done)
+}
+
+/// Says how an operator undoes the strike of this entry. None: that is not possible, or the invoice
+/// cannot be read.
+async fn undo_note(cluster: &Cluster, invoice_id: &str, reference: &str) -> Option<String> {
+    let state = cluster.invoice(invoice_id).await.ok()?;
+    let entry = state.entry(reference)?;
+    let strike = state.undoable().iter().find(|action| {
+        action.kind == ActionKind::Strike && action.entry.as_ref() == Some(&entry.id)
+    })?;
+    let then = if entry.is_typed && state.api_status() == InvoiceStatus::Failed {
+        "; if you then undo the entry itself, the invoice returns to its schedule"
+    } else {
+        ""
+    };
+    Some(format!(
+        "to take this strike back: billingctl invoice undo {} --action {}{then}",
+        quoted(invoice_id),
+        strike.id
+    ))
 }
 
 /// The decision that this invoice still needs from an operator.
@@ -134,16 +165,45 @@ async fn resolve(
         Some(key) => key,
         None => newest_key(context.cluster, &invoice_id).await?,
     };
-    let charged = charged.map(|reference| Charged {
-        reference,
-        amount_minor: amount.unwrap_or_default(),
-        currency: currency.unwrap_or_default(),
-    });
+    let word = match charged {
+        Some(reference) => {
+            warn_of_running_debit(context, &invoice_id, &key).await;
+            Word::Charged(Charged {
+                reference,
+                amount_minor: amount.unwrap_or_default(),
+                currency: currency.unwrap_or_default(),
+            })
+        }
+        None => Word::NotCharged(NotCharged {}),
+    };
+    let request = ResolveChargeRequest {
+        invoice_id: invoice_id.clone(),
+        idempotency_key: key,
+        word: Some(word),
+        evidence,
+    };
     let client = context.cluster.client().await?;
-    let now = client
-        .resolve_charge(&invoice_id, &key, charged, &evidence)
-        .await?;
+    let now = act::send(&client, Action::Resolve(request)).await?;
     Ok((invoice_id, now))
+}
+
+/// Warns if the attempt with this key is a bank debit that has not ended. It does not ask, because
+/// released scripts run this command on terminals too.
+async fn warn_of_running_debit(context: &mut Context<'_, '_>, invoice_id: &str, key: &str) {
+    let Ok(state) = context.cluster.invoice(invoice_id).await else {
+        return;
+    };
+    let attempt = state.open_attempt.as_ref();
+    let is_open = attempt.is_some_and(|attempt| attempt.idempotency_key == key);
+    let is_pending =
+        state.api_status() == InvoiceStatus::Waiting || state.message().attempt_was_pending;
+    if is_open && is_pending && !state.has_payment_form() {
+        context.say(
+            "warning: the provider is still processing this payment, and a bank debit can fail days \
+             later; the invoice counts as paid until a webhook or billing-worker reconcile --fix \
+             reports such a failure",
+        );
+    }
 }
 
 /// Refuses a reference that names another object of the same kind than the open attempt's: this

@@ -4,13 +4,19 @@
 use billing_client::{Failure, Rejection};
 use billing_core::release::DEBTS;
 use billing_explain::{
-    entry::{Mistake, TypedEntry, share_minor},
-    refusal::in_words,
+    entry::{Mistake, TypedEntry, check_against_balance, share_minor},
     story::{open_at_provider, question},
 };
-use billing_proto::v1::{EntryKind, GetInvoiceResponse, InvoiceStatus, SplitPaymentRequest};
+use billing_proto::v1::{
+    ActionKind, EntryKind, GetInvoiceResponse, InvoiceStatus, RecordAction, SplitAction,
+    act_request::Action,
+};
 
-use super::{cancellation::has_open_payment, context::Context};
+use super::{
+    act::{self, Proposal, require_journal},
+    cancellation::has_open_payment,
+    context::Context,
+};
 use crate::{
     args::{Credit, Entry, Refunded, Split, Zone},
     cluster::Cluster,
@@ -20,7 +26,7 @@ use crate::{
         invoice::{advice_for, with_entry},
         story::next_step,
     },
-    text::quoted,
+    text::{money, quoted},
 };
 
 fn typed<'a>(kind: EntryKind, entry: &'a Entry, payment: &'a str) -> TypedEntry<'a> {
@@ -77,45 +83,43 @@ pub fn with_advice_for_unknown(failure: Failure) -> Problem {
 }
 
 /// Records a credit note, as [`record`] describes.
-pub async fn credit(context: Context<'_, '_>, credit: Credit) -> Result<Exit, Problem> {
+pub async fn credit(mut context: Context<'_, '_>, credit: Credit) -> Result<Exit, Problem> {
     let invoice_id = &credit.entry.invoice_id;
     let state = read_invoice(context.cluster, invoice_id, credit.even_if_unknown).await?;
     let typed = typed(EntryKind::CreditNote, &credit.entry, "");
-    record(context, &state, typed, &credit.entry.zone).await
+    let mut action = parse(&mut context, &state, &typed, &credit.entry.zone)?;
+    action.even_if_paid = credit.even_if_paid;
+    record(context, &state, action).await
 }
 
-/// Gives a part of a payment to another invoice. Prints that invoice, and says what both invoices
-/// still need.
+/// Gives a part of a payment to another invoice, or corrects that part. Prints that invoice, and
+/// says what both invoices still need.
 pub async fn split(mut context: Context<'_, '_>, split: Split) -> Result<Exit, Problem> {
     let from = &split.invoice_id;
     let to = &split.to;
     let before = context.cluster.invoice(from).await?;
     let minor = share_minor(&split.amount, before.currency_code())
         .map_err(|mistake| refused(&mistake, from))?;
-    let request = SplitPaymentRequest::new(from, &split.payment, to, minor);
-    let now = context
-        .cluster
-        .client()
-        .await?
-        .split_payment(request)
-        .await
-        .map_err(|failure| match failure {
-            Failure::Rejected(refused) => Problem::refused(
-                in_words(&refused),
-                format!("see its payments: billingctl invoice get {}", quoted(from)),
-            ),
-            failure => {
-                Problem::from(failure).if_unknown("repeat the command: a part is given only once")
-            }
-        })?;
-    // The payment is split, whether or not the invoices can be read now.
-    let after = context.cluster.invoice(to).await.ok();
-    let format = context.options.output;
-    context.print(with_entry(to.clone(), now, after.as_ref(), format))?;
-    if let Some(state) = after {
-        say_next(&mut context, &state);
+    let mut action = SplitAction::new(from, &split.payment, to, minor);
+    action.even_if_unknown = split.even_if_unknown;
+    if before.journal.is_some() || split.preview.dry_run {
+        require_journal(&before, "--dry-run")?;
+        let proposal = Proposal {
+            state: &before,
+            effect: split_effect(&before, &action),
+            action: Action::Split(action),
+            printed_id: to,
+            warning: None,
+        };
+        proposal.run(&mut context, &split.preview).await?;
+    } else {
+        let client = context.cluster.client().await?;
+        let now = act::send(&client, Action::Split(action)).await;
+        let now = now.map_err(|failure| act::problem(&before, failure))?;
+        act::print_result(&mut context, to, now).await?;
     }
-    if let Ok(state) = context.cluster.invoice(from).await
+    if !split.preview.dry_run
+        && let Ok(state) = context.cluster.invoice(from).await
         && state.step().is_some()
     {
         context.say(&format!("next, for invoice {from}: {}", advice_for(&state)));
@@ -123,9 +127,30 @@ pub async fn split(mut context: Context<'_, '_>, split: Split) -> Result<Exit, P
     Ok(Exit::Done)
 }
 
+/// Says what a split gives, and which earlier amount it replaces.
+fn split_effect(state: &InvoiceFacts, split: &SplitAction) -> String {
+    let sum = |minor: u64| money(minor.into(), state.currency_code());
+    let earlier = state.undoable().iter().find(|action| {
+        action.kind == ActionKind::Split
+            && action.other_invoice_id() == split.to_invoice_id
+            && action
+                .entry
+                .as_ref()
+                .is_some_and(|entry| entry.as_str() == split.entry_id)
+    });
+    let instead = earlier.map(|earlier| format!(", instead of {}", sum(earlier.amount)));
+    format!(
+        "this gives {} of \"{}\" to invoice {}{}",
+        sum(split.amount_minor.unsigned_abs()),
+        split.entry_id,
+        split.to_invoice_id,
+        instead.unwrap_or_default()
+    )
+}
+
 /// Records a refund of `--payment`, or of the invoice's only payment. Moves no money. Refuses a
 /// payment at Stripe without `--outside-stripe`.
-pub async fn refunded(context: Context<'_, '_>, refunded: Refunded) -> Result<Exit, Problem> {
+pub async fn refunded(mut context: Context<'_, '_>, refunded: Refunded) -> Result<Exit, Problem> {
     let invoice_id = &refunded.entry.invoice_id;
     let state = context.cluster.invoice(invoice_id).await?;
     let see = format!("billingctl invoice get {}", quoted(invoice_id));
@@ -148,7 +173,20 @@ pub async fn refunded(context: Context<'_, '_>, refunded: Refunded) -> Result<Ex
         ));
     }
     let typed = typed(EntryKind::Refund, &refunded.entry, payment);
-    record(context, &state, typed, &refunded.entry.zone).await
+    let action = parse(&mut context, &state, &typed, &refunded.entry.zone)?;
+    record(context, &state, action).await
+}
+
+/// Builds the action that records a typed entry, with its date in the zone of `--time-zone`.
+pub fn parse(
+    context: &mut Context<'_, '_>,
+    state: &InvoiceFacts,
+    typed: &TypedEntry<'_>,
+    zone: &Zone,
+) -> Result<RecordAction, Problem> {
+    let now = context.now_for(zone, &[typed.date]);
+    let action = typed.parse(state, &now);
+    action.map_err(|mistake| refused(&mistake, state.invoice_id()))
 }
 
 /// Records the entry that the operator typed, and prints the result. `before` is the invoice as it
@@ -157,21 +195,22 @@ pub async fn refunded(context: Context<'_, '_>, refunded: Refunded) -> Result<Ex
 pub async fn record(
     mut context: Context<'_, '_>,
     before: &InvoiceFacts,
-    typed: TypedEntry<'_>,
-    zone: &Zone,
+    action: RecordAction,
 ) -> Result<Exit, Problem> {
     let invoice_id = before.invoice_id().to_owned();
-    let request = typed
-        .request(before, &context.now_for(zone, &[typed.date]))
-        .map_err(|mistake| refused(&mistake, &invoice_id))?;
+    check_against_balance(before, &action).map_err(|mistake| refused(&mistake, &invoice_id))?;
+    let entry = action.entry.clone().unwrap_or_default();
     let client = context.cluster.client().await?;
-    let now = client.record_entry(request).await;
+    let now = act::send(&client, Action::Record(action)).await;
     let repeat = "repeat the command: the same reference is recorded only once";
     let now = now.map_err(|failure| match failure {
         Failure::Rejected(paid @ Rejection::AlreadyPaid { .. }) => Problem::refused(
             paid.to_string(),
             "if the customer has paid a second time, add --amount",
         ),
+        invalid @ Failure::Rejected(Rejection::InvalidArgument { .. }) => {
+            act::problem(before, invalid)
+        }
         failure => with_advice_for_unknown(failure).if_unknown(repeat),
     })?;
     // The entry is recorded, whether or not the invoice can be read now.
@@ -183,11 +222,11 @@ pub async fn record(
     let races = after.as_ref().map_or(may_race, |state| {
         has_open_payment(state.api_status()) && (state.is_withdrawn() || state.attempt_outdated)
     });
-    if races && typed.kind != EntryKind::Refund {
+    if races && entry.kind() != EntryKind::Refund {
         return Err(Problem::unknown(
             format!(
                 "{} is recorded, but a charge was open: a worker cancels it at the provider, and its money may have moved already",
-                typed.reference
+                entry.entry_id
             ),
             format!("see how it ends; REVIEW shows the sum to refund: {see}"),
         ));
@@ -201,23 +240,32 @@ pub async fn record(
 }
 
 /// Names the flag or the command that corrects the mistake.
-fn refused(mistake: &Mistake, invoice_id: &str) -> Problem {
-    let see = format!(
-        "see its refunds: billingctl invoice get {}",
-        quoted(invoice_id)
-    );
+pub fn refused(mistake: &Mistake, invoice_id: &str) -> Problem {
+    let id = quoted(invoice_id);
+    let correct = |reference| {
+        let reference = quoted(reference);
+        format!("billingctl invoice correct {id} --reference {reference} --amount AMOUNT")
+    };
     let next = match mistake {
         Mistake::Reference(_) | Mistake::Date(_) | Mistake::FutureDate(_) => {
             return Problem::refused(format!("--{mistake}"), "");
         }
-        Mistake::Amount(_) => "",
-        Mistake::NoCurrency => "name it in the amount, such as --amount '30.00 EUR'",
-        Mistake::Struck { .. } => "use another reference",
-        Mistake::Recorded { .. } => {
-            "a further entry needs a reference of its own; billingctl charge strike removes a wrong one"
+        Mistake::Amount(_) => String::new(),
+        Mistake::NoCurrency => "name it in the amount, such as --amount '30.00 EUR'".to_owned(),
+        Mistake::Struck { reference } => {
+            format!(
+                "a repeat does not bring it back; if it counts after all: {}",
+                correct(reference)
+            )
         }
-        Mistake::CreditAboveOpen { .. } => "money that was paid already goes back by a refund",
-        Mistake::RefundAboveKept { .. } => &see,
+        Mistake::Recorded { reference, .. } => format!(
+            "a further entry needs a reference of its own; if the recorded amount is wrong: {}",
+            correct(reference)
+        ),
+        Mistake::CreditAboveOpen { .. } => {
+            "if money that was paid already is to go back, add --even-if-paid".to_owned()
+        }
+        Mistake::RefundAboveKept { .. } => format!("see its refunds: billingctl invoice get {id}"),
     };
     Problem::refused(mistake.to_string(), next)
 }

@@ -1,6 +1,7 @@
 //! `billingctl invoice explain`: reads an invoice and its history, and prints its story.
 
 use billing_client::{Failure, Rejection};
+use billing_explain::fields::journal_json;
 
 use super::context::Context;
 use crate::{
@@ -31,6 +32,7 @@ pub async fn run(
     let zone = &context.streams.local_time_zone;
     let events = story::events(&records, state.currency_code(), zone);
     let next = story::next_step(&state, context.env.clock.wall_ms(), zone);
+    let undoable = story::undoable(&state);
     let format = context.options.output;
     let mut printer = context.printer();
     match format {
@@ -39,7 +41,7 @@ pub async fn run(
                 .iter()
                 .map(|event| event.cells().join("  "))
                 .collect();
-            printer.paragraphs(&[&summary, &events, &[next]])?;
+            printer.paragraphs(&[&summary, &events, &[next], undoable.as_slice()])?;
         }
         Format::Csv => printer.rows("events", events, false, "")?,
         Format::Json | Format::Jsonl | Format::Name => {
@@ -50,7 +52,7 @@ pub async fn run(
             printer.card(Card {
                 lines: Vec::new(),
                 name: invoice_id.clone(),
-                json: object! { invoice_id, status, summary, events, next, balance },
+                json: object! { invoice_id, status, summary, events, next, balance, journal: journal_json(&state) },
             })?;
         }
     }

@@ -9,7 +9,7 @@ use super::{
     bulk::{self, Action},
     cancel,
     context::Context,
-    entry, explain, list, paid, retry, submit,
+    entry, explain, list, paid, retry, submit, undo,
 };
 use crate::{
     args::{Generate, Invoice as Verb},
@@ -45,6 +45,9 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
         Verb::Credit(credit) => entry::credit(context, credit).await,
         Verb::Split(split) => entry::split(context, split).await,
         Verb::Refunded(refunded) => entry::refunded(context, refunded).await,
+        Verb::Undo(args) => undo::undo(context, args).await,
+        Verb::Correct(correct) => undo::correct(context, correct).await,
+        Verb::Answer(answer) => undo::answer(context, answer).await,
         Verb::Cancel(cancel) => cancel::run(context, cancel).await,
         Verb::Requeue { selection, reason } => {
             let Some(invoice_id) = selection.single() else {

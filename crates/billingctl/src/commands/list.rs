@@ -7,7 +7,7 @@ use billing_proto::convert::timestamp;
 use billing_proto::v1::{self, InvoiceStatus};
 use billing_sheets::TimeArg;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
-use jiff::Zoned;
+use jiff::{Zoned, civil::Date};
 use prost_types::Timestamp;
 
 use super::{
@@ -18,6 +18,7 @@ use crate::{
     args::{Filter, Format, List},
     cluster::invoices,
     failure::{Exit, Problem},
+    invoices::wire_time,
     output::{InvoiceFacts, InvoiceRow, invoice::last_decline},
 };
 
@@ -80,12 +81,26 @@ pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Probl
             )))
         },
     );
-    let rows = dated
-        .try_flatten()
-        .try_filter(|row| ready(paid.contains(row.paid_at) && made.contains(row.payment_date())));
+    let rows = dated.try_flatten().try_filter(|row| {
+        ready(paid.contains(row.paid_at) && made.contains(payment_time(row, &now)))
+    });
     context
         .list("invoices", "no such invoice.", limit, rows)
         .await
+}
+
+/// Returns the time by which a filter finds the newest payment. A typed day is that day in every
+/// time zone, so its start counts if the stored time falls on another day in the zone of `now`.
+fn payment_time(row: &InvoiceRow, now: &Zoned) -> Option<Timestamp> {
+    let at = row.payment_date()?;
+    let start_of_typed_day = || {
+        let day: Date = row.state.payment_day()?.to_string().parse().ok()?;
+        let zone = now.time_zone();
+        let stored = zone.to_datetime(jiff::Timestamp::from_second(at.seconds).ok()?);
+        let start = zone.to_timestamp(day.into()).ok()?;
+        (stored.date() != day).then(|| wire_time(start))
+    };
+    start_of_typed_day().or(Some(at))
 }
 
 /// The invoices that match, in order of id. `rows_wanted` is the size of a page if the node can

@@ -1,6 +1,7 @@
 //! Carries out each command: one file per noun, and one for each verb that needs more than a call.
 //! The cluster decides whether a change is allowed.
 
+mod act;
 mod audit;
 mod backup;
 mod backup_folder;
@@ -34,6 +35,7 @@ mod signals;
 mod source;
 mod submit;
 mod token;
+mod undo;
 mod watch;
 
 use billing_env::Env;

@@ -99,7 +99,7 @@ impl Report {
 /// Records a transfer for one invoice, for the invoices of a filter, or for each line of a file.
 /// Only the transfer for one invoice can have an amount. The others pay all that is open. Without
 /// `--other-reference`, refuses a reference that has paid another invoice.
-pub async fn run(context: Context<'_, '_>, paid: Paid) -> Result<Exit, Problem> {
+pub async fn run(mut context: Context<'_, '_>, paid: Paid) -> Result<Exit, Problem> {
     let Paid {
         selection,
         reference,
@@ -130,7 +130,8 @@ pub async fn run(context: Context<'_, '_>, paid: Paid) -> Result<Exit, Problem> 
         date,
         payment: "",
     };
-    entry::record(context, &state, typed, &selection.zone).await
+    let action = entry::parse(&mut context, &state, &typed, &selection.zone)?;
+    entry::record(context, &state, action).await
 }
 
 /// Refuses a reference that has paid another invoice: that is more often a typing error than one
@@ -211,7 +212,8 @@ async fn file(
     let is_struck =
         |new: &mut Payment| struck.contains(&(new.invoice_id.clone(), new.reference.clone()));
     for payment in payments.extract_if(.., is_struck) {
-        let next = "if it counts again: billingctl invoice paid ID --reference TEXT";
+        let next = "if it counts after all: billingctl invoice correct ID --reference TEXT \
+                    --amount AMOUNT";
         let message = Message::new(was_struck(&payment.reference), next);
         report.refuse(&mut reporter, payment, message);
     }
@@ -238,14 +240,14 @@ async fn file(
     let outcome = call_each(payments, mark, |(payment, marked, is_early_part)| {
         match (marked, is_early_part) {
             (Ok(InvoiceStatus::Paid), _) => {
- report.paid += 1;
- report.recorded.push(payment.invoice_id);
-}
+                report.paid += 1;
+                report.recorded.push(payment.invoice_id);
+            }
             (Ok(_), Some(false)) => {
                 let note = "recorded; its invoice is not submitted yet, and will not be charged";
                 reporter.line(payment.line, note);
                 report.paid += 1;
- report.recorded.push(payment.invoice_id);
+                report.recorded.push(payment.invoice_id);
             }
             (Ok(open), None) if has_open_payment(open) || open == InvoiceStatus::Review => {
                 let see = quoted(&payment.invoice_id);
@@ -254,7 +256,7 @@ async fn file(
                 );
                 reporter.line(payment.line, &note);
                 report.unknown += 1;
- report.recorded.push(payment.invoice_id);
+                report.recorded.push(payment.invoice_id);
             }
             (Ok(_), _) => {
                 let message = Message::new(PAYS_A_PART, "the rest needs a reference of its own");
@@ -272,6 +274,12 @@ async fn file(
                 let next = "if the customer has paid a second time: billingctl invoice paid ID \
                             --reference TEXT --amount AMOUNT";
                 report.refuse(&mut reporter, payment, Message::new(paid.to_string(), next));
+            }
+            (Err(Rejection::InvalidArgument { field, bound }), _) if field == "entry_id" => {
+                let next = "a file changes no recorded entry, and takes no correction back; the \
+                            rest needs a reference of its own";
+                let message = Message::new(format!("the reference must be {bound}"), next);
+                report.refuse(&mut reporter, payment, message);
             }
             (Err(rejection), _) => report.refuse(&mut reporter, payment, explained(&rejection)),
         }

@@ -24,6 +24,7 @@ pub use reviews::Reviews;
 pub fn examine(survey: &Survey, reviews: &Reviews, failed: &FailedInvoices) -> Vec<Check> {
     let mut checks = nodes::checks(survey);
     checks.extend(ledger::checks(survey, reviews));
+    checks.extend(reviews::step_checks(reviews));
     checks.push(failed.check());
     checks
 }

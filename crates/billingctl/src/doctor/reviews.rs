@@ -2,7 +2,7 @@
 //! such as a second one. The ledger's count of charge alarms never falls, so an alarm counts here
 //! only while its invoice is in REVIEW.
 
-use billing_proto::v1::{GetStatusResponse, InvoiceStatus};
+use billing_proto::v1::{GetStatusResponse, InvoiceStatus, NextStepKind};
 
 use super::{Check, Level, check::listed};
 use crate::{
@@ -16,9 +16,35 @@ const NAMED_MAX: usize = 3;
 /// The first invoices in REVIEW, or in one line why they could not be read.
 pub type Reviews = Result<Vec<InvoiceFacts>, String>;
 
-/// Returns two checks. `alarms` fails if an invoice is in REVIEW with a payment, or because of an
-/// entry. `review` warns of the other invoices in REVIEW. Both warn if the invoices could not be
-/// read.
+/// The steps that follow from no unexpected payment, each with the name and the words of its check.
+const OWN_CHECKS: [(NextStepKind, &str, &str); 2] = [
+    (
+        NextStepKind::AwaitDispute,
+        "disputes",
+        "an overpayment that an open dispute may take",
+    ),
+    (
+        NextStepKind::AcceptNewRules,
+        "sums",
+        "sums that an upgrade has changed",
+    ),
+];
+
+/// Warns of the invoices that wait for a bank's decision, and of the invoices whose sums an upgrade
+/// has changed. Says nothing if there are none.
+pub fn step_checks(reviews: &Reviews) -> impl Iterator<Item = Check> {
+    OWN_CHECKS.into_iter().filter_map(|(kind, check, why)| {
+        let invoices = reviews.iter().flatten();
+        let invoices: Vec<_> = invoices
+            .filter(|invoice| invoice.names_step(kind))
+            .collect();
+        (!invoices.is_empty()).then(|| waiting(check, Level::Warn, &invoices, why))
+    })
+}
+
+/// Returns two checks of the invoices in REVIEW that [`step_checks`] leaves out. `alarms` fails if
+/// one has a payment, or waits because of an entry. `review` warns of the others. Both warn if the
+/// invoices could not be read.
 pub fn checks(status: &GetStatusResponse, reviews: &Reviews) -> [Check; 2] {
     let invoices = match reviews {
         Ok(invoices) => invoices,
@@ -34,9 +60,17 @@ pub fn checks(status: &GetStatusResponse, reviews: &Reviews) -> [Check; 2] {
             ];
         }
     };
-    let (paid, unanswered): (Vec<_>, Vec<_>) = invoices.iter().partition(|invoice| {
-        !invoice.payments.is_empty() || invoice.step().is_some_and(|step| step.entry.is_some())
-    });
+    let has_own_check = |invoice: &InvoiceFacts| {
+        OWN_CHECKS
+            .iter()
+            .any(|(kind, ..)| invoice.names_step(*kind))
+    };
+    let (paid, unanswered): (Vec<_>, Vec<_>) = invoices
+        .iter()
+        .filter(|invoice| !has_own_check(invoice))
+        .partition(|invoice| {
+            !invoice.payments.is_empty() || invoice.step().is_some_and(|step| step.entry.is_some())
+        });
     let unread = invoices_in(InvoiceStatus::Review, status).saturating_sub(invoices.len() as u64);
     let alarms = match paid.as_slice() {
         [] => Check::ok("alarms", "no payment waits for an operator"),
@@ -121,6 +155,26 @@ mod tests {
             "inv-1: refund pi_2, then: take it off this invoice, which refunds nothing (read \
              billingctl charge strike --help first)"
         );
+    }
+
+    #[test]
+    fn a_dispute_and_an_upgrade_are_no_alarms_and_get_no_refund_advice() {
+        for (kind, advice) in [
+            (NextStepKind::AwaitDispute, "inv-1: refund nothing until"),
+            (
+                NextStepKind::AcceptNewRules,
+                "invoice answer inv-1 --new-sums",
+            ),
+        ] {
+            let mut message = charged_twice("inv-1").into_message();
+            message.next_step = Some(v1::NextStep::new(kind, "du_1", 8_000));
+            let reviews = Ok(vec![message.into()]);
+            let [alarms, review] = checks(&status(1), &reviews);
+            assert_eq!((alarms.level, review.level), (Level::Ok, Level::Ok));
+            let own = step_checks(&reviews).next().expect("a check of its own");
+            assert_eq!(own.level, Level::Warn);
+            assert!(own.next.contains(advice), "{}", own.next);
+        }
     }
 
     #[test]

@@ -43,9 +43,10 @@ impl Row for InvoiceRow {
             state.amount_text(state.open_minor()),
             customer_name(&invoice.customer_id),
             due(&invoice),
-            self.payment_date()
-                .map(|at| date(&time(&at)))
-                .unwrap_or_default(),
+            match (state.payment_day(), self.payment_date()) {
+                (Some(day), _) => day.to_string(),
+                (None, at) => at.map(|at| date(&time(&at))).unwrap_or_default(),
+            },
             last_decline(state).unwrap_or_default().to_owned(),
             match next_attempt_in_ms(state, self.now_ms) {
                 Some(0) => "now".to_owned(),

@@ -15,6 +15,7 @@ mod printer;
 pub mod story;
 mod table;
 pub mod token;
+pub mod undoable;
 
 pub use billing_explain::{
     facts::InvoiceFacts,

@@ -1,5 +1,6 @@
 //! `invoice explain`: the story of an invoice as rows, and the command that an operator runs next.
 
+use billing_explain::journal::action_name;
 use billing_explain::story::{self, Event};
 pub use billing_explain::story::{events, summary};
 use billing_proto::v1::InvoiceStatus;
@@ -22,6 +23,19 @@ impl Row for Event {
     fn json(self) -> Json {
         object! { time: time(&self.first_at), text: self.text, count: self.count }
     }
+}
+
+/// Says what an operator can undo, and with which command. None: nothing.
+pub fn undoable(state: &InvoiceFacts) -> Option<String> {
+    let actions = state.undoable().iter();
+    let names: Vec<_> = actions.map(|action| action_name(state, action)).collect();
+    let id = quoted(state.invoice_id());
+    (!names.is_empty()).then(|| {
+        format!(
+            "An operator can undo {}: billingctl invoice undo {id}",
+            names.join(", or ")
+        )
+    })
 }
 
 /// What happens next, or what an operator can do.

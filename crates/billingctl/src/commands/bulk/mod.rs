@@ -10,10 +10,10 @@ use std::time::Duration;
 use billing_client::{Client, Failure};
 use billing_core::{Evidence, Reference};
 use billing_explain::advice_for;
-use billing_proto::v1::{self, EntryKind, InvoiceStatus};
+use billing_proto::v1::{self, EntryKind, InvoiceStatus, act_request};
 
 use super::{
-    cancellation,
+    act, cancellation,
     context::{Context, call_each},
     signals::Signals,
 };
@@ -88,7 +88,11 @@ impl Action<'_> {
             Action::Requeue(reason) => client.requeue_invoice(invoice_id, reason).await,
             Action::MarkPaid(reference) => {
                 let rest = v1::RecordEntryRequest::new(invoice_id, reference, EntryKind::Transfer);
-                client.record_entry(rest).await
+                act::send(
+                    client,
+                    act_request::Action::Record(v1::RecordAction::new(rest)),
+                )
+                .await
             }
         }
     }

@@ -181,5 +181,5 @@ pub fn is_early_part(state: &InvoiceFacts, reference: &str) -> bool {
 
 /// Returns the reason why a bulk change refuses a struck reference.
 pub fn was_struck(reference: &str) -> String {
-    format!("payment {reference} was struck, and a bulk change does not restore it")
+    format!("payment {reference} was struck or undone, and a bulk change does not restore it")
 }

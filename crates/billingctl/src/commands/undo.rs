@@ -1,0 +1,132 @@
+//! `billingctl invoice undo`, `correct` and `answer`: an operator takes an action back, corrects an
+//! entry, or answers a question of the journal.
+
+use billing_explain::{
+    balance::{entry_amount, kind_name},
+    entry::correction,
+    facts::EntryFacts,
+    journal::{action_name, undo_warning},
+};
+use billing_proto::v1::{AcceptNewRulesAction, ExplainRefundAction, act_request::Action};
+
+use super::{
+    act::{self, Proposal, require_journal},
+    context::Context,
+    entry::refused,
+};
+use crate::{
+    args::{Answer, Correct, Undo},
+    failure::{Exit, Problem},
+    output::{InvoiceFacts, undoable::UndoableRow},
+    text::quoted,
+};
+
+/// Undoes the action that `--action` names. Without it, lists the actions that can be undone.
+pub async fn undo(mut context: Context<'_, '_>, undo: Undo) -> Result<Exit, Problem> {
+    let state = context.cluster.invoice(&undo.invoice_id).await?;
+    require_journal(&state, "invoice undo")?;
+    let Some(id) = undo.action else {
+        return list(context, &state);
+    };
+    // The ledger tells an action that is undone already from one that never was.
+    let listed = state.undoable().iter().find(|action| action.id == id);
+    let name = listed.map_or(format!("action {id}"), |action| action_name(&state, action));
+    let reason = undo.reason.unwrap_or_default();
+    let proposal = Proposal {
+        state: &state,
+        action: Action::Undo(id.undo(&undo.invoice_id, &reason)),
+        printed_id: &undo.invoice_id,
+        effect: format!("this undoes {name}"),
+        warning: listed.and_then(undo_warning),
+    };
+    proposal.run(&mut context, &undo.preview).await
+}
+
+fn list(mut context: Context<'_, '_>, state: &InvoiceFacts) -> Result<Exit, Problem> {
+    let rows = UndoableRow::all(state, &context.streams.local_time_zone);
+    let has_rows = !rows.is_empty();
+    let empty = "nothing can be undone.";
+    context.printer().rows("actions", rows, false, empty)?;
+    if has_rows {
+        context.say(&format!(
+            "next: nothing changed; to undo one: billingctl invoice undo {} --action ACTION",
+            quoted(state.invoice_id())
+        ));
+    }
+    Ok(Exit::Done)
+}
+
+/// Gives a typed entry another amount or date. Also brings back one that was struck or undone.
+pub async fn correct(mut context: Context<'_, '_>, correct: Correct) -> Result<Exit, Problem> {
+    let reference = &correct.reference;
+    let state = context.cluster.invoice(&correct.invoice_id).await?;
+    require_journal(&state, "invoice correct")?;
+    let entry = typed_entry(&state, reference)?;
+    let now = context.now_for(&correct.zone, &[correct.date]);
+    let amount = correct.amount.as_deref();
+    let mut action = correction(&state, reference, amount, correct.date, &now)
+        .map_err(|mistake| refused(&mistake, &correct.invoice_id))?;
+    action.reason = correct.reason.unwrap_or_default();
+    let proposal = Proposal {
+        state: &state,
+        action: Action::Correct(action),
+        printed_id: &correct.invoice_id,
+        effect: format!(
+            "this corrects the {} \"{reference}\" of {}",
+            kind_name(entry.kind),
+            entry_amount(entry)
+        ),
+        warning: None,
+    };
+    proposal.run(&mut context, &correct.preview).await
+}
+
+/// Returns the entry with this reference. Refuses one that no person has typed.
+fn typed_entry<'a>(state: &'a InvoiceFacts, reference: &str) -> Result<&'a EntryFacts, Problem> {
+    let invoice_id = state.invoice_id();
+    let Some(entry) = state.entry(reference) else {
+        return Err(Problem::refused(
+            format!("invoice {invoice_id} has no entry {reference}"),
+            format!(
+                "see its entries: billingctl invoice get {}",
+                quoted(invoice_id)
+            ),
+        ));
+    };
+    if let Some(holder) = &entry.split_from {
+        return Err(Problem::refused(
+            format!("{reference} is a part of a payment of invoice {holder}"),
+            format!(
+                "correct the split: billingctl invoice split {} --payment {} --to {} --amount AMOUNT",
+                quoted(holder.as_str()),
+                quoted(reference),
+                quoted(invoice_id)
+            ),
+        ));
+    }
+    if !entry.is_typed {
+        return Err(Problem::refused(
+            format!("the provider has reported {reference}, so it cannot be corrected"),
+            "if it does not belong to this invoice, read billingctl charge strike --help",
+        ));
+    }
+    Ok(entry)
+}
+
+/// Says what a refund was for, or accepts the sums that an upgrade has given the invoice.
+pub async fn answer(mut context: Context<'_, '_>, answer: Answer) -> Result<Exit, Problem> {
+    let id = &answer.invoice_id;
+    let state = context.cluster.invoice(id).await?;
+    require_journal(&state, "invoice answer")?;
+    // clap accepts exactly one of --gift, --overpayment and --new-sums.
+    let action = match answer.gift.as_ref().or(answer.overpayment.as_ref()) {
+        Some(refund) => {
+            Action::ExplainRefund(ExplainRefundAction::new(id, refund, answer.gift.is_some()))
+        }
+        None => Action::AcceptNewRules(AcceptNewRulesAction::new(id)),
+    };
+    let client = context.cluster.client().await?;
+    let now = act::send(&client, action).await;
+    let now = now.map_err(|failure| act::problem(&state, failure))?;
+    act::print_result(&mut context, id, now).await
+}
