@@ -420,8 +420,7 @@ async fn resolving_a_running_debit_as_charged_warns_and_goes_on() -> Result<()> 
     let test = start(&["a"]).await?;
     let worker = Worker::start(&test.cluster).await?;
     let (lease, key) = worker.begin("a", None).await?;
-    let next_week = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(7 * 24);
-    let expected_by = WallTime(next_week.as_millisecond().try_into()?);
+    let expected_by = WallTime(worker.client.env().clock.wall_ms() + 3_600_000);
     let pending = AttemptOutcome::Pending { expected_by };
     worker
         .client

@@ -5,7 +5,7 @@ use billing_core::Owner;
 use billing_proto::v1::{self, EntryKind, NextStepKind};
 
 use crate::facts::{EntryFacts, InvoiceFacts, StepFacts};
-use crate::journal::debit_warning;
+use crate::journal::{debit_warning, rule_change_clause};
 use crate::text::{decimal, quoted};
 
 /// Returns what an operator does for this step, with the `billingctl` commands. The text begins in
@@ -179,10 +179,15 @@ fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
             "refund nothing until the bank has decided the dispute {entry}; a webhook or \
              billing-worker reconcile --fix records the decision"
         ),
-        NextStepKind::AcceptNewRules => format!(
-            "compare both sums with your books, and record or undo what is missing or wrong, then: \
-             {answer} --new-sums"
-        ),
+        NextStepKind::AcceptNewRules => {
+            let change = state.rule_change();
+            let sums = change.map(|change| format!(" ({})", rule_change_clause(state, change)));
+            format!(
+                "compare the sums with your books{}, record missing entries and undo wrong ones, \
+                 then: {answer} --new-sums",
+                sums.unwrap_or_default()
+            )
+        }
         _ => format!("use the billingctl of the cluster's version: billingctl invoice get {id}"),
     }
 }

@@ -126,10 +126,10 @@ pub fn dispute_amount(state: &InvoiceFacts, dispute: &DisputeFacts) -> String {
     money(dispute.amount.into(), currency)
 }
 
-/// Says how long nothing is charged after an undo or a correction. `None`: there is no such wait.
+/// Says how long nothing is charged after an undo or a correction. `None`: no money waits for that.
 pub fn grace_sentence(state: &InvoiceFacts, now_ms: u64, zone: &TimeZone) -> Option<String> {
     let wait_ms = state.grace_ms();
-    (wait_ms > 0).then(|| {
+    (wait_ms > 0 && state.open_minor() > 0).then(|| {
         format!(
             "An undo or a correction has made money due, so nothing is charged for {}, until {}.",
             span(wait_ms),

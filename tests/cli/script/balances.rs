@@ -97,7 +97,7 @@ fn balance(id: &str, mut state: v1::GetInvoiceResponse) -> v1::InvoiceBalance {
 
 impl Node {
     /// Shows the transfer that this command has recorded.
-    fn balance(&self, id: &str) -> v1::InvoiceBalance {
+    pub(super) fn balance(&self, id: &str) -> v1::InvoiceBalance {
         let mut state = state(id);
         let transfers = self.transfers.lock().expect("no request panics");
         if let Some(reference) = transfers.get(id) {
@@ -107,7 +107,11 @@ impl Node {
                 None => state.set_status(InvoiceStatus::Paid),
             }
         }
-        balance(id, state)
+        let mut read = balance(id, state);
+        if self.script.journals {
+            journal::add_journal(id, &mut read);
+        }
+        read
     }
 }
 

@@ -6,6 +6,7 @@
 mod balances;
 mod cluster;
 mod invoices;
+mod journal;
 mod leases;
 mod names;
 
@@ -68,6 +69,8 @@ pub struct Script {
     pub leaderless: bool,
     /// The nodes run a release without balances.
     pub older: bool,
+    /// The nodes keep journals, and the caller may strike and resolve only by the older calls.
+    pub journals: bool,
     /// Each node says in so many of its first status answers that it is not ready.
     pub not_ready_answers: u64,
 }
@@ -96,6 +99,9 @@ impl Script {
             cluster::answer(&mut answers);
             if !self.older {
                 balances::answer(&mut answers);
+            }
+            if self.journals {
+                journal::answer(&mut answers);
             }
             server.add_node(address, answers);
         }

@@ -72,7 +72,7 @@ Example:
 const UNDO_EXAMPLES: &str = "\
 Examples:
   billingctl invoice undo inv-7    # what can be undone
-  billingctl invoice undo inv-7 --action 3-1796083200000 --reason \"wrong invoice\"";
+  billingctl invoice undo inv-7 --action 3-1796083200000 --reason typo";
 
 const CORRECT_EXAMPLES: &str = "\
 Example:
@@ -403,7 +403,7 @@ pub struct Split {
     pub preview: Preview,
 }
 
-// The flags of a command that says what it changes before it does.
+// The flags of a command that shows a preview of its change.
 #[derive(Debug, Args)]
 pub struct Preview {
     /// Only show what would change.

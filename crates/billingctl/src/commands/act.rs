@@ -139,7 +139,7 @@ impl Proposal<'_> {
             if flags.yes {
                 context.say(&format!("warning: {question}"));
             } else {
-                context.confirm_many(question)?;
+                context.confirm_many(question.trim_end_matches('.'))?;
             }
             // The operator's answer holds only for the state that it was given for.
             request.confirmed = true;
@@ -204,7 +204,7 @@ impl Proposal<'_> {
 }
 
 impl Outcome {
-    /// Says what the action does, what it changes on each invoice, and where charges then wait.
+    /// Describes the action, its changes on each invoice, and the invoices whose charges then wait.
     fn lines(&self, effect: &str) -> Vec<String> {
         let version = |state: &InvoiceFacts| state.journal.as_ref().map(|journal| journal.version);
         let is_repeat = self
@@ -251,8 +251,7 @@ fn changes(before: &InvoiceFacts, after: &InvoiceFacts) -> Vec<String> {
     changes
 }
 
-/// Prints an invoice after an action has left it with the status `now`, and says what it still
-/// needs.
+/// Prints an invoice after an action has left it with the status `now`, and names its next step.
 pub async fn print_result(
     context: &mut Context<'_, '_>,
     invoice_id: &str,

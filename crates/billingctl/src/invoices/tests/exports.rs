@@ -110,11 +110,11 @@ fn an_endless_line_is_refused() {
 fn a_list_of_billingctl_is_submitted_with_its_open_amounts() {
     let header = crate::output::InvoiceRow::CSV_COLUMNS.join(",");
     let rows = "\
-        new,c,1250,USD,,PENDING,,,,0,,,,1250,0,0,0,0,1250,0,,,c
-        part,c,1250,USD,,PENDING,,,t,1,,,,1100,150,500,0,0,600,0,2026-12-01T00:00:00Z,x,c
-        credited,c,1250,USD,,FAILED,,,,0,,,,1100,150,0,0,0,1100,0,,x,c
-        twice,c,1250,USD,,REVIEW,,,t,2,,,,1250,0,2500,0,0,0,1250,2026-12-01T00:00:00Z,x,c
-        older,c,1250,USD,,FAILED,,,,0,,,,,,,,,1250,,,,c";
+        new,c,1250,USD,,PENDING,,,,0,,,,1250,0,0,0,0,1250,0,,,c,
+        part,c,1250,USD,,PENDING,,,t,1,,,,1100,150,500,0,0,600,0,2026-12-01T00:00:00Z,x,c,2026-12-01
+        credited,c,1250,USD,,FAILED,,,,0,,,,1100,150,0,0,0,1100,0,,x,c,
+        twice,c,1250,USD,,REVIEW,,,t,2,,,,1250,0,2500,0,0,0,1250,2026-12-01T00:00:00Z,x,c,
+        older,c,1250,USD,,FAILED,,,,0,,,,,,,,,1250,,,,c,";
     let file = format!(
         "{header}
 {}",
