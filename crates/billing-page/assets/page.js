@@ -141,6 +141,7 @@ addEventListener("click", (click) => {
 addEventListener("input", ({ target }) => {
   if (!target.matches("[data-previewed]")) return;
   for (const cell of target.form.querySelectorAll(".after")) cell.textContent = "?";
+  for (const note of target.form.querySelectorAll(".previewed")) note.remove();
   const preview = { name: "preview", value: "1", formNoValidate: true };
   const button = Object.assign(target.form.querySelector("button.primary"), preview);
   button.textContent = "Show the new balance";

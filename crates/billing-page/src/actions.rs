@@ -3,9 +3,10 @@
 
 use billing_core::Owner;
 use billing_explain::decline::{self, Remedy};
-use billing_explain::facts::{EntryFacts, InvoiceFacts};
-use billing_proto::v1::{InvoiceStatus, NextStepKind};
+use billing_explain::facts::{ActionFacts, EntryFacts, InvoiceFacts};
+use billing_proto::v1::{ActionKind, EntryKind, InvoiceStatus, NextStepKind};
 
+use crate::split::divisible;
 use crate::visit::version_of;
 
 /// What an operator can do in the web UI. `views::buttons::wording` has the effect of each.
@@ -26,6 +27,8 @@ pub enum Action {
     NotCharged,
     /// Keeps an overpayment instead of refunding it.
     Keep,
+    /// Keeps a payment that was made before the cancellation, and reported after it.
+    KeepPayment,
     /// Confirms that an entry belongs to the invoice.
     Confirm,
     /// Says that the row's open amount has a payment subtracted already.
@@ -38,13 +41,21 @@ pub enum Action {
     Transfer,
     Credit,
     Refund,
+    /// Says whether a refund was a gift, or has returned an overpayment.
+    ExplainRefund,
+    /// Accepts the sums that an upgrade has given the invoice.
+    AcceptNewRules,
+    /// Voids an entry. If a person has typed it, that is an undo.
     Strike,
+    /// Gives a typed entry another amount or date.
+    Correct,
+    Undo,
     ForceRelease,
     Cancel,
 }
 
 impl Action {
-    pub const ALL: [Action; 21] = [
+    pub const ALL: [Action; 26] = [
         Action::Pause,
         Action::Resume,
         Action::Allow,
@@ -55,6 +66,7 @@ impl Action {
         Action::Charged,
         Action::NotCharged,
         Action::Keep,
+        Action::KeepPayment,
         Action::Confirm,
         Action::Counted,
         Action::Split,
@@ -63,7 +75,11 @@ impl Action {
         Action::Transfer,
         Action::Credit,
         Action::Refund,
+        Action::ExplainRefund,
+        Action::AcceptNewRules,
         Action::Strike,
+        Action::Correct,
+        Action::Undo,
         Action::ForceRelease,
         Action::Cancel,
     ];
@@ -77,7 +93,7 @@ impl Action {
             Action::Retry | Action::RetryWithNewMethod => "retry",
             Action::RetryWithDefault => "retry-default",
             Action::Requeue => "requeue",
-            Action::Charged | Action::Keep | Action::Confirm => "charged",
+            Action::Charged | Action::Keep | Action::KeepPayment | Action::Confirm => "charged",
             Action::NotCharged => "not-charged",
             Action::Counted => "counted",
             Action::Split => "split",
@@ -86,7 +102,11 @@ impl Action {
             Action::Transfer => "transfer",
             Action::Credit => "credit",
             Action::Refund => "refund",
+            Action::ExplainRefund => "explain-refund",
+            Action::AcceptNewRules => "accept-sums",
             Action::Strike => "strike",
+            Action::Correct => "correct",
+            Action::Undo => "undo",
             Action::ForceRelease => "force-release",
             Action::Cancel => "cancel",
         }
@@ -99,26 +119,36 @@ impl Action {
 
     /// Whether its call has a reason or evidence for the audit log.
     pub fn has_reason(self) -> bool {
-        !self.has_date() && !matches!(self, Action::Counted | Action::Split | Action::StateDebt)
+        use Action::{AcceptNewRules, Counted, ExplainRefund, Split, StateDebt};
+        !self.is_typed_entry()
+            && !matches!(
+                self,
+                Counted | Split | StateDebt | ExplainRefund | AcceptNewRules
+            )
     }
 
-    /// Whether its form asks for the date of a new entry.
-    pub fn has_date(self) -> bool {
+    /// Whether it records an entry that only the operator knows of.
+    fn is_typed_entry(self) -> bool {
         use Action::{Credit, MarkPaid, Refund, Transfer};
         matches!(self, MarkPaid | Transfer | Credit | Refund)
     }
 
-    /// Whether it records a new entry. Only then does the operator type a reference.
-    pub fn has_reference(self) -> bool {
-        self.has_date() || self == Action::Charged
+    /// Whether its form asks for the date of an entry.
+    pub fn has_date(self) -> bool {
+        self.is_typed_entry() || self == Action::Correct
     }
 
-    /// Whether its form asks for an amount.
+    /// Whether it records a new entry. Only then does the operator type a reference.
+    pub fn has_reference(self) -> bool {
+        self.is_typed_entry() || self == Action::Charged
+    }
+
+    /// Whether its form asks for one amount. A split has one for each invoice.
     pub fn has_amount(self) -> bool {
-        use Action::{Charged, Credit, Refund, Split, StateDebt, Transfer};
+        use Action::{Charged, Correct, Credit, Refund, StateDebt, Transfer};
         matches!(
             self,
-            Charged | Split | StateDebt | Transfer | Credit | Refund
+            Charged | StateDebt | Transfer | Credit | Refund | Correct
         )
     }
 
@@ -141,7 +171,7 @@ impl Action {
             Action::Strike => standing.collect(),
             Action::Keep => state.receipts().collect(),
             // The ledger would take the id of a refund or dispute for that of a new payment.
-            Action::Confirm | Action::Counted => standing
+            Action::KeepPayment | Action::Confirm | Action::Counted => standing
                 .filter(|entry| Some(&entry.id) == asked.as_ref() && entry.payment.is_none())
                 .collect(),
             Action::Refund => state
@@ -168,6 +198,7 @@ impl Action {
         let remedy = decline::remedy(state).filter(|_| attempt.is_none());
         let is_next = next_actions(state).contains(&self);
         let has_choice = !self.choices(state).is_empty();
+        let has_journal = state.journal.is_some();
         match self {
             Action::Pause | Action::Resume | Action::Allow => false,
             Action::Retry => match remedy {
@@ -182,25 +213,28 @@ impl Action {
             Action::RetryWithDefault => may_retry && names_method,
             Action::Requeue if step.kind == NextStepKind::CheckDispute => true,
             Action::Requeue => owed && attempt.is_none() && matches!(status, Cancelled | Review),
+            Action::Charged if is_debit_running(state) => false,
             Action::Charged | Action::NotCharged => attempt.is_some() && !state.is_leased,
             // The ledger accepts too much money only from a single payment.
             Action::Keep => is_next && state.payments.len() == 1,
-            Action::Confirm | Action::Counted => is_next && has_choice,
-            // Our own payments are never meant for another invoice.
+            Action::KeepPayment | Action::Confirm | Action::Counted => is_next && has_choice,
+            Action::Split if step.kind == NextStepKind::TakeShare => true,
             Action::Split => {
-                is_next
-                    && !state
-                        .receipts()
-                        .any(|receipt| receipt.own && receipt.id.as_str() == step.entry_id())
+                let may_split = is_next || (has_journal && state.is_submitted());
+                may_split && divisible(state).next().is_some()
             }
-            Action::StateDebt => is_next,
+            Action::StateDebt | Action::ExplainRefund | Action::AcceptNewRules => is_next,
             Action::MarkPaid => owed,
             Action::Transfer => state.is_submitted() || state.awaits_debt(),
             // A table lowers the amount of its row instead.
             Action::Credit => {
-                state.source.is_none() && (state.uncovered_minor() > 0 || state.awaits_debt())
+                let may_lower_paid = has_journal && state.sums().owed > 0;
+                state.source.is_none()
+                    && (state.uncovered_minor() > 0 || state.awaits_debt() || may_lower_paid)
             }
             Action::Refund | Action::Strike => has_choice,
+            Action::Correct => state.standing_entries().any(is_correctable),
+            Action::Undo => !state.undoable().is_empty(),
             Action::ForceRelease => state.is_leased,
             Action::Cancel => {
                 owed && status != Cancelled
@@ -210,12 +244,41 @@ impl Action {
     }
 }
 
+/// Whether the open attempt is a debit that the bank has not decided. The provider shows such a
+/// payment for days before it fails, so only the provider can say that it has succeeded.
+pub fn is_debit_running(state: &InvoiceFacts) -> bool {
+    // A cluster before release 4 shows a debit only by the status.
+    let is_waiting = state.api_status() == InvoiceStatus::Waiting && !state.has_payment_form();
+    state.open_attempt.is_some()
+        && (is_waiting || state.debit_running || state.message().attempt_was_pending)
+}
+
+/// Whether an operator may give this entry another amount or date.
+pub fn is_correctable(entry: &EntryFacts) -> bool {
+    entry.is_typed && !entry.struck && entry.kind != EntryKind::Payment
+}
+
+/// Returns the undoable action by which a person has recorded this entry.
+pub fn recording_of<'a>(state: &'a InvoiceFacts, entry_id: &str) -> Option<&'a ActionFacts> {
+    use ActionKind::{CreditNote, Dispute, MarkPaid, Refund, Transfer};
+    state.undoable().iter().find(|action| {
+        matches!(
+            action.kind,
+            Transfer | MarkPaid | CreditNote | Refund | Dispute
+        ) && action
+            .entry
+            .as_ref()
+            .is_some_and(|id| id.as_str() == entry_id)
+    })
+}
+
 /// Returns the actions that answer the ledger's next step, or else the usual way to settle an open
 /// invoice. The caller must still check [`Action::fits`].
 pub fn next_actions(state: &InvoiceFacts) -> &'static [Action] {
     use Action::{
-        Cancel, Charged, Confirm, Counted, Credit, Keep, NotCharged, Refund, Requeue, Retry,
-        RetryWithDefault, Split, StateDebt, Strike, Transfer,
+        AcceptNewRules, Cancel, Charged, Confirm, Counted, Credit, ExplainRefund, Keep,
+        KeepPayment, NotCharged, Refund, Requeue, Retry, RetryWithDefault, Split, StateDebt,
+        Strike, Transfer,
     };
     let Some(step) = state.step() else {
         return match decline::remedy(state) {
@@ -247,6 +310,9 @@ pub fn next_actions(state: &InvoiceFacts) -> &'static [Action] {
         NextStepKind::StateDebt if may_correct => &[StateDebt],
         NextStepKind::StateDebt => &[Confirm, Refund],
         NextStepKind::SplitPayment | NextStepKind::TakeShare => &[Split],
+        NextStepKind::KeepOrRefund => &[KeepPayment, Refund],
+        NextStepKind::ExplainRefund => &[ExplainRefund],
+        NextStepKind::AcceptNewRules => &[AcceptNewRules],
         _ => &[],
     }
 }
@@ -273,6 +339,7 @@ pub fn invoice_version(state: &InvoiceFacts) -> String {
             state.open_minor(),
             entries.unwrap_or_default(),
             &message.next_step,
+            state.journal.as_ref().map(|journal| journal.version),
         ),
         sent.lease.as_ref().map(|lease| lease.token),
         // A search at the provider proves nothing if a request could still succeed after it.

@@ -17,7 +17,8 @@ use billing_proto::v1::{
     self, InvoiceStatus, balance_service_client::BalanceServiceClient,
     charge_service_client::ChargeServiceClient, cluster_service_client::ClusterServiceClient,
     debt_service_client::DebtServiceClient, invoice_service_client::InvoiceServiceClient,
-    lease_service_client::LeaseServiceClient, report_service_client::ReportServiceClient,
+    journal_service_client::JournalServiceClient, lease_service_client::LeaseServiceClient,
+    report_service_client::ReportServiceClient,
 };
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response, header::AUTHORIZATION};
@@ -161,7 +162,9 @@ impl Api {
         let mut charges = self.charges();
         let mut balances = self.balances();
         let mut debts = self.debts();
+        let mut journals = JournalServiceClient::new(self.clone());
         match change {
+            Change::Act(request) => journals.act(request).await.map(drop),
             Change::RecordEntry(request) => balances.record_entry(request).await.map(drop),
             Change::ResolveCharge(request) => charges.resolve_charge(request).await.map(drop),
             Change::StrikePayment(request) => charges.strike_payment(request).await.map(drop),

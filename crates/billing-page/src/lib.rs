@@ -6,17 +6,22 @@
 mod actions;
 mod api;
 mod download;
+mod error;
 mod form;
 mod guard;
 mod offers;
 mod perform;
+mod preview;
 mod progress;
+mod request;
 mod routes;
 mod row;
 mod selection;
 mod sign_ins;
+mod split;
 mod views;
 mod visit;
+mod warnings;
 mod words;
 
 use std::collections::BTreeMap;

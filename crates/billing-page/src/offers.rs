@@ -7,8 +7,10 @@ use billing_proto::Failure;
 use billing_proto::v1::InvoiceStatus;
 
 use crate::actions::{Action, next_actions};
-use crate::form::{ActionError, Form};
-use crate::perform::preview;
+use crate::error::ActionError;
+use crate::form::Form;
+use crate::preview::preview;
+use crate::request::Request;
 use crate::visit::Visit;
 
 /// The actions for one invoice, by their place on its page.
@@ -20,6 +22,8 @@ pub struct Offers {
     /// The retries that work only once the customer has another payment method. The ledger cannot
     /// know that, so the page asks.
     pub with_new_method: Vec<Action>,
+    /// While a dispute is open: the form for a refund that was made all the same.
+    pub if_refunded: Vec<Action>,
     /// The actions that need an operator's knowledge of leases.
     pub technical: Vec<Action>,
 }
@@ -42,7 +46,9 @@ impl Offers {
                 Some(Remedy::OtherMethod | Remedy::PayNow)
             );
         for action in actions {
-            if !action.fits(state)
+            // `views::changes` has a button for each earlier action.
+            if matches!(action, Action::Correct | Action::Undo)
+                || !action.fits(state)
                 || is_futile(action, state)
                 || is_refused(visit, action, state).await
             {
@@ -50,6 +56,7 @@ impl Offers {
             }
             let place = match action {
                 Action::ForceRelease => &mut offers.technical,
+                Action::Refund if !state.open_disputes().is_empty() => &mut offers.if_refunded,
                 _ if action.is_retry() && needs_new_method => &mut offers.with_new_method,
                 _ if answers.contains(&action) => &mut offers.next,
                 _ => &mut offers.others,
@@ -78,12 +85,19 @@ fn is_futile(action: Action, state: &InvoiceFacts) -> bool {
 /// Whether the ledger would refuse or ignore the action. False if that depends on values that the
 /// operator has yet to type, or if the node does not answer.
 async fn is_refused(visit: &Visit<'_>, action: Action, state: &InvoiceFacts) -> bool {
-    let form = Form::suggested(action, state, &visit.now()).completed_for_preview();
-    let Ok(change) = form.change(visit, action, state) else {
-        return false;
+    let now = visit.now();
+    let mut form = Form::default();
+    form.suggest(action, state, &now);
+    let request = Request {
+        action,
+        form: &form.completed_for_preview(),
+        state,
+        split: None,
+        now: &now,
+        ledger_id: &visit.node.ledger_id,
     };
     matches!(
-        preview(visit, action, state, change).await,
+        preview(visit, &request).await,
         Err(ActionError::NoEffect | ActionError::Call(Failure::Rejected(_)))
     )
 }

@@ -1,41 +1,27 @@
-//! Previews and performs an action. The node computes the preview with the ledger's own rules, from
-//! the request that is sent afterwards.
+//! Performs an action, if the invoice and the result are as its form has shown them.
 
 use std::time::Duration;
 
-use billing_core::{Reference, Rejection, limits::ALL_PROVIDERS};
+use billing_core::{Reference, limits::ALL_PROVIDERS};
 use billing_env::within;
-use billing_explain::balance::entry_amount;
-use billing_explain::facts::{EntryFacts, InvoiceFacts};
-use billing_explain::fields::all_sums;
+use billing_explain::facts::InvoiceFacts;
 use billing_explain::invoice::id;
-use billing_proto::Failure;
-use billing_proto::v1::{self, preview_change_request::Change};
+use billing_proto::{Failure, v1};
 use tonic::Status;
 
-use crate::actions::{Action, invoice_version};
-use crate::form::{ActionError, Form};
+use crate::actions::Action;
+use crate::error::ActionError;
+use crate::form::Form;
+use crate::preview::{form_version, is_stale, new_entry, preview};
+use crate::request::{Part, Request, checked_reason};
+use crate::split::Split;
 use crate::visit::{Fields, Visit, version_of};
+use crate::warnings::{suspicions, warning};
 
 /// After this time, the operator decides whether to record a reference that was not checked.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(25);
 /// After this time, the outcome of an action is unknown. The listener waits longer for a response.
 const ACTION_TIME_MAX: Duration = Duration::from_secs(50);
-
-/// Each invoice of an action, before and after it. Empty: only the action itself can tell.
-pub type Preview = Vec<(InvoiceFacts, InvoiceFacts)>;
-
-/// Returns the first entry that counts after the action and did not count before, with its amount
-/// as the ledger has read it.
-pub fn new_entry(preview: &Preview) -> Option<&EntryFacts> {
-    preview.iter().find_map(|(before, after)| {
-        let counted_before =
-            |id: &Reference| before.standing_entries().any(|entry| entry.id == *id);
-        after
-            .standing_entries()
-            .find(|entry| !counted_before(&entry.id))
-    })
-}
 
 /// Whether the debt and the entries are as the preview had them. A worker may have charged what
 /// stayed open.
@@ -51,90 +37,24 @@ fn is_as_previewed(now: &InvoiceFacts, previewed: &InvoiceFacts) -> bool {
     money(now) == money(previewed)
 }
 
-fn read_failed(status: Status) -> ActionError {
-    ActionError::Call(Failure::from(status).of_read())
-}
-
 fn no_answer() -> Status {
     Status::deadline_exceeded("billingd did not answer")
 }
 
-/// Returns two hashes of what a form shows, joined by a dot: that of the invoice, and that of the
-/// action's result. A posted form must have the same version.
-pub fn form_version(
-    action: Action,
-    state: &InvoiceFacts,
-    form: &Form,
-    preview: Option<&Preview>,
-) -> String {
-    let figures = |state: &InvoiceFacts| (state.invoice_message().status, all_sums(state));
-    let shown = preview.map(|invoices| {
-        invoices
-            .iter()
-            .map(|(before, after)| (figures(before), figures(after)))
-            .collect::<Vec<_>>()
-    });
-    let entry = (!action.choices(state).is_empty()).then_some(&form.entry);
-    // No sum shows money in another currency, or money that waits for its invoice.
-    let amount = preview.and_then(new_entry).map(entry_amount);
-    let result = version_of((entry, amount, shown));
-    format!("{}.{result}", invoice_version(state))
-}
-
-/// Whether the invoice has changed since the form with these fields was shown.
-pub fn is_stale(state: &InvoiceFacts, fields: &Fields) -> bool {
-    fields.get("version").split('.').next() != Some(invoice_version(state).as_str())
-}
-
-/// Asks the node what `change` would do, and changes nothing. Fails if the ledger would refuse it,
-/// or if it is no retry and would have no effect. The preview is empty if the ledger says that it
-/// is too early.
-pub async fn preview(
-    visit: &Visit<'_>,
-    action: Action,
-    state: &InvoiceFacts,
-    change: Change,
-) -> Result<Preview, ActionError> {
-    let ids = match &change {
-        Change::SplitPayment(split) => vec![split.invoice_id.clone(), split.to_invoice_id.clone()],
-        _ => vec![state.invoice_id().to_owned()],
-    };
-    let response = match visit.api.preview(ids, change).await.map_err(read_failed) {
-        // The ledger's time stands still while it is idle, so the wait may be over.
-        Err(ActionError::Call(Failure::Rejected(Rejection::TooEarly { .. }))) => {
-            return Ok(Preview::new());
-        }
-        response => response?,
-    };
-    let preview: Preview = response
-        .before
-        .into_iter()
-        .zip(response.after)
-        .map(|(old, new)| (old.into(), new.into()))
-        .collect();
-    // A retry may change only the time of the next attempt.
-    let is_same = |(old, new): &(_, _)| invoice_version(old) == invoice_version(new);
-    if !action.is_retry() && preview.iter().all(is_same) {
-        Err(ActionError::NoEffect)
-    } else {
-        Ok(preview)
-    }
-}
-
 /// Checks the form, and makes the change within a time limit. Refuses the change of an invoice if
-/// the form showed another state or result, or if a new entry looks like a mistake and the operator
-/// has not insisted. Afterwards it reads the invoice again, and reports a change that overlapped.
+/// the form showed another state or result, or if the operator has not answered a warning or a
+/// suspicion. Afterwards it reads the invoice again, and reports a change that overlapped.
 pub async fn perform(
     visit: &Visit<'_>,
     action: Action,
     fields: &Fields,
 ) -> Result<(), ActionError> {
-    let form = Form::read(action, fields);
+    let form = Form::read(action, &visit.query, fields);
     let work = async {
         if action.has_invoice() {
             change_invoice(visit, action, &form, fields).await
         } else {
-            change_cluster(visit, action, form.checked_reason()?).await
+            change_cluster(visit, action, checked_reason(&form)?).await
         }
     };
     let result = within(&*visit.site.env.clock, ACTION_TIME_MAX, work).await;
@@ -147,16 +67,16 @@ async fn change_invoice(
     form: &Form,
     fields: &Fields,
 ) -> Result<(), ActionError> {
-    let checks_reference = action.has_reference() && fields.get("insist") != form.reference;
-    let mut suspicions = Vec::new();
+    let checks_reference = action.has_reference() && form.insist != form.reference;
+    let mut suspected = Vec::new();
     if checks_reference && action.records_payment() && Reference::new(&form.reference).is_ok() {
         let search = other_invoice_paid_by(visit, &form.reference);
         let too_slow = "The search for other invoices with this reference took too long.";
         let found = within(&*visit.site.env.clock, SEARCH_TIME_MAX, search).await;
-        suspicions.extend(
+        suspected.extend(
             found
                 .unwrap_or(Ok(Some(too_slow.into())))
-                .map_err(read_failed)?,
+                .map_err(ActionError::of_read)?,
         );
     }
     // The second request of a double click waits here, and then finds the invoice changed.
@@ -165,42 +85,72 @@ async fn change_invoice(
         .api
         .invoice(visit.query.get("id"), false)
         .await
-        .map_err(read_failed)?;
+        .map_err(ActionError::of_read)?;
     if is_stale(&state, fields) || !action.fits(&state) {
         return Err(ActionError::Stale);
     }
-    let change = form.change(visit, action, &state)?;
-    let preview = preview(visit, action, &state, change.clone()).await?;
+    let split = Split::read_for(action, visit, &state, form).await?;
+    let request = Request {
+        action,
+        form,
+        state: &state,
+        split: split.as_ref(),
+        now: &visit.now(),
+        ledger_id: &visit.node.ledger_id,
+    };
+    let preview = preview(visit, &request).await?;
     if checks_reference && let Some(new) = new_entry(&preview) {
-        suspicions.extend(form.suspicions(action, &state, new));
+        suspected.extend(suspicions(&request, new));
     }
-    if !suspicions.is_empty() {
-        return Err(ActionError::SuspectEntry(suspicions.join(" ")));
+    if !suspected.is_empty() {
+        return Err(ActionError::SuspectEntry(suspected.join(" ")));
     }
-    if fields.get("version") != form_version(action, &state, form, Some(&preview)) {
+    if fields.get("version") != form_version(&request, Some(&preview)) {
         return Err(ActionError::NotPreviewed);
     }
+    if warning(&request, &preview).is_some_and(|text| version_of(text) != form.confirmed) {
+        return Err(ActionError::NotConfirmed);
+    }
     // A browser closes the first request of a double click. The task keeps the lock all the same.
+    let changes = request.changes()?;
+    let parts = request.parts()?;
     let api = visit.api.clone();
     let clock = visit.site.env.clock.clone();
     let task = tokio::spawn(async move {
         let _lock = lock;
-        within(&*clock, ACTION_TIME_MAX, api.send(change)).await
+        for (nth, change) in changes.into_iter().enumerate() {
+            let sent = within(&*clock, ACTION_TIME_MAX, api.send(change)).await;
+            sent.unwrap_or_else(|| Err(no_answer()))
+                .map_err(|status| failed_call(nth, &parts, status))?;
+        }
+        Ok::<(), ActionError>(())
     });
-    task.await
-        .ok()
-        .flatten()
-        .unwrap_or_else(|| Err(no_answer()))?;
-    // The lock does not stop another node's form, billingctl or a webhook. Of two changes in the
-    // same instant, the later one sees both here.
+    task.await.unwrap_or_else(|_| Err(no_answer().into()))?;
+    // The lock does not stop another node's form, billingctl or a webhook. The journal's version
+    // does, but a call without one can overlap with them. The later change sees both here.
     for (_, previewed) in &preview {
         let now = visit.api.invoice(previewed.invoice_id(), false).await;
         let unread = |_| Failure::Unknown(Status::unavailable("its result could not be read"));
-        if !is_as_previewed(&now.map_err(unread).map_err(ActionError::Call)?, previewed) {
+        if !is_as_previewed(&now.map_err(unread)?, previewed) {
             return Err(ActionError::Overlapped);
         }
     }
     Ok(())
+}
+
+/// Returns the error for an action whose `nth` call has failed. The calls before it have succeeded,
+/// and each was for one of the `parts`.
+fn failed_call(nth: usize, parts: &[Part], status: Status) -> ActionError {
+    if nth == 0 {
+        return status.into();
+    }
+    let mut saved: Vec<_> = parts.iter().map(|part| part.invoice_id.clone()).collect();
+    let unsaved = saved.split_off(nth);
+    ActionError::PartlySplit {
+        saved,
+        unsaved,
+        failure: Box::new(status.into()),
+    }
 }
 
 /// A sentence about another invoice with this payment. None: there is none.
@@ -278,6 +228,22 @@ mod tests {
         let mut message = v1::InvoiceBalance::default();
         message.balance = Some(balance);
         message.into()
+    }
+
+    #[test]
+    fn a_split_that_fails_midway_names_the_saved_parts() {
+        let parts = ["a", "b", "c"].map(|id| Part {
+            invoice_id: id.to_owned(),
+            minor: 100,
+        });
+        assert!(matches!(
+            failed_call(0, &parts, no_answer()),
+            ActionError::Call(_)
+        ));
+        assert!(matches!(
+            failed_call(1, &parts, no_answer()),
+            ActionError::PartlySplit { saved, unsaved, .. } if saved == ["a"] && unsaved == ["b", "c"]
+        ));
     }
 
     #[test]

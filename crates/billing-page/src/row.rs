@@ -6,11 +6,11 @@ use billing_explain::decline::{self, Remedy};
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::invoice::due;
 use billing_explain::story::{question, waits_for};
-use billing_explain::text::{clean, customer_name, folded, local_stamp, short};
+use billing_explain::text::{clean, customer_name, folded, short};
 use billing_proto::v1::InvoiceStatus;
 use jiff::tz::TimeZone;
 
-use crate::words::{capitalized, sentence, status_name};
+use crate::words::{capitalized, entry_day, sentence, status_name};
 
 const REASON_CHARS_LISTED: usize = 120;
 
@@ -48,7 +48,8 @@ impl<'a> Row<'a> {
             InvoiceStatus::Paid => "Paid",
             _ => "Payment",
         };
-        let paid_at = state.payment_date().map(|at| local_stamp(&at, zone));
+        let newest = state.receipts().max_by_key(|entry| entry.at);
+        let paid_at = newest.map(|entry| entry_day(entry, zone));
         let due_at = state.invoice_message().invoice.as_ref().map(due);
         let mut payments = state.payment_ids();
         let object = state.object_id();
@@ -85,6 +86,9 @@ fn why(state: &InvoiceFacts) -> String {
         // `reason` may belong to an earlier attempt.
         InvoiceStatus::InDoubt => "The charge has no clear outcome yet.".into(),
         InvoiceStatus::Waiting => waits_for(state).into(),
+        InvoiceStatus::Paid | InvoiceStatus::Cancelled if !state.open_disputes().is_empty() => {
+            "A dispute is open.".into()
+        }
         InvoiceStatus::Paid if sums.gap > 0 => {
             format!("A restore has lost entries of {}.", text(sums.gap))
         }

@@ -1,9 +1,11 @@
 //! The names of statuses, groups, sums and entries. Every view takes them from here, so each has
 //! one name on all pages.
 
-use billing_explain::balance::kind_name;
+use billing_explain::balance::{entry_date, kind_name};
+use billing_explain::facts::EntryFacts;
 use billing_explain::text::clean;
 use billing_proto::v1::{EntryKind, InvoiceStatus, ReportGroup};
+use jiff::tz::TimeZone;
 
 use crate::selection::status_key;
 
@@ -44,6 +46,13 @@ pub fn entry_name(kind: EntryKind) -> String {
         EntryKind::Dispute => "Chargeback".to_owned(),
         kind => capitalized(kind_name(kind)),
     }
+}
+
+/// Returns the day of an entry as `2026-12-01`: the typed one, or else that of its time in `zone`.
+/// Empty: the entry has no date.
+pub fn entry_day(entry: &EntryFacts, zone: &TimeZone) -> String {
+    let date = entry_date(entry, zone);
+    date.split(' ').next().unwrap_or_default().to_owned()
 }
 
 /// Puts the first letter in upper case, and escapes control characters.

@@ -63,6 +63,22 @@ async function poster(page) {
   };
 }
 
+async function press(page, name) {
+  await Promise.all([page.waitForEvent("load"), page.getByRole("button", { name }).click()]);
+}
+
+// The rows of the form's table, such as `Paid 170.00 150.00`.
+async function preview(page) {
+  await page.locator(".preview").first().waitFor();
+  const rows = await page.locator(".preview tbody tr").allInnerTexts();
+  return rows.map((row) => row.replaceAll(" EUR", "").replace(/\s+/g, " ").trim());
+}
+
+async function confirm(page) {
+  await page.click("button.primary");
+  await sees(page, "Your change is saved");
+}
+
 async function search(page, text) {
   await page.getByRole("searchbox").fill(text);
   await page.keyboard.press("Enter");
@@ -85,5 +101,6 @@ async function checkAccessible(page) {
 }
 
 module.exports = {
-  open, billingctl, sees, follow, ids, get, fill, withLeader, poster, search, checkAccessible,
+  open, billingctl, sees, follow, ids, get, fill, withLeader, poster, press, preview, confirm,
+  search, checkAccessible,
 };

@@ -3,15 +3,12 @@
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
 const {
-  open, billingctl, sees, follow, ids, get, fill, poster, search, checkAccessible,
+  open, billingctl, sees, follow, ids, get, fill, poster, press, preview, confirm, search,
+  checkAccessible,
 } = require("./browser.js");
 
 const offered = (page) => page.locator("#next-actions a").allTextContents();
 const status = async (response) => (await response).status();
-
-async function press(page, name) {
-  await Promise.all([page.waitForEvent("load"), page.getByRole("button", { name }).click()]);
-}
 
 // Opens the form from the invoice's page, and fills it until it shows the new balance.
 async function begin(page, id, action, fields) {
@@ -20,18 +17,6 @@ async function begin(page, id, action, fields) {
   await follow(page, action);
   await fill(page, fields);
   if (fields.amount) await press(page, "Show the new balance");
-}
-
-// The rows of the form's table, such as `Paid 170.00 150.00`.
-async function preview(page) {
-  await page.locator(".preview").first().waitFor();
-  const rows = await page.locator(".preview tbody tr").allInnerTexts();
-  return rows.map((row) => row.replaceAll(" EUR", "").replace(/\s+/g, " ").trim());
-}
-
-async function confirm(page) {
-  await page.click("button.primary");
-  await sees(page, "Your change is saved");
 }
 
 test("the overview has the money and then the work, and each count is that of its list", async (t) => {

@@ -30,7 +30,7 @@ test("an earlier decline does not hide a refund", async (t) => {
   await sees(page.getByRole("row", { name: "inv-2" }), "may have been refunded");
 });
 
-test("of two forms on two nodes, a second one that counts is never called done", async (t) => {
+test("of two forms on two nodes, only one counts", async (t) => {
   const page = await open(t, "/");
   for (const id of ["inv-5", "inv-6", "inv-7"]) {
     await page.goto(`/action?do=transfer&id=${id}`);
@@ -43,12 +43,8 @@ test("of two forms on two nodes, a second one that counts is never called done",
       post({ reference: `${id} there` }, process.argv[4]),
     ]);
     const texts = (await Promise.all(both.map((it) => it.text()))).join();
-    const counted = get(id).balance.to_refund_minor;
-    t.diagnostic(`${id}: ${counted} counted`);
-    // The first form can count between the second one's read and its preview, which then asks again.
-    const refused = "has changed since you saw it|Nothing was changed yet";
-    const told = counted === 2 ? "so was another one" : refused;
-    assert.match(texts, new RegExp(`${told}|may have been made`));
+    assert.equal(get(id).balance.to_refund_minor, 1, id);
+    assert.match(texts, /has changed since you saw it|may have been made/);
   }
 });
 

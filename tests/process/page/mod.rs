@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Result;
-use billing_client::v1::{self, EntryKind};
+use billing_client::v1::{self, EntryKind, PaymentNews};
 use billing_client::{AcquireOptions, AttemptOutcome, Terms};
 use billing_core::{AmountMinor, Charged, DeclineCode, Finality, Reference, WallTime};
 use billing_testkit::harness::{Cluster, ClusterOptions, binary, invoice, invoices, run};
@@ -227,6 +227,53 @@ async fn put_into_review(cluster: &Cluster) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_clerk_undoes_slips_and_sees_disputes() -> Result<()> {
+    if !has_browser() {
+        return Ok(());
+    }
+    let mut test = TestBed::with_http(1, &[]).await?;
+    add_troubled_payments(&test.cluster).await?;
+    browse(&test.cluster, 1, "undo.js", &[])?;
+    test.cluster.stop().await
+}
+
+/// Adds invoices of 80.00 EUR with open disputes, with a finished and a running debit, and with a
+/// refund of an overpayment.
+async fn add_troubled_payments(cluster: &Cluster) -> Result<()> {
+    let client = &cluster.client;
+    let worker = Worker::start(cluster).await?;
+    for id in ["disputed", "disputed-twice", "debited", "refunded"] {
+        cluster.submit([invoice(id, id, 8_000)]).await?;
+        let charged = AttemptOutcome::charged(&format!("pi_{id}"))?;
+        attempt(&worker, id, HOUR_MS, &[charged]).await?;
+    }
+    for (id, reference) in [
+        ("disputed-twice", "bank 1"),
+        ("debited", "bank 2"),
+        ("refunded", "bank 3"),
+    ] {
+        let mut transfer = v1::RecordEntryRequest::new(id, reference, EntryKind::Transfer);
+        transfer.amount_minor = 8_000;
+        client.record_entry(transfer).await?;
+    }
+    for id in ["disputed", "disputed-twice"] {
+        let news = PaymentNews::DisputeOpened;
+        let mut dispute = v1::ReportOnPaymentRequest::new(id, &format!("pi_{id}"), news);
+        dispute.entry_id = format!("dp_{id}");
+        dispute.amount_minor = 8_000;
+        client.report_on_payment(dispute).await?;
+    }
+    let debit = v1::ReportOnPaymentRequest::new("debited", "pi_debited", PaymentNews::IsDebit);
+    client.report_on_payment(debit).await?;
+    let mut refund = v1::RecordEntryRequest::new("refunded", "re_1", EntryKind::Refund);
+    refund.payment_id = "pi_refunded".into();
+    client.record_entry(refund).await?;
+
+    cluster.submit([invoice("running", "rita", 8_000)]).await?;
+    attempt(&worker, "running", HOUR_MS, &[running_debit()?]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_clerk_reads_five_currencies_and_every_status() -> Result<()> {
     if !has_browser() {
         return Ok(());
@@ -255,6 +302,12 @@ fn declined(code: &str, retryable: bool) -> Result<AttemptOutcome> {
         retryable,
         finality: Finality::SoleSend,
     })
+}
+
+fn running_debit() -> Result<AttemptOutcome> {
+    let now_ms = u64::try_from(UNIX_EPOCH.elapsed()?.as_millis())?;
+    let expected_by = WallTime(now_ms + HOUR_MS);
+    Ok(AttemptOutcome::Pending { expected_by })
 }
 
 /// Adds an invoice to each sum of this currency. The invoice that waits for its retry is larger
@@ -306,11 +359,9 @@ async fn add_rare_cases(cluster: &Cluster, worker: &Worker) -> Result<()> {
     cluster
         .submit(ids.map(|id| invoice(id, BAKERY, 8_000)))
         .await?;
-    let now_ms = u64::try_from(UNIX_EPOCH.elapsed()?.as_millis())?;
-    let expected_by = WallTime(now_ms + HOUR_MS);
     for (id, outcomes) in [
         ("secure", vec![declined("authentication_required", false)?]),
-        ("debit", vec![AttemptOutcome::Pending { expected_by }]),
+        ("debit", vec![running_debit()?]),
         (
             "chargeback",
             vec![AttemptOutcome::charged("pi_chargeback")?],

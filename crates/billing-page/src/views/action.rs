@@ -2,28 +2,38 @@
 //! the invoice as the form shows it.
 
 use axum::response::{IntoResponse, Redirect, Response};
-use billing_core::limits::{ALL_PROVIDERS, EVIDENCE_BYTES_MAX, TEXT_BYTES_MAX};
-use billing_explain::audience::is_technical;
-use billing_explain::balance::{DEFAULT_METHOD, entry_amount};
-use billing_explain::facts::InvoiceFacts;
-use billing_explain::fields::{all_sums, details};
-use billing_explain::refusal::in_words;
-use billing_explain::text::{clean, customer_name, money, span};
+use billing_core::limits::ALL_PROVIDERS;
+use billing_explain::audience::Audience;
+use billing_explain::balance::{DEFAULT_METHOD, entry_amount, entry_date};
+use billing_explain::facts::EntryFacts;
+use billing_explain::fields::details;
+use billing_explain::journal::action_name;
+use billing_explain::story;
+use billing_explain::text::{clean, customer_name, span};
 use billing_proto::Failure;
 use http::StatusCode;
 use maud::{Markup, html};
 use tonic::Status;
 
-use super::parts::{badge, banner, fact};
-use super::{buttons::wording, layout};
-use crate::actions::Action;
-use crate::form::{ActionError, Form, entry_field, split_invoices};
-use crate::perform::{Preview, form_version, is_stale, new_entry, perform, preview};
-use crate::visit::{Fields, Visit, invoice_url};
-use crate::words::{entry_name, sentence, sum_name};
+use super::balances::{balance, balances, rule_change};
+use super::inputs::{inputs, reason_input};
+use super::parts::{banner, dispute_banners, fact, history};
+use super::{buttons::wording, layout, refusal::explain};
+use crate::actions::{Action, is_debit_running};
+use crate::error::ActionError;
+use crate::form::Form;
+use crate::perform::perform;
+use crate::preview::{Preview, form_version, is_stale, new_entry, preview};
+use crate::request::Request;
+use crate::split::Split;
+use crate::visit::{Fields, Visit, invoice_url, version_of};
+use crate::warnings::warning;
+use crate::words::{capitalized, entry_name};
 
 /// assets/page.js gives the button the same text when a field changes the result.
 const SHOW_PREVIEW: &str = "Show the new balance";
+/// The answer to a stale form shows the events of this many audit records.
+const NEW_RECORDS_MAX: u32 = 50;
 
 /// Shows the form. If the operator has `posted` it and not only asked for the preview, performs the
 /// action. After a success it redirects. Only an operator may use it.
@@ -41,46 +51,73 @@ pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Re
     if !named.has_invoice() {
         return show_for_cluster(visit, named, fields, posted).await;
     }
-    let back = invoice_url(visit.query.get("id"));
-    let state = visit.api.invoice(visit.query.get("id"), true).await?;
+    let id = visit.query.get("id");
+    // Read before the invoice, so that every change which the form lacks has a later record.
+    let newest = visit.api.history(id, 1, "").await?;
+    let seen = newest.records.last().map_or(0, |record| record.index);
+    let state = visit.api.invoice(id, true).await?;
+    if named == Action::Charged && is_debit_running(&state) {
+        return look_again(visit, ActionError::DebitRunning, fields).await;
+    }
     let fitting = Action::ALL
         .into_iter()
         .find(|action| is_named(action) && action.fits(&state));
     let Some(action) = fitting.filter(|_| !(posted && is_stale(&state, fields))) else {
-        let error = Some(ActionError::Stale);
-        return Ok(dialog(visit, named, error, &back, html! {}));
+        return look_again(visit, ActionError::Stale, fields).await;
     };
     let mut error = None;
     if posted && fields.get("preview").is_empty() {
         match perform(visit, action, fields).await {
-            Ok(()) => return Ok(done(&back)),
+            Ok(()) => return Ok(done(&invoice_url(id))),
+            Err(why) if ends_form(&why) => return look_again(visit, why, fields).await,
             Err(why) => error = Some(why),
         }
     }
-    let form = if posted {
-        Form::read(action, fields)
-    } else {
-        Form::suggested(action, &state, &visit.now())
+    let now = visit.now();
+    let mut form = Form::read(action, &visit.query, fields);
+    let split = match Split::read_for(action, visit, &state, &form).await {
+        Ok(split) => split,
+        Err(why) => return look_again(visit, why, fields).await,
     };
-    let previewed = match form.completed_for_preview().change(visit, action, &state) {
-        Ok(change) => preview(visit, action, &state, change).await,
-        Err(why) => Err(why),
+    match &split {
+        _ if posted => {}
+        Some(split) => form.suggest_parts(split),
+        None => form.suggest(action, &state, &now),
+    }
+    let request = Request {
+        action,
+        form: &form,
+        state: &state,
+        split: split.as_ref(),
+        now: &now,
+        ledger_id: &visit.node.ledger_id,
     };
-    let previewed = match previewed {
+    let completed = Request {
+        form: &form.completed_for_preview(),
+        ..request
+    };
+    let previewed = match preview(visit, &completed).await {
         Ok(previewed) => Some(previewed),
-        // The operator has not had the chance to fill the form.
+        Err(why) if ends_form(&why) => return look_again(visit, why, fields).await,
+        // The operator has not had the chance to fill the form, or to change a recorded value.
         Err(ActionError::Invalid(_)) if !posted => None,
+        Err(ActionError::NoEffect)
+            if !posted && matches!(action, Action::Correct | Action::Split) =>
+        {
+            None
+        }
         Err(why) => {
             error.get_or_insert(why);
             None
         }
     };
-    let version = form_version(action, &state, &form, previewed.as_ref());
     let may_insist = matches!(error, Some(ActionError::SuspectEntry(_)));
     let body = html! {
-        (subject(action, &state))
-        input type="hidden" name="version" value=(version);
-        (inputs(visit, action, &state, &form))
+        p { (wording(action).1) }
+        (subject(&request))
+        input type="hidden" name="version" value=(form_version(&request, previewed.as_ref()));
+        input type="hidden" name="seen" value=(seen);
+        (inputs(visit, &request))
         @if may_insist {
             label.choice {
                 input type="checkbox" name="insist" value=(form.reference);
@@ -88,21 +125,12 @@ pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Re
             }
         }
         div #balances tabindex="-1" autofocus[posted && error.is_none()] {
-            (balances(action, &state, previewed.as_ref()))
+            (balances(&request, previewed.as_ref()))
         }
-        div.buttons {
-            @if let Some(previewed) = &previewed {
-                @let sum = amount(action, previewed);
-                button.primary {
-                    (wording(action).0) ": " (state.invoice_id()) @if !sum.is_empty() { ", " (sum) }
-                }
-            } @else {
-                button.primary name="preview" value="1" formnovalidate { (SHOW_PREVIEW) }
-            }
-            a.button href=(back) { "Go back" }
-        }
+        (confirmation(&request, previewed.as_ref()))
     };
-    Ok(dialog(visit, action, error, &back, body))
+    let alert = error.map(|error| explain(error, state.currency_code()));
+    Ok(dialog(visit, wording(action).0, alert, body))
 }
 
 async fn show_for_cluster(
@@ -111,76 +139,156 @@ async fn show_for_cluster(
     fields: &Fields,
     posted: bool,
 ) -> Result<Response, Status> {
-    let mut error = None;
+    let mut alert = None;
     if posted {
         match perform(visit, action, fields).await {
             Ok(()) => return Ok(done("/")),
-            Err(why) => error = Some(why),
+            Err(why) if ends_form(&why) => {
+                let alert = Some(explain(why, ""));
+                return Ok(dialog(visit, "Look again", alert, present_state_link("/")));
+            }
+            Err(why) => alert = Some(explain(why, "")),
         }
     }
     let provider = visit.query.get("id");
+    let (title, effect) = wording(action);
     let body = html! {
+        p { (effect) }
         @if action == Action::Resume && provider != ALL_PROVIDERS {
             dl.facts { (fact("Provider", provider)) }
         }
         (reason_input(action, fields.get("reason")))
-        div.buttons { button.primary { (wording(action).0) } a.button href="/" { "Go back" } }
+        div.buttons { button.primary { (title) } a.button href="/" { "Go back" } }
     };
-    Ok(dialog(visit, action, error, "/", body))
+    Ok(dialog(visit, title, alert, body))
 }
 
 fn done(back: &str) -> Response {
     Redirect::to(&format!("{back}#done")).into_response()
 }
 
-/// Leaves out the `body` if the operator must first see what has happened.
+/// Whether the operator must see what has happened before sending another form.
+fn ends_form(error: &ActionError) -> bool {
+    matches!(
+        error,
+        ActionError::Stale
+            | ActionError::Overlapped
+            | ActionError::PartlySplit { .. }
+            | ActionError::Call(Failure::Unknown(_))
+    )
+}
+
+/// Answers with the error, and with the invoice in place of the form. The error must show even if
+/// the invoice cannot be read.
+async fn look_again(
+    visit: &Visit<'_>,
+    error: ActionError,
+    fields: &Fields,
+) -> Result<Response, Status> {
+    let id = visit.query.get("id");
+    let state = visit.api.invoice(id, true).await.unwrap_or_default();
+    let page = visit.api.history(id, NEW_RECORDS_MAX, "").await;
+    let mut records = page.unwrap_or_default().records;
+    // A form of an earlier version has no such field.
+    let seen = fields.get("seen").parse().unwrap_or(u64::MAX);
+    records.retain(|record| record.index > seen);
+    let currency = state.currency_code();
+    let events = story::events_for(Audience::Clerk, &records, currency, &visit.zone);
+    let body = html! {
+        @if !events.is_empty() { h2 { "Since you opened the form" } (history(&events)) }
+        @if state.status.is_some() { (balance(&state, None)) }
+        (present_state_link(&invoice_url(id)))
+    };
+    let alert = Some(explain(error, currency));
+    Ok(dialog(visit, "Look again", alert, body))
+}
+
+fn present_state_link(url: &str) -> Markup {
+    html! { div.buttons { a.button href=(url) { "See the present state" } } }
+}
+
 fn dialog(
     visit: &Visit<'_>,
-    action: Action,
-    error: Option<ActionError>,
-    back: &str,
+    title: &str,
+    alert: Option<(StatusCode, Markup)>,
     body: Markup,
 ) -> Response {
-    let must_look_again = matches!(
-        error,
-        Some(ActionError::Stale | ActionError::Overlapped | ActionError::Call(Failure::Unknown(_)))
-    );
-    let (code, alert) = error.map_or((StatusCode::OK, html! {}), explain);
-    let (title, effect) = if must_look_again {
-        ("Look again", "")
-    } else {
-        wording(action)
-    };
+    let (code, alert) = alert.unwrap_or((StatusCode::OK, html! {}));
     let main = html! {
         form.card.dialog method="post" action=(visit.url) {
             h1 { (title) }
             div role="alert" { (alert) }
-            @if must_look_again {
-                p { a.button href=(back) { "See the present state" } }
-            } @else {
-                p { (effect) }
-                (body)
-            }
+            (body)
         }
     };
     layout::page(Some(visit), code, title, main)
 }
 
-/// The sum that the action records, keeps, cancels or has charged. Empty: there is none.
-fn amount(action: Action, preview: &Preview) -> String {
-    use Action::{Cancel, Counted, Keep, Requeue, Retry, RetryWithDefault, RetryWithNewMethod};
-    match (action, preview.first()) {
-        (Keep, Some((before, _))) => before.amount_text(before.sums().to_refund.cast_signed()),
-        (Cancel, Some((before, _))) => before.amount_text(before.uncancelled_minor()),
-        (Counted | Requeue | Retry | RetryWithNewMethod | RetryWithDefault, Some((_, after))) => {
+/// The warning with its box, if the action has one, and the buttons.
+fn confirmation(request: &Request<'_>, preview: Option<&Preview>) -> Markup {
+    let Request { action, state, .. } = *request;
+    html! {
+        @if let Some(text) = preview.and_then(|preview| warning(request, preview)) {
+            @let hash = version_of(&text);
+            div.previewed {
+                (banner("warn", "Are you sure?", &text, html! {}))
+                label.choice {
+                    input type="checkbox" name="confirmed" value=(hash) required
+                        checked[request.form.confirmed == hash];
+                    span { "I have checked it, and I mean it." }
+                }
+            }
+        }
+        div.buttons {
+            @if let Some(preview) = preview {
+                @let sum = amount(request, preview);
+                button.primary {
+                    (wording(action).0) ": " (state.invoice_id())
+                    @if !sum.is_empty() { ", " (sum) }
+                }
+            } @else {
+                button.primary name="preview" value="1" formnovalidate { (SHOW_PREVIEW) }
+            }
+            a.button href=(invoice_url(state.invoice_id())) { "Go back" }
+        }
+    }
+}
+
+/// The sum that the action records, moves, keeps, cancels or has charged. Empty: there is none.
+fn amount(request: &Request<'_>, preview: &Preview) -> String {
+    use Action::{
+        Cancel, Correct, Counted, Keep, KeepPayment, Requeue, Retry, RetryWithDefault,
+        RetryWithNewMethod,
+    };
+    let Some((before, after)) = preview.first() else {
+        return String::new();
+    };
+    match request.action {
+        Keep => before.amount_text(before.sums().to_refund.cast_signed()),
+        Cancel => before.amount_text(before.uncancelled_minor()),
+        Counted | Requeue | Retry | RetryWithNewMethod | RetryWithDefault => {
             after.amount_text(after.open_minor())
+        }
+        Correct | KeepPayment => {
+            let entry = request.form.picked_entry(after);
+            entry.map(entry_amount).unwrap_or_default()
+        }
+        Action::Split => {
+            let parts = request.parts().unwrap_or_default();
+            after.amount_text(parts.iter().map(|part| part.minor).sum())
         }
         _ => new_entry(preview).map(entry_amount).unwrap_or_default(),
     }
 }
 
-/// The invoice that the operator decides about.
-fn subject(action: Action, state: &InvoiceFacts) -> Markup {
+/// The invoice that the operator decides about, and the entry or action that the form concerns.
+fn subject(request: &Request<'_>) -> Markup {
+    let Request {
+        action,
+        form,
+        state,
+        ..
+    } = *request;
     let attempt = state.open_attempt.as_ref();
     let look_up_in_ms = attempt.map_or(0, |open| open.look_up_in_ms);
     let is_about_attempt = matches!(
@@ -197,10 +305,18 @@ fn subject(action: Action, state: &InvoiceFacts) -> Markup {
                 (fact("Payment method", &state.retry_method()))
             }
             @if action == Action::RetryWithDefault { (fact("Payment method", DEFAULT_METHOD)) }
-            @if action == Action::Split {
-                (fact("Payment", state.step().unwrap_or_default().entry_id()))
+            @if let Some(entry) = entry_concerned(request) {
+                @let date = entry_date(entry, request.now.time_zone());
+                (fact(&entry_name(entry.kind), entry.id.as_str()))
+                (fact("Recorded with", &entry_amount(entry)))
+                (fact("Dated", &date))
+            }
+            @if let Some(undone) = form.undone_action(state) {
+                (fact("To undo", &capitalized(&action_name(state, undone))))
             }
         }
+        (dispute_banners(state))
+        @if action == Action::AcceptNewRules { (rule_change(state)) }
         @if state.lost_a_payment() {
             (banner("warn", "A payment was voided or charged back.",
                 "Money may have gone back to the customer.", html! {}))
@@ -213,207 +329,13 @@ fn subject(action: Action, state: &InvoiceFacts) -> Markup {
     }
 }
 
-/// The fields with `data-previewed` change the result.
-fn inputs(visit: &Visit<'_>, action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
-    let choices = action.choices(state);
-    let (reference_label, reference_hint) = match action {
-        Action::Credit => ("Number of the credit note", "As in your books."),
-        Action::Refund => (
-            "Refund reference",
-            "The refund's own id at the bank or the provider.",
-        ),
-        _ => (
-            "Payment reference",
-            "The payment's id at the provider or the bank.",
-        ),
-    };
-    html! {
-        @if !choices.is_empty() {
-            fieldset {
-                legend { @if action == Action::Refund { "Refunded payment" } @else { "Entry" } }
-                @for entry in &choices {
-                    label.choice {
-                        input type="radio" name=(entry_field(action)) value=(entry.id.as_str())
-                            required checked[entry.id.as_str() == form.entry] data-previewed;
-                        span {
-                            bdi { (clean(entry.id.as_str())) }
-                            small { (entry_name(entry.kind)) ", " (entry_amount(entry)) }
-                        }
-                    }
-                }
-            }
-        }
-        @if action == Action::StateDebt && !state.is_submitted() {
-            label {
-                "Customer" small { "The name or id, as in your other invoices and payers." }
-                input name="customer" value=(form.customer) required autocomplete="off";
-            }
-        }
-        @if action == Action::Split && split_invoices(state).1.is_empty() {
-            label {
-                "Other invoice" small { "Its id. It may be that of another customer." }
-                input name="other_invoice" value=(form.other_invoice) required autocomplete="off"
-                    data-previewed;
-            }
-        }
-        @if action.has_amount() {
-            label {
-                (amount_label(action, state))
-                input name="amount" value=(form.amount) required[action != Action::Charged]
-                    inputmode=[(!state.currency_code().is_empty()).then_some("decimal")]
-                    autocomplete="off" data-previewed;
-            }
-        }
-        @if action.has_reference() {
-            label {
-                (reference_label) small { (reference_hint) }
-                input name="reference" value=(form.reference) required maxlength=(TEXT_BYTES_MAX)
-                    autocomplete="off" autocapitalize="off" spellcheck="false";
-            }
-        }
-        @if action.has_date() {
-            label {
-                "Date" small { "As in the bank statement or your books." }
-                input type="date" name="date" value=(form.date) required
-                    max=(visit.now().date().to_string());
-            }
-        }
-        @if action.has_reason() { (reason_input(action, &form.reason)) }
+/// Returns the entry that the form is about, unless the operator picks it in the form.
+fn entry_concerned<'a>(request: &Request<'a>) -> Option<&'a EntryFacts> {
+    let state = request.state;
+    match request.action {
+        Action::Split => request.split.map(|split| &split.payment),
+        Action::Correct => request.form.picked_entry(state),
+        Action::ExplainRefund => state.entry(state.step()?.entry_id()),
+        _ => None,
     }
-}
-
-fn amount_label(action: Action, state: &InvoiceFacts) -> Markup {
-    let currency = state.currency_code();
-    let to = split_invoices(state).1;
-    let lacking = state.amount_text(state.step().unwrap_or_default().amount.cast_signed());
-    let share_label = format!("Amount for {to}");
-    let share_hint = format!("That invoice lacks {lacking}. Type 0 if nothing is for it.");
-    let (label, hint) = match action {
-        Action::Charged => ("Amount", "Only if it is not that of the charge."),
-        Action::Split if to.is_empty() => ("Amount for that invoice", "With its decimal places."),
-        Action::Split => (share_label.as_str(), share_hint.as_str()),
-        Action::StateDebt => ("Whole invoice amount", "Including what is paid already."),
-        _ => ("Amount", "With its decimal places."),
-    };
-    html! {
-        // A refund has the currency of its payment.
-        (label) @if action != Action::Refund && !currency.is_empty() { " in " (currency) }
-        small { (hint) }
-    }
-}
-
-fn reason_input(action: Action, reason: &str) -> Markup {
-    use Action::{Allow, Charged, Confirm, NotCharged};
-    let asks_evidence = matches!(action, Allow | Charged | NotCharged | Confirm);
-    html! {
-        label {
-            @if asks_evidence { "What did you check, and where?" } @else { "Reason" }
-            small { "The audit log keeps this text." }
-            input name="reason" value=(reason) required maxlength=(EVIDENCE_BYTES_MAX)
-                autocomplete="off";
-        }
-    }
-}
-
-fn balances(action: Action, state: &InvoiceFacts, preview: Option<&Preview>) -> Markup {
-    let owed = |state: &InvoiceFacts| state.sums().owed.cast_signed();
-    let own = preview.and_then(|invoices| invoices.first());
-    let given_up = own.map_or(0, |(before, after)| owed(before) - owed(after));
-    html! {
-        @if matches!(action, Action::Confirm | Action::Requeue) && given_up > 0 {
-            (banner("warn", &format!("This gives up {}.", state.amount_text(given_up)),
-                "billingd will not charge that rest.", html! {}))
-        }
-        @if action == Action::Confirm && given_up < 0 {
-            (banner("warn", &format!("This keeps another {}.", state.amount_text(-given_up)),
-                "billingd will not ask you to refund that.", html! {}))
-        }
-        @if let Some(invoices) = preview.filter(|invoices| !invoices.is_empty()) {
-            @for (before, after) in invoices { (balance(before, Some(after))) }
-        } @else { (balance(state, None)) }
-    }
-}
-
-/// The sums that are not zero on both sides. An invoice without a debt has none.
-fn balance(before: &InvoiceFacts, after: Option<&InvoiceFacts>) -> Markup {
-    let newest = after.unwrap_or(before);
-    let text = |minor: i64| money(minor.unsigned_abs().into(), newest.currency_code());
-    let sums = all_sums(before)
-        .into_iter()
-        .zip(all_sums(newest))
-        .filter(|(old, new)| old.1 > 0 || new.1 > 0);
-    html! {
-        table.preview {
-            thead { tr {
-                th { "Invoice " (before.invoice_id()) } th.number { "Now" }
-                @if after.is_some() { th.number { "After" } }
-            } }
-            tbody {
-                tr {
-                    th scope="row" { "Status" } td.number { (badge(before.api_status())) }
-                    @if let Some(after) = after { td.number.after { (badge(after.api_status())) } }
-                }
-                @for ((label, old), (_, new)) in sums {
-                    tr {
-                        th scope="row" { (sum_name(label)) } td.number { (text(old)) }
-                        @if after.is_some() { td.number.after.changed[old != new] { (text(new)) } }
-                    }
-                }
-            }
-        }
-    }
-}
-
-fn explain(error: ActionError) -> (StatusCode, Markup) {
-    const REFUSED: &str = "Refused. Nothing was changed.";
-    // The node words its refusals for operators.
-    let is_from_node = matches!(error, ActionError::Call(_));
-    let (code, title, text) = match error {
-        ActionError::Stale => (
-            StatusCode::CONFLICT,
-            "The invoice has changed since you saw it.",
-            "This request did nothing. If you sent the form twice, \
-             the first one may have worked."
-                .into(),
-        ),
-        ActionError::NotPreviewed => {
-            let title = "Nothing was changed yet.";
-            let text = "Check the new balance, and confirm.";
-            return (StatusCode::CONFLICT, banner("warn", title, text, html! {}));
-        }
-        ActionError::Invalid(why) => (StatusCode::BAD_REQUEST, REFUSED, sentence(&why)),
-        ActionError::NoEffect => (
-            StatusCode::CONFLICT,
-            REFUSED,
-            "This would leave the invoice as it is.".into(),
-        ),
-        ActionError::SuspectEntry(why) => (StatusCode::CONFLICT, "Nothing was recorded yet.", why),
-        ActionError::Overlapped => (
-            StatusCode::CONFLICT,
-            "Your change was made, but so was another one.",
-            "Check the invoice's entries. If the same money counts twice, void one.".into(),
-        ),
-        ActionError::Call(Failure::Rejected(why)) => {
-            (StatusCode::CONFLICT, REFUSED, sentence(&in_words(&why)))
-        }
-        ActionError::Call(Failure::NotApplied(status)) => (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "Nothing was changed. You can try again.",
-            sentence(status.message()),
-        ),
-        ActionError::Call(Failure::Unknown(status)) => (
-            StatusCode::GATEWAY_TIMEOUT,
-            "The change may have been made. Check before you repeat it.",
-            sentence(status.message()),
-        ),
-    };
-    let alert = html! {
-        @if is_from_node && is_technical(&text) {
-            (banner("bad", title, "An operator can tell you why.", html! {}))
-            details { summary { "Technical details" } p { (clean(&text)) } }
-        } @else {
-            (banner("bad", title, &text, html! {}))
-        }
-    };
-    (code, alert)
 }

@@ -2,14 +2,14 @@
 //! steps as commands.
 
 use billing_explain::facts::{InvoiceFacts, StepFacts};
+use billing_explain::journal::debit_warning;
 use billing_explain::story;
 use billing_explain::text::{clean, span};
-use billing_proto::v1::{InvoiceStatus, NextStepKind};
+use billing_proto::v1::{ActionKind, InvoiceStatus, NextStepKind};
 use maud::{Markup, html};
 
-use super::buttons::{button, primary_button};
-use crate::actions::{Action, next_actions};
-use crate::form::split_invoices;
+use super::buttons::{button, form_url, primary_button, undo_url};
+use crate::actions::{Action, is_debit_running, next_actions};
 use crate::offers::Offers;
 use crate::visit::{Visit, invoice_url};
 
@@ -30,6 +30,8 @@ pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Marku
     let step = state.step().unwrap_or_default();
     let other_invoice = step.other_invoice_id();
     let id = state.invoice_id();
+    let newest = state.undoable().last().filter(|_| visit.is_operator());
+    let void = newest.filter(|action| action.kind == ActionKind::Strike);
     html! {
         p.outlook {
             (clean(text.trim_start()))
@@ -41,6 +43,13 @@ pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Marku
             @if let Some((first, rest)) = offers.next.split_first() {
                 (primary_button(*first, id))
                 @for action in rest { (button(visit, *action, id)) }
+            }
+            @if let Some(void) = void { a.button href=(undo_url(id, void)) { "Undo the void" } }
+        }
+        @for action in &offers.if_refunded {
+            details #refunded {
+                summary { "Has money gone back to the customer already?" }
+                div.buttons { a.button href=(form_url(*action, id)) { "Enter that refund" } }
             }
         }
         @if !offers.with_new_method.is_empty() {
@@ -61,12 +70,53 @@ fn step_in_words(state: &InvoiceFacts, step: &StepFacts) -> String {
     // A reference may be a customer's text from a bank statement. It must not read as advice.
     let entry = format!("\"{}\"", step.entry_id());
     let offers = |action| next_actions(state).contains(&action);
+    // A lost dispute would take the money a second time.
+    let may_refund = state.open_disputes().is_empty();
     match step.kind {
+        NextStepKind::ResolveAttempt if is_debit_running(state) => {
+            "A bank debit was begun, and can still fail. If the provider shows that it has failed, \
+             resolve it as not charged. If it has succeeded, ask an operator to record that."
+                .into()
+        }
         NextStepKind::ResolveAttempt if offers(Action::Requeue) => {
             "Reopen the invoice to charge it, or cancel it.".into()
         }
         NextStepKind::ResolveAttempt => look_up(state),
-        NextStepKind::Refund => refund(state, step),
+        NextStepKind::Refund if may_refund => refund(state, step),
+        NextStepKind::Refund | NextStepKind::AwaitDispute => {
+            "Wait for the bank's decision. If you lose the dispute, the bank takes that money \
+             back. Otherwise this page then says how much to refund."
+                .into()
+        }
+        NextStepKind::KeepOrRefund => {
+            let keep = format!("If the cancellation gave up only the unpaid rest, keep {entry}.");
+            if may_refund && step.amount > 0 {
+                format!("{keep} If nothing was owed: {}", refund(state, step))
+            } else {
+                format!("{keep} If nothing was owed, wait for the bank's decision.")
+            }
+        }
+        NextStepKind::ExplainRefund => format!(
+            "Find out why refund {entry} was made. The customer never owes a gift. A returned \
+             overpayment is open again if that overpayment is gone."
+        ),
+        NextStepKind::AcceptNewRules => {
+            "Compare both sums with your books. Record an entry that is missing, and undo a wrong \
+             one. Then accept the new sums. Until then nothing is charged."
+                .into()
+        }
+        NextStepKind::ConfirmOrStrike if !may_refund => format!(
+            "If {entry} belongs to this invoice, confirm it. If it does not, void it, and record \
+             it where it belongs. If it is more than was owed, first wait for the bank's decision."
+        ),
+        NextStepKind::ListPayment | NextStepKind::StateDebt
+            if offers(Action::Confirm) && !may_refund =>
+        {
+            format!(
+                "If your books show that {entry} was owed, confirm it. If not, wait for the bank's \
+                 decision."
+            )
+        }
         NextStepKind::ConfirmOrStrike => {
             let first = match state.partial_excess(step) {
                 Some(excess) => format!(
@@ -125,9 +175,13 @@ fn step_in_words(state: &InvoiceFacts, step: &StepFacts) -> String {
                      ask for less, refund the overpayment. If they agree with the payments, confirm it."
             }
         ),
-        NextStepKind::SplitPayment | NextStepKind::TakeShare => format!(
+        NextStepKind::SplitPayment => format!(
             "Find out how much of {entry} is for invoice {}, and split the payment.",
-            split_invoices(state).1
+            step.other_invoice_id()
+        ),
+        NextStepKind::TakeShare => format!(
+            "Find out how much of {entry} is for invoice {}, and split the payment.",
+            state.invoice_id()
         ),
         _ => "This node does not know the next step. Open the page of an upgraded node.".into(),
     }
@@ -156,6 +210,7 @@ fn refund(state: &InvoiceFacts, step: &StepFacts) -> String {
                      after a payment.";
         sentences.push(check.to_owned());
     }
+    // Without a webhook, billingd hears of a dispute only at the next reconciliation.
     if !state.is_at_stripe(payment) && state.may_lose_payment() {
         sentences.push("If Stripe shows an open dispute, wait for its end.".to_owned());
     }
@@ -167,6 +222,7 @@ fn refund(state: &InvoiceFacts, step: &StepFacts) -> String {
     } else {
         format!("Pay {sum} of \"{payment}\" back to the customer, then record the refund.")
     });
+    sentences.extend(debit_warning(state, payment).map(|warning| format!("Note that {warning}.")));
     if Action::Keep.fits(state) {
         sentences.push("Or keep the overpayment.".to_owned());
     }

@@ -1,5 +1,6 @@
 //! What each action is called, and the button that opens its form.
 
+use billing_explain::facts::ActionFacts;
 use maud::{Markup, html};
 
 use crate::actions::Action;
@@ -52,6 +53,11 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
             "You accept all that was paid as the amount of this invoice. Nothing is refunded, and \
              the overpayment pays no other invoice.",
         ),
+        Action::KeepPayment => (
+            "Keep the payment",
+            "The cancellation gave up only the unpaid rest. You keep this payment, and nothing of \
+             it is refunded.",
+        ),
         Action::Confirm => (
             "Confirm the entry",
             "You confirm that this entry belongs to the invoice. A charge of another sum is then \
@@ -65,8 +71,8 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
         ),
         Action::Split => (
             "Split the payment",
-            "You move a part of this payment to the other invoice that it was meant for. billingd \
-             charges what stays open on either invoice.",
+            "You move parts of this payment to the other invoices that it was meant for. billingd \
+             charges the amount that stays open on each invoice.",
         ),
         Action::StateDebt => (
             "Enter the invoice amount",
@@ -94,10 +100,29 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
             "You confirm that the customer has got this money back. billingd sends no money, and \
              does not charge a refunded amount again.",
         ),
+        Action::ExplainRefund => (
+            "Explain the refund",
+            "The entries allow two readings of this refund, and each gives another balance. Your \
+             answer moves no money.",
+        ),
+        Action::AcceptNewRules => (
+            "Accept the new sums",
+            "An upgrade counts this invoice's entries in another way. You confirm that the new \
+             sums agree with your books. If they do not, first record or undo an entry.",
+        ),
         Action::Strike => (
             "Void an entry",
             "The entry no longer counts for this invoice. This moves no money. The amount of a \
-             voided payment is open again. In billingctl, this is called strike.",
+             voided payment is open again.",
+        ),
+        Action::Correct => (
+            "Correct the entry",
+            "The entry keeps its reference, and gets this amount and date. This moves no money.",
+        ),
+        Action::Undo => (
+            "Undo",
+            "The invoice gets the balance, the status and the schedule that it would have had \
+             without this action. This moves no money.",
         ),
         Action::ForceRelease => (
             "Force release",
@@ -124,6 +149,39 @@ pub fn primary_button(action: Action, id: &str) -> Markup {
     html! { a.button.primary href=(form_url(action, id)) { (wording(action).0) } }
 }
 
-fn form_url(action: Action, id: &str) -> String {
+/// The address of the form that undoes this action.
+pub fn undo_url(id: &str, undone: &ActionFacts) -> String {
+    let action = undone.id.to_string();
+    url(
+        "/action",
+        &[("do", Action::Undo.name()), ("id", id), ("action", &action)],
+    )
+}
+
+/// The address of the form that corrects this entry.
+pub fn correct_url(id: &str, entry_id: &str) -> String {
+    url(
+        "/action",
+        &[
+            ("do", Action::Correct.name()),
+            ("id", id),
+            ("entry", entry_id),
+        ],
+    )
+}
+
+/// The address of the form that splits this payment of the invoice `id`. `other_invoice` gets the
+/// part. Empty: the operator names it.
+pub fn split_url(id: &str, payment_id: &str, other_invoice: &str) -> String {
+    let fields = [
+        ("do", Action::Split.name()),
+        ("id", id),
+        ("entry", payment_id),
+        ("other_invoice", other_invoice),
+    ];
+    url("/action", &fields)
+}
+
+pub fn form_url(action: Action, id: &str) -> String {
     url("/action", &[("do", action.name()), ("id", id)])
 }

@@ -2,21 +2,23 @@
 //! details name workers, attempts and leases.
 
 use axum::response::Response;
-use billing_explain::audience::{Audience, is_technical};
-use billing_explain::balance::{entry_amount, entry_remarks};
+use billing_explain::audience::Audience;
+use billing_explain::balance::{entry_amount, entry_date, entry_remarks};
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::fields::{details, sums};
 use billing_explain::invoice::due;
+use billing_explain::journal::refund_reason;
 use billing_explain::story;
-use billing_explain::text::{clean, customer_name, local_stamp, time};
-use billing_proto::convert::timestamp;
+use billing_explain::text::{clean, customer_name};
 use billing_proto::v1::EntryKind;
 use maud::{Markup, html};
 use tonic::Status;
 
-use super::parts::{badge, banner, costly, customer_url, empty, fact, pager};
+use super::parts::{
+    badge, banner, costly, customer_url, dispute_banners, empty, fact, history, pager,
+};
 use super::table::{payment_link, test_badge};
-use super::{advice::advice, buttons::button, layout};
+use super::{advice::advice, buttons::button, changes::changes, layout};
 use crate::actions::invoice_version;
 use crate::offers::Offers;
 use crate::visit::{Fields, Visit, url, version_of};
@@ -25,7 +27,8 @@ use crate::words::{entry_name, sum_name};
 /// The next page has older audit records.
 const RECORDS_PER_PAGE: u32 = 200;
 
-/// Renders `/invoice`: the summary, the advice, the balance, the history and the details.
+/// Renders `/invoice`: the summary, the advice, the balance, the actions that can be undone, the
+/// history and the details.
 pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     let id = visit.query.get("id");
     let state = visit.api.invoice(id, true).await?;
@@ -44,6 +47,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
                 "Its open payment must be cancelled first, and the money may move before that.",
                 html! {}))
         }
+        (dispute_banners(&state))
         div.heading {
             h1 { (id) " " span aria-live="polite" { (badge(state.api_status())) } (test_badge(visit, &state)) }
             p.amount { (state.amount_text(state.amount_minor())) }
@@ -55,13 +59,17 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
                     @if state.is_only_leased() {
                         p { "This is no invoice. A program uses the id as a lock." }
                     } @else {
-                        p { (clean(&story::status_sentence(Audience::Clerk, &state))) }
+                        p {
+                            (clean(&story::status_sentence(Audience::Clerk, &state)))
+                            @if let Some(reason) = refund_reason(&state) { " " (reason) }
+                        }
                         (advice(visit, &state, &offers))
                     }
                 }
                 @if !state.entries.is_empty() || sums(&state).len() > 1 {
                     (balance(visit, &state))
                 }
+                (changes(visit, &state))
                 section.card { h2 { "History" } (events) }
             }
             section.card {
@@ -149,7 +157,7 @@ fn balance(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
                                         @for remark in entry_remarks(entry) { ", " (clean(&remark)) }
                                     }
                                 }
-                                td { @if let Some(at) = entry.at { (local_stamp(&timestamp(at), &visit.zone)) } }
+                                td { (entry_date(entry, &visit.zone)) }
                                 td.number.outdated[entry.struck] { (entry_amount(entry)) }
                             }
                         }
@@ -168,19 +176,7 @@ async fn events(visit: &Visit<'_>, id: &str, currency: &str) -> Result<Markup, S
         @if events.is_empty() {
             (empty("No events.", "The audit log drops old records."))
         }
-        ol.history {
-            @for event in events {
-                li {
-                    (clean(&event.text_with_count()))
-                    small {
-                        time datetime=(time(&event.first_at)) { (event.local_time) }
-                        @if !is_technical(&event.first_actor) {
-                            " · " bdi { (clean(&event.first_actor)) }
-                        }
-                    }
-                }
-            }
-        }
+        (history(&events))
         @if !page.next_page_token.is_empty() { p.note { "The next page has earlier events." } }
         (pager(visit, "/invoice", &["id"], &page.next_page_token))
     })

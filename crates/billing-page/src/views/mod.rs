@@ -3,16 +3,20 @@
 
 pub mod action;
 mod advice;
+mod balances;
 mod banners;
 mod buttons;
+mod changes;
 pub mod cluster;
 mod customer;
+mod inputs;
 pub mod invoice;
 pub mod layout;
 pub mod list;
 mod money;
 pub mod overview;
 mod parts;
+mod refusal;
 mod run;
 pub mod search;
 pub mod sign_in;

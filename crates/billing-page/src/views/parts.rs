@@ -1,6 +1,10 @@
 //! Pieces that several views use.
 
-use billing_explain::text::{clean, customer_name};
+use billing_explain::audience::is_technical;
+use billing_explain::facts::InvoiceFacts;
+use billing_explain::journal::dispute_sentence;
+use billing_explain::story::Event;
+use billing_explain::text::{clean, customer_name, time};
 use billing_proto::v1::InvoiceStatus;
 use maud::{Markup, html};
 use tonic::Status;
@@ -41,6 +45,34 @@ pub fn badge(status: InvoiceStatus) -> Markup {
 pub fn banner(tone: &str, title: &str, text: &str, button: Markup) -> Markup {
     html! {
         div.banner.(tone) data-key=(title) { p { strong { (title) } " " (clean(text)) } (button) }
+    }
+}
+
+/// Renders a notice for each open dispute of the invoice.
+pub fn dispute_banners(state: &InvoiceFacts) -> Markup {
+    html! {
+        @for dispute in state.open_disputes() {
+            (banner("bad", "A dispute is open.", &dispute_sentence(state, dispute), html! {}))
+        }
+    }
+}
+
+/// Renders events of an invoice, each with its time and the person who caused it.
+pub fn history(events: &[Event]) -> Markup {
+    html! {
+        ol.history {
+            @for event in events {
+                li {
+                    (clean(&event.text_with_count()))
+                    small {
+                        time datetime=(time(&event.first_at)) { (event.local_time) }
+                        @if !is_technical(&event.first_actor) {
+                            " · " bdi { (clean(&event.first_actor)) }
+                        }
+                    }
+                }
+            }
+        }
     }
 }
 

@@ -1,0 +1,436 @@
+//! Turns the form of an action into the calls that make it. The checks here catch a person's
+//! mistakes, like those of `billingctl`. Calls nothing.
+//!
+//! An action on money is an `Act` with the version of the invoice's journal, so the ledger refuses
+//! it once the invoice has changed. A cluster without journals gets the released call instead.
+
+use billing_core::{Evidence, Reference};
+use billing_explain::entry::{
+    Mistake, TypedDate, TypedEntry, check_against_balance, correction, currency_of, minor_units,
+    share_minor, typed_date,
+};
+use billing_explain::facts::InvoiceFacts;
+use billing_explain::schedule::newest_key;
+use billing_explain::text::{customer_id, money};
+use billing_proto::balance::row_counting;
+use billing_proto::v1::act_request::Action as Act;
+use billing_proto::v1::preview_change_request::Change;
+use billing_proto::v1::resolve_charge_request::{Charged, NotCharged, Word};
+use billing_proto::v1::{self, EntryKind, InvoiceStatus};
+use jiff::Zoned;
+
+use crate::actions::{Action, is_correctable, is_debit_running, recording_of};
+use crate::error::ActionError;
+use crate::form::{Form, GIFT, OVERPAYMENT};
+use crate::split::Split;
+use crate::words::entry_day;
+
+/// A form, with the state for which it is filled in.
+#[derive(Clone, Copy)]
+pub struct Request<'a> {
+    /// It must fit the invoice.
+    pub action: Action,
+    pub form: &'a Form,
+    pub state: &'a InvoiceFacts,
+    /// Only for [`Action::Split`].
+    pub split: Option<&'a Split>,
+    /// In the operator's time zone.
+    pub now: &'a Zoned,
+    pub ledger_id: &'a str,
+}
+
+/// The part of a payment that an operator gives to an invoice.
+pub struct Part {
+    pub invoice_id: String,
+    pub minor: i64,
+}
+
+/// Returns the reason, or an error unless it is one line of 1 to 1,024 bytes.
+pub fn checked_reason(form: &Form) -> Result<String, ActionError> {
+    match Evidence::new(&form.reason) {
+        Ok(_) => Ok(form.reason.clone()),
+        Err(_) => Err(ActionError::invalid(
+            "Give a reason of 1 to 1,024 bytes, on one line",
+        )),
+    }
+}
+
+impl Request<'_> {
+    /// Checks the form, and returns its calls in order. Only a split can have more than one: a call
+    /// for each of [`Request::parts`].
+    pub fn changes(&self) -> Result<Vec<Change>, ActionError> {
+        let Some(split) = self.split else {
+            return Ok(vec![self.change()?]);
+        };
+        let holder = &split.holder;
+        let mut changes = Vec::new();
+        for part in self.parts()? {
+            let payment = split.payment.id.as_str();
+            let mut action =
+                v1::SplitAction::new(holder.invoice_id(), payment, &part.invoice_id, part.minor);
+            action.even_if_unknown = true;
+            let mut change = on_money(holder, Act::Split(action), true)?;
+            // The first call raises the version. If it succeeds, the form was current.
+            if let Change::Act(request) = &mut change
+                && !changes.is_empty()
+            {
+                request.version = None;
+            }
+            changes.push(change);
+        }
+        Ok(changes)
+    }
+
+    /// Returns the parts of a split, the smallest first. The ledger lets all stopped invoices go on
+    /// once no money is spare, so the largest part must come last.
+    pub fn parts(&self) -> Result<Vec<Part>, ActionError> {
+        let Some(split) = self.split else {
+            return Ok(Vec::new());
+        };
+        let currency = split.payment.currency_code();
+        let text = |minor: i64| money(minor.unsigned_abs().into(), currency);
+        let mut parts = Vec::new();
+        for (nth, other) in split.stopped.iter().enumerate() {
+            let minor = match self.form.part(nth, &other.id) {
+                "" => continue,
+                typed => share_minor(typed, currency)?,
+            };
+            if minor > other.lacking {
+                let why = format!("Invoice {} lacks only {}", other.id, text(other.lacking));
+                return Err(ActionError::Invalid(why));
+            }
+            let invoice_id = other.id.clone();
+            parts.push(Part { invoice_id, minor });
+        }
+        if split.stopped.is_empty() && !self.form.amount.is_empty() {
+            if self.form.other_invoice.is_empty() {
+                return Err(ActionError::invalid("Name the other invoice"));
+            }
+            parts.push(Part {
+                invoice_id: self.form.other_invoice.clone(),
+                minor: share_minor(&self.form.amount, currency)?,
+            });
+        }
+        if parts.is_empty() {
+            return Err(ActionError::invalid("Give an amount"));
+        }
+        let given = parts.iter().map(|part| split.given_minor(&part.invoice_id));
+        let available = split.left_minor() + given.sum::<i64>();
+        if parts.iter().map(|part| part.minor).sum::<i64>() > available {
+            let why = format!("Only {} of the payment are left", text(available));
+            return Err(ActionError::Invalid(why));
+        }
+        parts.sort_by_key(|part| part.minor);
+        Ok(parts)
+    }
+
+    fn change(&self) -> Result<Change, ActionError> {
+        let Request {
+            action,
+            form,
+            state,
+            ..
+        } = *self;
+        let choices = action.choices(state);
+        let picked = choices
+            .iter()
+            .find(|choice| choice.id.as_str() == form.entry);
+        if !choices.is_empty() && picked.is_none() {
+            return Err(ActionError::invalid("Pick one of the recorded entries"));
+        }
+        if action.has_amount() && action != Action::Charged && form.amount.is_empty() {
+            return Err(ActionError::invalid("Give an amount"));
+        }
+        let invoice_id = state.invoice_id().to_owned();
+        let reason = if action.has_reason() {
+            checked_reason(form)?
+        } else {
+            String::new()
+        };
+        let retry = v1::RetryInvoiceRequest {
+            invoice_id: invoice_id.clone(),
+            reason: reason.clone(),
+            only_waiting: state.api_status() != InvoiceStatus::Failed,
+        };
+        match action {
+            // `changes` builds the calls of a split, and the others are about no invoice.
+            Action::Pause | Action::Resume | Action::Allow | Action::Split => {
+                Err(ActionError::Stale)
+            }
+            Action::Retry | Action::RetryWithNewMethod => Ok(Change::RetryInvoice(retry)),
+            Action::RetryWithDefault => {
+                let mut request = v1::RetryWithDefaultMethodRequest::default();
+                request.retry = Some(retry);
+                Ok(Change::RetryWithDefaultMethod(request))
+            }
+            Action::Requeue => {
+                let request = v1::RequeueInvoiceRequest { invoice_id, reason };
+                Ok(Change::RequeueInvoice(request))
+            }
+            Action::ForceRelease => {
+                let request = v1::ForceReleaseRequest { invoice_id, reason };
+                Ok(Change::ForceRelease(request))
+            }
+            Action::Counted => self.counted(),
+            Action::StateDebt => self.statement(),
+            Action::Charged => self.resolve(Word::Charged(self.found_payment()?)),
+            Action::NotCharged => self.resolve(Word::NotCharged(NotCharged {})),
+            // Without a journal, the ledger records the entry with these values if it is struck
+            // meanwhile.
+            Action::Keep | Action::KeepPayment | Action::Confirm => {
+                self.resolve(Word::Charged(Charged {
+                    reference: form.entry.clone(),
+                    amount_minor: picked.map_or(0, |choice| choice.amount.cast_signed()),
+                    currency: picked
+                        .map(|choice| choice.currency_code().to_owned())
+                        .unwrap_or_default(),
+                }))
+            }
+            Action::MarkPaid | Action::Transfer => self.record(EntryKind::Transfer),
+            Action::Credit => self.record(EntryKind::CreditNote),
+            Action::Refund => self.record(EntryKind::Refund),
+            Action::Strike => self.void(reason),
+            Action::Correct => self.correct(reason),
+            Action::Undo => {
+                let undone = form.undone_action(state).ok_or(ActionError::Stale)?;
+                let undo = undone.id.undo(&invoice_id, &reason);
+                on_money(state, Act::Undo(undo), undone.warning.is_some())
+            }
+            Action::ExplainRefund => self.explain_refund(),
+            Action::AcceptNewRules => {
+                let accept = v1::AcceptNewRulesAction::new(&invoice_id);
+                on_money(state, Act::AcceptNewRules(accept), false)
+            }
+            Action::Cancel => {
+                let cancel = v1::CancelAction::new(&invoice_id, &reason);
+                on_money(state, Act::Cancel(cancel), false)
+            }
+        }
+    }
+
+    fn resolve(&self, word: Word) -> Result<Change, ActionError> {
+        let request = v1::ResolveChargeRequest {
+            invoice_id: self.state.invoice_id().to_owned(),
+            idempotency_key: newest_key(self.state, self.ledger_id).unwrap_or_default(),
+            word: Some(word),
+            evidence: self.form.reason.clone(),
+        };
+        on_money(self.state, Act::Resolve(request), false)
+    }
+
+    /// A voided or undone entry with the same reference is replaced.
+    fn record(&self, kind: EntryKind) -> Result<Change, ActionError> {
+        let Request { form, state, .. } = *self;
+        if is_debit_running(state) && form.reference == state.object_id() {
+            return Err(ActionError::DebitRunning);
+        }
+        let typed = TypedEntry {
+            kind,
+            reference: &form.reference,
+            amount: self.action.has_amount().then_some(form.amount.as_str()),
+            date: None,
+            payment: if kind == EntryKind::Refund {
+                form.entry.as_str()
+            } else {
+                ""
+            },
+        };
+        let mut record = typed.parse(state, self.now)?;
+        record.even_if_paid = kind == EntryKind::CreditNote && state.journal.is_some();
+        let known = state.entry(&form.reference);
+        let is_replacement =
+            known.is_some_and(|old| old.struck && old.is_typed && old.kind == kind);
+        if !is_replacement {
+            check_against_balance(state, &record)?;
+        }
+        let entry = record.entry.get_or_insert_default();
+        if is_replacement && self.action == Action::MarkPaid {
+            // Without an amount, the entry would get its old one back.
+            entry.amount_minor = state.uncancelled_minor();
+        }
+        if !form.date.is_empty() {
+            let date = self.typed_date()?;
+            entry.at = Some(date.at);
+            record.day = date.day;
+        }
+        on_money(state, Act::Record(record), is_replacement)
+    }
+
+    /// An entry of today gets the present time. Midnight would put it before today's charges.
+    fn typed_date(&self) -> Result<TypedDate, Mistake> {
+        let typed = self.form.date.parse().map_err(Mistake::Date)?;
+        let mut date = typed_date(typed, self.now)?;
+        if self.form.date == self.now.date().to_string() {
+            date.at.seconds = self.now.timestamp().as_second();
+            date.at.nanos = self.now.timestamp().subsec_nanosecond();
+        }
+        Ok(date)
+    }
+
+    /// Undoes an entry that a person has typed, so the invoice goes on as it would have without it.
+    /// Strikes any other, and one whose undo has a warning. No charge follows a strike.
+    fn void(&self, reason: String) -> Result<Change, ActionError> {
+        let Request { form, state, .. } = *self;
+        let recording = recording_of(state, &form.entry);
+        let act = match recording.filter(|action| action.warning.is_none() && !form.only_void) {
+            Some(action) => Act::Undo(action.id.undo(state.invoice_id(), &reason)),
+            None => Act::Strike(v1::StrikePaymentRequest {
+                invoice_id: state.invoice_id().to_owned(),
+                reference: form.entry.clone(),
+                evidence: reason,
+            }),
+        };
+        on_money(state, act, false)
+    }
+
+    fn correct(&self, reason: String) -> Result<Change, ActionError> {
+        let Request { form, state, .. } = *self;
+        let entry = form
+            .picked_entry(state)
+            .filter(|entry| is_correctable(entry));
+        let entry = entry.ok_or(ActionError::Stale)?;
+        let mut correct = correction(state, &form.entry, Some(&form.amount), None, self.now)?;
+        correct.reason = reason;
+        if !form.date.is_empty() && form.date != entry_day(entry, self.now.time_zone()) {
+            let date = self.typed_date()?;
+            correct.at = Some(date.at);
+            correct.day = date.day;
+        }
+        on_money(state, Act::Correct(correct), true)
+    }
+
+    fn explain_refund(&self) -> Result<Change, ActionError> {
+        let was_gift = match self.form.purpose.as_str() {
+            GIFT => true,
+            OVERPAYMENT => false,
+            _ => return Err(ActionError::invalid("Say what the refund was for")),
+        };
+        let state = self.state;
+        let step = state.step().unwrap_or_default();
+        let answer = v1::ExplainRefundAction::new(state.invoice_id(), step.entry_id(), was_gift);
+        on_money(state, Act::ExplainRefund(answer), false)
+    }
+
+    /// The payment of the open attempt. Without an amount, it has that of the attempt.
+    fn found_payment(&self) -> Result<Charged, Mistake> {
+        Reference::new(&self.form.reference).map_err(Mistake::Reference)?;
+        let amount_minor = match self.form.amount.as_str() {
+            "" => 0,
+            text => minor_units(text, self.state.currency_code())?,
+        };
+        Ok(Charged {
+            reference: self.form.reference.clone(),
+            amount_minor,
+            ..Default::default()
+        })
+    }
+
+    fn counted(&self) -> Result<Change, ActionError> {
+        let row = row_counting(self.state.message(), &self.form.entry)
+            .map_err(|_| ActionError::invalid("Only your database can answer for this payment"))?;
+        let mut request = v1::ReportRowsRequest::default();
+        request.source = self.state.source_id().to_owned();
+        request.rows = vec![row];
+        Ok(Change::ReportRows(request))
+    }
+
+    /// The first statement of a debt, or the same debt with the typed amount.
+    fn statement(&self) -> Result<Change, ActionError> {
+        let Request { form, state, .. } = *self;
+        let mut invoice = state
+            .bill
+            .clone()
+            .map(v1::Invoice::from)
+            .unwrap_or_default();
+        if !state.is_submitted() {
+            let customer = customer_id(&form.customer).map_err(ActionError::Invalid)?;
+            invoice.invoice_id = state.invoice_id().to_owned();
+            invoice.customer_id = customer.to_string();
+            invoice.currency = currency_of(&form.amount, state.currency_code()).to_owned();
+        }
+        invoice.amount_minor = minor_units(&form.amount, &invoice.currency)?;
+        invoice.due_at = None;
+        let mut statement = v1::DebtStatement::new(invoice, v1::Owner::Operator);
+        statement.correct_attempted = state.is_submitted();
+        let mut request = v1::StateDebtsRequest::default();
+        request.statements = vec![statement];
+        Ok(Change::StateDebts(request))
+    }
+}
+
+/// Returns the call for an action on the money of this invoice, as `state` shows it.
+///
+/// The ledger wants `confirmed` for a risky undo, and for a request that may be a late copy of an
+/// earlier one. The version rules out a late copy, and [`crate::warnings`] asks about the rest.
+fn on_money(state: &InvoiceFacts, act: Act, confirmed: bool) -> Result<Change, ActionError> {
+    let Some(journal) = &state.journal else {
+        return released_call(state, act);
+    };
+    let mut request = v1::ActRequest::new(act);
+    request.version = Some(journal.version);
+    request.confirmed = confirmed;
+    Ok(Change::Act(request))
+}
+
+/// Returns the call that means the same before release 5. The leader may not know `Act` then.
+fn released_call(state: &InvoiceFacts, act: Act) -> Result<Change, ActionError> {
+    match act {
+        Act::Record(record) => Ok(Change::RecordEntry(record.entry.unwrap_or_default())),
+        Act::Strike(strike) => Ok(Change::StrikePayment(strike)),
+        Act::Resolve(resolve) => Ok(Change::ResolveCharge(resolve)),
+        Act::Split(split) => Ok(Change::SplitPayment(v1::SplitPaymentRequest::new(
+            &split.invoice_id,
+            &split.entry_id,
+            &split.to_invoice_id,
+            split.amount_minor,
+        ))),
+        Act::Cancel(v1::CancelAction {
+            invoice_id, reason, ..
+        }) => Ok(if state.open_attempt.is_some() {
+            Change::WithdrawInvoice(v1::WithdrawInvoiceRequest { invoice_id, reason })
+        } else {
+            Change::CancelInvoice(v1::CancelInvoiceRequest { invoice_id, reason })
+        }),
+        _ => Err(ActionError::invalid(
+            "This works only once the upgrade of billingd is finished",
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::visit::Fields;
+
+    /// The call for a transfer that a clerk in Berlin records on 3 December.
+    fn transfer(journal_version: Option<u32>) -> Change {
+        let mut message = v1::InvoiceBalance::default();
+        let invoice = message.invoice.get_or_insert_default();
+        invoice.invoice.get_or_insert_default().currency = "EUR".into();
+        message.journal = journal_version.map(|version| {
+            let mut journal = v1::Journal::default();
+            journal.version = version;
+            journal
+        });
+        let fields = Fields::parse(b"amount=30.00&reference=t1&date=2026-12-01");
+        let request = Request {
+            action: Action::Transfer,
+            form: &Form::read(Action::Transfer, &Fields::parse(b""), &fields),
+            state: &message.into(),
+            split: None,
+            now: &"2026-12-03T10:00+01:00[+01:00]".parse().unwrap(),
+            ledger_id: "shop",
+        };
+        request.change().ok().unwrap()
+    }
+
+    #[test]
+    fn only_a_cluster_with_journals_gets_the_version_and_the_day() {
+        assert!(matches!(transfer(None), Change::RecordEntry(_)));
+        let Change::Act(request) = transfer(Some(7)) else {
+            panic!("no Act");
+        };
+        assert_eq!(request.version, Some(7));
+        assert!(matches!(request.action, Some(Act::Record(record)) if record.day == "2026-12-01"));
+    }
+}

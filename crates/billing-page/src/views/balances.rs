@@ -1,0 +1,124 @@
+//! The part of a form that shows the balance before and after the action.
+
+use billing_explain::facts::InvoiceFacts;
+use billing_explain::fields::all_sums;
+use billing_explain::text::{clean, money};
+use maud::{Markup, html};
+
+use super::parts::{badge, banner};
+use crate::actions::Action;
+use crate::preview::Preview;
+use crate::request::Request;
+use crate::words::sum_name;
+
+/// Renders each invoice of the preview with its consequences. Without one, renders the present
+/// balance.
+pub fn balances(request: &Request<'_>, preview: Option<&Preview>) -> Markup {
+    let Request { action, state, .. } = *request;
+    let Some(invoices @ [(own_before, own_after), ..]) = preview.map(Vec::as_slice) else {
+        return balance(state, None);
+    };
+    let given_up = own_before.sums().owed.cast_signed() - own_after.sums().owed.cast_signed();
+    html! {
+        @if matches!(action, Action::Confirm | Action::Requeue) && given_up > 0 {
+            (banner("warn", &format!("This gives up {}.", state.amount_text(given_up)),
+                "billingd will not charge that rest.", html! {}))
+        }
+        @if action == Action::Confirm && given_up < 0 {
+            (banner("warn", &format!("This keeps another {}.", state.amount_text(-given_up)),
+                "billingd will not ask you to refund that.", html! {}))
+        }
+        @for (before, after) in invoices {
+            (balance(before, Some(after)))
+            @if after.grace_ms() > before.grace_ms() {
+                div.previewed {
+                    (banner("warn", "Nothing is charged for an hour.",
+                        &format!("{} are then open on invoice {}, so finish your corrections in \
+                                  that time.",
+                            after.amount_text(after.open_minor()), after.invoice_id()),
+                        html! {}))
+                }
+            }
+        }
+        @if let Some(rest) = rest_of_split(request) { p.previewed { (clean(&rest)) } }
+    }
+}
+
+/// Says what stays on the payment's own invoice after a split into several parts, because the
+/// preview has no table for that invoice.
+fn rest_of_split(request: &Request<'_>) -> Option<String> {
+    let split = request.split?;
+    let parts = request.parts().ok().filter(|parts| parts.len() > 1)?;
+    let given: i64 = parts.iter().map(|part| part.minor).sum();
+    let text = |minor: i64| money(minor.unsigned_abs().into(), split.payment.currency_code());
+    let comparison = match split.spare_minor() - given {
+        0 => String::new(),
+        more @ 1.. => format!(" That is {} more than it needs.", text(more)),
+        less => format!(" So {} more are open on it.", text(less)),
+    };
+    Some(format!(
+        "{} of the payment stay on invoice {}.{comparison}",
+        text(split.left_minor() - given),
+        split.holder.invoice_id()
+    ))
+}
+
+/// Renders the status, and the sums that are not zero on both sides. An invoice without a debt has
+/// no sums.
+pub fn balance(before: &InvoiceFacts, after: Option<&InvoiceFacts>) -> Markup {
+    let newest = after.unwrap_or(before);
+    let text = |minor: i64| money(minor.unsigned_abs().into(), newest.currency_code());
+    let sums = all_sums(before)
+        .into_iter()
+        .zip(all_sums(newest))
+        .filter(|(old, new)| old.1 > 0 || new.1 > 0);
+    html! {
+        table.preview {
+            thead { tr {
+                th { "Invoice " (newest.invoice_id()) } th.number { "Now" }
+                @if after.is_some() { th.number { "After" } }
+            } }
+            tbody {
+                tr {
+                    th scope="row" { "Status" }
+                    td.number {
+                        @if before.status.is_some() { (badge(before.api_status())) }
+                        @else { "Not known" }
+                    }
+                    @if let Some(after) = after { td.number.after { (badge(after.api_status())) } }
+                }
+                @for ((label, old), (_, new)) in sums {
+                    tr {
+                        th scope="row" { (sum_name(label)) } td.number { (text(old)) }
+                        @if after.is_some() { td.number.after.changed[old != new] { (text(new)) } }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Renders the sums by the rules before an upgrade, and by today's. Nothing if they agree.
+pub fn rule_change(state: &InvoiceFacts) -> Markup {
+    let text = |minor: u64| money(minor.into(), state.currency_code());
+    html! {
+        @if let Some(change) = state.rule_change() {
+            table.preview {
+                thead { tr {
+                    th { "Sums" } th.number { "Before the upgrade" } th.number { "New" }
+                } }
+                tbody {
+                    @for (label, old, new) in [
+                        ("Open", change.old_due, change.new_due),
+                        ("To refund", change.old_to_refund, change.new_to_refund),
+                    ] {
+                        tr {
+                            th scope="row" { (label) } td.number { (text(old)) }
+                            td.number.changed[old != new] { (text(new)) }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! The fields of an action's form. Those with `data-previewed` change the result, so assets/page.js
+//! asks for a new preview when one changes.
+
+use billing_core::limits::{EVIDENCE_BYTES_MAX, TEXT_BYTES_MAX};
+use billing_explain::balance::entry_amount;
+use billing_explain::facts::InvoiceFacts;
+use billing_explain::journal::debit_warning;
+use billing_explain::text::{clean, money};
+use maud::{Markup, html};
+
+use super::buttons::{split_url, undo_url};
+use super::parts::banner;
+use crate::actions::{Action, recording_of};
+use crate::form::{Form, GIFT, OVERPAYMENT, entry_field, part_field};
+use crate::request::Request;
+use crate::split::{Split, divisible};
+use crate::visit::Visit;
+use crate::words::entry_name;
+
+const DECIMALS_HINT: &str = "With its decimal places.";
+
+/// Renders the fields that the action needs, with the form's values.
+pub fn inputs(visit: &Visit<'_>, request: &Request<'_>) -> Markup {
+    let Request {
+        action,
+        form,
+        state,
+        ..
+    } = *request;
+    html! {
+        (entry_choice(action, state, form))
+        @if action == Action::Strike { (void_options(state, form)) }
+        @if action == Action::Refund {
+            @if let Some(warning) = debit_warning(state, &form.entry) {
+                div.previewed {
+                    (banner("warn", "A debit can still be returned.", &format!("{warning}."),
+                        html! {}))
+                }
+            }
+        }
+        @if action == Action::ExplainRefund { (purpose_choice(form)) }
+        @if action == Action::StateDebt && !state.is_submitted() {
+            label {
+                "Customer" small { "The name or id, as in your other invoices and payers." }
+                input name="customer" value=(form.customer) required autocomplete="off";
+            }
+        }
+        @if let Some(split) = request.split { (part_inputs(visit, split, form)) }
+        @if action.has_amount() { (amount_input(action, state, form)) }
+        @if action.has_reference() { (reference_input(action, form)) }
+        @if action.has_date() {
+            label {
+                "Date" small { "As in the bank statement or your books." }
+                input type="date" name="date" value=(form.date) required
+                    max=(request.now.date().to_string());
+            }
+        }
+        @if action.has_reason() { (reason_input(action, &form.reason)) }
+    }
+}
+
+fn entry_choice(action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
+    let choices = action.choices(state);
+    html! {
+        @if !choices.is_empty() {
+            fieldset {
+                legend { @if action == Action::Refund { "Refunded payment" } @else { "Entry" } }
+                @for entry in &choices {
+                    label.choice {
+                        input type="radio" name=(entry_field(action)) value=(entry.id.as_str())
+                            required checked[entry.id.as_str() == form.entry] data-previewed;
+                        span {
+                            bdi { (clean(entry.id.as_str())) }
+                            small {
+                                (entry_name(entry.kind)) ", " (entry_amount(entry))
+                                @if entry.is_debit { ", bank debit" }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Says that the void of a typed entry is an undo, or offers the undo if it must be confirmed.
+fn void_options(state: &InvoiceFacts, form: &Form) -> Markup {
+    let Some(recording) = recording_of(state, &form.entry) else {
+        return html! {};
+    };
+    html! {
+        @if recording.warning.is_some() {
+            p.previewed {
+                "Money has moved since this entry, so its void starts no charge. If the invoice \
+                 should go on as it would have without the entry, "
+                a href=(undo_url(state.invoice_id(), recording)) { "undo it instead" } "."
+            }
+        } @else {
+            p.previewed {
+                "A person has typed this entry, so billingd undoes it. The invoice goes on as it \
+                 would have without the entry."
+            }
+            label.choice {
+                input type="checkbox" name="only_void" value="1" checked[form.only_void]
+                    data-previewed;
+                span {
+                    "Only void it"
+                    small { "An invoice that it has paid then waits for your retry." }
+                }
+            }
+        }
+    }
+}
+
+fn purpose_choice(form: &Form) -> Markup {
+    let answers = [
+        (
+            GIFT,
+            "A gift",
+            "You gave this money away. The customer never owes it.",
+        ),
+        (
+            OVERPAYMENT,
+            "It returned an overpayment",
+            "If that overpayment is gone, the money is open again.",
+        ),
+    ];
+    html! {
+        fieldset {
+            legend { "Why was the refund made?" }
+            @for (value, name, effect) in answers {
+                label.choice {
+                    input type="radio" name="purpose" value=(value) required
+                        checked[form.purpose == value] data-previewed;
+                    span { (name) small { (effect) } }
+                }
+            }
+        }
+    }
+}
+
+/// One amount for each stopped invoice, or else the other invoice and its amount.
+fn part_inputs(visit: &Visit<'_>, split: &Split, form: &Form) -> Markup {
+    let currency = split.payment.currency_code();
+    let text = |minor: i64| money(minor.unsigned_abs().into(), currency);
+    let holder = &split.holder;
+    let is_named_by_url = !visit.query.get("other_invoice").is_empty();
+    let given = split.given_minor(&form.other_invoice);
+    html! {
+        @for (nth, other) in split.stopped.iter().enumerate() {
+            label {
+                "Amount for " (other.id) " in " (currency)
+                small {
+                    "That invoice lacks " (text(other.lacking)) ". Type 0 if nothing is for it."
+                    @if split.stopped.len() > 1 { " If you leave this empty, it goes on waiting." }
+                }
+                input name=(part_field(nth, &other.id)) value=(form.part(nth, &other.id))
+                    inputmode="decimal" autocomplete="off" data-previewed;
+            }
+        }
+        @if split.stopped.is_empty() {
+            @if !is_named_by_url {
+                @for other in divisible(holder).filter(|other| other.id != split.payment.id) {
+                    p.note {
+                        a href=(split_url(holder.invoice_id(), other.id.as_str(), "")) {
+                            "Split " bdi { (clean(other.id.as_str())) } " instead"
+                        }
+                    }
+                }
+            }
+            label {
+                "Other invoice"
+                small {
+                    "Its id. It may be that of another customer"
+                    @if holder.journal.is_some() { ", or of an invoice that is still to come" } "."
+                }
+                input name="other_invoice" value=(form.other_invoice) required
+                    readonly[is_named_by_url] autocomplete="off" data-previewed;
+            }
+            label {
+                "Amount for that invoice in " (currency)
+                small {
+                    @if given > 0 { "It replaces the " (text(given)) " that the invoice has now." }
+                    @else { (DECIMALS_HINT) }
+                }
+                input name="amount" value=(form.amount) required inputmode="decimal"
+                    autocomplete="off" data-previewed;
+            }
+        }
+    }
+}
+
+fn amount_input(action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
+    let (label, hint) = match action {
+        Action::Charged => ("Amount", "Only if it is not that of the charge."),
+        Action::StateDebt => ("Whole invoice amount", "Including what is paid already."),
+        _ => ("Amount", DECIMALS_HINT),
+    };
+    let currency = match (action, form.picked_entry(state)) {
+        (Action::Correct, Some(entry)) => entry.currency_code(),
+        _ => state.currency_code(),
+    };
+    html! {
+        label {
+            // A refund has the currency of its payment.
+            (label) @if action != Action::Refund && !currency.is_empty() { " in " (currency) }
+            small { (hint) }
+            input name="amount" value=(form.amount) required[action != Action::Charged]
+                inputmode=[(!currency.is_empty()).then_some("decimal")] autocomplete="off"
+                data-previewed;
+        }
+    }
+}
+
+fn reference_input(action: Action, form: &Form) -> Markup {
+    let (label, hint) = match action {
+        Action::Credit => ("Number of the credit note", "As in your books."),
+        Action::Refund => (
+            "Refund reference",
+            "The refund's own id at the bank or the provider.",
+        ),
+        _ => (
+            "Payment reference",
+            "The payment's id at the provider or the bank.",
+        ),
+    };
+    html! {
+        label {
+            (label) small { (hint) }
+            input name="reference" value=(form.reference) required maxlength=(TEXT_BYTES_MAX)
+                autocomplete="off" autocapitalize="off" spellcheck="false";
+        }
+    }
+}
+
+/// Renders the field for the text that the audit log keeps.
+pub fn reason_input(action: Action, reason: &str) -> Markup {
+    use Action::{Allow, Charged, Confirm, NotCharged};
+    let asks_evidence = matches!(action, Allow | Charged | NotCharged | Confirm);
+    html! {
+        label {
+            @if asks_evidence { "What did you check, and where?" } @else { "Reason" }
+            small { "The audit log keeps this text." }
+            input name="reason" value=(reason) required maxlength=(EVIDENCE_BYTES_MAX)
+                autocomplete="off";
+        }
+    }
+}

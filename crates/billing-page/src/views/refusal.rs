@@ -1,0 +1,151 @@
+//! Tells a clerk why an action was not made, and whether anything has changed.
+
+use billing_core::Rejection;
+use billing_explain::audience::is_technical;
+use billing_explain::refusal::in_words;
+use billing_explain::text::{clean, money};
+use billing_proto::Failure;
+use http::StatusCode;
+use maud::{Markup, html};
+
+use super::parts::banner;
+use crate::error::ActionError;
+use crate::words::sentence;
+
+const REFUSED: &str = "Refused. Nothing was changed.";
+const NOT_YET: &str = "Nothing was changed yet.";
+
+/// Returns the HTTP status and the notice for an error. `currency` is the invoice's, or empty.
+pub fn explain(error: ActionError, currency: &str) -> (StatusCode, Markup) {
+    let conflict = |tone, title, text: &str| {
+        let notice = banner(tone, title, text, html! {});
+        (StatusCode::CONFLICT, notice)
+    };
+    match error {
+        ActionError::Stale => conflict(
+            "bad",
+            "The invoice has changed since you saw it.",
+            "This request did nothing. If you sent the form twice, the first one may have worked.",
+        ),
+        ActionError::NotPreviewed => {
+            conflict("warn", NOT_YET, "Check the new balance, and confirm.")
+        }
+        ActionError::NotConfirmed => {
+            conflict("warn", NOT_YET, "Read the warning below, and tick its box.")
+        }
+        ActionError::Invalid(why) => {
+            let notice = banner("bad", REFUSED, &sentence(&why), html! {});
+            (StatusCode::BAD_REQUEST, notice)
+        }
+        ActionError::DebitRunning => conflict(
+            "bad",
+            REFUSED,
+            "This bank debit is still running, and can fail for days. billingd records it when the \
+             provider reports its success.",
+        ),
+        ActionError::NoEffect => conflict("bad", REFUSED, "This would leave the invoice as it is."),
+        ActionError::SuspectEntry(why) => conflict("bad", "Nothing was recorded yet.", &why),
+        ActionError::Overlapped => conflict(
+            "bad",
+            "Your change was made, but so was another one.",
+            "Check the invoice's entries. If the same money counts twice, void one.",
+        ),
+        ActionError::PartlySplit {
+            saved,
+            unsaved,
+            failure,
+        } => {
+            let title = "Only a part of the split was saved.";
+            let outcome = split_outcome(&saved, &unsaved, &failure);
+            let notice = failure_notice(title, &outcome, &failure, currency);
+            (StatusCode::CONFLICT, notice)
+        }
+        ActionError::Call(failure) => {
+            let (code, title) = match failure {
+                Failure::Rejected(_) => (StatusCode::CONFLICT, REFUSED),
+                Failure::NotApplied(_) => (
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    "Nothing was changed. You can try again.",
+                ),
+                Failure::Unknown(_) => (
+                    StatusCode::GATEWAY_TIMEOUT,
+                    "The change may have been made. Check before you repeat it.",
+                ),
+            };
+            (code, failure_notice(title, "", &failure, currency))
+        }
+    }
+}
+
+/// Says which invoices have got their part. The call for the first of `unsaved` has failed.
+fn split_outcome(saved: &[String], unsaved: &[String], failure: &Failure) -> String {
+    let unsure_count = usize::from(matches!(failure, Failure::Unknown(_)));
+    let (unsure, unsaved) = unsaved.split_at(unsure_count.min(unsaved.len()));
+    let groups = [
+        ("Saved", saved),
+        ("Perhaps saved", unsure),
+        ("Not saved", unsaved),
+    ];
+    let mut sentences: Vec<_> = groups
+        .into_iter()
+        .filter(|(_, ids)| !ids.is_empty())
+        .map(|(outcome, ids)| format!("{outcome}: {}.", ids.join(", ")))
+        .collect();
+    sentences.push("Check the other invoices now, because billingd may charge them.".into());
+    sentences.join(" ")
+}
+
+/// Renders `lead`, and then the cause. Folds a cause that the node has worded for operators.
+fn failure_notice(title: &str, lead: &str, failure: &Failure, currency: &str) -> Markup {
+    let cause = sentence(&match failure {
+        Failure::Rejected(rejection) => rejection_in_words(rejection, currency),
+        Failure::NotApplied(status) | Failure::Unknown(status) => status.message().to_owned(),
+    });
+    let notice = |cause: &str| banner("bad", title, format!("{lead} {cause}").trim(), html! {});
+    html! {
+        @if is_technical(&cause) {
+            (notice("An operator can tell you why."))
+            details { summary { "Technical details" } p { (clean(&cause)) } }
+        } @else {
+            (notice(&cause))
+        }
+    }
+}
+
+/// Names a field as the form does. The ledger states the limit of an amount in minor units.
+fn rejection_in_words(rejection: &Rejection, currency: &str) -> String {
+    let Rejection::InvalidArgument { field, bound } = rejection else {
+        return in_words(rejection);
+    };
+    let label = match field.as_ref() {
+        "amount_minor" => "the amount",
+        "entry_id" => "the reference",
+        "to_invoice_id" => "the other invoice's id",
+        _ => return in_words(rejection),
+    };
+    let limit = bound.strip_prefix("at most ").and_then(|rest| {
+        let (minor, why) = rest.split_once(',')?;
+        Some(format!(
+            "at most {},{why}",
+            money(minor.parse().ok()?, currency)
+        ))
+    });
+    format!("{label} must be {}", limit.as_deref().unwrap_or(bound))
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::Status;
+
+    use super::*;
+
+    #[test]
+    fn a_part_without_an_answer_is_not_called_unsaved() {
+        let ids = ["a", "b", "c"].map(str::to_owned);
+        let outcome = |failure| split_outcome(&ids[..1], &ids[1..], &failure);
+        let lost = outcome(Failure::Unknown(Status::unavailable("")));
+        assert!(lost.starts_with("Saved: a. Perhaps saved: b. Not saved: c."));
+        let refused = outcome(Failure::NotApplied(Status::unavailable("")));
+        assert!(refused.starts_with("Saved: a. Not saved: b, c."));
+    }
+}
