@@ -82,6 +82,10 @@ impl Api {
         DebtServiceClient::new(self.clone())
     }
 
+    pub fn journals(&self) -> JournalServiceClient<Api> {
+        JournalServiceClient::new(self.clone())
+    }
+
     pub fn reports(&self) -> ReportServiceClient<Api> {
         ReportServiceClient::new(self.clone())
     }
@@ -162,9 +166,8 @@ impl Api {
         let mut charges = self.charges();
         let mut balances = self.balances();
         let mut debts = self.debts();
-        let mut journals = JournalServiceClient::new(self.clone());
         match change {
-            Change::Act(request) => journals.act(request).await.map(drop),
+            Change::Act(request) => self.journals().act(request).await.map(drop),
             Change::RecordEntry(request) => balances.record_entry(request).await.map(drop),
             Change::ResolveCharge(request) => charges.resolve_charge(request).await.map(drop),
             Change::StrikePayment(request) => charges.strike_payment(request).await.map(drop),

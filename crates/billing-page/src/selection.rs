@@ -1,11 +1,11 @@
 //! The invoices that the query of a URL selects, for a list and for its download.
 
+use billing_core::WallTime;
 use billing_core::limits::PAGE_MAX;
-use billing_explain::facts::{EntryFacts, InvoiceFacts};
+use billing_explain::facts::InvoiceFacts;
 use billing_explain::text::{TimeArg, customer_id};
 use billing_proto::convert::timestamp;
 use billing_proto::v1::{self, InvoiceStatus, ReportGroup};
-use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use tonic::Status;
 
@@ -45,8 +45,6 @@ pub struct Selection {
 pub struct Period {
     by_payment: bool,
     unix_s: std::ops::Range<i64>,
-    /// The time zone of the days that bound the period.
-    zone: TimeZone,
 }
 
 /// One page of invoices, and the token of the next. An empty token ends the list.
@@ -85,35 +83,19 @@ impl Period {
         let to = bound("to")?;
         let start = from.map_or(i64::MIN, |time| time.as_second());
         let unix_s = start..to.map_or(i64::MAX, |time| time.as_second());
-        Ok(from.or(to).map(|_| Period {
-            by_payment,
-            unix_s,
-            zone: now.time_zone().clone(),
-        }))
+        Ok(from.or(to).map(|_| Period { by_payment, unix_s }))
     }
 
     fn has(&self, state: &InvoiceFacts) -> bool {
+        let contains = |at: WallTime| self.unix_s.contains(&timestamp(at).seconds);
         if self.by_payment {
-            state
-                .receipts()
-                .filter_map(|entry| self.unix_s_of(entry))
-                .any(|unix_s| self.unix_s.contains(&unix_s))
+            state.receipts().filter_map(|entry| entry.at).any(contains)
         } else {
             state
                 .bill
                 .as_ref()
-                .is_some_and(|bill| self.unix_s.contains(&timestamp(bill.due_at).seconds))
+                .is_some_and(|bill| contains(bill.due_at))
         }
-    }
-
-    /// Returns when the entry counts. A typed day is that day in every time zone.
-    fn unix_s_of(&self, entry: &EntryFacts) -> Option<i64> {
-        let Some(day) = entry.day else {
-            return Some(timestamp(entry.at?).seconds);
-        };
-        let date: Date = day.to_string().parse().ok()?;
-        let start = date.to_zoned(self.zone.clone()).ok()?;
-        Some(start.timestamp().as_second())
     }
 }
 

@@ -120,7 +120,7 @@ test("an amount and a date are corrected under the bank's reference", async (t) 
   const west = await open(t, "/invoice?id=typo", { timezoneId: "America/Los_Angeles" });
   await west.reload();
   await sees(west.locator("#balance"), /^2020-12-01$/);
-  await west.goto("/invoices?date=paid&from=2020-12-01&to=2020-12-01");
+  await west.goto("/invoices?customer=tom");
   await sees(west, "Paid 2020-12-01");
 
   const reference = "KA 88/4";
