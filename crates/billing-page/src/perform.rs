@@ -242,7 +242,8 @@ mod tests {
         ));
         assert!(matches!(
             failed_call(1, &parts, no_answer()),
-            ActionError::PartlySplit { saved, unsaved, .. } if saved == ["a"] && unsaved == ["b", "c"]
+            ActionError::PartlySplit { saved, unsaved, .. }
+                if saved == ["a"] && unsaved == ["b", "c"]
         ));
     }
 

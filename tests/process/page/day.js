@@ -65,6 +65,9 @@ test("a transfer on top of a charge is refunded once, however often the form is 
   said.push(billingctl("invoice explain twice"), billingctl("invoice history twice"));
   assert.doesNotMatch(said.join(), /second time|other charges/);
   await begin(page, "twice", "Record a refund", { reference: "back" });
+  assert.match(await page.inputValue(":checked"), /^pi_/, "a card's refund rules out its dispute");
+  await page.getByLabel("transfer 4716").check();
+  await press(page, "Show the new balance");
   assert((await preview(page)).includes("Refunded 0.00 20.00"));
   await checkAccessible(page);
   const post = await poster(page);
@@ -124,8 +127,8 @@ test("a reference stays text, and a refund is advised in the invoice's currency"
   await begin(page, "mixed", "Confirm the entry", { reason: "agreed" });
   await confirm(page);
   const odd = '"><i>x</i>\u202e';
-  billingctl("invoice paid mixed --amount 30.00 --reference", odd);
   billingctl("invoice paid mixed --amount 20.00 --reference less");
+  billingctl("invoice paid mixed --amount 30.00 --reference", odd);
   await page.goto("/invoice?id=mixed");
   await sees(page, 'Pay 30.00 EUR of ""><i>x</i>\\u{202e}" back');
   for (const reference of ["first", "second"]) {

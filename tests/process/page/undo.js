@@ -54,11 +54,9 @@ test("each action is undone, and the preview names the hour without a charge", a
   ]) {
     submit([[id, id, 8000]]);
     await act(page, id, button, fields);
-    await checkAccessible(page);
     await begin(page, id, `Undo the ${undo}`, { reason: "slip" });
     await shows(page, row);
     await sees(page, "Nothing is charged for an hour");
-    await checkAccessible(page);
     const again = await poster(page);
     await confirm(page);
     assert.equal((await again({})).status(), 409);
@@ -166,6 +164,8 @@ test("one form proposes the parts for all stopped invoices, and a part is correc
   await press(page, SHOW);
   await confirm(page);
   assert.deepEqual(statuses("s1", "s2", "s3"), ["REVIEW", "PENDING", "PAID"]);
+  await page.goto("/invoice?id=s1");
+  await checkAccessible(page);
 
   await begin(page, "s1", 'Correct the split that gave 5.00 EUR of transfer "t6" to invoice s2', { amount: "50.00" });
   await shows(page, "To refund 45.00 0.00", "Open 45.00 0.00");

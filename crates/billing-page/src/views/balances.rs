@@ -1,5 +1,6 @@
 //! The part of a form that shows the balance before and after the action.
 
+use billing_core::limits::CORRECTION_GRACE_MS;
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::fields::all_sums;
 use billing_explain::text::{clean, money};
@@ -30,7 +31,7 @@ pub fn balances(request: &Request<'_>, preview: Option<&Preview>) -> Markup {
         }
         @for (before, after) in invoices {
             (balance(before, Some(after)))
-            @if after.grace_ms() > before.grace_ms() {
+            @if begins_grace(before, after) {
                 div.previewed {
                     (banner("warn", "Nothing is charged for an hour.",
                         &format!("{} are then open on invoice {}, so finish your corrections in \
@@ -42,6 +43,13 @@ pub fn balances(request: &Request<'_>, preview: Option<&Preview>) -> Markup {
         }
         @if let Some(rest) = rest_of_split(request) { p.previewed { (clean(&rest)) } }
     }
+}
+
+/// Whether the action begins the hour without a charge. The ledger's time stands still while it is
+/// idle, so an earlier wait may seem to have the whole hour left.
+fn begins_grace(before: &InvoiceFacts, after: &InvoiceFacts) -> bool {
+    after.grace_ms() >= CORRECTION_GRACE_MS
+        && (after.grace_ms() > before.grace_ms() || after.open_minor() > before.open_minor())
 }
 
 /// Says what stays on the payment's own invoice after a split into several parts, because the

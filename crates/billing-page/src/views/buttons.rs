@@ -131,7 +131,7 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
         ),
         Action::Cancel => (
             "Cancel invoice",
-            "The invoice is not charged. If a payment is open, a worker cancels it at the provider \
+            "The invoice is not charged. If a payment is open, billingd cancels it at the provider \
              first, and the money may move before that. A part payment is not refunded.",
         ),
     }
