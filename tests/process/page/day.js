@@ -3,15 +3,12 @@
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
 const {
-  open, billingctl, sees, follow, ids, get, fill, poster, search, checkAccessible,
+  open, billingctl, sees, follow, ids, get, fill, poster, press, preview, confirm, search,
+  checkAccessible,
 } = require("./browser.js");
 
 const offered = (page) => page.locator("#next-actions a").allTextContents();
 const status = async (response) => (await response).status();
-
-async function press(page, name) {
-  await Promise.all([page.waitForEvent("load"), page.getByRole("button", { name }).click()]);
-}
 
 // Opens the form from the invoice's page, and fills it until it shows the new balance.
 async function begin(page, id, action, fields) {
@@ -20,18 +17,6 @@ async function begin(page, id, action, fields) {
   await follow(page, action);
   await fill(page, fields);
   if (fields.amount) await press(page, "Show the new balance");
-}
-
-// The rows of the form's table, such as `Paid 170.00 150.00`.
-async function preview(page) {
-  await page.locator(".preview").first().waitFor();
-  const rows = await page.locator(".preview tbody tr").allInnerTexts();
-  return rows.map((row) => row.replaceAll(" EUR", "").replace(/\s+/g, " ").trim());
-}
-
-async function confirm(page) {
-  await page.click("button.primary");
-  await sees(page, "Your change is saved");
 }
 
 test("the overview has the money and then the work, and each count is that of its list", async (t) => {
@@ -80,6 +65,9 @@ test("a transfer on top of a charge is refunded once, however often the form is 
   said.push(billingctl("invoice explain twice"), billingctl("invoice history twice"));
   assert.doesNotMatch(said.join(), /second time|other charges/);
   await begin(page, "twice", "Record a refund", { reference: "back" });
+  assert.match(await page.inputValue(":checked"), /^pi_/, "a card's refund rules out its dispute");
+  await page.getByLabel("transfer 4716").check();
+  await press(page, "Show the new balance");
   assert((await preview(page)).includes("Refunded 0.00 20.00"));
   await checkAccessible(page);
   const post = await poster(page);
@@ -139,8 +127,8 @@ test("a reference stays text, and a refund is advised in the invoice's currency"
   await begin(page, "mixed", "Confirm the entry", { reason: "agreed" });
   await confirm(page);
   const odd = '"><i>x</i>\u202e';
-  billingctl("invoice paid mixed --amount 30.00 --reference", odd);
   billingctl("invoice paid mixed --amount 20.00 --reference less");
+  billingctl("invoice paid mixed --amount 30.00 --reference", odd);
   await page.goto("/invoice?id=mixed");
   await sees(page, 'Pay 30.00 EUR of ""><i>x</i>\\u{202e}" back');
   for (const reference of ["first", "second"]) {
