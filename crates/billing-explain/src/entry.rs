@@ -82,25 +82,8 @@ impl fmt::Display for Mistake {
 }
 
 impl TypedEntry<'_> {
-    /// Builds the action that records this entry. Refuses what [`TypedEntry::parse`] and
-    /// [`check_against_balance`] refuse.
-    pub fn action(&self, state: &InvoiceFacts, now: &Zoned) -> Result<RecordAction, Mistake> {
-        let action = self.parse(state, now)?;
-        check_against_balance(state, &action)?;
-        Ok(action)
-    }
-
-    /// As [`TypedEntry::action`], without the typed day.
-    pub fn request(
-        &self,
-        state: &InvoiceFacts,
-        now: &Zoned,
-    ) -> Result<RecordEntryRequest, Mistake> {
-        Ok(self.action(state, now)?.entry.unwrap_or_default())
-    }
-
-    /// Builds the action that records this entry, and does not compare it with the balance. Refuses
-    /// a malformed value, and a date in the future. `now` has the time zone of the date.
+    /// Builds the action that records this entry. Refuses a malformed value, and a date in the
+    /// future. `now` has the time zone of the date. Pass the action to [`check_against_balance`].
     pub fn parse(&self, state: &InvoiceFacts, now: &Zoned) -> Result<RecordAction, Mistake> {
         Reference::new(self.reference).map_err(Mistake::Reference)?;
         let mut request = RecordEntryRequest::new(state.invoice_id(), self.reference, self.kind);

@@ -7,12 +7,13 @@ use super::certificates::{CertificateOptions, NodeHosts, client_name, host, node
 
 pub const SETUP_EXAMPLES: &str = "\
 Examples:
-  billingctl cluster setup --dir setup --ledger-id acme --operator ana --worker 10.0.0.1 \\
-      --node 1=10.0.0.1
+  billingctl cluster setup --dir setup --ledger-id acme --operator ana \\
+      --node 1=10.0.0.1 --worker 10.0.0.1
   billingctl cluster setup --dir setup --ledger-id acme --operator ana \\
       --node 1=10.0.0.1 --node 2=10.0.0.2 --node 3=10.0.0.3 \\
       --worker 10.0.0.1 --worker 10.0.0.2 --worker 10.0.0.3
-  billingctl cluster setup --dir setup --join --node 4=10.0.0.4 --worker 10.0.0.4";
+  billingctl cluster setup --dir setup --join --node 4=10.0.0.4 \\
+      --worker 10.0.0.4";
 
 #[derive(Debug, Args)]
 pub struct Setup {
