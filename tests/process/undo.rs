@@ -89,6 +89,8 @@ async fn an_undone_payment_returns_the_invoice_to_its_schedule_after_an_hour() -
         &["An operator undid", "nothing is charged for"],
     )?;
     assert!(!story.contains("voided"), "{story}");
+    let retry_all = "invoice retry --status PENDING --yes";
+    ctl(&test, retry_all, 0, &["skipped 1 invoice with an undo"])?;
     assert!(charged(&test).await?.is_empty());
     Ok(())
 }

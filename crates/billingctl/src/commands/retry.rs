@@ -62,7 +62,7 @@ impl Row for Retried {
 
 /// Retries the named invoices, or the invoices that `--status` and `--customer` select, and says
 /// first which payment method each uses. A selection needs a confirmation, and skips FAILED
-/// invoices with a struck or disputed payment.
+/// invoices with a struck or disputed payment, and invoices in the hour after an undo.
 pub async fn run(mut context: Context<'_, '_>, retry: Retry) -> Result<Exit, Problem> {
     let Retry {
         invoice_ids,
@@ -99,7 +99,14 @@ pub async fn run(mut context: Context<'_, '_>, retry: Retry) -> Result<Exit, Pro
         invoice_ids,
         open,
         struck,
+        just_corrected,
     } = found;
+    if just_corrected > 0 {
+        context.say(&format!(
+            "skipped {} with an undo or a correction in the last hour; to charge one now, pass its id",
+            counted(just_corrected, "invoice")
+        ));
+    }
     if struck > 0 {
         context.say(&format!(
             "skipped {} with a struck or disputed payment: money may have gone back to the customer; to charge one anyway, pass its id",
@@ -184,6 +191,8 @@ struct MatchingInvoices {
     open: Totals,
     /// How many FAILED invoices were skipped because of a struck or disputed payment.
     struck: u64,
+    /// How many were skipped in the hour after an undo or a correction.
+    just_corrected: u64,
 }
 
 async fn find(
@@ -202,6 +211,8 @@ async fn find(
             // charge.
         } else if failed && state.lost_a_payment() {
             found.struck += 1;
+        } else if state.grace_ms() > 0 {
+            found.just_corrected += 1;
         } else if failed || state.next_attempt_in_ms > 0 {
             found.invoice_ids.push(state.invoice_id().to_owned());
             if let Some(currency) = state.currency {
