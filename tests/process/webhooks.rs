@@ -20,7 +20,7 @@ use tokio::net::TcpStream;
 use crate::common::{self, python_with};
 use crate::source::shop::Shop;
 
-const SECRET: &str = "whsec_new";
+pub const SECRET: &str = "whsec_new";
 const INVOICE: &str = "inv-1";
 const DEBIT: &str = "pm_usBankAccount";
 const FAILING_DEBIT: &str = "pm_usBankAccount_insufficientFunds";
@@ -154,14 +154,14 @@ impl TestBed {
     }
 }
 
-fn sign(secret: &str, event: &Value, age_s: u64) -> Result<String> {
+pub fn sign(secret: &str, event: &Value, age_s: u64) -> Result<String> {
     let time = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() - age_s;
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
     let signature = hmac::sign(&key, format!("{time}.{event}").as_bytes());
     Ok(format!("t={time},v1={}", hex::encode(signature)))
 }
 
-fn delivery(event: &Value, signature: &str) -> Request {
+pub fn delivery(event: &Value, signature: &str) -> Request {
     let request = Request::new("POST /stripe").json(event);
     request.header("Stripe-Signature", signature)
 }
@@ -198,10 +198,8 @@ async fn a_returned_debit_stays_unpaid_until_an_operator_retries_it() -> Result<
         test.check(&success, "200 recorded", Status::Paid).await?;
         let charge = test.event("charge.succeeded").await?;
         let returned = test.return_debit().await?;
-        let undecided = with(&returned, "status", json!("needs_response"));
-        for event in [&success, &charge, &undecided] {
-            test.check(event, "200 ignored", Status::Paid).await?;
-        }
+        test.check(&success, "200 ignored", Status::Paid).await?;
+        test.check(&charge, "200 ignored", Status::Paid).await?;
         test.check(&returned, "200 recorded", Status::Failed)
             .await?;
         test.check(&success, "200 ignored", Status::Failed).await?;

@@ -35,6 +35,9 @@ const CASES: &str = r#"
     debt   | "replaces_revision":-1           | replaces_revision must be a whole number
     credit | "amount_minor":"10"              | amount_minor must be a whole number of minor units
     credit | "kind":"refund"                  | kind must be "transfer" or "credit_note"
+    credit | "date":20261201                  | date must be a string with a day
+    credit | "even_if_paid":"yes"             | even_if_paid must be true or false
+    credit | "kind":"transfer","amount_minor":1,"currency":"EUR","even_if_paid":true | even_if_paid is only for a credit note
     credit | "customer_id":"cus_42"           | customer_id is not a field of this call, which takes `kind`"#;
 
 #[tokio::test]

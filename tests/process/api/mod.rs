@@ -6,6 +6,7 @@ mod debts;
 mod fields;
 mod manual;
 mod pay_now;
+mod returns;
 mod stripe;
 
 use anyhow::{Context, Result, ensure};

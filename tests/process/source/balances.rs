@@ -2,7 +2,7 @@
 //! provider's books and the shop's journal show the result.
 
 use anyhow::{Context, Result};
-use billing_client::v1::{self, EntryKind, InvoiceStatus};
+use billing_client::v1::{self, EntryKind, InvoiceStatus, act_request::Action};
 use billing_client::{AcquireOptions, Failure, LeaseGuard, Rejection};
 use billing_testkit::harness::{Cluster, Signal, TIMEOUT, invoice, wait_until};
 
@@ -205,6 +205,73 @@ async fn a_dispute_that_the_operator_has_booked_as_advised_is_not_booked_again()
     billing.charge_all(1, &["charged=1 "]).await?;
     assert_eq!(billing.charges().await?, "1:6000");
     assert_eq!(shop.sql(JOURNAL).await?, "1:-1000 1:3000 1:6000");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_booked_transfer_that_is_corrected_or_undone_leaves_its_rest_due() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    open_shop(&shop, &[DECLINED, DECLINED]).await?;
+    let billing = Billing::start(&shop).await?;
+    billing.charge_all(0, &["declined=2"]).await?;
+    for id in ["1", "2"] {
+        billing.record(id, EntryKind::Transfer, "wire", 0).await?;
+    }
+    billing.charge_all(0, &[]).await?;
+    assert_eq!(shop.sql(JOURNAL).await?, "1:8000 2:8000");
+
+    let mut correction = v1::CorrectAction::new("1", "wire");
+    correction.amount_minor = 3000;
+    let journal = billing.balance("2").await?.journal.context("a journal")?;
+    let undo = v1::UndoAction::new("2", &journal.undoable[0], "");
+    for action in [Action::Correct(correction), Action::Undo(undo)] {
+        let request = v1::ActRequest::new(action);
+        billing.cluster.client.act(request).await?;
+    }
+    billing
+        .charge_all(1, &["the row still has the old amount"])
+        .await?;
+    assert_eq!(shop.sql(JOURNAL).await?, "1:8000 2:-8000 2:8000");
+    let compare = "reconcile --since 1d --wait 0s --source billing.toml";
+    billing
+        .run(compare, 1, &["the row still has the old amount"])
+        .await?;
+
+    shop.sql(
+        "UPDATE invoices SET card = 'pm_card_visa';
+        UPDATE invoices SET cents = 5000 WHERE id = 1",
+    )
+    .await?;
+    billing.operator("invoice retry 1").await?;
+    billing.operator("invoice retry 2").await?;
+    billing.charge_all(0, &["charged=2 "]).await?;
+    assert_eq!(billing.charges().await?, "1:5000 2:8000");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_booked_debit_that_fails_is_taken_out_of_the_table() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    open_shop(&shop, &[DEBIT]).await?;
+    let billing = Billing::start(&shop).await?;
+    billing.charge_all(0, &["pending=1"]).await?;
+    let debit = billing.balance("1").await?.provider_object;
+    billing
+        .operator(&format!(
+            "charge resolve 1 --charged {debit} --evidence seen"
+        ))
+        .await?;
+    billing.charge_all(0, &[]).await?;
+    assert_eq!(shop.sql(JOURNAL).await?, "1:8000");
+
+    let end = format!("POST /_config/end_debit/{debit}");
+    billing.provider.call(&end, "outcome=failure").await?;
+    billing
+        .run("reconcile --since 1d --fix", 0, &["has failed"])
+        .await?;
+    billing.charge_all(0, &[]).await?;
+    assert_eq!(shop.sql(JOURNAL).await?, "1:-8000 1:8000");
+    assert_eq!(billing.statuses("1").await?, "Failed");
     Ok(())
 }
 

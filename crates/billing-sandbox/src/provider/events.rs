@@ -74,8 +74,8 @@ impl Provider {
         for (position, dispute) in self.disputes.all.iter().enumerate() {
             let object = || json_of(ReturnKind::Dispute, position);
             let kind = match dispute.status {
-                "needs_response" | "under_review" => "charge.dispute.created",
-                _ => "charge.dispute.closed",
+                "lost" | "won" | "warning_closed" => "charge.dispute.closed",
+                _ => "charge.dispute.created",
             };
             report(kind, &format!("{} {}", dispute.id, dispute.status), &object);
         }

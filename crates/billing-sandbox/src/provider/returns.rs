@@ -10,6 +10,17 @@ use super::{Page, Provider};
 use crate::error::{ApiError, ApiResult};
 use crate::objects::{ChargeStatus, Metadata, ReturnKind};
 
+/// The statuses of a dispute. Those with `warning_` are of an inquiry, which takes no money.
+const DISPUTE_STATUSES: [&str; 7] = [
+    "lost",
+    "needs_response",
+    "under_review",
+    "won",
+    "warning_needs_response",
+    "warning_under_review",
+    "warning_closed",
+];
+
 /// The parameters of a refund. Names a charge or a PaymentIntent.
 pub struct NewRefund {
     pub id: String,
@@ -63,8 +74,12 @@ impl Provider {
             return Err(ApiError::not_allowed("charge_already_refunded", message));
         }
         let disputes = self.disputes.index.select(Some(&charge.id));
-        let is_open =
-            |dispute: &usize| !matches!(self.disputes.all[*dispute].status, "lost" | "won");
+        let is_open = |dispute: &usize| {
+            matches!(
+                self.disputes.all[*dispute].status,
+                "needs_response" | "under_review"
+            )
+        };
         if kept == 0 || disputes.iter().any(is_open) {
             let message = format!("Charge {} has been charged back.", charge.id);
             return Err(ApiError::not_allowed("charge_disputed", message));
@@ -102,11 +117,14 @@ impl Provider {
     /// opens one for the whole amount if there is none. As at Stripe, a bank debit that the bank
     /// takes back is a `lost` dispute.
     pub fn return_charge(&mut self, payment: &str, status: &str, amount: Option<u64>) -> ApiResult {
-        let status = ["lost", "needs_response", "under_review", "won"]
+        let status = DISPUTE_STATUSES
             .into_iter()
             .find(|known| *known == status)
             .ok_or_else(|| {
-                ApiError::malformed("status must be lost, needs_response, under_review or won.")
+                ApiError::malformed(format!(
+                    "status must be one of {}.",
+                    DISPUTE_STATUSES.join(", ")
+                ))
             })?;
         let position = self.paid_charge(payment)?;
         let charge = &mut self.charges[position];

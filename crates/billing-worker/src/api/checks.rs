@@ -28,6 +28,28 @@ pub fn check_open(invoice: &InvoiceFacts) -> Result<(), ApiError> {
     }
 }
 
+/// Fails during the hour in which nothing is charged, after an operator's undo or correction has
+/// made money due. An attempt that is open already goes on.
+pub fn check_grace_is_over(invoice: &InvoiceFacts) -> Result<(), ApiError> {
+    let journal = invoice.message().journal.as_ref();
+    let grace_ms = journal.map_or(0, |journal| journal.grace_ms);
+    let is_open = matches!(
+        invoice.status,
+        Some(InvoiceStatus::Pending | InvoiceStatus::Failed)
+    );
+    if grace_ms == 0 || !is_open || invoice.open_attempt.is_some() {
+        return Ok(());
+    }
+    let why = format!(
+        "nothing is charged yet: an operator has undone or corrected something on this invoice, and has {} more minutes to finish",
+        grace_ms.div_ceil(60_000)
+    );
+    Err(ApiError {
+        retry_in_ms: Some(grace_ms),
+        ..ApiError::new(Reason::NotDue, why)
+    })
+}
+
 /// As [`check_open`], but accepts an invoice in review whose debt is not stated yet.
 ///
 /// For example, 30 have come for an id that was cancelled before its debt was stated. That review

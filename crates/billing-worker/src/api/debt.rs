@@ -206,16 +206,30 @@ impl RunningCall {
     /// the ledger keeps the entry until the debt is stated.
     ///
     /// For example, after a transfer of 30, the first charge call for 80 takes 50.
-    pub async fn record(self, mut entry: v1::RecordEntryRequest) -> Result<InvoiceFacts, ApiError> {
+    ///
+    /// A repeat changes nothing, and is refused if an operator has struck or undone the entry.
+    pub async fn record(self, mut action: v1::RecordAction) -> Result<InvoiceFacts, ApiError> {
+        let entry = action.entry.get_or_insert_default();
         let id = InvoiceId::new(&entry.invoice_id)?;
-        if self.check_may_correct().await?.release >= release::DEBTS {
+        let release = self.check_may_correct().await?.release;
+        if release >= release::DEBTS {
             entry
                 .awaited
                 .get_or_insert_default()
                 .set_owner(v1::Owner::Api);
         }
-        let refusal = match self.client().record_entry(entry).await {
+        if action.even_if_paid && release < release::JOURNAL {
+            return Err(needs_upgrade());
+        }
+        let request = v1::ActRequest::new(v1::act_request::Action::Record(action));
+        let refusal = match self.client().act(request).await {
             Ok(_) => return self.read_existing(&id).await,
+            Err(Failure::Rejected(Rejection::InvalidArgument { field, .. }))
+                if field == "confirmed" =>
+            {
+                let why = "an operator has struck or undone the entry with this id";
+                ApiError::new(Reason::EntryRefused, why)
+            }
             Err(Failure::Rejected(
                 refusal @ (Rejection::InvalidArgument { .. } | Rejection::Overloaded { .. }),
             )) => ApiError::new(Reason::EntryRefused, refusal.to_string()),

@@ -144,6 +144,7 @@ pub struct ApiError {
     /// With [`Reason::Declined`] and [`Reason::PaymentRejected`]: the provider's code.
     pub decline_code: Option<String>,
     /// With [`Reason::Declined`]: the wait until a call asks the bank again. `None`: no call does.
+    /// With [`Reason::NotDue`] after an undo or a correction: the wait until a call charges.
     pub retry_in_ms: Option<u64>,
     /// With [`Reason::Declined`]: the decline is that of an earlier or concurrent call.
     pub replayed: bool,

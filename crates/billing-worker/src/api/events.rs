@@ -5,7 +5,7 @@
 use std::pin::pin;
 
 use billing_client::{Failure, Rejection, v1};
-use billing_core::{AuditEvent, AuditRecord, EntryKind, FencingToken, Finality};
+use billing_core::{AuditEvent, AuditRecord, EntryKind, FencingToken, Finality, Reference};
 use billing_gate::{RefusalKind, refusal_kind};
 use futures::TryStreamExt;
 use jiff::Timestamp;
@@ -36,6 +36,10 @@ pub enum EventKind {
     Review,
     Cancelled,
     Reopened,
+    DisputeOpened,
+    DisputeWon,
+    Undone,
+    EntryCorrected,
 }
 
 /// A change of an invoice.
@@ -48,7 +52,7 @@ pub struct Event {
     pub invoice_id: String,
     #[cfg_attr(feature = "program", schema(format = DateTime))]
     pub at: String,
-    /// The id of the entry, or the code of the decline.
+    /// The id of the entry or the dispute, or the code of the decline.
     pub reference: Option<String>,
 }
 
@@ -161,6 +165,12 @@ fn event(sent: &v1::AuditRecord) -> Result<Option<Event>, ApiError> {
             // The record before this one has given the event.
             EntryKind::Payment | EntryKind::Transfer => return Ok(None),
         },
+        AuditEvent::DisputeOpened { id, .. } => (EventKind::DisputeOpened, Some(id.as_str())),
+        AuditEvent::DisputeWon { id } => (EventKind::DisputeWon, Some(id.as_str())),
+        AuditEvent::Undone { entry, .. } => {
+            (EventKind::Undone, entry.as_ref().map(Reference::as_str))
+        }
+        AuditEvent::EntryCorrected { id, .. } => (EventKind::EntryCorrected, Some(id.as_str())),
         AuditEvent::Paid => (EventKind::Paid, None),
         AuditEvent::Failed => (EventKind::Failed, None),
         AuditEvent::PutInReview { .. } => (EventKind::Review, None),

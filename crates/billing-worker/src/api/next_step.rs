@@ -8,7 +8,8 @@ use billing_gate::{RefusalKind, UNKNOWN_CUSTOMER, refusal_kind};
 
 use super::charge_call::{Debt, split_mandate};
 use super::checks::{
-    check_mode, check_open_or_awaits_debt, check_same_debt, waits_for_lost_payment,
+    check_grace_is_over, check_mode, check_open_or_awaits_debt, check_same_debt,
+    waits_for_lost_payment,
 };
 use super::error::{ApiError, CallerAdvice, Reason, from_table, processing};
 
@@ -121,6 +122,7 @@ pub fn next_step(
     if invoice.awaits_debt() {
         return Ok(ChargeStep::StateDebt);
     }
+    check_grace_is_over(invoice)?;
     let Some(status) = invoice.status else {
         return step_after_attempts(invoice, progress);
     };

@@ -8,7 +8,7 @@ use billing_explain::facts::InvoiceFacts;
 use billing_gate::{Attempt, ChargeOutcome, Closed, PaymentForm, bill_of, is_customer_attempt};
 
 use super::call::{RunningCall, due_invoice};
-use super::checks::{check_open, waits_for_lost_payment};
+use super::checks::{check_grace_is_over, check_open, waits_for_lost_payment};
 use super::error::{ApiError, CallerAdvice, Reason, already_paid, from_table, processing};
 use crate::charger::end_lease;
 
@@ -60,6 +60,7 @@ impl RunningCall {
     fn check_payable(&self, invoice: &InvoiceFacts) -> Result<(), ApiError> {
         self.check_time()?;
         check_open(invoice)?;
+        check_grace_is_over(invoice)?;
         if invoice.status == Some(InvoiceStatus::Paid) {
             return Err(already_paid());
         }

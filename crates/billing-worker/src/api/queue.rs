@@ -137,7 +137,16 @@ impl Api {
         &self,
         entry: v1::RecordEntryRequest,
     ) -> Result<v1::InvoiceBalance, ApiError> {
-        self.run(CallKind::Ledger, |call| call.record(entry))
+        self.record_action(v1::RecordAction::new(entry)).await
+    }
+
+    /// As [`Api::record`], with the day that a person has typed, or for a credit note that is meant
+    /// after the payment.
+    pub async fn record_action(
+        &self,
+        action: v1::RecordAction,
+    ) -> Result<v1::InvoiceBalance, ApiError> {
+        self.run(CallKind::Ledger, |call| call.record(action))
             .await
             .map(InvoiceFacts::into_message)
     }

@@ -29,6 +29,8 @@ pub struct ProviderLists {
     returns: Vec<ProviderReturn>,
     /// In order of invoice.
     objects: Vec<OpenObject>,
+    /// The invoices of the bank debits that have failed. An operator may have taken one for paid.
+    failed_debits: BTreeSet<InvoiceId>,
 }
 
 impl ProviderLists {
@@ -68,7 +70,8 @@ impl ProviderLists {
 
         steps.begin("reading the provider's charges", None);
         let mut unnamed = BTreeSet::new();
-        gate.list_named_charges(from..until, |mut named| {
+        let mut failed_debits = BTreeSet::new();
+        let found = |mut named: NamedCharge| {
             steps.advance();
             let charge = &mut named.charge;
             charge.invoice = recorded.invoice_of(charge);
@@ -79,8 +82,12 @@ impl ProviderLists {
                 // Saves its look-up below.
                 unnamed.insert(named.charge.id);
             }
-        })
-        .await?;
+        };
+        let failed = |invoice| {
+            failed_debits.insert(invoice);
+        };
+        gate.list_charges_and_failed_debits(from..until, found, failed)
+            .await?;
 
         steps.begin("reading the provider's refunds and disputes", None);
         let disputes_from = from.saturating_sub(DISPUTE_LASTS_S);
@@ -98,6 +105,7 @@ impl ProviderLists {
             charges,
             returns,
             objects,
+            failed_debits,
         };
         books.sort();
 
@@ -146,6 +154,7 @@ impl ProviderLists {
             charges,
             returns,
             objects,
+            ..
         } = self;
         charges.sort_by(|a, b| (&a.0, a.1.created, &a.1.id).cmp(&(&b.0, b.1.created, &b.1.id)));
         charges.dedup_by(|a, b| a.1.id == b.1.id);
@@ -170,7 +179,7 @@ impl ProviderLists {
         charge.invoice = recorded.invoice_of(charge);
         // An operator may have recorded it before the period. A refund leaves that invoice paid.
         let mut returns = self.returns_of(charge).into_iter();
-        if returns.any(|returned| returned.is_final(ReturnKind::Dispute)) {
+        if returns.any(|returned| returned.kind == ReturnKind::Dispute) {
             for reference in [charge.reference().to_owned(), charge.id.to_string()] {
                 if charge.invoice.is_none() {
                     let found = pin!(client.find_invoices(&reference, ""))
@@ -183,16 +192,18 @@ impl ProviderLists {
         if charge.invoice.is_none() {
             return Ok(None);
         }
-        let returns = gate.returns_of(charge).await?;
+        let returns = gate.returns_of_named(&named).await?;
         Ok(Some((named, returns)))
     }
 
-    /// Returns the invoice of each charge and unpaid object. An invoice may come several times.
+    /// Returns the invoice of each charge, unpaid object and failed debit. An invoice may come
+    /// several times.
     pub fn invoices(&self) -> impl Iterator<Item = &InvoiceId> {
         self.charges
             .iter()
             .flat_map(|(invoice, _)| invoice)
             .chain(self.objects.iter().map(|object| &object.invoice))
+            .chain(&self.failed_debits)
     }
 
     /// Returns the charges of an invoice, the oldest first. For `None`, returns those without an

@@ -5,7 +5,7 @@
 //! because of which the invoice is in REVIEW.
 
 use billing_core::{IdempotencyKey, InvoiceId, InvoiceStatus, Money};
-use billing_explain::facts::{EntryFacts, InvoiceFacts};
+use billing_explain::facts::InvoiceFacts;
 use billing_gate::{
     ChargeState, OpenObject, PaidBy, ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
 };
@@ -48,6 +48,7 @@ pub struct ChargeWithReturns {
     pub charge: ProviderCharge,
     pub paid_by: PaidBy,
     pub returns: Vec<ProviderReturn>,
+    pub is_debit: bool,
 }
 
 impl ChargeWithReturns {
@@ -76,6 +77,19 @@ impl ChargeWithReturns {
         self.charge.state == ChargeState::Pending
     }
 
+    /// Whether a dispute or an inquiry can still take its money.
+    pub fn has_open_dispute(&self) -> bool {
+        self.charge.state == ChargeState::DisputeOpen
+            || self.returns.iter().any(ProviderReturn::is_open_dispute)
+    }
+
+    /// Returns the refund or dispute with this id.
+    pub fn returned(&self, id: &str) -> Option<&ProviderReturn> {
+        self.returns
+            .iter()
+            .find(|returned| returned.id.as_str() == id)
+    }
+
     /// Returns an amount in the charge's currency.
     pub fn money(&self, amount_minor: u64) -> Money {
         Money::new(amount_minor, self.charge.currency)
@@ -100,6 +114,8 @@ pub enum Unmatched {
     /// A part of another invoice's payment, which is compared there.
     Share,
     NotFound,
+    /// An operator has resolved it as charged, and it has failed.
+    Failed,
     /// The charge belongs to this other invoice.
     OfInvoice(InvoiceId),
 }
@@ -107,7 +123,10 @@ pub enum Unmatched {
 impl Unmatched {
     /// Whether the provider should show this payment for the invoice.
     fn is_missing(&self) -> bool {
-        matches!(self, Unmatched::NotFound | Unmatched::OfInvoice(_))
+        matches!(
+            self,
+            Unmatched::NotFound | Unmatched::Failed | Unmatched::OfInvoice(_)
+        )
     }
 }
 
@@ -150,37 +169,6 @@ impl InvoiceCase {
             .any(|known| known.charge.has_reference(reference))
     }
 
-    /// Returns the refunds and lost disputes of a charge that the ledger lacks, and has not struck.
-    pub fn unrecorded_returns<'a>(
-        &self,
-        known: &'a ChargeWithReturns,
-    ) -> impl Iterator<Item = &'a ProviderReturn> {
-        known.returns.iter().filter(|returned| {
-            let mut struck = self.ledger.struck_payments.iter();
-            returned.state == ReturnState::Final
-                && self.ledger.entry(returned.id.as_str()).is_none()
-                && !struck.any(|id| id.as_str() == returned.id.as_str())
-        })
-    }
-
-    /// Returns the ledger's entries that should be struck: the refunds of this charge that have
-    /// failed, and its disputes that the merchant has won.
-    pub fn void_returns(&self, known: &ChargeWithReturns) -> impl Iterator<Item = &EntryFacts> {
-        self.ledger.entries.iter().filter(|entry| {
-            let mut returns = known.returns.iter();
-            let is_void = match returns.find(|returned| returned.id.as_str() == entry.id.as_str()) {
-                Some(returned) => returned.state == ReturnState::Void,
-                // A charge shows no trace of a failed refund or of a won dispute.
-                None => known.kept() == known.charge.amount_minor,
-            };
-            let is_of_charge = entry
-                .payment
-                .iter()
-                .any(|id| known.charge.has_reference(id.as_str()));
-            is_void && !entry.struck && is_of_charge
-        })
-    }
-
     /// Returns the payments in the invoice's currency, each with the part that remains for this
     /// invoice. For example, a refund of 10 and a share of 50 for another invoice leave 70 of 130.
     ///
@@ -193,7 +181,7 @@ impl InvoiceCase {
         for known @ ChargeWithReturns { charge, .. } in &self.charges {
             if Some(charge.currency) == currency {
                 let moved = ledger.id_of(charge).map_or(0, |id| ledger.moved_from(id));
-                payments.push((charge.reference(), known.kept().saturating_sub(moved)));
+                payments.push((charge.reference(), self.kept(known).saturating_sub(moved)));
             }
         }
         for (id, _) in self.unmatched.iter().filter(|(_, why)| !why.is_missing()) {
@@ -207,7 +195,7 @@ impl InvoiceCase {
     pub fn has_equal_sides(&self) -> bool {
         let is_equal = |known: &ChargeWithReturns| {
             let id = self.ledger.id_of(&known.charge);
-            known.kept() == id.map_or(0, |id| self.ledger.kept_of(id))
+            self.kept(known) == id.map_or(0, |id| self.ledger.kept_of(id))
         };
         self.charges.iter().all(is_equal) && !self.unmatched.iter().any(|(_, why)| why.is_missing())
     }
@@ -241,10 +229,10 @@ impl InvoiceCase {
             .into_iter()
             .fold(0, |sum, (_, kept)| kept.saturating_add(sum));
         let mut excess = paid.saturating_sub(self.ledger.owed());
-        if let Some(balance) = &self.ledger.balance
+        if self.ledger.balance.is_some()
             && (self.has_equal_sides() || self.ledger.entries.iter().any(|entry| entry.doubtful))
         {
-            excess = excess.min(balance.to_refund);
+            excess = excess.min(self.ledger.overpaid());
         }
         self.ledger.money(excess)
     }
@@ -254,9 +242,44 @@ impl InvoiceCase {
     pub fn advise(&self, finding: Finding, step: OperatorStep) -> Finding {
         let mut finding = finding.advise(step);
         if finding.next_step == self.ledger.advice() {
-            finding.advice = Some(billing_explain::advice_for(&self.ledger));
+            let mut advice = billing_explain::advice_for(&self.ledger);
+            if self.advises_refund_of_unknown_debit() {
+                advice += "; it is a bank debit, which the bank can return even after a refund";
+            }
+            finding.advice = Some(advice);
         }
         finding
+    }
+
+    /// Whether the ledger names a payment to refund without knowing that it is a bank debit, as it
+    /// does for the payments of an earlier version.
+    fn advises_refund_of_unknown_debit(&self) -> bool {
+        let ledger = &self.ledger;
+        let Some(step) = ledger
+            .named_step
+            .as_ref()
+            .filter(|_| ledger.advises_refund())
+        else {
+            return false;
+        };
+        self.charges.iter().any(|known| {
+            known.charge.has_reference(step.entry_id()) && self.is_unknown_debit(known)
+        })
+    }
+
+    /// Whether the charge is a bank debit, and the ledger has not heard that.
+    pub fn is_unknown_debit(&self, known: &ChargeWithReturns) -> bool {
+        let entry = self.ledger.entry_of(&known.charge);
+        known.is_debit && !entry.is_some_and(|entry| entry.is_debit)
+    }
+
+    /// Returns the ids of the payments that an operator has resolved as charged, and that have
+    /// failed.
+    pub fn failed_payments(&self) -> impl Iterator<Item = &str> {
+        self.unmatched
+            .iter()
+            .filter(|(_, why)| matches!(why, Unmatched::Failed))
+            .map(|(id, _)| id.as_str())
     }
 
     /// Returns a finding about this invoice, without a next step. It keeps the first
@@ -285,7 +308,9 @@ impl Payment {
         let (state, paid) = match why {
             Unmatched::Share => return None,
             Unmatched::Elsewhere(how) => (PaymentState::Elsewhere, Some(how.clone())),
-            Unmatched::NotFound | Unmatched::OfInvoice(_) => (PaymentState::Missing, None),
+            Unmatched::NotFound | Unmatched::Failed | Unmatched::OfInvoice(_) => {
+                (PaymentState::Missing, None)
+            }
         };
         Some(Payment {
             paid,

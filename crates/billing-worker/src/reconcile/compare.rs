@@ -1,8 +1,9 @@
 //! Joins the provider's charges with the ledger's invoices. Both sides change meanwhile, so it
 //! reads both again before it reports a difference.
 
-use std::cell::{Cell, OnceCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
@@ -10,7 +11,7 @@ use billing_client::{Client, Failure, Rejection};
 use billing_core::{InvoiceId, InvoiceStatus, ProviderAccount, Reference, rule};
 use billing_env::MonoTime;
 use billing_explain::facts::InvoiceFacts;
-use billing_gate::{Gate, NamedCharge, OpenObject, ReturnKind};
+use billing_gate::{Gate, NamedCharge, OpenObject, ProviderCharge, ReturnKind};
 use billing_source::{RowState, Source};
 use futures::{StreamExt, TryStreamExt, stream};
 
@@ -40,7 +41,7 @@ const STRIPE_PROFILES: [&str; 2] = ["stripe", "stripe-charges"];
 #[derive(Debug, PartialEq, Eq, clap::Args)]
 #[non_exhaustive]
 pub struct CompareOptions {
-    /// Record the payments, refunds and lost disputes that the ledger lacks, and cancel the unpaid
+    /// Record the payments, refunds and disputes that the ledger lacks, and cancel the unpaid
     /// objects that it no longer needs. Moves no money.
     #[arg(long)]
     pub fix: bool,
@@ -74,7 +75,7 @@ impl Default for CompareOptions {
 
 /// Compares the provider with the ledger, and repairs the ledger with `--fix`. Passes each result
 /// to `compared`: first those of the charges without an invoice, then those of the invoices in
-/// order of id.
+/// order of id, and last those of the invoices that only another invoice's struck payment leads to.
 ///
 /// After a restore, `--fix` also submits the rows that have failed since the backup. Fails if the
 /// ledger has charged only through other accounts, unless `--allow-idle-account` is set.
@@ -134,6 +135,7 @@ pub async fn compare(
         listed_at: client.env().clock.monotonic(),
         account_used: Cell::new(false),
         other_account: OnceCell::new(),
+        new_holders: RefCell::default(),
     };
     for charge in comparison.listed_for(None) {
         let case = InvoiceCase {
@@ -142,12 +144,19 @@ pub async fn compare(
         };
         compared(comparison.describe(&case)?)?;
     }
-    let mut results = stream::iter(invoices)
+    let mut results = stream::iter(&invoices)
         .map(|id| comparison.compare_invoice(id))
         .buffered(CONCURRENCY);
     while let Some(result) = results.try_next().await? {
         steps.advance();
         if let Some(result) = result {
+            compared(result)?;
+        }
+    }
+    for id in comparison.new_holders.take() {
+        if !invoices.contains(&id)
+            && let Some(result) = comparison.compare_invoice(&id).await?
+        {
             compared(result)?;
         }
     }
@@ -188,6 +197,8 @@ struct Comparison<'a> {
     account_used: Cell<bool>,
     /// The first other account for which a payment was left out.
     other_account: OnceCell<String>,
+    /// The invoices on which an operator has recorded a payment that names another invoice.
+    new_holders: RefCell<BTreeSet<InvoiceId>>,
 }
 
 impl Comparison<'_> {
@@ -197,6 +208,7 @@ impl Comparison<'_> {
             charge: named.charge.clone(),
             paid_by: named.paid_by.clone(),
             returns: self.books.returns_of(named),
+            is_debit: named.is_debit,
         })
     }
 
@@ -364,6 +376,7 @@ impl Comparison<'_> {
                 && ledger.attempts == before.attempts
                 && ledger.balance == before.balance
                 && ledger.entries == before.entries
+                && journal_version(&ledger) == journal_version(before)
                 && ledger.recorded_object() == before.recorded_object()
             {
                 return Ok(case);
@@ -375,14 +388,45 @@ impl Comparison<'_> {
     /// Reads the refunds and disputes of a charge from the provider.
     async fn with_returns(&self, mut named: NamedCharge) -> anyhow::Result<ChargeWithReturns> {
         named.choose_invoice(self.client).await?;
-        let charge = named.charge;
-        let paid_by = named.paid_by;
-        let returns = self.gate.returns_of(&charge).await?;
         Ok(ChargeWithReturns {
-            charge,
-            paid_by,
-            returns,
+            returns: self.gate.returns_of_named(&named).await?,
+            is_debit: named.is_debit,
+            charge: named.charge,
+            paid_by: named.paid_by,
         })
+    }
+
+    /// Removes the charges that an operator has struck here and recorded on another invoice. They
+    /// are compared there.
+    async fn remove_moved(
+        &self,
+        ledger: &InvoiceFacts,
+        charges: &mut Vec<ChargeWithReturns>,
+    ) -> anyhow::Result<()> {
+        for known in std::mem::take(charges) {
+            if ledger.has_disowned(&known.charge)
+                && let Some(holder) = self.holder_of(&known.charge).await?
+            {
+                self.new_holders.borrow_mut().insert(holder);
+            } else {
+                charges.push(known);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns an invoice that counts the charge as a payment.
+    async fn holder_of(&self, charge: &ProviderCharge) -> anyhow::Result<Option<InvoiceId>> {
+        for reference in [charge.reference(), charge.id.as_str()] {
+            let mut invoices = pin!(self.client.find_invoices(reference, ""));
+            while let Some(found) = invoices.try_next().await? {
+                let found = InvoiceFacts::from(found);
+                if found.counts(charge) {
+                    return Ok(found.id);
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// Reads the invoice. Returns the default for an id that the ledger does not know or accept.
@@ -408,6 +452,7 @@ impl Comparison<'_> {
         mut charges: Vec<ChargeWithReturns>,
         objects: Vec<OpenObject>,
     ) -> anyhow::Result<InvoiceCase> {
+        self.remove_moved(&ledger, &mut charges).await?;
         let is_unknown = ledger.bill.is_none();
         let has_source = ledger.source.is_some();
         let mut payer_ids = self.gate.payer_ids(ledger.message());
@@ -450,12 +495,20 @@ impl Comparison<'_> {
                 // The audit log names a split payment under each invoice that has a share.
                 let is_split_here = charge.invoice.is_none() && ledger.moved_from(reference) > 0;
                 match invoice_of((self.client, self.gate), &mut charge, self.recorded).await? {
-                    Some(other) if other != *id && !is_split_here => Unmatched::OfInvoice(other),
+                    Some(other)
+                        if other != *id
+                            && !is_split_here
+                            && !self.read_invoice(&other).await?.has_disowned(&charge) =>
+                    {
+                        Unmatched::OfInvoice(other)
+                    }
                     Some(_) | None => {
                         charges.push(self.with_returns(charge).await?);
                         continue;
                     }
                 }
+            } else if ledger.is_unconfirmed(reference) && self.gate.has_failed(reference).await? {
+                Unmatched::Failed
             } else {
                 Unmatched::NotFound
             };
@@ -613,4 +666,8 @@ impl Comparison<'_> {
             ..Compared::default()
         })
     }
+}
+
+fn journal_version(ledger: &InvoiceFacts) -> Option<u32> {
+    Some(ledger.message().journal.as_ref()?.version)
 }

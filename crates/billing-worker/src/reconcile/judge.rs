@@ -10,7 +10,7 @@ mod repairs;
 mod tests;
 
 use billing_client::v1;
-use billing_core::release::{BALANCES, DEBTS};
+use billing_core::release::{BALANCES, DEBTS, JOURNAL};
 use billing_core::{InvoiceId, InvoiceStatus, ObjectId, Reference};
 use billing_gate::{ChargeState, ReturnKind};
 
@@ -42,6 +42,11 @@ impl InvoiceJudge {
         self.ledger.release >= DEBTS
     }
 
+    /// Whether the ledger takes news about a payment. False until every node is upgraded.
+    pub fn has_journals(&self) -> bool {
+        self.ledger.release >= JOURNAL
+    }
+
     /// Whether the cluster's release can read this id. Older nodes refuse an id such as `RE 17`,
     /// which a shop may have put into its metadata.
     pub fn accepts_id(&self, id: &InvoiceId) -> bool {
@@ -62,6 +67,9 @@ impl InvoiceJudge {
         for known in &case.charges {
             about_sums.extend(returns_differ(case, known));
             about_sums.extend(payment_differs(case, known, is_paid_twice));
+        }
+        if about_sums.is_empty() {
+            about_sums.extend(paid_by_nothing(case).or_else(|| open_question(case)));
         }
         let advise = |finding| case.advise(finding, self.step_about_sums(case));
         missing_payments(case)
@@ -98,18 +106,24 @@ impl InvoiceJudge {
                 .any(|known| !known.is_pending() && known.kept() > 0)
     }
 
-    /// Whether to report an invoice of an earlier period: it has an unrecorded payment, an open
-    /// dispute, a repair or a notice. A payment can succeed or go back after its period was
+    /// Whether to report an invoice of an earlier period: it has an unrecorded payment, a payment
+    /// that counts although it is running or has gone back, an open dispute, a repair or a notice. A payment can succeed or go back after its period was
     /// compared.
     pub fn needs_attention(&self, case: &InvoiceCase) -> bool {
         let concerns_us =
             |known: &&ChargeWithReturns| case.ledger.bill.is_some() || self.is_ours(known);
         let lacks_outcome = |known: &ChargeWithReturns| match known.charge.state {
             ChargeState::Succeeded => !case.ledger.counts(&known.charge),
-            ChargeState::DisputeOpen => true,
-            ChargeState::Pending | ChargeState::Refunded | ChargeState::Disputed => false,
+            ChargeState::Pending => case.ledger.counts(&known.charge),
+            ChargeState::DisputeOpen | ChargeState::Refunded | ChargeState::Disputed => false,
         };
-        case.charges.iter().filter(concerns_us).any(lacks_outcome)
+        let is_unsettled = |known: &ChargeWithReturns| {
+            lacks_outcome(known)
+                || case.is_disputed(known)
+                || case.miscounted_returns(known).next().is_some()
+        };
+        case.charges.iter().filter(concerns_us).any(is_unsettled)
+            || paid_by_nothing(case).is_some()
             || !self.repairs(case).is_empty()
             || self.notice(case).is_some()
     }
@@ -134,7 +148,7 @@ impl InvoiceJudge {
     /// has gone back, or pays another invoice.
     fn step_about_sums(&self, case: &InvoiceCase) -> OperatorStep {
         let ledger = &case.ledger;
-        if !self.payments_to_record(case).is_empty() {
+        if !self.payments_to_record(case).is_empty() || case.failed_payments().next().is_some() {
             return OperatorStep::Fix;
         }
         if let Some(entry) = case
@@ -142,16 +156,15 @@ impl InvoiceJudge {
             .iter()
             .find_map(|known| case.void_returns(known).next())
         {
-            let entry_id = entry.id.to_string();
+            let entry_id = entry.entry_id.clone();
             return OperatorStep::Strike { entry_id };
         }
         if self.would_charge_again(case) {
             // `--fix` cannot record our payment: the lost log has changed the customer.
             return OperatorStep::RepeatCorrection;
         }
-        let is_undecided = |known: &ChargeWithReturns| {
-            known.is_pending() || known.charge.state == ChargeState::DisputeOpen
-        };
+        let is_undecided =
+            |known: &ChargeWithReturns| known.is_pending() || case.is_disputed(known);
         if case.charges.iter().any(is_undecided) {
             return OperatorStep::Wait;
         }
@@ -251,10 +264,14 @@ fn missing_payments(case: &InvoiceCase) -> impl Iterator<Item = Finding> {
         let why = match unmatched {
             Unmatched::Elsewhere(_) | Unmatched::Share => return None,
             Unmatched::NotFound => "the provider has no such successful charge".to_owned(),
+            Unmatched::Failed => "this payment has failed".to_owned(),
             Unmatched::OfInvoice(other) => format!("this charge pays {other}"),
         };
         let detail = format!("{}, but {why}", case.ledger.status_name());
         let finding = case.finding(FindingKind::Missing, &[reference], detail);
+        if matches!(unmatched, Unmatched::Failed) {
+            return Some(finding.advise(OperatorStep::Fix));
+        }
         let entry_id = reference.clone();
         let mut finding = finding.advise(OperatorStep::Strike { entry_id });
         if let Unmatched::OfInvoice(other) = unmatched {
@@ -274,6 +291,59 @@ fn paid_twice(case: &InvoiceCase) -> Option<Finding> {
         case.finding(FindingKind::Twice, &payments, detail)
             .about(excess),
     )
+}
+
+/// Returns a finding if the invoice is PAID although the merchant holds nothing, because a bank has
+/// taken back what a refund had left. An earlier version may have settled an invoice so.
+///
+/// For example, 80 were paid twice, one payment was refunded, and the other was then lost in a
+/// dispute. That is no finding once an operator has said that the refund was a gift.
+fn paid_by_nothing(case: &InvoiceCase) -> Option<Finding> {
+    let ledger = &case.ledger;
+    let dates = |kind| {
+        case.charges
+            .iter()
+            .flat_map(|known| &known.returns)
+            .filter(move |returned| returned.is_final(kind))
+            .map(|returned| returned.created)
+    };
+    let was_lost_later = dates(ReturnKind::Refund).min()? < dates(ReturnKind::Dispute).max()?;
+    let is_answered = ledger
+        .message()
+        .journal
+        .iter()
+        .flat_map(|journal| &journal.undoable)
+        .any(|action| action.kind() == v1::ActionKind::Answer);
+    let is_paid = ledger.status == Some(InvoiceStatus::Paid);
+    if !is_paid || !was_lost_later || is_answered || !case.kept_payments().is_empty() {
+        return None;
+    }
+    let payments: Vec<_> = case
+        .charges
+        .iter()
+        .map(|known| known.charge.reference())
+        .collect();
+    let detail = "PAID, but refunds and disputes have taken all of its money back".to_owned();
+    Some(case.finding(FindingKind::Returned, &payments, detail))
+}
+
+/// Returns a finding if the ledger cannot tell what is due without an operator, even if no money is
+/// left to compare.
+fn open_question(case: &InvoiceCase) -> Option<Finding> {
+    let step = case.ledger.named_step.as_ref()?;
+    let (kind, why) = match step.kind {
+        v1::NextStepKind::ExplainRefund => (
+            FindingKind::Returned,
+            "it is not clear what a refund was for",
+        ),
+        v1::NextStepKind::AcceptNewRules => {
+            (FindingKind::OtherAmount, "an upgrade has changed its sums")
+        }
+        _ => return None,
+    };
+    let entries: Vec<_> = step.entry.iter().map(Reference::as_str).collect();
+    let detail = format!("{}, because {why}", case.ledger.status_name());
+    Some(case.finding(kind, &entries, detail))
 }
 
 /// Returns the first difference about the refunds and disputes of a recorded payment.
@@ -298,8 +368,22 @@ fn returns_differ(case: &InvoiceCase, known: &ChargeWithReturns) -> Option<Findi
     if lost.minor > 0 {
         return Some(finding(format!("the bank took {lost} back")).about(lost));
     }
-    if charge.state == ChargeState::DisputeOpen {
+    if let Some(dispute) = case.unheard_disputes(known).next() {
+        let why = format!("a dispute is open, and the ledger lacks it: {}", dispute.id);
+        return Some(finding(why));
+    }
+    if known.has_open_dispute() {
         return Some(finding("a dispute is open".to_owned()));
+    }
+    if let Some(open) = case.ledger.open_disputes_of(charge).next() {
+        return Some(finding(format!("the dispute {} has ended", open.entry_id)));
+    }
+    if let Some(returned) = case.miscounted_returns(known).next() {
+        let sum = known.money(returned.amount_minor);
+        let id = &returned.id;
+        let why =
+            format!("{sum} went back with {id}, which was struck or typed with another amount");
+        return Some(finding(why).about(sum));
     }
     // A refund of 5 out of 80 changes nothing for a paid invoice, but it can end a REVIEW.
     if refunded.minor > 0
@@ -308,7 +392,10 @@ fn returns_differ(case: &InvoiceCase, known: &ChargeWithReturns) -> Option<Findi
         return Some(finding(format!("the ledger lacks a refund of {refunded}")).about(refunded));
     }
     let void = case.void_returns(known).next()?;
-    Some(finding(format!("no money went back with {}", void.id)))
+    Some(finding(format!(
+        "no money went back with {}",
+        void.entry_id
+    )))
 }
 
 /// Returns the first difference about the payment itself.
@@ -320,7 +407,7 @@ fn payment_differs(
     let charge = &known.charge;
     let ledger = &case.ledger;
     let is_recorded = ledger.counts(charge);
-    let is_kept = known.kept() > 0;
+    let is_kept = case.kept(known) > 0;
     let finding = |kind, why: &str| {
         let detail = format!("charged {}, but {why}", known.money(charge.amount_minor));
         case.finding(kind, &[charge.reference()], detail)
@@ -336,6 +423,10 @@ fn payment_differs(
             .then(|| finding(FindingKind::Unknown, "the ledger has no invoice for it"));
     };
     if is_kept && charge.currency != bill.currency {
+        // An operator has confirmed that it pays the invoice.
+        if is_recorded && ledger.has_journal() && ledger.status == Some(InvoiceStatus::Paid) {
+            return None;
+        }
         let why = format!("the invoice is in {}", bill.currency);
         return Some(finding(FindingKind::OtherAmount, &why).about(known.money(known.kept())));
     }

@@ -1,8 +1,7 @@
 //! Answers the questions that a comparison with the provider has about an invoice in the ledger.
 //! Each answer follows from its [`InvoiceFacts`] alone.
 
-use billing_client::v1::EntryKind;
-use billing_client::v1::NextStepKind;
+use billing_client::v1::{self, EntryKind, NextStepKind, VoidReason};
 use billing_core::{Currency, InvoiceStatus, Money, ObjectId, Reference};
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::ProviderCharge;
@@ -34,7 +33,7 @@ pub trait ComparedInvoice {
     /// Whether a worker may charge the invoice, now or once its debt is stated.
     fn may_be_charged(&self) -> bool;
 
-    /// Whether the ledger asks an operator for a refund.
+    /// Whether the ledger asks an operator for a refund, or offers one.
     fn advises_refund(&self) -> bool;
 
     /// Returns what the ledger asks an operator to do. `None`: the invoice needs no decision, or
@@ -74,6 +73,31 @@ pub trait ComparedInvoice {
 
     /// Whether the entry is a transfer: a payment that was recorded by hand.
     fn is_transfer(&self, id: &str) -> bool;
+
+    /// Whether the cluster keeps journals, and so takes open disputes, wins and failures.
+    fn has_journal(&self) -> bool;
+
+    /// Returns the entry with this id as the node has sent it, even a struck one.
+    fn sent_entry(&self, id: &str) -> Option<&v1::Entry>;
+
+    /// Returns the entry of the charge, even a struck one.
+    fn entry_of(&self, charge: &ProviderCharge) -> Option<&v1::Entry>;
+
+    /// Returns the refunds and lost disputes that the ledger has for the charge, even void ones.
+    fn returns_of(&self, charge: &ProviderCharge) -> impl Iterator<Item = &v1::Entry>;
+
+    /// Returns the disputes of the charge that the ledger shows as open.
+    fn open_disputes_of(&self, charge: &ProviderCharge) -> impl Iterator<Item = &v1::OpenDispute>;
+
+    /// Whether an operator has said that the charge does not belong to this invoice.
+    fn has_disowned(&self, charge: &ProviderCharge) -> bool;
+
+    /// Whether this payment counts only because an operator has resolved it as charged.
+    fn is_unconfirmed(&self, payment: &str) -> bool;
+
+    /// Returns what the customer has paid too much by the ledger, even if an open dispute holds the
+    /// refund back.
+    fn overpaid(&self) -> u64;
 }
 
 impl ComparedInvoice for InvoiceFacts {
@@ -107,7 +131,7 @@ impl ComparedInvoice for InvoiceFacts {
     }
 
     fn advises_refund(&self) -> bool {
-        self.names_step(NextStepKind::Refund)
+        self.names_step(NextStepKind::Refund) || self.names_step(NextStepKind::KeepOrRefund)
     }
 
     fn advice(&self) -> Option<OperatorStep> {
@@ -178,6 +202,54 @@ impl ComparedInvoice for InvoiceFacts {
         self.entry(id)
             .is_some_and(|entry| entry.kind == EntryKind::Transfer)
     }
+
+    fn has_journal(&self) -> bool {
+        self.message().journal.is_some()
+    }
+
+    fn sent_entry(&self, id: &str) -> Option<&v1::Entry> {
+        sent_entries(self).find(|entry| entry.entry_id == id)
+    }
+
+    fn entry_of(&self, charge: &ProviderCharge) -> Option<&v1::Entry> {
+        sent_entries(self)
+            .filter(|entry| charge.has_reference(&entry.entry_id))
+            .min_by_key(|entry| entry.struck)
+    }
+
+    fn returns_of(&self, charge: &ProviderCharge) -> impl Iterator<Item = &v1::Entry> {
+        sent_entries(self).filter(|entry| charge.has_reference(&entry.payment_id))
+    }
+
+    fn open_disputes_of(&self, charge: &ProviderCharge) -> impl Iterator<Item = &v1::OpenDispute> {
+        let journal = self.message().journal.iter();
+        journal
+            .flat_map(|journal| &journal.open_disputes)
+            .filter(|open| charge.has_reference(&open.payment_id))
+    }
+
+    fn has_disowned(&self, charge: &ProviderCharge) -> bool {
+        self.entry_of(charge).is_some_and(|entry| {
+            matches!(entry.void_reason(), VoidReason::Struck | VoidReason::Undone)
+        })
+    }
+
+    fn is_unconfirmed(&self, payment: &str) -> bool {
+        self.sent_entry(payment)
+            .is_some_and(|entry| entry.kind() == EntryKind::Payment && entry.is_typed)
+    }
+
+    fn overpaid(&self) -> u64 {
+        match &self.named_step {
+            Some(step) if step.kind == NextStepKind::AwaitDispute => step.amount,
+            _ => self.sums().to_refund,
+        }
+    }
+}
+
+fn sent_entries(facts: &InvoiceFacts) -> impl Iterator<Item = &v1::Entry> {
+    let balance = facts.message().balance.iter();
+    balance.flat_map(|balance| &balance.entries)
 }
 
 /// 0 if the invoice was never submitted.

@@ -11,6 +11,7 @@ mod next_step;
 mod period;
 mod repair;
 pub(crate) mod report;
+mod returns;
 mod rows;
 mod steps;
 

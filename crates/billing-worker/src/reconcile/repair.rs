@@ -75,6 +75,12 @@ impl Repairer<'_> {
         let client = self.client;
         let done = match action {
             RepairAction::Record(known) => self.record(known).await,
+            RepairAction::RecordFailures => self
+                .gate
+                .record_failures(client, invoice, self.case.ledger.message())
+                .await
+                .map(drop)
+                .map_err(Into::into),
             RepairAction::CloseObject => self.close_object().await,
             RepairAction::CancelStray(id) => self
                 .gate
@@ -115,7 +121,10 @@ impl Repairer<'_> {
             return Ok(());
         }
         let ledger = &self.case.ledger;
-        if ledger.bill.is_none() && !self.case.is_of_open_attempt(charge) {
+        if ledger.bill.is_none()
+            && !self.case.is_of_open_attempt(charge)
+            && !ledger.has_struck(charge)
+        {
             // After a payment of ours, the row is submitted only later. The ledger then takes an
             // uncovered rest for a lost transfer or credit note (a gap), and does not charge it.
             let was_charged = self
@@ -131,6 +140,13 @@ impl Repairer<'_> {
         let client = self.client;
         gate.record_charge(client, self.id, charge, &known.returns)
             .await?;
+        if self.judge.has_journals() && self.case.is_unknown_debit(known) {
+            let entry = ledger.entry_of(charge);
+            let id = entry.map_or(charge.reference(), |entry| &entry.entry_id);
+            let news = v1::PaymentNews::IsDebit;
+            let report = v1::ReportOnPaymentRequest::new(self.id.as_str(), id, news);
+            client.report_on_payment(report).await?;
+        }
         Ok(())
     }
 

@@ -174,8 +174,13 @@ fn finding(RowPlan { ledger, row, step }: &RowPlan, gate: &Gate) -> Option<Findi
         RowQuestion::PaidRowGone(_) => (RowLost, OperatorStep::RestoreRow),
         RowQuestion::RowGone => (RowLost, OperatorStep::CancelInvoice),
         RowQuestion::ClosedWithoutPayment(_) => (NotBooked, OperatorStep::BookPayment),
+        RowQuestion::VoidWithoutPayment(_) if invoice?.has_open_dispute() => {
+            (NotBooked, OperatorStep::Wait)
+        }
         RowQuestion::VoidWithoutPayment(_) => (NotBooked, OperatorStep::CheckVoidRow),
-        RowQuestion::LossNotInRow => (BookedOnly, OperatorStep::ReopenRow),
+        RowQuestion::LossNotInRow | RowQuestion::CorrectionNotInRow(_) => {
+            (BookedOnly, OperatorStep::ReopenRow)
+        }
         RowQuestion::Rehearsal if has_booked_payment(row) => (BookedOnly, OperatorStep::ReopenRow),
         RowQuestion::LedgerLacksPayment if is_ours => (BookedOnly, OperatorStep::Fix),
         RowQuestion::Overpaid { .. } | RowQuestion::PaymentLost(_) => {

@@ -51,6 +51,15 @@ impl InLedger {
         if invoice.is_some_and(|invoice| invoice.charge_references.is_empty()) {
             facts.payments.clear();
         }
+        // The ledger does not list a debit that has failed as struck, because its object may still
+        // succeed. The database must lose its booking all the same.
+        for entry in facts.entries.iter().filter(|entry| entry.is_receipt()) {
+            let is_listed =
+                facts.has_payment(entry.id.as_str()) || facts.has_struck_payment(entry.id.as_str());
+            if entry.struck && !is_listed {
+                facts.struck_payments.push(entry.id.clone());
+            }
+        }
         let due_s = bill.due_at.0.cast_signed() / 1_000;
         InLedger::Stated(Box::new(StatedInvoice {
             debt: Debt::from(&bill),
@@ -128,6 +137,12 @@ impl StatedInvoice {
         self.facts
             .receipts()
             .any(|payment| self.taken_from(payment, EntryKind::Dispute) > 0)
+    }
+
+    /// Whether a bank has yet to decide a dispute of one of its payments.
+    pub fn has_open_dispute(&self) -> bool {
+        let mut journal = self.facts.message().journal.iter();
+        journal.any(|journal| !journal.open_disputes.is_empty())
     }
 
     /// Whether a bank has taken money back, or an operator has struck a payment.

@@ -101,6 +101,14 @@ pub struct CreditRequest {
     /// That of the invoice.
     #[schema(pattern = "^[A-Za-z]{3}$", example = "EUR")]
     pub currency: String,
+    /// The day of the transfer or credit note. It stays that day in every time zone. Without it:
+    /// now.
+    #[schema(format = Date, example = "2026-12-01")]
+    pub date: Option<String>,
+    /// For a credit note: it may exceed what is due. The invoice is then in `review` until you have
+    /// refunded `to_refund_minor`.
+    #[serde(default)]
+    pub even_if_paid: bool,
 }
 
 /// A transfer is money that came another way. With a credit note you ask for less.
@@ -152,6 +160,22 @@ pub struct Invoice {
     #[schema(format = DateTime)]
     next_attempt_at: Option<String>,
     balance: Balance,
+    /// The disputes and inquiries that a bank has not decided yet. Refund nothing while there is
+    /// one. A won dispute leaves this list, and a lost one becomes an entry.
+    open_disputes: Vec<OpenDispute>,
+}
+
+/// A dispute that the bank has not decided yet.
+#[derive(Serialize, ToSchema)]
+pub struct OpenDispute {
+    /// Stripe's id of the dispute.
+    id: String,
+    /// The id of the disputed payment's entry.
+    payment: String,
+    /// In the minor unit of the payment's currency.
+    amount_minor: i64,
+    #[schema(format = DateTime)]
+    opened_at: String,
 }
 
 /// The sums of an invoice, in minor units.
@@ -164,7 +188,7 @@ pub struct Balance {
     refunded_minor: i64,
     /// What remains to be charged.
     due_minor: i64,
-    /// What the customer has paid too much.
+    /// What the customer has paid too much. 0 while a dispute is open.
     to_refund_minor: i64,
     /// The transfers and credit notes that a restore has lost. It is never charged.
     gap_minor: i64,
@@ -210,6 +234,7 @@ impl Invoice {
         let decline = state.order.and_then(|mut order| order.declines.pop());
         let entries = sums.entries.iter().filter(|entry| !entry.struck);
         let invoice = read.invoice.unwrap_or_default();
+        let disputes = state.journal.unwrap_or_default().open_disputes;
         Invoice {
             invoice_id: invoice.invoice_id,
             status,
@@ -238,6 +263,19 @@ impl Invoice {
                 gap_minor: sums.gap_minor,
                 entries: entries.map(Entry::new).collect(),
             },
+            open_disputes: disputes.into_iter().map(OpenDispute::new).collect(),
+        }
+    }
+}
+
+impl OpenDispute {
+    fn new(dispute: v1::OpenDispute) -> OpenDispute {
+        let opened_s = dispute.opened_at.unwrap_or_default().seconds.unsigned_abs();
+        OpenDispute {
+            id: dispute.entry_id,
+            payment: dispute.payment_id,
+            amount_minor: dispute.amount_minor,
+            opened_at: time(opened_s.saturating_mul(1_000)),
         }
     }
 }

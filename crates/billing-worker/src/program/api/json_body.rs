@@ -3,7 +3,7 @@
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_path_to_error::Segment;
 
-use super::problem::{MINOR_UNITS, Problem};
+use super::problem::{DAY, MINOR_UNITS, Problem};
 
 /// Names that callers try, each with the field that they mean.
 const MISTAKEN_NAMES: [(&str, &str); 2] = [("customer_id", "customer"), ("amount", "amount_minor")];
@@ -87,6 +87,8 @@ fn expectation(field: &str) -> Option<&'static str> {
         "metadata" => r#"an object whose values are strings, such as {"order": "7"}"#,
         "retries" => r#""schedule" or "caller""#,
         "kind" => r#""transfer" or "credit_note""#,
+        "date" => DAY,
+        "even_if_paid" => "true or false",
         "after_attempt" => "a whole number: the invoice's newest attempt, such as 1",
         "replaces_revision" => "a whole number: the invoice's present revision, such as 1",
         _ => return None,

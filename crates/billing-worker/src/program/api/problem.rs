@@ -15,6 +15,8 @@ use crate::api::{ApiError, CallerAdvice, Reason, time};
 
 /// What an amount must be, in every body.
 pub const MINOR_UNITS: &str = "a whole number of minor units, such as 4900 for 49.00 EUR";
+/// What a date must be.
+pub const DAY: &str = r#"a string with a day, such as "2026-12-01""#;
 
 /// Why a call has not succeeded. Programs decide by `status`, `code` and `next_step`.
 #[derive(Serialize, ToSchema)]
@@ -39,6 +41,7 @@ pub struct Problem {
     #[schema(nullable = false)]
     pub replayed: Option<bool>,
     /// With `declined`: from then on, a call with this method asks the bank again. Absent: never.
+    /// With `invoice_not_due` after an operator's undo or correction: from then on, a call charges.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, format = DateTime)]
     pub retry_at: Option<String>,

@@ -10,9 +10,11 @@ use axum::response::Response;
 use axum::routing::get;
 use billing_client::v1;
 use billing_core::{
-    AmountMinor, AttemptNumber, Currency, CustomerId, InvoiceId, MethodId, OutOfBounds, Reference,
+    AmountMinor, AttemptNumber, Currency, CustomerId, Day, InvoiceId, MethodId, OutOfBounds,
+    Reference,
 };
 use billing_env::VERSION;
+use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{self, Content, InfoBuilder, OpenApi, Ref, ResponseBuilder};
@@ -24,12 +26,14 @@ use super::bodies::{
 };
 use super::guard::{GuardedRouter, RouteRole};
 use super::json_body::parse_json;
-use super::problem::Problem;
+use super::problem::{DAY, Problem};
 use super::request_body::read_body;
 use crate::api::{Api, ApiError, ChargeCall, Debt, Events, Mandate};
 
 const EVENTS_DEFAULT: usize = 100;
 const EVENTS_MAX: usize = 1_000;
+/// A day begins up to 14 hours earlier in the caller's time zone than in UTC.
+const ZONE_AHEAD_MS_MAX: u64 = 14 * 3_600_000;
 
 type Id<T = String> = Result<Path<T>, PathRejection>;
 
@@ -276,16 +280,31 @@ async fn cancel(
     Ok(json(status_of(&invoice), &invoice))
 }
 
+/// Returns when a day such as `2026-12-01` begins in UTC. Refuses a day that has begun nowhere yet.
+fn start_of(day: &str, now_ms: u64) -> Result<Timestamp, Problem> {
+    let invalid =
+        |what| Problem::invalid(format!("date must be {what}")).with_param(Some("date".into()));
+    let start: Timestamp = Day::new(day)
+        .ok()
+        .and_then(|day| format!("{day}T00:00:00Z").parse().ok())
+        .ok_or_else(|| invalid(DAY))?;
+    if start.as_millisecond().unsigned_abs() > now_ms + ZONE_AHEAD_MS_MAX {
+        return Err(invalid("today or an earlier day"));
+    }
+    Ok(start)
+}
+
 /// Records a transfer or a credit note.
 ///
-/// Needs the role `accounting`. A repeat with the same id and contents changes nothing.
+/// Needs the role `accounting`. A repeat with the same id and contents changes nothing, even after
+/// an operator has corrected the entry.
 #[utoipa::path(put, path = "/v1/invoices/{id}/credits/{credit}", request_body = CreditRequest, params(
     InvoicePath,
     ("credit" = String, Path, description = "Your id of the transfer or credit note.", min_length = 1, max_length = 128, example = "tr-1"),
 ), responses(
     (status = 200, description = "It is recorded. For an unknown id it waits, with the status `awaiting_debt`.", body = Invoice),
     (status = 404, description = "No invoice has this id, and the upgrade of the cluster is not finished.", body = Problem, content_type = "application/problem+json"),
-    (status = 409, description = "The id has other contents, or the credit note exceeds what is due.", body = Problem, content_type = "application/problem+json"),
+    (status = 409, description = "The id has other contents or was struck or undone, or the credit note exceeds what is due.", body = Problem, content_type = "application/problem+json"),
     (status = 413, description = "The body has more than 16 KiB.", body = Problem, content_type = "application/problem+json"),
     (status = 415, description = "The body is not JSON.", body = Problem, content_type = "application/problem+json"),
 ))]
@@ -308,7 +327,17 @@ async fn credit(
     let mut entry = v1::RecordEntryRequest::new(&id, &credit, kind);
     entry.amount_minor = AmountMinor::new(asked.amount_minor)?.get().cast_signed();
     entry.currency = Currency::new(&asked.currency.to_ascii_uppercase())?.to_string();
-    let state = api.record(entry).await.map_err(problem(&api))?;
+    if asked.even_if_paid && kind != v1::EntryKind::CreditNote {
+        let why = "even_if_paid is only for a credit note";
+        return Err(Problem::invalid(why).with_param(Some("even_if_paid".into())));
+    }
+    if let Some(day) = &asked.date {
+        entry.at.get_or_insert_default().seconds = start_of(day, api.now_ms())?.as_second();
+    }
+    let mut action = v1::RecordAction::new(entry);
+    action.day = asked.date.unwrap_or_default();
+    action.even_if_paid = asked.even_if_paid;
+    let state = api.record_action(action).await.map_err(problem(&api))?;
     Ok(json(StatusCode::OK, &Invoice::new(state, api.now_ms())))
 }
 

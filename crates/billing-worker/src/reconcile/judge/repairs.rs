@@ -23,8 +23,10 @@ pub const HOLD_FOR: Duration = Duration::from_millis(billing_core::limits::RETRY
 
 /// One step of `--fix`.
 pub enum RepairAction<'a> {
-    /// Records the payment with its refunds and lost disputes.
+    /// Records the payment with its refunds and disputes.
     Record(&'a ChargeWithReturns),
+    /// Records that the payments which an operator has resolved as charged have failed.
+    RecordFailures,
     /// Cancels the object that the ledger has recorded.
     CloseObject,
     /// Cancels an unpaid object with this ledger's key that the ledger has not recorded.
@@ -47,6 +49,16 @@ impl InvoiceJudge {
     pub fn repairs<'a>(&self, case: &'a InvoiceCase) -> Vec<Repair<'a>> {
         use FindingKind::{Payable, Running};
         let mut repairs = self.payments_to_record(case);
+        let failed: Vec<_> = case.failed_payments().collect();
+        if !failed.is_empty() {
+            let what = "recorded that a payment has failed".to_owned();
+            repairs.push(Repair {
+                action: RepairAction::RecordFailures,
+                changes: vec![case.finding(FindingKind::Missing, &failed, what)],
+            });
+            // The invoice opens again, and may then need the object of that payment.
+            return repairs;
+        }
         let mut add = |action, kind, references: &[&str], what: &str| {
             let changes = vec![case.finding(kind, references, what.to_owned())];
             repairs.push(Repair { action, changes });
@@ -98,12 +110,17 @@ impl InvoiceJudge {
             .collect()
     }
 
-    /// Whether the charge is a payment of this invoice. Never overrules an operator's strike.
+    /// Whether the charge is a payment of this invoice. A struck one gets its refunds and disputes if
+    /// the ledger can bring it back, and stays struck.
     fn pays(&self, case: &InvoiceCase, known: &ChargeWithReturns) -> bool {
         let charge = &known.charge;
         let ledger = &case.ledger;
-        if known.is_pending() || ledger.has_struck(charge) {
+        if known.is_pending() {
             return false;
+        }
+        if ledger.has_struck(charge) {
+            let is_kept = ledger.has_journal() && ledger.entry_of(charge).is_some();
+            return is_kept && self.fits_mode(case, known);
         }
         let fits_invoice = match ledger.bill {
             Some(_) => known.paid_by.is_among(&case.payer_ids),
@@ -159,7 +176,7 @@ impl InvoiceJudge {
         case.ledger.awaits_debt() || (may_be_lost && may_be_stated)
     }
 
-    /// Returns the entries that recording the charge would add to the ledger, or strike.
+    /// Returns the entries that recording the charge would add to the ledger, or reverse.
     fn entries_to_change(&self, case: &InvoiceCase, known: &ChargeWithReturns) -> Vec<Finding> {
         use FindingKind::{NotPaid, Returned};
         let mut changes = Vec::new();
@@ -175,7 +192,7 @@ impl InvoiceJudge {
             && self.is_ours(known)
             && ledger.is_closed()
             && !(ledger.bill.is_some() || ledger.awaits_debt());
-        if !ledger.counts(charge) || must_await_debt {
+        if !ledger.has_struck(charge) && (!ledger.counts(charge) || must_await_debt) {
             let what = "recorded a payment";
             add(NotPaid, charge.reference(), what, charge.amount_minor);
         }
@@ -186,17 +203,25 @@ impl InvoiceJudge {
             };
             add(Returned, returned.id.as_str(), what, returned.amount_minor);
         }
+        for returned in case.unconfirmed_returns(known) {
+            let what = "confirmed an operator's entry";
+            add(Returned, returned.id.as_str(), what, returned.amount_minor);
+        }
+        for open in case.unheard_disputes(known) {
+            let what = "recorded an open dispute";
+            add(Returned, open.id.as_str(), what, open.amount_minor);
+        }
+        for won in case.unheard_wins(known) {
+            let amount = won.amount_minor.unsigned_abs();
+            add(Returned, &won.entry_id, "recorded a won dispute", amount);
+        }
         for entry in case.void_returns(known) {
-            let id = entry.id.as_str();
-            let amount = entry.amount;
-            if entry.kind == EntryKind::Refund {
-                add(Returned, id, "struck a failed refund", amount);
-            } else if known
-                .returns
-                .iter()
-                .any(|returned| returned.id.as_str() == id)
-            {
-                add(Returned, id, "struck a won dispute", amount);
+            let id = &entry.entry_id;
+            let amount = entry.amount_minor.unsigned_abs();
+            if entry.kind() == EntryKind::Refund {
+                add(Returned, id, "recorded a failed refund", amount);
+            } else if known.returned(id).is_some() {
+                add(Returned, id, "recorded a won dispute", amount);
             }
         }
         changes

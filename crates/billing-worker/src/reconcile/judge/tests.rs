@@ -95,6 +95,7 @@ fn check(table: &str) -> Result<()> {
                 .iter()
                 .map(|repair| match repair.action {
                     RepairAction::Record(known) => format!("record {}", known.charge.id),
+                    RepairAction::RecordFailures => "record the failure".to_owned(),
                     RepairAction::CloseObject => "close".to_owned(),
                     RepairAction::CancelStray(_) => "cancel".to_owned(),
                     RepairAction::Hold(_) => "hold".to_owned(),
@@ -238,6 +239,7 @@ fn read_provider(text: &str, case: &mut InvoiceCase) -> Result<()> {
                     state: ChargeState::Succeeded,
                 },
                 returns: Vec::new(),
+                is_debit: false,
             }),
         }
     }

@@ -9,7 +9,7 @@ use billing_source::RowState;
 use super::{InvoiceAndRow, RowQuestion, RowStep, has_booked_payment, has_id, is_listed};
 use crate::source::ledger::{total, unix_second};
 
-impl InvoiceAndRow<'_> {
+impl<'a> InvoiceAndRow<'a> {
     /// Returns the step for a closed row. It is never a charge.
     ///
     /// The worker first books what has gone back. Then it tells the ledger that the row is closed,
@@ -45,6 +45,9 @@ impl InvoiceAndRow<'_> {
         }
         if !self.is_void() && self.has_unbooked_return() {
             return RowStep::Book;
+        }
+        if let Some(transfer) = self.lowered_booking() {
+            return RowStep::Ask(RowQuestion::CorrectionNotInRow(transfer.id.to_string()));
         }
         let is_cancelled = invoice.has_status(InvoiceStatus::Cancelled);
         if setup.may_change_ledger && self.may_report_closing() {
@@ -124,6 +127,22 @@ impl InvoiceAndRow<'_> {
             }
             _ => entry.struck && has_id(&row.booked, &entry.id),
         })
+    }
+
+    /// Returns a transfer that has closed the row, and that an operator has lowered since.
+    ///
+    /// A worker books payments only once they cover the debt. So if 50 are due after a booked
+    /// transfer without any loss, its 80 were corrected to 30. A report of the closed row would give
+    /// those 50 up.
+    fn lowered_booking(self) -> Option<&'a EntryFacts> {
+        let InvoiceAndRow { invoice, row, .. } = self;
+        if invoice.facts.sums().due == 0 || invoice.has_loss() || self.is_void() {
+            return None;
+        }
+        invoice
+            .facts
+            .receipts()
+            .find(|entry| entry.kind == EntryKind::Transfer && has_id(&row.booked, &entry.id))
     }
 
     /// Whether the worker may tell the ledger that the row is closed.

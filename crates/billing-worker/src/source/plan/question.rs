@@ -6,7 +6,7 @@ use billing_source::Debt;
 use jiff::Timestamp;
 
 /// What to do about a void row whose invoice was paid. `reconcile` gives the same advice.
-pub const VOID_ROW_ADVICE: &str = "if your books have the payment as owed, book it in the application. Only if the row was void before the payment, refund it";
+pub const VOID_ROW_ADVICE: &str = "if your books have the payment as owed, book it in the application. Only if the row was void before the payment, refund it, unless it is disputed";
 
 /// Why the worker leaves a row to an operator. `Display` states the fact, and
 /// [`RowQuestion::with_advice`] adds what to do.
@@ -57,6 +57,8 @@ pub enum RowQuestion {
     ClosedWithoutPayment(Debt),
     #[error("paid as an invoice of {0}, but the row is void and lacks this payment")]
     VoidWithoutPayment(Debt),
+    #[error("an operator has lowered {0}, and the row still has the old amount")]
+    CorrectionNotInRow(String),
     #[error("the row owes nothing, but a payment went back")]
     LossNotInRow,
     #[error("the table has no such row")]
@@ -111,6 +113,9 @@ impl RowQuestion {
             }
             Self::OtherPaidDebt(..) => {
                 "run `billing-worker reconcile --fix`, which records disputes. If this stays, change the row back, and bill only the difference under a new id"
+            }
+            Self::CorrectionNotInRow(_) => {
+                "correct that payment in the application, so that the row asks for the rest"
             }
             Self::AsksLess(_) => "correct the row, or cancel the invoice",
             Self::MayCount(_) => {
