@@ -228,9 +228,7 @@ async fn a_booked_transfer_that_is_corrected_or_undone_leaves_its_rest_due() -> 
         let request = v1::ActRequest::new(action);
         billing.cluster.client.act(request).await?;
     }
-    billing
-        .charge_all(1, &["the row still has the old amount"])
-        .await?;
+    billing.charge_all(0, &[]).await?;
     assert_eq!(shop.sql(JOURNAL).await?, "1:8000 2:-8000 2:8000");
     let compare = "reconcile --since 1d --wait 0s --source billing.toml";
     billing
