@@ -208,9 +208,9 @@ pub trait LedgerPort: Send + Sync {
         async { Err(no_balances()) }
     }
 
-    /// Records what the provider shows about a recorded payment, other than an entry. The gate calls
-    /// it only for an invoice whose balance shows a journal. By default, a win or a failure strikes
-    /// its entry, and other news is dropped.
+    /// Records what the provider shows about a recorded payment, other than an entry. The gate
+    /// calls it only for an invoice whose balance shows a journal. By default, a win or a failure
+    /// strikes its entry, and other news is dropped.
     fn report(&self, report: ReportOnPayment) -> impl Future<Output = Result<(), Failure>> + Send {
         async move {
             if let Some((entry, evidence)) = report.news.reversal(&report.payment) {

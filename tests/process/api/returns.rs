@@ -1,5 +1,6 @@
-//! Money that goes back, in any order: refunds, disputes, wins and failed debits, with an operator's
-//! slips in between. The test delivers the sandbox's events, or leaves them to `reconcile --fix`.
+//! Money that goes back, in any order: refunds, disputes, wins and failed debits, with an
+//! operator's slips in between. The test delivers the sandbox's events, or leaves them to
+//! `reconcile --fix`.
 
 use billing_client::v1::{self, act_request::Action};
 

@@ -342,8 +342,8 @@ impl Gate {
         }
     }
 
-    /// Records the refunds and disputes of a struck payment, and returns whether it counts again. It
-    /// does if the bank had taken all of it, and the merchant has won since.
+    /// Records the refunds and disputes of a struck payment, and returns whether it counts again.
+    /// It does if the bank had taken all of it, and the merchant has won since.
     async fn counts_again(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,

@@ -1,7 +1,7 @@
 //! Records a payment as an entry in its invoice's balance. `returns.rs` then adds its refunds and
-//! disputes (together: its returns). Webhooks, the search before a charge and reconciliation all use
-//! this file. It sends no charge, and each step can be repeated. The ledger decides what the entries
-//! mean.
+//! disputes (together: its returns). Webhooks, the search before a charge and reconciliation all
+//! use this file. It sends no charge, and each step can be repeated. The ledger decides what the
+//! entries mean.
 
 use billing_core::limits::LISTED_INVOICES_MAX;
 use billing_core::{

@@ -117,8 +117,8 @@ impl Gate {
     }
 
     /// Looks up each payment of the invoice that only an operator has resolved as charged, and
-    /// records that it has failed if the provider shows that. Its amount is then due again. Needs no
-    /// lease, and is safe to repeat.
+    /// records that it has failed if the provider shows that. Its amount is then due again. Needs
+    /// no lease, and is safe to repeat.
     ///
     /// For example, a clerk takes a running debit of 420 for paid, and the bank refuses it.
     pub async fn record_failures(
@@ -226,8 +226,8 @@ impl<'a, L: LedgerPort> PaymentReporter<'a, L> {
         Ok(())
     }
 
-    /// Repeats a return that an operator has typed under the provider's id. It can then no longer be
-    /// undone, and counts again if it was.
+    /// Repeats a return that an operator has typed under the provider's id. It can then no longer
+    /// be undone, and counts again if it was.
     async fn confirm(&mut self, known: &v1::Entry, entry: RecordEntry) -> Result<(), Failure> {
         self.may_have_changed = true;
         let sent = self.ledger.record(entry).await.map(drop);

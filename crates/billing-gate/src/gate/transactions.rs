@@ -94,8 +94,8 @@ impl Gate {
         self.read_all_returns(charge, false).await
     }
 
-    /// Returns the refunds and disputes as [`Gate::returns_of`] does, and also the inquiries and the
-    /// disputes that were won.
+    /// Returns the refunds and disputes as [`Gate::returns_of`] does, and also the inquiries and
+    /// the disputes that were won.
     pub async fn returns_of_named(
         &self,
         named: &NamedCharge,

@@ -107,8 +107,8 @@ impl InvoiceJudge {
     }
 
     /// Whether to report an invoice of an earlier period: it has an unrecorded payment, a payment
-    /// that counts although it is running or has gone back, an open dispute, a repair or a notice. A payment can succeed or go back after its period was
-    /// compared.
+    /// that counts although it is running or has gone back, an open dispute, a repair or a notice.
+    /// A payment can succeed or go back after its period was compared.
     pub fn needs_attention(&self, case: &InvoiceCase) -> bool {
         let concerns_us =
             |known: &&ChargeWithReturns| case.ledger.bill.is_some() || self.is_ours(known);

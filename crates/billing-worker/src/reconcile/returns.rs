@@ -49,9 +49,9 @@ impl InvoiceCase {
             .map(|(returned, _)| returned)
     }
 
-    /// Returns the charge's refunds and lost disputes that the ledger has, but does not count as the
-    /// provider shows them: an operator has struck them, or has typed another amount. `--fix` never
-    /// overrules that.
+    /// Returns the charge's refunds and lost disputes that the ledger has, but does not count as
+    /// the provider shows them: an operator has struck them, or has typed another amount. `--fix`
+    /// never overrules that.
     pub fn miscounted_returns<'a>(
         &self,
         known: &'a ChargeWithReturns,
@@ -133,8 +133,8 @@ impl InvoiceCase {
         entry.void_reason() == VoidReason::Undone && self.can_confirm(known, returned, entry)
     }
 
-    /// Whether the ledger takes the provider's report as the proof of a typed entry. It does not for
-    /// the returns of a payment that an operator has recorded as a transfer.
+    /// Whether the ledger takes the provider's report as the proof of a typed entry. It does not
+    /// for the returns of a payment that an operator has recorded as a transfer.
     fn can_confirm(
         &self,
         known: &ChargeWithReturns,

@@ -110,8 +110,8 @@ impl InvoiceJudge {
             .collect()
     }
 
-    /// Whether the charge is a payment of this invoice. A struck one gets its refunds and disputes if
-    /// the ledger can bring it back, and stays struck.
+    /// Whether the charge is a payment of this invoice. A struck one gets its refunds and disputes
+    /// if the ledger can bring it back, and stays struck.
     fn pays(&self, case: &InvoiceCase, known: &ChargeWithReturns) -> bool {
         let charge = &known.charge;
         let ledger = &case.ledger;

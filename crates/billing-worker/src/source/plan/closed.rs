@@ -132,8 +132,8 @@ impl<'a> InvoiceAndRow<'a> {
     /// Returns a transfer that has closed the row, and that an operator has lowered since.
     ///
     /// A worker books payments only once they cover the debt. So if 50 are due after a booked
-    /// transfer without any loss, its 80 were corrected to 30. A report of the closed row would give
-    /// those 50 up.
+    /// transfer without any loss, its 80 were corrected to 30. A report of the closed row would
+    /// give those 50 up.
     fn lowered_booking(self) -> Option<&'a EntryFacts> {
         let InvoiceAndRow { invoice, row, .. } = self;
         if invoice.facts.sums().due == 0 || invoice.has_loss() || self.is_void() {
