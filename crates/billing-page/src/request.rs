@@ -416,9 +416,9 @@ mod tests {
         let request = Request {
             action: Action::Transfer,
             form: &Form::read(Action::Transfer, &Fields::parse(b""), &fields),
-            state: &message.into(),
+            state: &InvoiceFacts::from(message),
             split: None,
-            now: &"2026-12-03T10:00+01:00[+01:00]".parse().unwrap(),
+            now: &"2026-12-03T10:00+01:00[+01:00]".parse::<Zoned>().unwrap(),
             ledger_id: "shop",
         };
         request.change().ok().unwrap()

@@ -130,3 +130,26 @@ pub fn rule_change(state: &InvoiceFacts) -> Markup {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use billing_proto::v1;
+
+    use super::*;
+
+    #[test]
+    fn a_change_of_the_rules_shows_both_sums_and_has_its_form() {
+        let mut message = v1::InvoiceBalance::default();
+        let invoice = message.invoice.get_or_insert_default();
+        invoice.invoice.get_or_insert_default().currency = "EUR".into();
+        message.next_step = Some(v1::NextStep::new(v1::NextStepKind::AcceptNewRules, "", 0));
+        let journal = message.journal.get_or_insert_default();
+        let change = journal.rule_change.get_or_insert_default();
+        change.old_due_minor = 1_100;
+        change.new_due_minor = 4_200;
+        let state = InvoiceFacts::from(message);
+        let table = rule_change(&state).into_string();
+        assert!(table.contains(">11.00 EUR<") && table.contains(">42.00 EUR<"));
+        assert!(Action::AcceptNewRules.fits(&state));
+    }
+}

@@ -2,8 +2,8 @@
 
 use billing_core::Rejection;
 use billing_explain::audience::is_technical;
-use billing_explain::refusal::in_words;
-use billing_explain::text::{clean, money};
+use billing_explain::refusal::{Currencies, in_words_with};
+use billing_explain::text::clean;
 use billing_proto::Failure;
 use http::StatusCode;
 use maud::{Markup, html};
@@ -14,6 +14,12 @@ use crate::words::sentence;
 
 const REFUSED: &str = "Refused. Nothing was changed.";
 const NOT_YET: &str = "Nothing was changed yet.";
+/// The fields of the API with which a refusal can begin, and their names in a form.
+const FIELD_LABELS: [(&str, &str); 3] = [
+    ("amount_minor", "the amount"),
+    ("entry_id", "the reference"),
+    ("to_invoice_id", "the other invoice's id"),
+];
 
 /// Returns the HTTP status and the notice for an error. `currency` is the invoice's, or empty.
 pub fn explain(error: ActionError, currency: &str) -> (StatusCode, Markup) {
@@ -112,25 +118,17 @@ fn failure_notice(title: &str, lead: &str, failure: &Failure, currency: &str) ->
     }
 }
 
-/// Names a field as the form does. The ledger states the limit of an amount in minor units.
+/// Says why the ledger has refused, and names a field as the form does.
 fn rejection_in_words(rejection: &Rejection, currency: &str) -> String {
-    let Rejection::InvalidArgument { field, bound } = rejection else {
-        return in_words(rejection);
+    let currencies = Currencies {
+        recorded: currency,
+        presented: currency,
     };
-    let label = match field.as_ref() {
-        "amount_minor" => "the amount",
-        "entry_id" => "the reference",
-        "to_invoice_id" => "the other invoice's id",
-        _ => return in_words(rejection),
-    };
-    let limit = bound.strip_prefix("at most ").and_then(|rest| {
-        let (minor, why) = rest.split_once(',')?;
-        Some(format!(
-            "at most {},{why}",
-            money(minor.parse().ok()?, currency)
-        ))
-    });
-    format!("{label} must be {}", limit.as_deref().unwrap_or(bound))
+    let text = in_words_with(rejection, currencies);
+    let labelled = FIELD_LABELS
+        .iter()
+        .find_map(|(field, label)| Some(format!("{label}{}", text.strip_prefix(field)?)));
+    labelled.unwrap_or(text)
 }
 
 #[cfg(test)]
