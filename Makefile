@@ -46,7 +46,7 @@ PROFDATA = $(dir $(shell rustc --print target-libdir))bin/llvm-profdata
 # is in force until a run switches it off.
 SIM_BUILD := $(CARGO) build --quiet --locked --profile sim -p billing-sim --features sabotage
 
-.PHONY: help build debug profiled deb dist wheel image release-check checksums check fix quick test test-stalls test-install test-release test-stripe-types test-upgrade test-switches dev demo cluster bench bench-pace bench-peers bench-crowd bench-failover bench-join peers sim sim-one sim-twice sim-events sim-canary model test-faults clean
+.PHONY: help build debug profiled deb dist wheel image release-check checksums check fix quick test test-stalls test-journal test-install test-release test-stripe-types test-upgrade test-switches dev demo cluster bench bench-pace bench-peers bench-crowd bench-failover bench-join peers sim sim-one sim-twice sim-events sim-canary model test-faults clean
 
 help: ## this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -134,6 +134,9 @@ test: debug ## stories, model, disks, processes, the simulation's smoke test; en
 test-stalls: debug ## the tests, while one random thread after another stops for STALL=1 seconds (ARGS='--test process kills::' chooses)
 	$(CARGO) test --locked --workspace --no-run $(ARGS)
 	tests/stalls.py --seconds '$(STALL)' -- $(RUN_TESTS) $(ARGS)
+
+test-journal: ## 100,000 random stories of money against an oracle: in order, late, repeated, and with a mistake
+	JOURNAL_STORIES=100000 $(CARGO) test --locked --workspace --test journal -- --nocapture
 
 test-switches: ## the ledger's invariants and a node's self-check notice a safety rule that is switched off
 	$(RUN_TESTS) --features billing-sim/sabotage --test sabotage

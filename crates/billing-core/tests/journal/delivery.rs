@@ -284,7 +284,9 @@ impl<'a> Courier<'a> {
     fn post_remedy(&mut self, day: Day, remedy: Remedy) {
         self.office
             .note(|| format!("that was a mistake: {:?}", remedy.mistake));
-        let at = if self.dice.percent(30) {
+        // A share can rise only while the other invoice lacks the money, so its correction is prompt.
+        let is_prompt = matches!(remedy.action, Action::Split { .. }) || self.dice.percent(30);
+        let at = if is_prompt {
             noon(day) + 5 * HOUR_MS
         } else {
             self.later_than(day)
@@ -391,8 +393,8 @@ impl<'a> Courier<'a> {
     /// Whether the decision of this day is possible with what the ledger knows now.
     fn is_ready_for(&self, day: Day) -> bool {
         let event = self.story.events[day];
-        // An operator keeps an overpayment only after a look at all books, and knows the credit
-        // notes and slips of the office before changing the debt or a share.
+        // An operator keeps an overpayment only after a look at all books. The office enters its own
+        // debt and credit notes before it changes them, and mends a split before the next one.
         let needs = |message: &Message| match (event, message) {
             (Event::Kept { .. }, _) => true,
             (Event::DebtCorrected { .. }, Message::FromProgram(Command::StateDebt(_))) => true,

@@ -29,11 +29,14 @@ pub enum Mistake {
 }
 
 /// The actions that an operator can take without any reason.
-const NEEDLESS: [Mistake; 9] = [
+const NEEDLESS: [Mistake; 11] = [
     Mistake::Transfer,
     Mistake::MarkPaid,
     Mistake::CreditNote,
     Mistake::Refund,
+    // The ledger refuses most splits.
+    Mistake::Split,
+    Mistake::Split,
     Mistake::Split,
     Mistake::Strike,
     Mistake::Keep,
@@ -89,7 +92,9 @@ pub fn act_needlessly(office: &mut Office, truth: &Oracle, dice: &mut Dice) -> O
             },
             amount,
         ),
-        Mistake::Split if has_second => commands::split(invoice, pick_entry(is_payment)?, amount),
+        Mistake::Split if has_second => {
+            commands::split(invoice, pick_entry(is_payment)?, amount.min(20))
+        }
         Mistake::Strike => commands::strike(invoice, pick_entry(|entry| !entry.struck)?),
         Mistake::Keep => commands::keep(invoice, pick_entry(is_payment)?),
         Mistake::Cancellation => commands::cancellation(invoice),

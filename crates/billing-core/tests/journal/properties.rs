@@ -85,10 +85,25 @@ pub fn standings(office: &Office) -> [Option<Standing>; 2] {
 }
 
 /// Returns the next step if it asks for a fact. Advice to refund or to wait is no question.
-fn question(view: &InvoiceView) -> Option<&InvoiceNextStep> {
-    let step = view.next_step.as_ref()?;
-    let is_advice = matches!(step.kind, NextStepKind::Refund | NextStepKind::AwaitDispute);
-    (view.status == InvoiceStatus::Review && !is_advice).then_some(step)
+fn question(view: &InvoiceView) -> Option<InvoiceNextStep> {
+    let step = view
+        .next_step
+        .clone()
+        .filter(|_| view.status == InvoiceStatus::Review)?;
+    match step.kind {
+        NextStepKind::Refund => None,
+        // During a dispute the ledger offers no refund, but still marks a payment that the
+        // cancellation has missed. An operator can keep it.
+        NextStepKind::AwaitDispute => {
+            let missed = view.entries.iter().find(|entry| entry.in_question)?;
+            Some(InvoiceNextStep {
+                kind: NextStepKind::KeepOrRefund,
+                entry: Some(missed.id.clone()),
+                ..step
+            })
+        }
+        _ => Some(step),
+    }
 }
 
 /// Checks a ledger that has heard of every event. Returns the questions that it asks.
@@ -154,10 +169,9 @@ fn check_invoice(view: &InvoiceView, truth: &Oracle, invoice: usize) -> Result<(
         return Property::NoSumAboveTruth.require(is_below, detail);
     }
     Property::SumsAreTrue.require(due == true_due && to_refund == true_to_refund, detail)?;
-    let is_question_postponed = step == Some(NextStepKind::AwaitDispute)
-        && view.entries.iter().any(|entry| entry.in_question);
+
     let fits = match view.status {
-        InvoiceStatus::Review => truth.overpaid(invoice) > 0 || is_question_postponed,
+        InvoiceStatus::Review => truth.overpaid(invoice) > 0,
         _ if truth.overpaid(invoice) > 0 => false,
         InvoiceStatus::Paid | InvoiceStatus::Cancelled => true_due == 0,
         _ => true_due > 0,
@@ -176,7 +190,7 @@ pub fn answer_questions(office: &mut Office, truth: &Oracle) -> Result<(), Viola
 fn answer_up_to(answers: usize, office: &mut Office, truth: &Oracle) -> Result<(), Violation> {
     let asked = [FIRST, SECOND].into_iter().find_map(|invoice| {
         let view = office.view(invoice)?;
-        Some((invoice, question(view)?.clone()))
+        Some((invoice, question(view)?))
     });
     let Some((invoice, step)) = asked else {
         return check(office, truth).map(drop);

@@ -62,7 +62,7 @@ const CASES: &[&str] = &[
     "total: hours of grace",
     "total: late reports",
 ];
-const STORIES_PER_CASE_MAX: u64 = 1_000;
+const STORIES_PER_CASE_MAX: u64 = 2_000;
 
 #[derive(Default)]
 pub struct Tally {

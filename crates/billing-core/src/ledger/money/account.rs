@@ -53,8 +53,8 @@ pub(crate) struct Account {
     pub questions: Vec<(Reference, Question)>,
     pub purposes: Purposes,
     pub rule_change: Option<RuleChange>,
-    /// Money went back or was struck while the invoice was closed, and no operator has requeued it
-    /// since. Only an operator starts the next charge.
+    /// Money went back, was struck or was split off, or the debt rose, while the invoice was closed,
+    /// and no operator has requeued it since. Only an operator starts the next charge.
     pub is_stopped_by_loss: bool,
 }
 
@@ -137,7 +137,7 @@ impl Account {
         let Sums { whole, covered, .. } = self.sums;
         let owed = self.balance.owed;
         let is_covered = match self.book.accepted {
-            Some(accepted) => covered >= accepted.min(whole),
+            Some(accepted) => covered >= accepted.min(whole.max(1)),
             None => owed > 0 && (owed + self.sums.shortfall >= whole || self.is_paid_by_row()),
         };
         is_covered && self.balance.due == 0 && self.received().next().is_some()
@@ -222,15 +222,19 @@ fn is_stopped_by_loss(journal: &[Fact], book: &Book, returned: &Returned) -> boo
     let requeued_at = journal
         .iter()
         .rposition(|fact| fact.kind == FactKind::Requeued);
-    book.lines
-        .iter()
-        .filter(|line| is_loss(line) && Some(line.changed_at) > requeued_at)
-        .any(|line| was_closed_before(journal, book, returned, line.changed_at))
+    let losses = book.lines.iter().filter(|line| is_loss(line));
+    let rises = (book.statements.windows(2)).filter(|pair| pair[1].amount > pair[0].amount);
+    losses
+        .map(|line| line.changed_at)
+        .chain(book.shares.iter().filter_map(|share| share.given_at))
+        .chain(rises.map(|pair| pair[1].position))
+        .filter(|position| Some(*position) > requeued_at)
+        .any(|position| was_closed_before(journal, book, returned, position))
 }
 
-/// Whether the invoice was closed or in REVIEW when the fact at `position` came. If an operator has
-/// mended an earlier mistake since, the status of that time may be due to the mistake, so the sums
-/// without it decide.
+/// Whether nothing was due when the fact at `position` came. The status of that time tells, unless
+/// it was REVIEW, or an operator has mended an earlier mistake since. Then the sums without the
+/// mistake decide.
 fn was_closed_before(journal: &[Fact], book: &Book, returned: &Returned, position: usize) -> bool {
     let is_earlier = |id| book.line(id).is_some_and(|line| line.position < position);
     let is_remedy = |later: usize| match &journal[later].kind {
@@ -242,11 +246,9 @@ fn was_closed_before(journal: &[Fact], book: &Book, returned: &Returned, positio
         }),
         _ => false,
     };
-    if !(position + 1..journal.len()).any(is_remedy) {
-        return matches!(
-            journal[position].status,
-            InvoiceStatus::Paid | InvoiceStatus::Cancelled | InvoiceStatus::Review
-        );
+    let status = journal[position].status;
+    if status != InvoiceStatus::Review && !(position + 1..journal.len()).any(is_remedy) {
+        return matches!(status, InvoiceStatus::Paid | InvoiceStatus::Cancelled);
     }
     let reading = Reading::new(journal, book.currency, |other| {
         other < position || (other > position && is_remedy(other))

@@ -136,6 +136,8 @@ pub(crate) struct Share {
     pub to: InvoiceId,
     pub amount: u64,
     pub position: usize,
+    /// The position of the split that later ones have only corrected. None: the amount is 0.
+    pub given_at: Option<usize>,
 }
 
 /// A cancellation that no later fact has lifted.
@@ -240,6 +242,7 @@ impl Book {
                 to,
                 amount,
             } => {
+                let corrected = self.share(payment, to).and_then(|share| share.given_at);
                 self.shares
                     .retain(|share| share.payment != *payment || share.to != *to);
                 self.shares.push(Share {
@@ -247,6 +250,7 @@ impl Book {
                     to: to.clone(),
                     amount: *amount,
                     position,
+                    given_at: (*amount > 0).then_some(corrected.unwrap_or(position)),
                 });
             }
             FactKind::RowReported(_)

@@ -162,7 +162,10 @@ impl Ledger {
         let account = paid.account();
         let excess = account.sums.excess().min(paid.left_of(id));
         let is_covered = open.currency() == paid.currency() && open.balance().due <= excess;
-        let is_decided = account.book.share(id, other).is_some();
+        // A share is not offered back to the invoice that has the whole payment.
+        let is_decided = account.book.share(id, other).is_some()
+            || (account.book.line(id))
+                .is_some_and(|line| line.posting.share_of.as_ref() == Some(other));
         if is_covered
             && !is_decided
             && rule!(SharedPaymentReviewed)

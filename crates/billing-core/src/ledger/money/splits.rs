@@ -299,7 +299,9 @@ impl Ledger {
             .filter(|line| line.is_dispute())
             .last();
         let lost = newest.zip(AmountMinor::new(wanted.lost).ok());
-        if recorded != wanted.lost {
+        let lacks_newest =
+            lost.is_some_and(|(newest, _)| copies.iter().all(|line| line.id() != newest.id()));
+        if recorded != wanted.lost || lacks_newest {
             let is_replaced =
                 |line: &&&Line| lost.is_none_or(|(newest, _)| newest.id() != line.id());
             facts.extend(

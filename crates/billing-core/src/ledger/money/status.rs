@@ -1,7 +1,7 @@
 //! What follows when a fact joins an invoice's journal: an attempt for the old amount is withdrawn,
 //! its provider object is marked for cancellation, and the balance decides the status.
 
-use super::account::Account;
+use super::account::{Account, Question};
 use crate::debt::ROW_CLOSED;
 use crate::entry::VoidReason;
 use crate::ids::{Evidence, FencingToken, InvoiceId, Reference};
@@ -67,6 +67,11 @@ impl Invoice {
     /// Whether workers or an application may charge the invoice, now or after a retry.
     pub(super) fn is_open(&self) -> bool {
         matches!(self.phase, Phase::Ready | Phase::Failed)
+    }
+
+    /// Whether it is FAILED because of a loss, and not because of its schedule.
+    fn is_stopped_by_loss(&self) -> bool {
+        self.phase == Phase::Failed && self.account().is_stopped_by_loss
     }
 
     /// Whether it was FAILED when its row was closed, and no operator has requeued it since.
@@ -212,7 +217,13 @@ impl Ledger {
         let due_before = invoice.balance().due;
         let was_open = invoice.is_open();
         invoice.change().open_journal();
-        let was_stopped = invoice.phase == Phase::Failed && invoice.account().is_stopped_by_loss;
+        let was_stopped = invoice.is_stopped_by_loss();
+        let asked_about_refund = matches!(invoice.phase, Phase::Review(_))
+            && invoice
+                .account()
+                .asked(Question::RefundPurpose)
+                .next()
+                .is_some();
         change(self, invoice);
         let is_first_statement = invoice.awaits_debt() && invoice.submission.is_some();
         if is_first_statement {
@@ -234,6 +245,12 @@ impl Ledger {
             self.withdraw_outdated(invoice);
             self.close_object(invoice);
         }
+        // A fact that ends the question about a refund is as good as an operator's answer.
+        let cause = if asked_about_refund && invoice.review_reason(&account).is_none() {
+            MoneyChangeCause::Correction
+        } else {
+            cause
+        };
         let is_correction = cause == MoneyChangeCause::Correction;
         if is_correction && due > 0 && (due > due_before || !was_open || was_stopped) {
             let until = self.scalars.now.plus(CORRECTION_GRACE_MS);
@@ -323,6 +340,8 @@ impl Ledger {
         cause: MoneyChangeCause,
     ) {
         let resumes = match (invoice.phase, cause) {
+            // Without the mistake, a loss would have come while the invoice was closed.
+            (Phase::Ready, MoneyChangeCause::Correction) if account.is_stopped_by_loss => true,
             // A cancellation was undone while its attempt was being withdrawn.
             (Phase::Ready, _) => invoice.extension.suspended.is_some(),
             (_, MoneyChangeCause::Correction) => true,
@@ -374,7 +393,8 @@ impl Ledger {
     /// Remembers how an open invoice is being collected, before money or a cancellation closes it.
     /// Stores nothing if workers could simply charge it.
     pub(super) fn suspend_schedule(&self, invoice: &mut InvoiceHandle) {
-        if !invoice.is_open() {
+        // The schedule from before a loss is stored already.
+        if !invoice.is_open() || invoice.is_stopped_by_loss() {
             return;
         }
         let before_customer = invoice.extension.before_customer;

@@ -428,11 +428,8 @@ fn action_of<'a>(
             let cancellation = book.cancellation?;
             (cancellation.position <= position).then_some((ActionKind::Cancellation, None, 0))
         }
-        FactKind::Accepted { owed } => (book.lifts_cancellation(position, fact)).then_some((
-            ActionKind::Keep,
-            None,
-            owed.unwrap_or(0),
-        )),
+        // Also while a bank has the payment, because a won dispute brings the decision back.
+        FactKind::Accepted { owed } => Some((ActionKind::Keep, None, owed.unwrap_or(0))),
         FactKind::Kept { payment } => Some((ActionKind::Keep, Some(payment), amount_of(payment))),
         FactKind::RefundExplained { refund, returned } => {
             Some((ActionKind::Answer, Some(refund), *returned))
