@@ -196,6 +196,40 @@ async fn every_method_and_every_pipelined_request_needs_its_documented_role() ->
 }
 
 #[tokio::test]
+async fn a_worker_records_a_transfer_and_only_an_operator_takes_it_back() -> Result<()> {
+    use v1::act_request::Action;
+
+    let bed = TestBed::start(1).await?;
+    let worker = bed.client("ben", false)?;
+    let transfer = v1::RecordEntryRequest::new("inv-1", "t1", v1::EntryKind::Transfer);
+    let record = v1::ActRequest::new(Action::Record(v1::RecordAction::new(transfer)));
+    assert_eq!(worker.act(record.clone()).await?, v1::InvoiceStatus::Paid);
+
+    let journal = worker.get_balance("inv-1", false).await?.journal;
+    let action = &journal.context("a journal")?.undoable[0];
+    let undo = v1::ActRequest::new(Action::Undo(v1::UndoAction::new("inv-1", action, "")));
+    let mut correct = v1::CorrectAction::new("inv-1", "t1");
+    correct.amount_minor = 1;
+    // A confirmed entry replaces one that was struck or undone.
+    let mut confirmed = record;
+    confirmed.confirmed = true;
+    for request in [
+        undo.clone(),
+        confirmed,
+        v1::ActRequest::new(Action::Correct(correct)),
+        v1::ActRequest::new(Action::AcceptNewRules(v1::AcceptNewRulesAction::new(
+            "inv-1",
+        ))),
+    ] {
+        let refusal = worker.act(request).await.expect_err("an override");
+        assert_eq!(Status::from(refusal).code(), Code::PermissionDenied);
+    }
+    let operator = bed.client("operator", false)?;
+    assert_eq!(operator.act(undo).await?, v1::InvoiceStatus::Pending);
+    Ok(())
+}
+
+#[tokio::test]
 async fn sessions_and_leases_keep_their_owner_across_nodes_and_restarts() -> Result<()> {
     let mut bed = TestBed::start(3).await?;
     let open = v1::OpenSessionRequest {

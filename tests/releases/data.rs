@@ -5,7 +5,11 @@ use std::{fs, path::Path, process::Command};
 
 use anyhow::{Context, Result, ensure};
 use billing_client::v1;
-use billing_testkit::harness::{Cluster, ClusterOptions, binary, free_ports, run};
+use billing_core::release::RELEASE;
+use billing_testkit::harness::{
+    Cluster, ClusterOptions, TIMEOUT, binary, free_ports, run, wait_until,
+};
+use futures::TryStreamExt;
 use serde_json::{Value, json};
 
 use crate::table::{RELEASES, Release};
@@ -101,6 +105,33 @@ async fn check_invoices(cluster: &Cluster, release: &Release) -> Result<()> {
     Ok(())
 }
 
+/// Waits for the upgrade, and gives each PAID invoice its journal by news that changes no sum. Each
+/// must stay PAID, and no invoice may have other sums under today's rules.
+async fn check_journals(cluster: &Cluster) -> Result<()> {
+    let client = &cluster.client;
+    wait_until("the upgrade is finished", TIMEOUT, async || {
+        Ok(client.ledger(false).await?.release == RELEASE)
+    })
+    .await?;
+    let all = v1::ListBalancesRequest::default();
+    let invoices: Vec<_> = client.balances(all).try_collect().await?;
+    for shown in invoices {
+        let state = shown.invoice.context("an invoice")?;
+        if state.status() == v1::InvoiceStatus::Paid {
+            let id = state.invoice.context("an invoice")?.invoice_id;
+            let news = v1::PaymentNews::DisputeWon;
+            let mut won = v1::ReportOnPaymentRequest::new(&id, &state.charge_reference, news);
+            won.entry_id = "du_unheard".to_owned();
+            let status = client.report_on_payment(won).await?;
+            ensure!(status == v1::InvoiceStatus::Paid, "{id} is {status:?}");
+        } else {
+            let journal = shown.journal.context("a journal")?;
+            ensure!(journal.rule_change.is_none(), "{state:?} has {journal:?}");
+        }
+    }
+    Ok(())
+}
+
 #[tokio::test]
 async fn the_data_folder_of_every_release_opens_without_loss() -> Result<()> {
     for release in &RELEASES {
@@ -109,6 +140,7 @@ async fn the_data_folder_of_every_release_opens_without_loss() -> Result<()> {
         let mut cluster = start(folder.path(), |node, _| unpack(&archive, node)).await?;
         let opened = check_invoices(&cluster, release).await;
         opened.context(release.version)?;
+        check_journals(&cluster).await.context(release.version)?;
         cluster.stop().await?;
     }
     Ok(())

@@ -390,6 +390,28 @@ fn the_lease_rules_do_not_import_the_money_rules() -> anyhow::Result<()> {
     report(&modules.imports_between("ledger::lease", "ledger::money"))
 }
 
+/// Today's rules about money begin with release 5. `legacy/` has a copy for the earlier ones.
+#[test]
+fn the_money_rules_never_ask_for_a_release() -> anyhow::Result<()> {
+    let words = [
+        "self.release",
+        "ledger.release",
+        "release::",
+        "Addition::",
+        "_of_release_",
+        "_v4(",
+    ];
+    let mut wrong = Vec::new();
+    for (path, text) in sources("crates/billing-core/src/ledger/money")? {
+        let code = product_code(&text);
+        for word in words.into_iter().filter(|word| code.contains(word)) {
+            let path = path.display();
+            wrong.push(format!("{path} has `{word}`: move that rule to legacy/"));
+        }
+    }
+    report(&wrong)
+}
+
 /// `crates/billing-core/clippy.toml` bans the clocks, I/O and randomness of the standard library.
 /// This test closes the ways around it: another dependency, and an attribute that lifts the ban.
 #[test]

@@ -177,10 +177,18 @@ mod tests {
             settled_kept: 1,
             audit_kept: 1,
         };
+        let act = billing_core::Act {
+            action: billing_core::Action::AcceptNewRules {
+                invoice: withdrawal.invoice.clone(),
+            },
+            version: None,
+            confirmed: false,
+        };
         let cases = [
             (Command::CancelInvoice(withdrawal.clone()), 4),
             (Command::WithdrawInvoice(withdrawal), 5),
             (Command::StartRelease(start), 6),
+            (Command::Act(Box::new(act)), 8),
         ];
         for (command, version) in cases {
             let entry = entry_with(command);

@@ -5,6 +5,7 @@ mod attempts;
 mod balances;
 mod calls;
 mod fake;
+mod journal;
 mod leases;
 mod pipeline;
 mod released_api;

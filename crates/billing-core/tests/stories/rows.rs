@@ -325,6 +325,21 @@ fn only_a_payment_after_the_closing_of_a_row_is_surely_to_be_refunded() {
 }
 
 #[test]
+fn the_strike_of_a_disputed_payment_leaves_the_debt_of_its_paid_row() {
+    check(
+        "
+        from release 3
+         0s  db reports inv of 80                             => submitted
+         1s  hook records payment pi_a of 80 on inv           => PAID
+         2s  hook records dispute du_1 of 30 from pi_a on inv => FAILED
+         3s  db reports inv of 80 closed counting pi_a        => corrected
+         4s  op strikes pi_a of inv                           => FAILED
+         4s  balance of inv                                   => FAILED, owed 80, due 80
+    ",
+    );
+}
+
+#[test]
 fn a_requeue_says_that_the_rows_amount_counts_a_dispute() {
     check("
         from release 3

@@ -1,4 +1,4 @@
-//! The same command before and after the upgrade to release 3, and the records of earlier releases.
+//! The same command before and after an upgrade, and the records of earlier releases.
 
 use crate::check::check;
 
@@ -127,6 +127,20 @@ fn a_mixed_ledger_is_live_after_the_upgrade() {
          1s  op upgrades to 3                                 => done
          1s  mode is                                          => live, with test attempts
          2s  ana settles old/1 with token 2 charged pi_1      => PAID
+    ",
+    );
+}
+
+#[test]
+fn the_undo_of_an_old_transfer_starts_no_charge_after_a_decline() {
+    check(
+        "
+        until release 4
+         0s  ana starts inv of 80 with token 1 for 60s        => L.1.inv within 3600000 ms
+         1s  ana settles inv/1 with token 1 declined stolen sole => FAILED
+         2s  op marks inv paid by t1                          => PAID
+         3s  op upgrades to 5                                 => done
+         4s  op undoes 1 on inv                               => FAILED
     ",
     );
 }

@@ -29,6 +29,7 @@ mod services {
     mod damage;
     mod forwarding;
     mod invoice;
+    mod journal;
     mod lease;
     mod membership;
     mod pipeline;

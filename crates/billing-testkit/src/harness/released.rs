@@ -31,6 +31,9 @@ impl ReleasedPrograms {
         let billingd = binary("billingd")?;
         let target = billingd.ancestors().nth(2).context("a folder for builds")?;
         let work = target.join("released/build");
+        // Two tests may ask at once, and would share that folder.
+        let lock = fs::File::create(target.join("released.lock"))?;
+        lock.lock()?;
         let mut built = Vec::new();
         for commit in commits {
             let folder = target.join("released").join(commit);

@@ -16,12 +16,12 @@ use super::calls::{
 use crate::harness::{Cluster, assert_matches};
 
 impl Cluster {
-    async fn record(&self, entry: RecordEntryRequest) -> Result<InvoiceStatus, Status> {
+    pub async fn record(&self, entry: RecordEntryRequest) -> Result<InvoiceStatus, Status> {
         let response = self.balances(1).record_entry(entry).await?;
         Ok(response.get_ref().status())
     }
 
-    async fn shown(&self, at: u64, ids: &[&str]) -> Result<Vec<v1::InvoiceBalance>, Status> {
+    pub async fn shown(&self, at: u64, ids: &[&str]) -> Result<Vec<v1::InvoiceBalance>, Status> {
         let mut request = v1::GetBalancesRequest::default();
         request.invoice_ids = ids.iter().map(ToString::to_string).collect();
         let response = self.balances(at).get_balances(request).await?;
@@ -51,7 +51,7 @@ fn account() -> v1::ProviderAccount {
     v1::ProviderAccount::new("stripe", "acct_1", true)
 }
 
-fn entry(invoice: &str, id: &str, kind: EntryKind, amount_minor: i64) -> RecordEntryRequest {
+pub fn entry(invoice: &str, id: &str, kind: EntryKind, amount_minor: i64) -> RecordEntryRequest {
     let mut entry = RecordEntryRequest::new(invoice, id, kind);
     entry.amount_minor = amount_minor;
     entry
