@@ -132,7 +132,22 @@ fn generated_types_keep_their_fields_and_traits() -> Result<()> {
         let (fields, _) = item.split_once('}').context("a body")?;
         for fact in traits.split(',').chain(fields.split("#[prost").skip(1)) {
             types.add(name, fact);
+            for earlier in with_fewer_tags(fact) {
+                types.add(name, earlier);
+            }
         }
     }
     types.check_all("generated.txt")
+}
+
+/// Returns the field of a `oneof` as it was before each of its cases was added. The test above says
+/// which `oneof` may grow.
+fn with_fewer_tags(field: &str) -> Vec<String> {
+    let Some((before, rest)) = field.split_once("tags=\"") else {
+        return Vec::new();
+    };
+    let (tags, after) = rest.split_once('"').unwrap_or_default();
+    tags.match_indices(',')
+        .map(|(end, _)| format!("{before}tags=\"{}\"{after}", &tags[..end]))
+        .collect()
 }

@@ -129,7 +129,8 @@ async fn the_money_of_version_0_4_gets_journals_when_the_last_node_is_upgraded()
     options.flags = NODE_FLAGS.map(String::from).into();
     let mut cluster = Cluster::start(options).await?;
     let client = cluster.client.clone();
-    let invoices = [AGREED, UNSETTLED, SETTLED].map(|id| invoice(id, "cus-1", 8_000));
+    // Each has a customer of its own, because an overpayment stops the customer's other invoices.
+    let invoices = [AGREED, UNSETTLED, SETTLED].map(|id| invoice(id, id, 8_000));
     cluster.submit(invoices).await?;
 
     // The client falls back to the older calls.

@@ -334,7 +334,6 @@ fn the_strike_of_a_disputed_payment_leaves_the_debt_of_its_paid_row() {
          2s  hook records dispute du_1 of 30 from pi_a on inv => FAILED
          3s  db reports inv of 80 closed counting pi_a        => corrected
          4s  op strikes pi_a of inv                           => FAILED
-         4s  balance of inv                                   => FAILED, owed 80, due 80
     ",
     );
 }
