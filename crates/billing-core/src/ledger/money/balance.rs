@@ -64,7 +64,7 @@ impl Reading {
     ) -> Self {
         let facts = standing_facts(journal, is_known);
         let book = Book::new(&facts, currency);
-        let row = RowHistory::new(&facts, &book);
+        let row = RowHistory::new(journal, &facts, &book);
         Self { book, row }
     }
 

@@ -22,6 +22,8 @@ pub(crate) struct RowHistory {
     unlisted: Vec<Reference>,
     /// The payments that a report has listed.
     pub ever_listed: Vec<Reference>,
+    /// The payments that count again after the table has taken them out. It may still list them.
+    taken_out: Vec<Reference>,
     booked_losses: Vec<Reference>,
     /// The disputes that the row's amount may or may not include.
     unclear_losses: Vec<Reference>,
@@ -45,7 +47,7 @@ pub(crate) struct RowDebt {
 
 impl RowHistory {
     /// Returns None if the invoice has no row.
-    pub(super) fn new(facts: &[Numbered<'_>], book: &Book) -> Option<Self> {
+    pub(super) fn new(journal: &[Fact], facts: &[Numbered<'_>], book: &Book) -> Option<Self> {
         let mut history: Option<Self> = None;
         for (position, fact) in facts {
             if let (FactKind::RowReported(row) | FactKind::RowAssumed(row), None) =
@@ -56,7 +58,7 @@ impl RowHistory {
                 history = Some(Self::before_first(row, is_cancelled));
             }
             if let Some(history) = &mut history {
-                history.read(book, *position, fact);
+                history.read(book, &journal[..*position], fact);
             }
         }
         history
@@ -73,6 +75,7 @@ impl RowHistory {
             },
             unlisted: Vec::new(),
             ever_listed: Vec::new(),
+            taken_out: Vec::new(),
             booked_losses: Vec::new(),
             unclear_losses: Vec::new(),
             paid_with: None,
@@ -80,7 +83,9 @@ impl RowHistory {
         }
     }
 
-    fn read(&mut self, book: &Book, position: usize, fact: &Fact) {
+    /// `past`: all facts before this one, also the undone ones.
+    fn read(&mut self, book: &Book, past: &[Fact], fact: &Fact) {
+        let position = past.len();
         if book.confirms_entries(fact) {
             self.unlisted.clear();
             self.unclear_losses.clear();
@@ -91,7 +96,7 @@ impl RowHistory {
             self.is_cancelled = false;
         }
         match &fact.kind {
-            FactKind::RowReported(row) => self.read_report(book, position, row),
+            FactKind::RowReported(row) => self.read_report(book, past, row),
             FactKind::RowAssumed(row) => self.row = Row::clone(row),
             FactKind::Entry(posting) if fact.origin != Origin::EarlierRelease => {
                 if let Some(line) = book.line(&posting.id) {
@@ -165,7 +170,9 @@ impl RowHistory {
         !self.lists(payment.id()) && (is_remainder || !is_all_due)
     }
 
-    fn read_report(&mut self, book: &Book, position: usize, row: &Row) {
+    fn read_report(&mut self, book: &Book, past: &[Fact], row: &Row) {
+        let position = past.len();
+        let open_before = self.open(book);
         let has_new_amount = self.row.open != row.open;
         let has_new_sums =
             has_new_amount || self.row.closed_by.is_some() || self.row.counted != row.counted;
@@ -173,6 +180,7 @@ impl RowHistory {
         self.row = row.clone();
         if row.closed_by.is_none() {
             self.book_losses(book, position, has_new_sums, total_before);
+            self.note_taken_out(book, past, open_before, total_before);
         } else {
             self.unclear_losses.clear();
         }
@@ -191,8 +199,27 @@ impl RowHistory {
             {
                 self.paid_with = Some(self.listed_at_closing(book));
             }
-            set(&mut self.unlisted, id, false);
+            let is_unclear = row.closed_by.is_none() && self.taken_out.contains(id);
+            set(&mut self.unlisted, id, is_unclear);
             set(&mut self.ever_listed, id, true);
+        }
+    }
+
+    /// Notes the payments that an open row lists, and has not subtracted. A payment that was void
+    /// for a time is one if it would raise the debt. It stays one until the row falls by its worth.
+    ///
+    /// For example, a payment of 80 is struck, and a worker sets it to 0 in the table. The row asks
+    /// for 80 and still lists it. After the undo of the strike, 80 are owed, and not 160.
+    fn note_taken_out(&mut self, book: &Book, past: &[Fact], open_before: u64, total_before: u64) {
+        let fall = open_before.saturating_sub(self.open(book));
+        let total_max = total_before.max(book.debt().unwrap_or(0));
+        for payment in book.payments().filter(|line| was_void(past, line.id())) {
+            if fall >= payment.worth() {
+                set(&mut self.taken_out, payment.id(), false);
+            }
+            if self.lists(payment.id()) && self.total(book, past.len()) > total_max {
+                set(&mut self.taken_out, payment.id(), true);
+            }
         }
     }
 
@@ -246,6 +273,7 @@ impl RowHistory {
             line.kind().is_money_in()
                 && book.has_currency(line)
                 && self.row.counted.contains(line.id())
+                && !self.taken_out.contains(line.id())
                 && (line.counts || !self.booked_losses.contains(line.id()))
                 && rule!(CountedPaymentNotSubtractedAgain)
         })
@@ -430,6 +458,16 @@ impl RowHistory {
 pub(super) fn disputed_outside_payment<'a>(book: &Book, line: &'a Line) -> Option<&'a Reference> {
     let payment = line.kind().payment().filter(|_| line.is_dispute())?;
     book.line(payment)?.is_from_outside().then_some(payment)
+}
+
+/// Whether one of these facts has voided the entry.
+fn was_void(facts: &[Fact], id: &Reference) -> bool {
+    facts.iter().any(|fact| match &fact.kind {
+        FactKind::Struck { entry }
+        | FactKind::Retracted { entry }
+        | FactKind::Reversed { entry, .. } => entry == id,
+        _ => false,
+    })
 }
 
 /// Adds the id to the list, or removes it.
