@@ -290,17 +290,17 @@ impl InvoiceReview<'_, '_> {
         }
     }
 
-    /// Takes what banks took back out of the row. False: the row includes that already.
+    /// Takes out of the row what banks took back, and what a mistake has put there. False: the row
+    /// includes that already.
     fn book_losses(&mut self) -> Result<bool> {
         let table = self.shop.table_of(self.debt).context("it has no row")?;
         let mut has_changed = false;
         for id in table.booked(&self.shop.debts[self.debt].id)? {
-            if self
-                .shop
-                .payments
-                .find(&id)
-                .is_some_and(|payment| payment.lost > 0)
-            {
+            let is_outdated = match self.shop.payments.find(&id) {
+                Some(payment) => payment.lost > 0,
+                None => self.shop.debts[self.debt].had_mistake,
+            };
+            if is_outdated {
                 has_changed |= self.shop.book(self.debt, &id)?;
             }
         }

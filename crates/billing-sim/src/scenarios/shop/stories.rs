@@ -289,7 +289,8 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
     ]),
     // 58. The operator strikes the payment of a row.
     (TableWithPayments, Prompt, &[
-        Bill(VISA), Work, Do(Act::WrongStrike), Work, Work, Expect(Failed), Chores, Work, Expect(Paid), Charged(1),
+        Bill(VISA), Work, Do(Act::WrongStrike), Work, Work, Expect(Failed), Chores, Work, Expect(Paid),
+        Days(1), Work, Work, Charged(1),
     ]),
     // 59. The operator cancels the wrong invoice of an application. Its schedule goes on.
     (Api, Absent, &[
@@ -321,6 +322,15 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
     (TableWithPayments, Absent, &[
         Bill(POOR), Work, Do(Act::WrongTransfer), Work, Backup, Chores, Work, Do(Act::RestoreBackup),
         Do(Act::NewCustomer), Days(2), Work, Days(2), Work, Work, Expect(Paid), Charged(1),
+    ]),
+    // 65. The operator marks a row as paid, and a worker books that before the undo.
+    (TableWithPayments, Absent, &[
+        Bill(POOR), Work, Do(Act::WrongMarkPaid), Work, Work, Expect(Paid), Chores, Work, Work, Expect(Pending),
+        Do(Act::NewCustomer), Days(2), Work, Days(2), Work, Work, Expect(Paid), Charged(1),
+    ]),
+    // 66. A transfer of 40 is typed as 80, and a worker books that before the correction.
+    (TableWithPayments, Absent, &[
+        Bill(POOR), Work, Part(40), Do(Act::WrongAmount), Work, Work, Chores, Work, Work, Do(Act::NewCustomer),
     ]),
 ];
 

@@ -113,7 +113,7 @@ impl Table {
             state = """SELECT CASE WHEN i.status <> 'sent' THEN i.status WHEN {OPEN} > 0 THEN 'open'
                 ELSE 'paid' END AS state FROM invoices i WHERE i.id = :id"""
             on_paid = ["INSERT INTO payments VALUES (:id, :reference, :amount)"]
-            on_returned = ["UPDATE payments SET amount = amount - :amount WHERE reference = :reference"]
+            on_returned = ["UPDATE payments SET amount = amount - :amount WHERE invoice_id = :id AND reference = :reference"]
             {payments}
             {name}"#
         );
