@@ -3,8 +3,8 @@
 
 use billing_core::{
     Act, Action, CancelDebt, CancelInvoice, CorrectEntry, Day, EntryDate, Evidence, InvoiceId,
-    JournalView, OpenDispute, OutOfBounds, PaymentNews, Reference, ReportOnPayment, RuleChange,
-    SplitPayment, UndoAction, UndoableAction, WallTime,
+    InvoiceMovements, JournalView, MovementFilter, OpenDispute, OutOfBounds, PaymentNews, Period,
+    Reference, ReportOnPayment, RuleChange, SplitPayment, UndoAction, UndoableAction, WallTime,
 };
 use prost_types::Timestamp;
 
@@ -240,6 +240,65 @@ fn entry_date(at: Option<Timestamp>, day: &str) -> Result<Option<EntryDate>, Out
         None if day.is_some() => Err(OutOfBounds::new("at", "set together with day")),
         at => Ok(at.map(|at| EntryDate { at, day })),
     }
+}
+
+impl TryFrom<&v1::ListMovementsRequest> for MovementFilter {
+    type Error = OutOfBounds;
+
+    fn try_from(request: &v1::ListMovementsRequest) -> Result<Self, OutOfBounds> {
+        let period = request.period.as_ref().map(Period::try_from).transpose()?;
+        Ok(Self { period })
+    }
+}
+
+impl TryFrom<&v1::Period> for Period {
+    type Error = OutOfBounds;
+
+    fn try_from(period: &v1::Period) -> Result<Self, OutOfBounds> {
+        let first = period_bound(&period.first_day, "first_day", period.since, "since")?;
+        let last = period_bound(&period.last_day, "last_day", period.until, "until")?;
+        let (first_day, since) = first.unwrap_or((Day::MIN, WallTime(0)));
+        let (last_day, until) = last.unwrap_or((Day::MAX, WallTime(u64::MAX)));
+        if last_day < first_day || until <= since {
+            return Err(OutOfBounds::new("period", "at least one day long"));
+        }
+        Ok(Self {
+            days: first_day..=last_day,
+            times: since..until,
+        })
+    }
+}
+
+/// Reads one end of a period. Refuses a day without its time, and a time without its day.
+fn period_bound(
+    day: &str,
+    day_field: &'static str,
+    at: Option<Timestamp>,
+    at_field: &'static str,
+) -> Result<Option<(Day, WallTime)>, OutOfBounds> {
+    let day = value_or_none(day, Day::new).map_err(in_field(day_field))?;
+    let at = time_or_none(at, at_field)?;
+    if day.is_some() != at.is_some() {
+        return Err(OutOfBounds::new(at_field, "set together with its day"));
+    }
+    Ok(day.zip(at))
+}
+
+/// Converts the movements of one invoice to the rows of `ListMovements`.
+pub fn movements_to_wire(found: &InvoiceMovements) -> impl Iterator<Item = v1::Movement> {
+    found.movements.iter().map(|movement| v1::Movement {
+        invoice_id: found.invoice.to_string(),
+        customer_id: text_or_empty(found.customer.as_ref()),
+        entry_id: movement.entry.to_string(),
+        kind: v1::EntryKind::from(&movement.kind).into(),
+        is_reversal: movement.is_reversal,
+        amount_minor: movement.amount,
+        currency: movement.currency.to_string(),
+        at: movement.date.map(|date| timestamp(date.at)),
+        day: text_or_empty(movement.date.and_then(|date| date.day).as_ref()),
+        payment_id: text_or_empty(movement.kind.payment()),
+        test: movement.test,
+    })
 }
 
 impl From<&JournalView> for v1::Journal {

@@ -7,7 +7,7 @@ pub mod convert;
 pub mod debt;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
-mod journal;
+pub mod journal;
 pub mod note;
 mod order;
 mod rejection;

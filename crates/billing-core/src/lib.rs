@@ -33,7 +33,7 @@ mod status;
 
 pub use command::*;
 pub use currency::Currency;
-pub use day::Day;
+pub use day::{Day, Month};
 pub use debt::{
     Awaited, FormerPayer, InvoiceNextStep, NextStepKind, Owner, RegisteredSource, Stated,
     StopReason,
@@ -48,8 +48,8 @@ pub use ledger::audit::{
     AuditEvent, AuditRecord, BrokenChain, CHAIN_START, ChainHash, chain_hash, verify_chain,
 };
 pub use ledger::{
-    Archived, BadSnapshot, Broken, Config, Group, InvoiceFilter, Ledger, Listing, SearchKey, Sums,
-    Total, Workload,
+    Archived, BadSnapshot, Broken, Config, Group, InvoiceFilter, InvoiceMovements, Ledger, Listing,
+    MovementFilter, Period, SearchKey, SumKind, Sums, Total, Workload,
 };
 pub use money::Money;
 pub use order::OrderView;

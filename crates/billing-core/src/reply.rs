@@ -11,7 +11,7 @@ use crate::debt::{InvoiceNextStep, Stated, StopReason};
 use crate::entry::{Balance, EntryView};
 use crate::extension::{AttemptExtension, InvoiceExtension};
 use crate::ids::*;
-use crate::journal_view::{JournalView, Movement};
+use crate::journal_view::JournalView;
 use crate::order::OrderView;
 use crate::rejection::Rejection;
 pub use crate::status::InvoiceStatus;
@@ -343,8 +343,6 @@ pub struct InvoiceView {
     pub next_step: Option<InvoiceNextStep>,
     /// None: the cluster does not have release 5 yet.
     pub journal: Option<JournalView>,
-    /// The money that has come and gone, in the order in which the ledger heard of it.
-    pub movements: Vec<Movement>,
 }
 
 /// A provider object that a worker must cancel.

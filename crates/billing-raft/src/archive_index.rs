@@ -27,6 +27,8 @@ pub fn invoice_key(key: &SearchKey) -> Vec<u8> {
         SearchKey::Customer(customer) => [CUSTOMER, customer.as_str()].concat(),
         SearchKey::Reference(reference) => ["r", reference.as_str()].concat(),
         SearchKey::Group(currency, group) => format!("g{currency}{}", *group as u8),
+        SearchKey::Month(month) => format!("m{month}"),
+        SearchKey::Undated => "u".to_owned(),
     }
     .into_bytes()
 }
@@ -42,8 +44,8 @@ pub fn derive(table: ArchiveTable, value: &[u8]) -> Option<IndexFields> {
     match table {
         ArchiveTable::Invoices => {
             let (id, status, listing) = ArchivedInvoice::listing(value)?;
-            let amounts = listing.totals().map(|(group, total)| {
-                let name = postcard::to_allocvec(&group).ok()?;
+            let amounts = listing.totals().map(|(kind, total)| {
+                let name = postcard::to_allocvec(&kind).ok()?;
                 Some((name, total.amount.try_into().ok()?))
             });
             Some(IndexFields {
@@ -95,9 +97,9 @@ pub fn sums(archive: &Archive, ledger: &Ledger) -> Result<Sums, StoreError> {
             records = count;
             continue;
         }
-        let group = postcard::from_bytes(&name)
+        let kind = postcard::from_bytes(&name)
             .map_err(|_| archive.damaged("a sum has an unknown name"))?;
-        sums.add([(group, Total { count, amount })]);
+        sums.add([(kind, Total { count, amount })]);
     }
     let mut not_in_use = 0;
     for number in ledger.records_not_in_use(stored.last) {

@@ -54,7 +54,8 @@ use record::snapshot::FORMAT_OLDEST;
 use record::state::{EndedSession, IndexEntries, Invoice, Request, Session};
 
 pub use crate::debt::ROW_CLOSED;
-pub use query::listing::{Group, Listing, SearchKey, Sums, Total};
+pub use query::listing::{Group, Listing, SearchKey, SumKind, Sums, Total};
+pub use query::period::{InvoiceMovements, MovementFilter, Period};
 pub use query::reads::InvoiceFilter;
 pub use query::workload::Workload;
 pub use record::audit;

@@ -3,9 +3,7 @@
 use redb::{ReadTransaction, TableDefinition};
 
 use super::health::ArchiveStage;
-use super::{
-    Archive, ArchiveTable, INDEXED, NAMES, NAMES_BY_KEY, POSITION, SUMS, open, position_in,
-};
+use super::{Archive, ArchiveTable, NAMES, NAMES_BY_KEY, SUMS, indexed_in, open, position_in};
 use crate::StoreError;
 
 /// One step reads about this much. Each entry counts as [`ENTRY_COST_BYTES`] more than it has.
@@ -48,8 +46,8 @@ impl Archive {
                 4 => check_keys(transaction, NAMES_BY_KEY, from)?,
                 5 => check_keys(transaction, SUMS, from)?,
                 _ => {
-                    position_in(transaction, POSITION)?;
-                    position_in(transaction, INDEXED)?;
+                    position_in(transaction)?;
+                    indexed_in(transaction)?;
                     return Ok(None);
                 }
             };

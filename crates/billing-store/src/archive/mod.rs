@@ -70,12 +70,16 @@ const AUDIT_FILTERS: RowTable = TableDefinition::new("audit filters");
 const NAMES: NameTable = TableDefinition::new("names");
 /// Like [`NAMES`], with one of [`IndexFields::keys`] and a zero byte before each name.
 const NAMES_BY_KEY: NameTable = TableDefinition::new("names by key");
-/// The [`ArchiveSum`] of each name in [`IndexFields::amounts`].
-const SUMS: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("sums");
+/// The [`ArchiveSum`] of each name in [`IndexFields::amounts`]. See [`INDEXED_INVOICES`].
+const SUMS: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("sums 2");
 /// The number up to which each table is complete.
 const POSITION: PositionTable = TableDefinition::new("position");
 /// The last row of each table that [`NAMES_BY_KEY`] and [`SUMS`] include.
 const INDEXED: PositionTable = TableDefinition::new("indexed");
+/// The key of the invoices in [`INDEXED`]. A release that derives more keys or other amounts takes
+/// a new key here and a new name for [`SUMS`], and so indexes all invoices again. Versions 0.3 and
+/// 0.4 have the key 0 and the table `sums`. Both stay, so those versions can continue their index.
+const INDEXED_INVOICES: u8 = 3;
 
 /// The three kinds of rows in the archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,6 +98,14 @@ impl ArchiveTable {
             Self::Invoices => INVOICES,
             Self::Audit => AUDIT,
             Self::AuditFilters => AUDIT_FILTERS,
+        }
+    }
+
+    /// The table's key in [`INDEXED`].
+    fn indexed_key(self) -> u8 {
+        match self {
+            Self::Invoices => INDEXED_INVOICES,
+            Self::Audit | Self::AuditFilters => self as u8,
         }
     }
 
@@ -425,7 +437,9 @@ impl Archive {
         derive: DeriveIndexFields,
     ) -> Result<usize, redb::Error> {
         let mut indexed = transaction.open_table(INDEXED)?;
-        let mut last = indexed.get(table as u8)?.map_or(0, |last| last.value());
+        let mut last = indexed
+            .get(table.indexed_key())?
+            .map_or(0, |last| last.value());
         let mut count = 0;
         let mut names = Vec::new();
         let mut sums: BTreeMap<Vec<u8>, ArchiveSum> = BTreeMap::new();
@@ -468,7 +482,7 @@ impl Archive {
             let record = codec::seal_body(self.seed, &name, KIND_ARCHIVED, &body);
             stored.insert(name.as_slice(), record.as_slice())?;
         }
-        indexed.insert(table as u8, last)?;
+        indexed.insert(table.indexed_key(), last)?;
         Ok(count)
     }
 
@@ -499,8 +513,8 @@ impl Archive {
             if self.stage() < ArchiveStage::Indexing {
                 return Ok(false);
             }
-            let indexed = position_in(transaction, INDEXED)?;
-            let mut lags = indexed.invoices < position_in(transaction, POSITION)?.invoices;
+            let indexed = indexed_in(transaction)?;
+            let mut lags = indexed.invoices < position_in(transaction)?.invoices;
             for (rows, last) in [(INVOICES, indexed.invoices), (AUDIT, indexed.audit)] {
                 if let Some(stored) = open(transaction, rows)? {
                     lags |= stored.range(last + 1..)?.next().is_some();
@@ -512,22 +526,19 @@ impl Archive {
 
     /// Returns the numbers up to which the archive has all rows. Also works during a repair.
     pub fn position(&self) -> Result<ArchivePosition, StoreError> {
-        let read = |transaction: &ReadTransaction| position_in(transaction, POSITION);
-        retry_after_damage(|| self.read(ArchiveStage::Salvaging, read))
+        retry_after_damage(|| self.read(ArchiveStage::Salvaging, position_in))
     }
 
     /// Returns the numbers up to which the index has all rows. Fails during a repair.
     pub fn indexed(&self) -> Result<ArchivePosition, StoreError> {
-        self.read(ArchiveStage::Whole, |transaction| {
-            position_in(transaction, INDEXED)
-        })
+        self.read(ArchiveStage::Whole, indexed_in)
     }
 
     /// Returns the count and the total for each name in [`IndexFields::amounts`], and the last
     /// invoice that they include. Fails during a repair.
     pub fn sums(&self) -> Result<ArchiveSums, StoreError> {
         self.read(ArchiveStage::Whole, |transaction| {
-            let last = position_in(transaction, INDEXED)?.invoices;
+            let last = indexed_in(transaction)?.invoices;
             let mut by_name = Vec::new();
             if let Some(stored) = open(transaction, SUMS)? {
                 for row in stored.iter()? {
@@ -748,16 +759,30 @@ fn open<K: redb::Key, V: redb::Value>(
     }
 }
 
-fn position_in(
-    transaction: &ReadTransaction,
-    table: PositionTable,
-) -> Result<ArchivePosition, redb::Error> {
-    let Some(stored) = open(transaction, table)? else {
+/// Returns the numbers up to which the archive has all rows.
+fn position_in(transaction: &ReadTransaction) -> Result<ArchivePosition, redb::Error> {
+    let Some(stored) = open(transaction, POSITION)? else {
         return Ok(ArchivePosition::default());
     };
     Ok(ArchivePosition {
         invoices: stored.get(0)?.map_or(0, |number| number.value()),
         audit: stored.get(1)?.map_or(0, |number| number.value()),
+    })
+}
+
+/// Returns the numbers up to which the index has all rows.
+fn indexed_in(transaction: &ReadTransaction) -> Result<ArchivePosition, redb::Error> {
+    let Some(stored) = open(transaction, INDEXED)? else {
+        return Ok(ArchivePosition::default());
+    };
+    let last = |table: ArchiveTable| -> Result<u64, redb::Error> {
+        Ok(stored
+            .get(table.indexed_key())?
+            .map_or(0, |last| last.value()))
+    };
+    Ok(ArchivePosition {
+        invoices: last(ArchiveTable::Invoices)?,
+        audit: last(ArchiveTable::Audit)?,
     })
 }
 

@@ -12,7 +12,7 @@ use super::health::{ArchiveHealth, ArchiveStage, RepairObstacle};
 use super::salvage;
 use super::{
     AUDIT, Archive, ArchivePosition, ArchiveRow, ArchiveTable, DeriveIndexFields, FREE_BYTES_MIN,
-    INVOICES, IndexFields, POSITION, advance, commit, open, position_in, retry_after_damage,
+    INVOICES, IndexFields, advance, commit, open, position_in, retry_after_damage,
 };
 use crate::{DiskSpace, StoreError};
 
@@ -88,7 +88,7 @@ impl Archive {
         }
         let found = self.database.health.borrow().found;
         let lacks = self.read(ArchiveStage::Indexing, |transaction| {
-            let has = position_in(transaction, POSITION)?;
+            let has = position_in(transaction)?;
             // The first release dropped audit records without archiving them.
             Ok(has.invoices < position.invoices || (1..position.audit).contains(&has.audit))
         });

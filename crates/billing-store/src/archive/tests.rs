@@ -107,6 +107,32 @@ const NOWHERE: ArchivePosition = ArchivePosition {
 };
 
 #[test]
+fn an_index_of_version_0_4_is_built_again_and_keeps_its_own_position() -> Result<(), StoreError> {
+    let folder = tempfile::tempdir().expect("a folder");
+    let archive = open_in(folder.path(), 7)?;
+    archive.append(&[invoice(1, "ana may"), invoice(2, "ana")], NOWHERE)?;
+    archive.write(|transaction| {
+        transaction.open_table(INDEXED)?.insert(0, 2)?;
+        let name = name_key(Some(b"ana"), b"inv-00001", 1);
+        insert_names(transaction, NAMES_BY_KEY, vec![(name, 0)])
+    })?;
+    assert_eq!(archive.indexed()?.invoices, 0);
+
+    archive.append_and_index(&[invoice(3, "may")], NOWHERE, derive)?;
+    assert_eq!(archive.indexed()?.invoices, 3);
+    assert_eq!(numbers(&archive, "ana")?, [1, 2]);
+    assert_eq!(numbers(&archive, "may")?, [1, 3]);
+    let sums = archive.sums()?.by_name;
+    assert!(sums.len() == 2 && sums.iter().all(|(_, sum)| sum.amount == 20));
+    let old_position = archive.read(ArchiveStage::Whole, |transaction| {
+        let stored = transaction.open_table(INDEXED)?;
+        Ok(stored.get(0)?.map(|last| last.value()))
+    })?;
+    assert_eq!(old_position, Some(2));
+    Ok(())
+}
+
+#[test]
 fn an_index_that_lags_continues_after_a_restart_and_counts_each_row_once() -> Result<(), StoreError>
 {
     let folder = tempfile::tempdir().expect("a folder");

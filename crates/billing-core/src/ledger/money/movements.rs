@@ -1,7 +1,10 @@
 //! Lists the movements of an invoice's money, for the books of a month. Changes nothing.
 //!
-//! A movement never changes once it is listed. An entry counts on its own date. A strike or an undo
-//! adds a reversal on the day when it was made, so a closed month changes only by late facts.
+//! A movement never changes once it is listed, so a closed month changes only by late facts:
+//! - An entry counts on its own date.
+//! - A strike, an undo or another amount counts on the day when it was made. If 30 EUR of
+//!   20 November are undone on 5 December, November keeps them, and December gets -30 EUR.
+//! - Another date is a late fact. It takes the entry out of the old day, and puts it into the new.
 
 use super::book::{Book, Line, standing_facts};
 use crate::currency::Currency;
@@ -14,50 +17,102 @@ use crate::journal_view::Movement;
 /// money that the merchant holds. A split moves no money, so a share is listed with its payment.
 pub(super) fn movements(journal: &[Fact], currency: Option<Currency>) -> Vec<Movement> {
     let mut listed = Vec::new();
-    let mut standing: Vec<Movement> = Vec::new();
-    // The date with which each entry has last counted.
-    let mut dates: Vec<(Reference, Option<EntryDate>)> = Vec::new();
-    for (last, fact) in journal
-        .iter()
-        .enumerate()
-        .filter(|(_, fact)| can_move_money(fact))
-    {
-        let book = Book::new(
-            &standing_facts(journal, |position| position <= last),
-            currency,
-        );
-        let now: Vec<Movement> = book
-            .lines
-            .iter()
-            .filter_map(|line| movement(&book, line))
-            .collect();
-        let made_at = match fact.kind {
-            FactKind::Reversed { at, .. } => Some(at),
-            _ => fact.recorded_at,
-        };
-        let made = made_at.map(|at| EntryDate { at, day: None });
-        for gone in standing.iter().filter(|old| !now.contains(old)) {
-            listed.push(Movement {
-                is_reversal: true,
-                amount: -gone.amount,
-                date: made.or(gone.date),
-                ..gone.clone()
-            });
+    let mut is_known = vec![false; journal.len()];
+    // One for each line of the book. Later facts only add lines at its end.
+    let mut entries: Vec<ListedEntry> = Vec::new();
+    let mut steps = steps(journal).into_iter().peekable();
+    while let Some(position) = steps.next() {
+        is_known[position] = true;
+        let fact = &journal[position];
+        let has_entry = !entries.is_empty() || matches!(fact.kind, FactKind::Entry(_));
+        let next = steps.peek().map(|next| &journal[*next]);
+        if !has_entry || next.is_some_and(|next| sizes_early_entry(fact, next)) {
+            continue;
         }
-        for new in now.iter().filter(|new| !standing.contains(new)) {
-            // An entry that counts again, or with another amount, does so from now on. A new date
-            // is a late fact.
-            let was_listed = dates.contains(&(new.entry.clone(), new.date));
-            dates.retain(|(entry, _)| *entry != new.entry);
-            dates.push((new.entry.clone(), new.date));
-            listed.push(Movement {
-                date: made.filter(|_| was_listed).or(new.date),
-                ..new.clone()
-            });
+        let facts = standing_facts(journal, |position| is_known[position]);
+        let book = Book::new(&facts, currency);
+        entries.resize_with(book.lines.len(), ListedEntry::default);
+        for (entry, line) in entries.iter_mut().zip(&book.lines) {
+            entry.change_to(movement(&book, line), date_made(fact), &mut listed);
         }
-        standing = now;
     }
     listed
+}
+
+/// What the list says about one entry so far.
+#[derive(Default)]
+struct ListedEntry {
+    /// The entry as it has last counted, with its own date.
+    last: Option<Movement>,
+    counts: bool,
+}
+
+impl ListedEntry {
+    /// Lists the movements that make the entry count as `new`, by a fact of the date `made`.
+    fn change_to(
+        &mut self,
+        new: Option<Movement>,
+        made: Option<EntryDate>,
+        listed: &mut Vec<Movement>,
+    ) {
+        let old = self.last.as_ref().filter(|_| self.counts);
+        if old == new.as_ref() {
+            return;
+        }
+        let last_date = self.last.as_ref().map(|last| last.date);
+        let is_late_fact = new.as_ref().is_some_and(|new| Some(new.date) != last_date);
+        let made = made.filter(|_| !is_late_fact);
+        listed.extend(old.map(|old| Movement {
+            is_reversal: true,
+            amount: -old.amount,
+            date: made.or(old.date),
+            ..old.clone()
+        }));
+        self.counts = new.is_some();
+        if let Some(new) = new {
+            listed.push(Movement {
+                date: made.or(new.date),
+                ..new.clone()
+            });
+            self.last = Some(new);
+        }
+    }
+}
+
+/// Returns the positions of the facts that can move money, in the order in which they are listed.
+/// A reversal that has overtaken its entry follows that entry, so the order of two webhooks changes
+/// no month.
+fn steps(journal: &[Fact]) -> Vec<usize> {
+    let position_of = |id: &Reference| {
+        journal
+            .iter()
+            .position(|fact| matches!(&fact.kind, FactKind::Entry(posting) if posting.id == *id))
+    };
+    let mut steps: Vec<usize> = (0..journal.len())
+        .filter(|position| can_move_money(&journal[*position]))
+        .collect();
+    steps.sort_by_cached_key(|&position| match &journal[position].kind {
+        FactKind::Reversed { entry, .. } => (position.max(position_of(entry).unwrap_or(0)), true),
+        _ => (position, false),
+    });
+    steps
+}
+
+/// Whether the ledger has followed a debt with the amount of an entry that came before it. The two
+/// facts are one step, because that entry was never for the whole debt.
+fn sizes_early_entry(fact: &Fact, next: &Fact) -> bool {
+    matches!(fact.kind, FactKind::Debt { .. })
+        && matches!(next.kind, FactKind::Corrected { .. })
+        && next.origin == Origin::Ledger
+}
+
+/// Returns when the fact was made. None: an earlier release has recorded it.
+fn date_made(fact: &Fact) -> Option<EntryDate> {
+    let at = match fact.kind {
+        FactKind::Reversed { at, .. } => at,
+        _ => fact.recorded_at?,
+    };
+    Some(EntryDate { at, day: None })
 }
 
 fn can_move_money(fact: &Fact) -> bool {

@@ -67,7 +67,12 @@ impl Invoice {
         row.is_some_and(|row| row.closed_by.is_some())
     }
 
+    /// Returns the money that has come and gone, in the order in which the ledger heard of it.
     pub fn movements(&self) -> Vec<Movement> {
+        // Every change of an invoice asks this for its listing, and most come before any money.
+        if !self.has_balance() && self.charges.is_empty() {
+            return Vec::new();
+        }
         movements(&self.journal(), self.currency())
     }
 }

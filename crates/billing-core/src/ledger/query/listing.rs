@@ -9,8 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::cow::CowMap;
 use crate::currency::Currency;
+use crate::day::{Day, Month};
 use crate::entry::EntryView;
-use crate::ids::{CustomerId, InvoiceId, Reference};
+use crate::ids::{CustomerId, InvoiceId, Reference, WallTime};
+use crate::journal_view::Movement;
 use crate::ledger::record::state::Invoice;
 use crate::reply::InvoiceStatus;
 
@@ -47,6 +49,29 @@ impl Group {
         Self::Gap,
         Self::Awaiting,
     ];
+
+    /// The groups of the amounts that are due.
+    pub(crate) const DUE: [Self; 3] = [Self::Open, Self::Declined, Self::InDoubt];
+}
+
+/// What one of the ledger's sums adds up. The archive's index stores it.
+///
+/// A movement counts on its typed day, or else on its day in UTC.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum SumKind {
+    Group(Group),
+    /// The movements of a day that have brought money, real or in test mode.
+    MovedIn {
+        day: Day,
+        test: bool,
+    },
+    /// The movements of a day that have taken money away.
+    MovedOut {
+        day: Day,
+        test: bool,
+    },
+    /// The amounts due on the invoices with this due date in UTC.
+    DueOn(Day),
 }
 
 /// A value by which invoices are found without a scan.
@@ -56,28 +81,55 @@ pub enum SearchKey {
     /// The id of a recorded payment.
     Reference(Reference),
     Group(Currency, Group),
+    /// The month of a movement: that of its typed day, or else of its day in UTC.
+    Month(Month),
+    /// A movement has no date.
+    Undated,
 }
 
-/// The number of invoices in a group, and their amount in minor units.
+/// The number of invoices or movements in a sum, and their amount in minor units.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Total {
     pub count: u64,
     pub amount: u128,
 }
 
-/// A [`Total`] for each currency and group. The arithmetic wraps, so a value can also be the
+/// A [`Total`] for each currency and kind. The arithmetic wraps, so a value can also be the
 /// difference of two others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Sums(BTreeMap<(Currency, Group), Total>);
+pub struct Sums(BTreeMap<(Currency, SumKind), Total>);
 
 impl Sums {
     /// Returns the total of this currency and group, or zero if it has none.
     #[must_use]
     pub fn get(&self, currency: Currency, group: Group) -> Total {
-        self.0.get(&(currency, group)).copied().unwrap_or_default()
+        self.total(currency, SumKind::Group(group))
     }
 
-    /// Returns the currencies with a total above zero, in alphabetical order.
+    fn total(&self, currency: Currency, kind: SumKind) -> Total {
+        self.0.get(&(currency, kind)).copied().unwrap_or_default()
+    }
+
+    /// Returns the sum of a day's movements, either the real ones or the ones in test mode.
+    #[must_use]
+    pub fn moved_on(&self, currency: Currency, day: Day, test: bool) -> i128 {
+        let moved_in = self.total(currency, SumKind::MovedIn { day, test });
+        let moved_out = self.total(currency, SumKind::MovedOut { day, test });
+        moved_in.amount.wrapping_sub(moved_out.amount).cast_signed()
+    }
+
+    /// Returns the amounts due by their due date, the earliest first.
+    pub fn due_by_day(&self, currency: Currency) -> impl Iterator<Item = (Day, Total)> {
+        let due_on = |day| (currency, SumKind::DueOn(day));
+        self.0
+            .range(due_on(Day::MIN)..=due_on(Day::MAX))
+            .filter_map(|((_, kind), total)| match kind {
+                SumKind::DueOn(day) => Some((*day, *total)),
+                SumKind::Group(_) | SumKind::MovedIn { .. } | SumKind::MovedOut { .. } => None,
+            })
+    }
+
+    /// Returns the currencies with any total, in alphabetical order.
     #[must_use]
     pub fn currencies(&self) -> Vec<Currency> {
         let mut currencies: Vec<_> = self.0.keys().map(|(currency, _)| *currency).collect();
@@ -85,8 +137,8 @@ impl Sums {
         currencies
     }
 
-    /// Adds these totals. A group whose total becomes zero is removed.
-    pub fn add(&mut self, totals: impl IntoIterator<Item = ((Currency, Group), Total)>) {
+    /// Adds these totals. A total that becomes zero is removed.
+    pub fn add(&mut self, totals: impl IntoIterator<Item = ((Currency, SumKind), Total)>) {
         for (key, added) in totals {
             let total = self.0.entry(key).or_default();
             total.count = total.count.wrapping_add(added.count);
@@ -97,7 +149,7 @@ impl Sums {
         }
     }
 
-    pub fn subtract(&mut self, totals: impl IntoIterator<Item = ((Currency, Group), Total)>) {
+    pub fn subtract(&mut self, totals: impl IntoIterator<Item = ((Currency, SumKind), Total)>) {
         self.add(totals.into_iter().map(|(key, total)| {
             let count = total.count.wrapping_neg();
             let amount = total.amount.wrapping_neg();
@@ -105,7 +157,7 @@ impl Sums {
         }));
     }
 
-    pub(crate) fn totals(&self) -> impl Iterator<Item = ((Currency, Group), Total)> {
+    pub(crate) fn totals(&self) -> impl Iterator<Item = ((Currency, SumKind), Total)> {
         self.0.iter().map(|(key, total)| (*key, *total))
     }
 }
@@ -121,6 +173,48 @@ pub struct Listing {
     has_undecided_excess: bool,
     /// In the order of [`Group::ALL`]. None: the invoice was never submitted.
     amounts: Option<(Currency, [u64; Group::ALL.len()])>,
+    /// None: the invoice was never submitted.
+    due_at: Option<WallTime>,
+    movements: Vec<DayAmount>,
+}
+
+/// The part of a [`Movement`] that the keys and sums need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct DayAmount {
+    day: Option<Day>,
+    currency: Currency,
+    amount: i64,
+    test: bool,
+}
+
+impl DayAmount {
+    fn of(movement: &Movement) -> Self {
+        Self {
+            day: movement
+                .date
+                .map(|date| date.day.unwrap_or(Day::of(date.at))),
+            currency: movement.currency,
+            amount: movement.amount,
+            test: movement.test,
+        }
+    }
+
+    fn key(&self) -> SearchKey {
+        self.day
+            .map_or(SearchKey::Undated, |day| SearchKey::Month(day.month()))
+    }
+
+    /// Returns the sum to which the movement adds, and its amount. None: it has no date.
+    fn summand(&self) -> Option<((Currency, SumKind), u64)> {
+        let day = self.day?;
+        let test = self.test;
+        let kind = if self.amount > 0 {
+            SumKind::MovedIn { day, test }
+        } else {
+            SumKind::MovedOut { day, test }
+        };
+        Some(((self.currency, kind), self.amount.unsigned_abs()))
+    }
 }
 
 impl Listing {
@@ -135,27 +229,51 @@ impl Listing {
             references: references.cloned().collect(),
             has_undecided_excess: has_undecided_excess(invoice),
             amounts: amounts(invoice).or_else(|| awaiting(invoice)),
+            due_at: invoice
+                .submission
+                .as_ref()
+                .map(|submission| submission.due_at),
+            movements: invoice.movements().iter().map(DayAmount::of).collect(),
         }
     }
 
-    /// Returns every key by which a search finds the invoice.
+    /// Returns every key by which a search finds the invoice. A month may come several times.
     pub fn keys(&self) -> impl Iterator<Item = SearchKey> {
         let customer = self.customer.iter().cloned().map(SearchKey::Customer);
         let references = self.references.iter().cloned().map(SearchKey::Reference);
         let groups = self
-            .totals()
-            .map(|((currency, group), _)| SearchKey::Group(currency, group));
-        customer.chain(references).chain(groups)
+            .groups()
+            .map(|(currency, group, _)| SearchKey::Group(currency, group));
+        let months = self.movements.iter().map(DayAmount::key);
+        customer.chain(references).chain(groups).chain(months)
     }
 
-    /// Returns what the invoice adds to each of its groups.
-    pub fn totals(&self) -> impl Iterator<Item = ((Currency, Group), Total)> + use<> {
+    /// Returns what the invoice adds to the ledger's sums.
+    pub fn totals(&self) -> impl Iterator<Item = ((Currency, SumKind), Total)> {
+        let groups = self
+            .groups()
+            .map(|(currency, group, amount)| ((currency, SumKind::Group(group)), amount));
+        let due = self
+            .groups()
+            .filter(|(_, group, _)| Group::DUE.contains(group))
+            .filter_map(|(currency, _, amount)| {
+                Some(((currency, SumKind::DueOn(Day::of(self.due_at?))), amount))
+            });
+        let movements = self.movements.iter().filter_map(DayAmount::summand);
+        groups.chain(due).chain(movements).map(|(key, amount)| {
+            let amount = amount.into();
+            (key, Total { count: 1, amount })
+        })
+    }
+
+    /// Returns the groups to which the invoice adds more than zero, each with that amount.
+    fn groups(&self) -> impl Iterator<Item = (Currency, Group, u64)> + use<> {
         self.amounts.into_iter().flat_map(|(currency, amounts)| {
             Group::ALL
                 .into_iter()
-                .zip(amounts.map(u128::from))
+                .zip(amounts)
                 .filter(|(_, amount)| *amount > 0)
-                .map(move |(group, amount)| ((currency, group), Total { count: 1, amount }))
+                .map(move |(group, amount)| (currency, group, amount))
         })
     }
 
@@ -167,6 +285,9 @@ impl Listing {
             SearchKey::Group(currency, group) => self
                 .amounts
                 .is_some_and(|(own, amounts)| own == *currency && amounts[*group as usize] > 0),
+            SearchKey::Month(_) | SearchKey::Undated => {
+                self.movements.iter().any(|movement| movement.key() == *key)
+            }
         }
     }
 

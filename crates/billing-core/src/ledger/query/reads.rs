@@ -50,9 +50,10 @@ impl InvoiceFilter {
     #[must_use]
     pub fn may_be_archived(&self) -> bool {
         let settled = [InvoiceStatus::Paid, InvoiceStatus::Cancelled];
-        let due = [Group::Open, Group::Declined, Group::InDoubt];
         self.status.is_none_or(|status| settled.contains(&status))
-            && self.group.is_none_or(|(_, group)| !due.contains(&group))
+            && self
+                .group
+                .is_none_or(|(_, group)| !Group::DUE.contains(&group))
     }
 
     /// Whether the invoice matches every field that is set. The record of a removed debt, which
@@ -504,7 +505,6 @@ impl Ledger {
             balance: money.balance,
             entries: money.entries,
             journal: money.journal,
-            movements: invoice.movements(),
             source: invoice.extension.row.as_ref().map(|row| row.source.clone()),
             row_closed: invoice.has_closed_row(),
             object: invoice.payable_object().map(|object| object.id.clone()),

@@ -56,7 +56,10 @@ impl Ledger {
             .chain(longer)
             .map_while(|key| match key {
                 SearchKey::Customer(id) => id.as_str().starts_with(prefix.as_str()).then_some(id),
-                SearchKey::Reference(_) | SearchKey::Group(..) => None,
+                SearchKey::Reference(_)
+                | SearchKey::Group(..)
+                | SearchKey::Month(_)
+                | SearchKey::Undated => None,
             })
             .take(max)
             .cloned()

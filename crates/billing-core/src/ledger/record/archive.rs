@@ -113,10 +113,11 @@ impl Archive {
     /// Returns the sums of the archived invoices. After a snapshot with archived invoices was read,
     /// returns None until [`Archive::learn_sums`] is called.
     pub fn sums(&self) -> Option<Sums> {
-        let mut sums = self.sums_since.clone();
-        if let Some(at_load) = &self.sums_at_load {
-            sums.add(at_load.get()?.totals());
-        }
+        let mut sums = match &self.sums_at_load {
+            Some(at_load) => at_load.get()?.clone(),
+            None => Sums::default(),
+        };
+        sums.add(self.sums_since.totals());
         Some(sums)
     }
 
@@ -168,7 +169,7 @@ fn pack(invoice: &Invoice) -> Vec<u8> {
 }
 
 /// Decodes what `pack` wrote. Returns None unless the bytes are an invoice that can be archived.
-fn unpack(record: &[u8]) -> Option<Invoice> {
+pub(crate) fn unpack(record: &[u8]) -> Option<Invoice> {
     let ((mut invoice, notes), rest): ((Invoice, Option<Box<Notes>>), _) =
         postcard::take_from_bytes(record).ok()?;
     invoice.notes = notes;
