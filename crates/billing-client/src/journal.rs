@@ -77,6 +77,15 @@ impl Client {
             .await
     }
 
+    /// One page of [`Client::movements`]. Only an empty `next_page_token` ends the list.
+    pub async fn list_movements(
+        &self,
+        request: v1::ListMovementsRequest,
+    ) -> Result<v1::ListMovementsResponse, Failure> {
+        let reply = self.call_upgraded(Repeat::Freely, request).await;
+        Ok(reply.map_err(Failure::of_read)?.value)
+    }
+
     /// All movements of money that match, in order of invoice id. Each page shows its invoices at
     /// the time it is read.
     pub fn movements(
@@ -96,8 +105,7 @@ impl Paged for v1::ListMovementsRequest {
     }
 
     async fn read(self, client: &Client) -> Result<Self::Response, Failure> {
-        let reply = client.call_upgraded(Repeat::Freely, self).await;
-        Ok(reply.map_err(Failure::of_read)?.value)
+        client.list_movements(self).await
     }
 
     fn split(page: Self::Response) -> (Vec<Self::Item>, String) {

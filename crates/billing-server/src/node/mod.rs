@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use billing_core::{Actor, Command, FencingToken, Ledger, Rejection};
+use billing_core::{Actor, Command, FencingToken, Ledger, Rejection, WallTime};
 use billing_env::{BoxFuture, Env, Listener, MonoTime};
 use billing_store::{Disk, DiskFigures};
 use tokio::sync::watch;
@@ -181,6 +181,11 @@ impl Node {
     pub(crate) fn lag_ms_max(&self, ledger: &Ledger) -> Option<u64> {
         let time_max = linearizable::cluster_time_max(&self.running.node)?;
         Some(ledger.now().ms_until(time_max))
+    }
+
+    /// Reads this machine's wall clock. The ledger's time stands still while the cluster is idle.
+    pub(crate) fn wall_now(&self) -> WallTime {
+        WallTime(self.running.node.env.clock.wall_ms())
     }
 
     /// Resolves with the reason once this node has heard no majority for longer than an election

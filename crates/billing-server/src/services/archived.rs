@@ -3,14 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use billing_core::{InvoiceFilter, InvoiceId, InvoiceView, Ledger, ScanPage, SearchKey};
+use billing_core::{
+    InvoiceFilter, InvoiceId, InvoiceStatus, InvoiceView, Ledger, ScanPage, SearchKey,
+};
 use billing_store::StoreError;
 use tonic::Status;
 
 use super::backend::{Backend, Read};
+use super::list_filter::ListFilter;
 use super::page::PageRequest;
 use super::searches::{SearchPermit, Searches};
-use super::time_left::{count_from_now, leases_of};
 
 /// Archived records that a search without an index reads at a time.
 const NAMES_PER_CALL: usize = 1_000;
@@ -32,20 +34,18 @@ pub async fn invoices(
     matching(backend, stale_ok, ids, &InvoiceFilter::default()).await
 }
 
-async fn matching(
+async fn matching<F: ListFilter>(
     backend: &Backend,
     stale_ok: bool,
     ids: &[InvoiceId],
-    filter: &InvoiceFilter,
-) -> Result<Read<Vec<InvoiceView>>, Status> {
+    filter: &F,
+) -> Result<Read<Vec<F::Row>>, Status> {
     let look = |ledger: &Ledger| -> (Vec<_>, BTreeSet<_>) {
-        let mut views: Vec<_> = ids.iter().map(|id| ledger.invoice_if(filter, id)).collect();
-        count_from_now(&backend.node, ledger, leases_of(views.iter_mut().flatten()));
         let numbers = ids.iter().filter_map(|id| ledger.archived_number(id));
-        (views, numbers.collect())
+        (filter.rows(&backend.node, ledger, ids), numbers.collect())
     };
     let read = backend.read(stale_ok, look).await?;
-    let (views, numbers) = read.value;
+    let (rows, numbers) = read.value;
     let mut archived = BTreeMap::new();
     if !numbers.is_empty() {
         let records = backend
@@ -57,16 +57,16 @@ async fn matching(
         let show = |ledger: &Ledger| {
             records
                 .iter()
-                .filter_map(|record| ledger.archived_if(filter, &record.record))
-                .map(|view| (view.invoice.clone(), view))
+                .filter_map(|record| filter.archived_row(ledger, &record.record))
+                .map(|row| (F::id(&row).clone(), row))
                 .collect()
         };
         archived = backend.read(true, show).await?.value;
     }
-    let found = views
+    let found = rows
         .into_iter()
         .zip(ids)
-        .filter_map(|(view, id)| view.or_else(|| archived.get(id).cloned()));
+        .filter_map(|(row, id)| row.or_else(|| archived.get(id).cloned()));
     Ok(Read {
         value: found.collect(),
         applied_index: read.applied_index,
@@ -75,45 +75,46 @@ async fn matching(
 
 /// A page of invoices, in memory or archived, in order of id. A search that runs out of time
 /// returns a short or empty page, and the id after which the next page continues. A search that
-/// cannot use the archive's index first waits for a permit of `searches`.
-pub async fn list(
+/// is slow, or cannot use the archive's index, first waits for a permit of `searches`.
+pub async fn list<F: ListFilter>(
     backend: &Backend,
     searches: &Searches,
     wanted: PageRequest,
-    filter: InvoiceFilter,
-) -> Result<Read<ScanPage<InvoiceView>>, Status> {
+    filter: F,
+) -> Result<Read<ScanPage<F::Row>>, Status> {
     let mut found = Vec::new();
     let mut after = wanted.after;
     let mut stale_ok = wanted.stale_ok;
-    let mut key = filter.key();
+    let mut keys = filter.index_keys();
     let mut permit = None;
     loop {
         let left = wanted.rows - found.len();
         // The memory comes first: an invoice that leaves it meanwhile is then found on the disk.
         let read = backend
             .read(stale_ok, |ledger| {
-                let mut live = ledger.invoices(&filter, after.as_ref(), left);
-                count_from_now(&backend.node, ledger, leases_of(&mut live.rows));
+                let live = filter.page(&backend.node, ledger, after.as_ref(), left);
                 (live, ledger.archive_last())
             })
             .await?;
         let (mut page, last) = read.value;
-        if last > 0 && filter.may_be_archived() {
-            let lags = key.is_some() && {
+        if last > 0 && filter.needs_archive() {
+            let lags = !keys.is_empty() && {
                 let indexed = backend.node.archivist().check_indexed(last).await;
                 indexed.map_err(disk_failed)?.is_err()
             };
-            key = key.filter(|_| !lags);
+            if lags {
+                keys.clear();
+            }
             // Other lists keep their full pages: clients ask for one row to learn if any exists.
-            if permit.is_none() && (lags || filter.provider.is_some()) {
+            if permit.is_none() && (lags || filter.is_slow()) {
                 permit = Some(searches.admit().await);
             }
             let max = permit.as_ref().map_or(left, |_| NAMES_PER_CALL);
-            let ids = archived_ids(backend, &filter, key.as_ref(), after.as_ref(), max).await?;
+            let ids = archived_ids(backend, &keys, filter.status(), after.as_ref(), max).await?;
             add_archived(backend, &filter, ids, &mut page).await?;
         }
         found.extend(page.rows.into_iter().take(left));
-        let last_of_full_page = found.get(wanted.rows - 1).map(|last| last.invoice.clone());
+        let last_of_full_page = found.get(wanted.rows - 1).map(|last| F::id(last).clone());
         let is_over =
             last_of_full_page.is_some() || permit.as_ref().is_some_and(SearchPermit::is_expired);
         after = last_of_full_page.or(page.more_after);
@@ -131,17 +132,47 @@ pub async fn list(
     }
 }
 
-/// The ids above `after` with an archived record that may match the filter. The record need not be
-/// the invoice's newest one.
+/// About `max` ids above `after` with an archived record that has this status and one of the keys.
+/// Without keys, any record counts. The record need not be the invoice's newest one.
 async fn archived_ids(
     backend: &Backend,
-    filter: &InvoiceFilter,
+    keys: &[SearchKey],
+    status: Option<InvoiceStatus>,
+    after: Option<&InvoiceId>,
+    max: usize,
+) -> Result<ScanPage<InvoiceId>, Status> {
+    if keys.is_empty() {
+        return archived_ids_of(backend, None, status, after, max).await;
+    }
+    let mut ids = BTreeSet::new();
+    let mut ends = Vec::new();
+    for key in keys {
+        let page = archived_ids_of(backend, Some(key), status, after, max).await?;
+        ids.extend(page.rows);
+        ends.extend(page.more_after);
+    }
+    // The merged list is complete only as far as the list of every key is.
+    if ids.len() > max {
+        ends.extend(ids.iter().take(max).next_back().cloned());
+    }
+    let more_after = ends.into_iter().min();
+    ids.retain(|id| more_after.as_ref().is_none_or(|end| id <= end));
+    Ok(ScanPage {
+        rows: ids.into_iter().collect(),
+        more_after,
+    })
+}
+
+/// Like [`archived_ids`], for at most one key.
+async fn archived_ids_of(
+    backend: &Backend,
     key: Option<&SearchKey>,
+    status: Option<InvoiceStatus>,
     after: Option<&InvoiceId>,
     max: usize,
 ) -> Result<ScanPage<InvoiceId>, Status> {
     let after = after.map_or_else(String::new, ToString::to_string);
-    let tag = filter.status.map(|status| status as u8);
+    let tag = status.map(|status| status as u8);
     let names = backend
         .node
         .archivist()
@@ -163,21 +194,17 @@ async fn archived_ids(
 
 /// Adds those of `ids` that match the filter now to a page of invoices in memory. Afterwards the
 /// page ends where both searches are complete.
-async fn add_archived(
+async fn add_archived<F: ListFilter>(
     backend: &Backend,
-    filter: &InvoiceFilter,
+    filter: &F,
     ids: ScanPage<InvoiceId>,
-    page: &mut ScanPage<InvoiceView>,
+    page: &mut ScanPage<F::Row>,
 ) -> Result<(), Status> {
     let ends = [page.more_after.take(), ids.more_after];
     let end = ends.into_iter().flatten().min();
     let is_within = |id: &InvoiceId| end.as_ref().is_none_or(|end| id <= end);
-    page.rows.retain(|row| is_within(&row.invoice));
-    let is_listed = |id| {
-        page.rows
-            .binary_search_by(|row| row.invoice.cmp(id))
-            .is_ok()
-    };
+    page.rows.retain(|row| is_within(F::id(row)));
+    let is_listed = |id| page.rows.binary_search_by(|row| F::id(row).cmp(id)).is_ok();
     let ids = ids
         .rows
         .iter()
@@ -187,7 +214,7 @@ async fn add_archived(
         page.rows.extend(read.value);
     }
     page.rows
-        .sort_unstable_by(|one, next| one.invoice.cmp(&next.invoice));
+        .sort_unstable_by(|one, next| F::id(one).cmp(F::id(next)));
     page.more_after = end;
     Ok(())
 }

@@ -17,12 +17,9 @@ use super::backend::{Backend, Read};
 use super::caller::{self, CLIENT};
 use super::commands::command_calls;
 use super::failures::out_of_bounds;
-use super::page::{self, PageRequest};
+use super::page::{self, PAGE_BYTES_MAX, PageRequest};
 use super::searches::Searches;
 use super::{archived, submission::Submission};
-
-/// A page ends once it has this size. gRPC clients refuse a response above 4 MiB by default.
-const PAGE_BYTES_MAX: usize = 3 << 20;
 
 pub struct Balances(pub Backend, pub Arc<Searches>);
 

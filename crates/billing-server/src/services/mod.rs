@@ -19,6 +19,7 @@ mod history;
 mod invoice;
 mod journal;
 mod lease;
+mod list_filter;
 mod membership;
 mod ownership;
 pub(crate) mod page;

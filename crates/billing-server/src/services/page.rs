@@ -9,6 +9,8 @@ use super::backend::{Backend, Read};
 use super::failures::out_of_bounds;
 
 const VERSION: &str = "1.";
+/// A page ends once it has this size. gRPC clients refuse a response above 4 MiB by default.
+pub const PAGE_BYTES_MAX: usize = 3 << 20;
 
 /// The page of a list that a client asks for: up to `rows` rows in order of id, from the first
 /// above `after`.

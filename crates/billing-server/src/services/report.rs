@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use billing_core::{Currency, CustomerId, Group, InvoiceFilter, Ledger, OutOfBounds, Sums};
+use billing_core::{Currency, CustomerId, Day, Group, InvoiceFilter, Ledger, OutOfBounds, Sums};
 use billing_proto::v1::report_service_server::ReportService;
 use billing_proto::{balance, request, status, v1};
 use tonic::{Request, Response, Status};
@@ -17,6 +17,10 @@ use super::time_left::{count_from_now, leases_of};
 
 /// Declined invoices of each currency in a report.
 const DECLINED_MAX: u32 = 20;
+/// Days of each `collected_by_day`.
+const DAYS_MAX: u32 = 366;
+/// The days since the due date with which each range of `open_by_age` begins. None: not due yet.
+const AGES: [Option<u32>; 5] = [None, Some(0), Some(31), Some(61), Some(91)];
 const REPLACE_NODE: &str = "do not restart it, it may not start again. Make a backup, then \
     replace the node while it runs: billingd join --help";
 
@@ -31,6 +35,9 @@ impl ReportService for Reports {
         let request = request.into_inner();
         if request.declined_max > DECLINED_MAX {
             return Err(out_of_bounds(OutOfBounds::new("declined_max", "0..=20")));
+        }
+        if request.days > DAYS_MAX {
+            return Err(out_of_bounds(OutOfBounds::new("days", "0..=366")));
         }
         let show = |ledger: &Ledger, sums: Sums| {
             let declined = |currency| {
@@ -64,13 +71,18 @@ impl ReportService for Reports {
         };
         let mut response = v1::GetReportResponse::default();
         response.applied_index = read.applied_index;
+        let today = Day::of(self.0.node.wall_now());
         for (currency, declined) in currencies {
             let to_wire = |view| balance::to_wire(view, read.applied_index);
             let mut report = v1::CurrencyReport::default();
             report.currency = currency.to_string();
             report.totals = Group::ALL.map(|group| total(&sums, currency, group)).into();
             report.largest_declined = declined.into_iter().map(to_wire).collect();
-            response.currencies.push(report);
+            report.collected_by_day = collected_by_day(&sums, currency, today, request.days);
+            report.open_by_age = open_by_age(&sums, currency, today);
+            if has_any_sum(&report) {
+                response.currencies.push(report);
+            }
         }
         Ok(Response::new(response))
     }
@@ -161,6 +173,50 @@ fn total(sums: &Sums, currency: Currency, group: Group) -> v1::GroupTotal {
     total.count = sum.count;
     total.amount_minor = sum.amount.try_into().unwrap_or(i64::MAX);
     total
+}
+
+/// Returns the sums of the last `days` days, up to and including `today`.
+fn collected_by_day(sums: &Sums, currency: Currency, today: Day, days: u32) -> Vec<v1::DayTotal> {
+    let total_of = |day: Day| {
+        let moved = |test| {
+            let sum = sums.moved_on(currency, day, test);
+            sum.clamp(i64::MIN.into(), i64::MAX.into()) as i64
+        };
+        let mut total = v1::DayTotal::default();
+        total.day = day.to_string();
+        total.amount_minor = moved(false);
+        total.test_amount_minor = moved(true);
+        total
+    };
+    (0..days)
+        .rev()
+        .map(|ago| total_of(today.minus(ago)))
+        .collect()
+}
+
+/// Returns the amounts due in each range of [`AGES`].
+fn open_by_age(sums: &Sums, currency: Currency, today: Day) -> Vec<v1::AgeTotal> {
+    let newest_days = AGES.map(|min_days| min_days.map_or(Day::MAX, |days| today.minus(days)));
+    let mut totals = AGES.map(|min_days| {
+        let mut total = v1::AgeTotal::default();
+        total.min_days = min_days;
+        total
+    });
+    for (day, due) in sums.due_by_day(currency) {
+        let oldest_range = newest_days.iter().rposition(|newest| day <= *newest);
+        let total = &mut totals[oldest_range.unwrap_or(0)];
+        let amount = due.amount.try_into().unwrap_or(i64::MAX);
+        total.count += due.count;
+        total.amount_minor = total.amount_minor.saturating_add(amount);
+    }
+    totals.into()
+}
+
+/// False for a currency that only has movements on other days than the report's.
+fn has_any_sum(report: &v1::CurrencyReport) -> bool {
+    let has_moved = |day: &v1::DayTotal| day.amount_minor != 0 || day.test_amount_minor != 0;
+    report.totals.iter().any(|total| total.count > 0)
+        || report.collected_by_day.iter().any(has_moved)
 }
 
 fn group_to_wire(group: Group) -> v1::ReportGroup {

@@ -31,6 +31,7 @@ mod services {
     mod invoice;
     mod lease;
     mod membership;
+    mod movements;
     mod pipeline;
     mod report;
     mod watch;

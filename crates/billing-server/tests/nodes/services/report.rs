@@ -315,7 +315,7 @@ async fn check_corrected(cluster: &Cluster, at: u64) -> Result<()> {
     check_lists(cluster, at).await
 }
 
-async fn take_snapshot(cluster: &Cluster) -> Result<()> {
+pub async fn take_snapshot(cluster: &Cluster) -> Result<()> {
     let request = v1::TakeSnapshotRequest::default();
     cluster.operators(1).take_snapshot(request).await?;
     Ok(())
@@ -417,7 +417,7 @@ async fn a_node_that_joins_and_a_restored_one_have_the_same_answers() -> Result<
 }
 
 /// Restarts the node. `change` gets its folder in between.
-async fn restart(cluster: &mut Cluster, change: fn(&Path) -> Result<()>) -> Result<()> {
+pub async fn restart(cluster: &mut Cluster, change: fn(&Path) -> Result<()>) -> Result<()> {
     cluster.stop(1).await?;
     change(&cluster.folder(1))?;
     cluster.restart(1).await?;
@@ -425,7 +425,7 @@ async fn restart(cluster: &mut Cluster, change: fn(&Path) -> Result<()>) -> Resu
 }
 
 /// Rewrites the archive as earlier releases wrote it: the same rows, and no index.
-fn remove_index(folder: &Path, change: fn(&mut ArchiveRow)) -> Result<()> {
+pub fn remove_index(folder: &Path, change: fn(&mut ArchiveRow)) -> Result<()> {
     let old = billing_store::open(folder, 1, None)?.archive;
     let position = old.position()?;
     let mut rows = Vec::new();
@@ -454,6 +454,13 @@ fn remove_index(folder: &Path, change: fn(&mut ArchiveRow)) -> Result<()> {
     Ok(disk.archive.append(&rows, position)?)
 }
 
+/// Makes that record unreadable, so that the index stops before it.
+pub fn spoil_second_record(row: &mut ArchiveRow) {
+    if (row.table, row.number) == (ArchiveTable::Invoices, 2) {
+        row.value.clear();
+    }
+}
+
 #[tokio::test]
 async fn an_archive_without_an_index_gets_one() -> Result<()> {
     let mut cluster = shop().await?;
@@ -470,12 +477,10 @@ async fn while_the_index_lags_lists_are_complete_and_sums_are_refused() -> Resul
     correct(&cluster).await?;
     take_snapshot(&cluster).await?;
     // The index stops before a record that no list needs: the first one of `d-struck`.
-    fn spoil(row: &mut ArchiveRow) {
-        if (row.table, row.number) == (ArchiveTable::Invoices, 2) {
-            row.value.clear();
-        }
-    }
-    restart(&mut cluster, |folder| remove_index(folder, spoil)).await?;
+    restart(&mut cluster, |folder| {
+        remove_index(folder, spoil_second_record)
+    })
+    .await?;
     check_lists(&cluster, 1).await?;
     let in_test = members(&cluster, 1, "EUR", ReportGroup::CollectedInTest).await?;
     assert_eq!(in_test, ["b-test"]);
