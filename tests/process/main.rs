@@ -26,6 +26,7 @@ mod kills;
 mod manual;
 mod membership;
 mod metrics;
+mod month;
 mod node_setup;
 mod package;
 mod page;

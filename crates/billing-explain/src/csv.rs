@@ -7,10 +7,28 @@ use crate::text::clean;
 /// Writes one line for each row. Escapes control characters, and puts an apostrophe before text
 /// that a spreadsheet would run as a formula.
 pub fn write(out: &mut dyn Write, rows: &[Vec<String>]) -> io::Result<()> {
+    write_with_numbers(out, rows, &[])
+}
+
+/// Like [`write()`]. The columns at the positions `numbers` have our own amounts, and no user's text.
+/// They get no apostrophe, so a spreadsheet can add up `-30.00`.
+pub fn write_with_numbers(
+    out: &mut dyn Write,
+    rows: &[Vec<String>],
+    numbers: &[usize],
+) -> io::Result<()> {
+    let field = |(position, cell): (usize, &String)| {
+        let is_number = cell.bytes().all(|byte| b"-.0123456789".contains(&byte));
+        if is_number && numbers.contains(&position) {
+            cell.clone()
+        } else {
+            escape(&clean(cell))
+        }
+    };
     // The csv crate hides the kind of an I/O error, and a closed pipe must stay recognizable.
     let mut writer = csv::Writer::from_writer(Vec::new());
     for row in rows {
-        writer.write_record(row.iter().map(|cell| escape(&clean(cell))))?;
+        writer.write_record(row.iter().enumerate().map(field))?;
     }
     writer.flush()?;
     out.write_all(writer.get_ref())

@@ -13,6 +13,7 @@ pub mod facts;
 pub mod fields;
 pub mod invoice;
 pub mod json;
+pub mod movements;
 pub mod refusal;
 pub mod schedule;
 pub mod story;

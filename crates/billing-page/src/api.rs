@@ -17,7 +17,8 @@ use billing_proto::v1::{
     self, InvoiceStatus, balance_service_client::BalanceServiceClient,
     charge_service_client::ChargeServiceClient, cluster_service_client::ClusterServiceClient,
     debt_service_client::DebtServiceClient, invoice_service_client::InvoiceServiceClient,
-    lease_service_client::LeaseServiceClient, report_service_client::ReportServiceClient,
+    journal_service_client::JournalServiceClient, lease_service_client::LeaseServiceClient,
+    report_service_client::ReportServiceClient,
 };
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response, header::AUTHORIZATION};
@@ -81,6 +82,10 @@ impl Api {
         DebtServiceClient::new(self.clone())
     }
 
+    pub fn journals(&self) -> JournalServiceClient<Api> {
+        JournalServiceClient::new(self.clone())
+    }
+
     pub fn reports(&self) -> ReportServiceClient<Api> {
         ReportServiceClient::new(self.clone())
     }
@@ -94,11 +99,17 @@ impl Api {
         ledger.map(tonic::Response::into_inner).unwrap_or_default()
     }
 
-    /// The sums and the largest declined invoices, from the node's own copy.
-    pub async fn report(&self, declined_max: u32) -> Result<v1::GetReportResponse, Status> {
+    /// The sums, the largest declined invoices and the money of the last `days` days, from
+    /// the node's own copy.
+    pub async fn report(
+        &self,
+        declined_max: u32,
+        days: u32,
+    ) -> Result<v1::GetReportResponse, Status> {
         let mut request = v1::GetReportRequest::default();
         request.stale_ok = true;
         request.declined_max = declined_max;
+        request.days = days;
         Ok(self.reports().get_report(request).await?.into_inner())
     }
 

@@ -10,6 +10,7 @@ mod form;
 mod guard;
 mod offers;
 mod perform;
+mod period;
 mod progress;
 mod routes;
 mod row;

@@ -91,6 +91,8 @@ async fn show(
         "/" => views::overview::show(&visit).await,
         "/invoices" => views::list::show(&visit).await,
         "/invoices.csv" => download::invoices(&visit).await,
+        "/movements" => views::movements::show(&visit).await,
+        "/movements.csv" => download::movements(&visit).await,
         "/search" => views::search::show(&visit).await,
         "/invoice" => views::invoice::show(&visit).await,
         "/cluster" => views::cluster::show(&visit).await,

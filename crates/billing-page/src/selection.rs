@@ -5,8 +5,8 @@ use billing_core::limits::PAGE_MAX;
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::text::{TimeArg, customer_id};
 use billing_proto::convert::timestamp;
-use billing_proto::v1::{self, InvoiceStatus, ReportGroup};
-use jiff::tz::TimeZone;
+use billing_proto::v1::{self, EntryKind, InvoiceStatus, ReportGroup};
+use jiff::{civil::Date, tz::TimeZone};
 use tonic::Status;
 
 use crate::{api::Api, row::Search, visit::Visit};
@@ -45,6 +45,7 @@ pub struct Selection {
 pub struct Period {
     by_payment: bool,
     unix_s: std::ops::Range<i64>,
+    zone: TimeZone,
 }
 
 /// One page of invoices, and the token of the next. An empty token ends the list.
@@ -83,18 +84,51 @@ impl Period {
         let to = bound("to")?;
         let start = from.map_or(i64::MIN, |time| time.as_second());
         let unix_s = start..to.map_or(i64::MAX, |time| time.as_second());
-        Ok(from.or(to).map(|_| Period { by_payment, unix_s }))
+        Ok(from.or(to).map(|_| Period {
+            by_payment,
+            unix_s,
+            zone: now.time_zone().clone(),
+        }))
     }
 
     fn has(&self, state: &InvoiceFacts) -> bool {
         let contains = |at: WallTime| self.unix_s.contains(&timestamp(at).seconds);
         if self.by_payment {
-            state.receipts().filter_map(|entry| entry.at).any(contains)
+            self.receipts(state).next().is_some()
         } else {
             state
                 .bill
                 .as_ref()
                 .is_some_and(|bill| contains(bill.due_at))
+        }
+    }
+
+    /// Returns the sum of the invoice's payments and transfers in this period, in minor units of its
+    /// currency. The share of a split payment counts for the invoice that has got it.
+    pub fn paid(&self, state: &InvoiceFacts) -> i64 {
+        self.receipts(state)
+            .filter(|entry| entry.currency == state.currency_code())
+            .map(|entry| entry.amount_minor - entry.moved_minor)
+            .sum()
+    }
+
+    /// Returns the invoice's payments and transfers in this period that are not struck.
+    fn receipts<'a>(&'a self, state: &'a InvoiceFacts) -> impl Iterator<Item = &'a v1::Entry> {
+        let balance = state.message().balance.iter();
+        balance
+            .flat_map(|balance| &balance.entries)
+            .filter(|entry| {
+                let is_receipt = matches!(entry.kind(), EntryKind::Payment | EntryKind::Transfer);
+                let at_s = self.unix_s_of(entry);
+                is_receipt && !entry.struck && at_s.is_some_and(|at_s| self.unix_s.contains(&at_s))
+            })
+    }
+
+    /// A typed day is that day in the viewer's time zone too.
+    fn unix_s_of(&self, entry: &v1::Entry) -> Option<i64> {
+        match entry.day.parse::<Date>() {
+            Ok(day) => Some(self.zone.to_timestamp(day.into()).ok()?.as_second()),
+            Err(_) => entry.at.map(|at| at.seconds),
         }
     }
 }
@@ -123,6 +157,11 @@ impl Selection {
                 .ok_or_else(|| unknown("group", group))?;
         }
         Ok(selection)
+    }
+
+    /// Returns the period if it selects by the date of a payment.
+    pub fn payment_period(&self) -> Option<&Period> {
+        self.period.as_ref().filter(|period| period.by_payment)
     }
 
     /// Whether the selection has words or a period. The node cannot select by those, so the web UI

@@ -37,7 +37,8 @@ async function confirm(page) {
 test("the overview has the money and then the work, and each count is that of its list", async (t) => {
   const page = await open(t, "/");
   const headings = await page.locator("h2").allTextContents();
-  assert.deepEqual(headings, ["Money", "Review 12", "Failed or retrying 2", "Charge run"]);
+  const below = ["Collected by day", "Unpaid by age", "Charge run"];
+  assert.deepEqual(headings, ["Money", "Review 12", "Failed or retrying 2", ...below]);
   await checkAccessible(page);
   const links = await page.$$eval("main a[href^='/invoices?']:not(.invoices a)", (all) =>
     all.map((link) => [link.href, Number(link.textContent.match(/\d+/g).pop())]),

@@ -86,6 +86,27 @@ test("a download has all pages, and no formula", async (t) => {
   assert.equal(others.length, 1);
 });
 
+test("a clerk chooses a month, and downloads its movements", async (t) => {
+  const page = await open(t, "/");
+  await page.locator("#by-day").getByRole("img", { name: "333.33 EUR" }).waitFor();
+  await sees(page.locator("#by-age"), "500 JPY");
+  await page.goto("/movements");
+  await page.fill("[name=month]", "2020-02");
+  await page.getByRole("button", { name: "Show month" }).click();
+  await sees(page, "Movements in February 2020");
+  assert.deepEqual(await page.locator("#totals strong").allTextContents(), ["100.00 EUR"]);
+  await checkAccessible(page);
+  const [, transfer, ...others] = await download(page);
+  assert.match(transfer, /^2020-02-0[34],100.00,10000,EUR,false,TRANSFER,false,large,ben,/);
+  assert.deepEqual(others, []);
+  await page.getByRole("link", { name: "Next month" }).click();
+  await sees(page, "No money has moved in this period.");
+  await page.goto("/movements?month=all");
+  assert.deepEqual(await ids(page.locator("#totals")), ["EUR", "EUR Test"]);
+  await page.setViewportSize({ width: 360, height: 740 });
+  assert(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
+});
+
 test("every view says that no real money moves", async (t) => {
   const page = await open(t, "/invoices?status=PAID");
   const stripe = await page.getByRole("link", { name: "at Stripe" }).getAttribute("href");

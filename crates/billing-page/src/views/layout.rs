@@ -10,9 +10,10 @@ use super::banners;
 use crate::visit::Visit;
 use crate::words::sentence;
 
-const NAVIGATION: [(&str, &str); 3] = [
+const NAVIGATION: [(&str, &str); 4] = [
     ("/", "Overview"),
     ("/invoices", "Invoices"),
+    ("/movements", "Movements"),
     ("/cluster", "System"),
 ];
 

@@ -69,6 +69,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
             }
         }
         (date_filter(visit))
+        @if selection.payment_period().is_some() { (movements_note(visit)) }
         (totals)
         div.card { (rows) }
     };
@@ -101,6 +102,17 @@ fn date_filter(visit: &Visit<'_>) -> Markup {
             label { "From" input type="date" name="from" value=(value("from")); }
             label { "To" input type="date" name="to" value=(value("to")); }
             button { "Filter" }
+        }
+    }
+}
+
+/// A row has all payments of its invoice, so the rows do not add up to the money of the period.
+fn movements_note(visit: &Visit<'_>) -> Markup {
+    let days = ["from", "to"].map(|name| (name, visit.query.get(name)));
+    html! {
+        p #movements-note .note {
+            "These invoices have a payment in this period, and may have others. For your books, use "
+            a href=(url("/movements", &days)) { "the movements of this period" } "."
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The first view: the sums, the invoices in trouble, and the progress of the charge run. Its lists
-//! are short, so that it fits two screens.
+//! The first view: the sums, the invoices in trouble, the money by day and by age, and the progress
+//! of the charge run. Its lists are short, so that it fits two screens.
 
 use std::cmp::Reverse;
 
@@ -13,7 +13,7 @@ use tonic::Status;
 
 use super::money::{self, Sum};
 use super::parts::status_url;
-use super::{buttons::button, layout, run, table::short_table};
+use super::{buttons::button, layout, run, table::short_table, trends};
 use crate::actions::Action;
 use crate::selection::{Selection, group_key, status_key};
 use crate::words::{group_name, status_name};
@@ -26,7 +26,7 @@ const FAILED_READ: usize = 100;
 
 /// Renders `/`.
 pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
-    let report = visit.api.report(ROWS_SHOWN as u32).await;
+    let report = visit.api.report(ROWS_SHOWN as u32, trends::DAYS).await;
     let report = report.map(money::main_currency_first);
     let reviews = first_invoices(visit, InvoiceStatus::Review, ROWS_SHOWN).await?;
     let failed = first_invoices(visit, InvoiceStatus::Failed, FAILED_READ).await?;
@@ -55,6 +55,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
                 p #no-work .card { "No invoice is in review, failed, retrying or in doubt." }
             }
             (trouble)
+            @if let Ok(report) = &report { (trends::cards(visit, &report.currencies)) }
             (run)
         }
     };

@@ -9,6 +9,7 @@ use clap::builder::{NonEmptyStringValueParser, TypedValueParser};
 
 use clap::{Args, Subcommand, ValueEnum};
 
+use super::movements::{self, Movements};
 use super::selection::{Filter, PaymentFilter, Selection};
 use super::shared::{Limit, Read, Reason, Zone, customer, span};
 
@@ -32,7 +33,10 @@ const LIST_EXAMPLES: &str = "\
 Examples:
   billingctl invoice list --unpaid --since 2026-12-01    # who has not paid
   billingctl invoice list --payment-since today --time-zone local \\
-      -o csv > paid.csv";
+      -o csv > paid.csv
+
+A row has all payments of its invoice. For the money of a month, use
+`billingctl invoice movements`.";
 
 const RETRY_EXAMPLES: &str = "\
 Examples:
@@ -109,6 +113,16 @@ pub enum Invoice {
     /// List invoices, sorted by id.
     #[command(after_help = LIST_EXAMPLES)]
     List(List),
+    /// List the money that has come and gone in a month, with totals per currency.
+    ///
+    /// Each payment, transfer, refund and lost dispute is a row, sorted by invoice id. A strike, an
+    /// undo or a corrected amount adds a reversal on the day when it was made, so a closed month
+    /// changes only by late facts. A date that a person has typed stays that day in every time
+    /// zone. Money in test mode has totals of its own.
+    ///
+    /// Without a period, this lists all movements. With CSV, the totals go to stderr.
+    #[command(after_help = movements::EXAMPLES)]
+    Movements(Movements),
     /// Tell in plain sentences what happened to an invoice, and what happens next.
     Explain {
         /// The invoice's id.

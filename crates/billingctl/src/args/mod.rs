@@ -9,6 +9,7 @@ mod dev;
 mod doctor;
 mod invoice;
 mod lease;
+mod movements;
 mod selection;
 mod setup;
 mod shared;
@@ -37,6 +38,7 @@ pub use invoice::{
     Cancel, Credit, Entry, Generate, Invoice, List, Paid, Refunded, Retry, Split, Submit,
 };
 pub use lease::{Acquire, Lease, Watch};
+pub use movements::Movements;
 pub use selection::{Filter, Selection};
 pub use setup::Setup;
 pub use shared::{Limit, Zone};

@@ -47,7 +47,8 @@ pub struct PaymentFilter {
     #[arg(long, value_name = "TIME", conflicts_with = "unpaid", help_heading = FILTERS)]
     pub paid_before: Option<TimeArg>,
     /// Only invoices whose newest payment was made at or after this time, by the provider's or the
-    /// bank's date. billingd may have learned of it later.
+    /// bank's date. billingd may have learned of it later. For the money of a period, use `invoice
+    /// movements`.
     #[arg(long, value_name = "TIME", help_heading = FILTERS)]
     pub payment_since: Option<TimeArg>,
     /// Only invoices whose newest payment was made before this time.

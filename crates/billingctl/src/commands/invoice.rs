@@ -9,7 +9,7 @@ use super::{
     bulk::{self, Action},
     cancel,
     context::Context,
-    entry, explain, list, paid, retry, submit,
+    entry, explain, list, movements, paid, retry, submit,
 };
 use crate::{
     args::{Generate, Invoice as Verb},
@@ -31,6 +31,7 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
             context.print(card)
         }
         Verb::List(list) => list::run(context, list).await,
+        Verb::Movements(args) => movements::run(context, args).await,
         Verb::Explain { invoice_id, read } => explain::run(context, invoice_id, read.stale).await,
         Verb::History { invoice_id, read } => {
             let client = context.cluster.client().await?;

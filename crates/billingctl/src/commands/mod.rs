@@ -25,6 +25,7 @@ mod lines;
 mod list;
 mod manual;
 mod members;
+mod movements;
 mod paid;
 mod payment_dates;
 mod rehearsal_check;

@@ -10,6 +10,7 @@ mod deferred;
 pub mod invoice;
 mod invoice_row;
 pub mod lease;
+pub mod movement;
 pub mod node;
 mod printer;
 pub mod story;

@@ -25,6 +25,8 @@ pub struct Card {
 pub trait Row {
     const HEADERS: &'static [&'static str];
     const CSV_HEADERS: &'static [&'static str] = Self::HEADERS;
+    /// The positions of the CSV columns with amounts that may be negative.
+    const CSV_NUMBERS: &'static [usize] = &[];
     /// The least width of each column. Columns beyond the end of this list have none.
     const WIDTHS_MIN: &'static [u16] = &[];
     /// One for each header.
@@ -230,7 +232,7 @@ impl<R: Row> Listing<'_, '_, R> {
             return Ok(());
         }
         if self.printer.format == Format::Csv {
-            return csv::write(self.printer.out, &rows);
+            return csv::write_with_numbers(self.printer.out, &rows, R::CSV_NUMBERS);
         }
         let columns = self.printer.columns;
         let layout = self
@@ -246,17 +248,29 @@ impl<R: Row> Listing<'_, '_, R> {
 
     /// Ends the list. `more`: there are rows beyond the limit. `empty` is the sentence that people
     /// read when there are no rows.
-    pub fn end(mut self, more: bool, empty: &str) -> io::Result<()> {
+    pub fn end(self, more: bool, empty: &str) -> io::Result<()> {
+        self.end_with(more, empty, Json::Null)
+    }
+
+    /// Like [`Listing::end`]. A JSON document also gets the fields of the object `summary`.
+    pub fn end_with(mut self, more: bool, empty: &str, summary: Json) -> io::Result<()> {
         match self.printer.format {
             Format::Table if self.rows == 0 => writeln!(self.printer.out, "{empty}"),
-            Format::Json if self.rows == 0 => {
-                writeln!(
-                    self.printer.out,
-                    "{{\n  \"{}\": [],\n  \"more\": {more}\n}}",
-                    self.field
-                )
+            Format::Json => {
+                let out = &mut *self.printer.out;
+                match self.rows {
+                    0 => write!(out, "{{\n  \"{}\": []", self.field)?,
+                    _ => write!(out, "\n  ]")?,
+                }
+                write!(out, ",\n  \"more\": {more}")?;
+                if let Json::Object(fields) = summary {
+                    for (name, value) in fields {
+                        write!(out, ",\n  \"{name}\": ")?;
+                        serde_json::to_writer(&mut *out, &value)?;
+                    }
+                }
+                writeln!(out, "\n}}")
             }
-            Format::Json => writeln!(self.printer.out, "\n  ],\n  \"more\": {more}\n}}"),
             Format::Table if self.layout.is_none() && self.printer.columns.is_some() => {
                 let Printer { out, columns, .. } = self.printer;
                 table::compact(*out, R::HEADERS, &self.waiting, *columns)

@@ -1,0 +1,107 @@
+//! The period that the query of a URL selects, for the list of movements and for its download.
+
+use billing_core::limits::PAGE_MAX;
+use billing_explain::movements::{Days, MovementRow, Total, Totals};
+use billing_explain::text::TimeArg;
+use billing_proto::v1;
+use jiff::tz::TimeZone;
+use tonic::Status;
+
+use crate::{api::Api, visit::Visit};
+
+/// The fields of a query that select a period.
+pub const FIELDS: [&str; 3] = ["month", "from", "to"];
+/// The value of `month` that selects every movement, also the ones without a date.
+pub const ALL_MONTHS: &str = "all";
+
+/// Whole days in the viewer's time zone.
+#[derive(Clone)]
+pub struct Period {
+    pub days: Days,
+    zone: TimeZone,
+}
+
+/// One page of movements. It may be short or empty before the end of the list.
+pub struct Page {
+    pub rows: Vec<MovementRow>,
+    /// Empty: this is the last page.
+    pub next_token: String,
+    pub omits_undated: bool,
+}
+
+impl Period {
+    /// Reads `month`, or else `from` and `to`. Without any of them, it is the current month.
+    pub fn parse(visit: &Visit<'_>) -> Result<Period, Status> {
+        let now = visit.now();
+        let days = match FIELDS.map(|name| visit.query.get(name)) {
+            ["", "", ""] => month(&now.strftime("%Y-%m").to_string(), &now),
+            ["", from, to] => day(from).and_then(|from| Days::new(from, day(to)?, &now)),
+            [ALL_MONTHS, ..] => Days::new(None, None, &now),
+            [text, ..] => month(text, &now),
+        };
+        Ok(Period {
+            days: days.map_err(Status::invalid_argument)?,
+            zone: visit.zone.clone(),
+        })
+    }
+
+    /// Returns the period for a file's name: `2026-12`, `2026-12-01-to-2026-12-07` or `all`.
+    pub fn slug(&self) -> String {
+        match (self.days.month(), self.days.first(), self.days.last()) {
+            (Some(month), ..) => month.strftime("%Y-%m").to_string(),
+            (None, Some(first), Some(last)) => format!("{first}-to-{last}"),
+            (None, Some(first), None) => format!("from-{first}"),
+            (None, None, Some(last)) => format!("to-{last}"),
+            (None, None, None) => ALL_MONTHS.to_owned(),
+        }
+    }
+
+    /// Reads the movements of up to `invoices` invoices, from the node's own copy if `stale_ok`.
+    pub async fn read(
+        &self,
+        api: &Api,
+        invoices: u32,
+        page_token: &str,
+        stale_ok: bool,
+    ) -> Result<Page, Status> {
+        let mut request = v1::ListMovementsRequest::default();
+        request.period = self.days.period();
+        request.page_size = invoices;
+        page_token.clone_into(&mut request.page_token);
+        request.stale_ok = stale_ok;
+        let page = api.journals().list_movements(request).await?.into_inner();
+        let row = |movement| MovementRow::new(movement, &self.zone);
+        Ok(Page {
+            rows: page.movements.into_iter().map(row).collect(),
+            next_token: page.next_page_token,
+            omits_undated: page.omits_undated,
+        })
+    }
+
+    /// Adds up all movements of the period, from the node's own copy.
+    pub async fn totals(&self, api: &Api) -> Result<Vec<Total>, Status> {
+        let mut totals = Totals::default();
+        let mut token = String::new();
+        loop {
+            let page = self.read(api, PAGE_MAX as u32, &token, true).await?;
+            for row in &page.rows {
+                totals.add(&row.movement);
+            }
+            token = page.next_token;
+            if token.is_empty() {
+                return Ok(totals.into_vec());
+            }
+        }
+    }
+}
+
+fn month(text: &str, now: &jiff::Zoned) -> Result<Days, String> {
+    let wrong = |_| format!("{text} is no month: write it as 2026-12");
+    Days::of_month(text.parse().map_err(wrong)?, now)
+}
+
+/// None: the field is empty.
+fn day(text: &str) -> Result<Option<TimeArg>, String> {
+    let day = (!text.is_empty()).then(|| text.parse()).transpose();
+    day.map_err(|_| format!("{text} is no date: write it as 2026-12-01"))
+}

@@ -1,0 +1,220 @@
+//! The movements of money in a month or another period, with the totals of each currency.
+
+use axum::response::Response;
+use billing_explain::movements::{Days, MovementRow, Total, UNDATED_NOTE, signed_money};
+use billing_explain::text::{clean, customer_name, grouped, zone_name};
+use jiff::{ToSpan, civil::Date};
+use maud::{Markup, html};
+use tonic::Status;
+
+use super::layout;
+use super::parts::{PAGE_ROWS, customer_url, empty, pager};
+use crate::period::{ALL_MONTHS, FIELDS, Page, Period};
+use crate::visit::{Visit, invoice_url, url};
+use crate::words::{entry_name, sentence};
+
+/// A sum of a [`Total`], with its heading.
+type Column = (&'static str, fn(&Total) -> i128);
+
+const PARTS: [Column; 3] = [
+    ("Received", |total| total.received),
+    ("Refunded", |total| total.refunded),
+    ("Charged back", |total| total.disputed),
+];
+
+/// Renders `/movements`. Only the first page has the totals, because they read the whole period.
+pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
+    let period = Period::parse(visit)?;
+    let token = visit.query.get("page");
+    let page = read_page(visit, &period, token).await?;
+    let totals = if token.is_empty() && !page.rows.is_empty() {
+        period.totals(&visit.api).await?
+    } else {
+        Vec::new()
+    };
+    let title = title(&period.days);
+    let fields = fields(&period.days);
+    let query: Vec<_> = fields
+        .iter()
+        .map(|(name, value)| (*name, &**value))
+        .collect();
+    let content = html! {
+        div.heading {
+            h1 { (title) }
+            a.button href=(url("/movements.csv", &query)) download { "Download CSV" }
+        }
+        (chooser(&period.days))
+        @if !totals.is_empty() { (totals_card(&totals)) }
+        div.card {
+            p.note {
+                "By invoice. Days are in the time zone " (zone_name(&visit.now()))
+                ", and a typed date stays as it was typed."
+                @if page.omits_undated {
+                    " " (sentence(UNDATED_NOTE)) " "
+                    a href=(url("/movements", &[("month", ALL_MONTHS)])) { "Show all movements" }
+                }
+            }
+            @if !page.rows.is_empty() {
+                (table(&page.rows))
+            } @else if token.is_empty() {
+                (empty("No money has moved in this period.", "Choose another month above."))
+            } @else {
+                (empty("No more movements.", "This is the end of the list."))
+            }
+            (pager(visit, "/movements", &FIELDS, &page.next_token))
+        }
+    };
+    Ok(layout::still(visit, &title, content))
+}
+
+/// Reads on until a page has a row, or the list ends.
+async fn read_page(visit: &Visit<'_>, period: &Period, token: &str) -> Result<Page, Status> {
+    let mut page = period.read(&visit.api, PAGE_ROWS, token, true).await?;
+    while page.rows.is_empty() && !page.next_token.is_empty() {
+        page = period
+            .read(&visit.api, PAGE_ROWS, &page.next_token, true)
+            .await?;
+    }
+    Ok(page)
+}
+
+fn title(days: &Days) -> String {
+    match (days.month(), days.first(), days.last()) {
+        (Some(month), ..) => format!("Movements in {}", month.strftime("%B %Y")),
+        (None, Some(first), Some(last)) => format!("Movements from {first} to {last}"),
+        (None, Some(first), None) => format!("Movements since {first}"),
+        (None, None, Some(last)) => format!("Movements up to {last}"),
+        (None, None, None) => "All movements".to_owned(),
+    }
+}
+
+/// Returns the query that selects these days, also after the current month has ended.
+fn fields(days: &Days) -> Vec<(&'static str, String)> {
+    if days.period().is_none() {
+        return vec![("month", ALL_MONTHS.to_owned())];
+    }
+    vec![
+        ("from", day_text(days.first())),
+        ("to", day_text(days.last())),
+    ]
+}
+
+fn day_text(day: Option<Date>) -> String {
+    day.map(|day| day.to_string()).unwrap_or_default()
+}
+
+fn month_text(first_day: Date) -> String {
+    first_day.strftime("%Y-%m").to_string()
+}
+
+/// Some browsers show a month's input as a text field, so it has a placeholder and a pattern.
+fn chooser(days: &Days) -> Markup {
+    let month = days.month();
+    let neighbour = |months: i32, name: &str| {
+        let other = month.and_then(|month| month.checked_add(months.months()).ok());
+        html! {
+            @if let Some(other) = other {
+                a.button href=(url("/movements", &[("month", &month_text(other))])) { (name) }
+            }
+        }
+    };
+    html! {
+        div.chooser {
+            form.filter action="/movements" {
+                label {
+                    "Month"
+                    input type="month" name="month" required placeholder="2026-12"
+                        pattern="[0-9]{4}-[0-9]{2}" value=[month.map(month_text)];
+                }
+                button { "Show month" }
+                (neighbour(-1, "Previous month"))
+                (neighbour(1, "Next month"))
+            }
+            form.filter action="/movements" {
+                label { "From" input type="date" name="from" value=(day_text(days.first())); }
+                label { "To" input type="date" name="to" value=(day_text(days.last())); }
+                button { "Show days" }
+            }
+        }
+    }
+}
+
+/// One row for each currency, and another for its test money. A part that is zero stays empty.
+fn totals_card(totals: &[Total]) -> Markup {
+    let parts: Vec<_> = PARTS
+        .into_iter()
+        .filter(|(_, sum)| totals.iter().any(|total| sum(total) != 0))
+        .collect();
+    html! {
+        section #totals .card {
+            h2 { "Totals" }
+            table.figures {
+                thead { tr {
+                    th { "Currency" }
+                    th.number { "Movements" }
+                    @for (name, _) in &parts { th.number { (name) } }
+                    th.number { "Total" }
+                } }
+                tbody {
+                    @for total in totals {
+                        tr {
+                            th scope="row" { (total.currency) (test_badge(total.test)) }
+                            td.number data-label="Movements" { (grouped(total.movements)) }
+                            @for (name, sum) in &parts {
+                                td.number data-label=(name) {
+                                    @if sum(total) != 0 {
+                                        (signed_money(sum(total), &total.currency))
+                                    }
+                                }
+                            }
+                            td.number data-label="Total" {
+                                strong { (signed_money(total.net(), &total.currency)) }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn table(rows: &[MovementRow]) -> Markup {
+    html! {
+        table #movements .figures {
+            thead { tr {
+                th { "Invoice" } th { "Customer" } th { "Date" } th { "Kind" } th { "Reference" }
+                th.number { "Amount" }
+            } }
+            tbody { @for row in rows { (table_row(row)) } }
+        }
+    }
+}
+
+fn table_row(row: &MovementRow) -> Markup {
+    let movement = &row.movement;
+    let customer = &movement.customer_id;
+    html! {
+        tr {
+            th scope="row" {
+                a href=(invoice_url(&movement.invoice_id)) { (clean(&movement.invoice_id)) }
+            }
+            td data-label="Customer" {
+                @if !customer.is_empty() {
+                    a href=(customer_url(customer)) { bdi { (clean(&customer_name(customer))) } }
+                }
+            }
+            td data-label="Date" { @if !row.date.is_empty() { span.day { (row.date) } } }
+            td data-label="Kind" {
+                (entry_name(movement.kind()))
+                @if movement.is_reversal { " reversed" }
+                (test_badge(movement.test))
+            }
+            td data-label="Reference" { bdi { (clean(&movement.entry_id)) } }
+            td.number data-label="Amount" { (row.amount_text()) }
+        }
+    }
+}
+
+fn test_badge(is_test: bool) -> Markup {
+    html! { @if is_test { " " span.badge.warn { "Test" } } }
+}
