@@ -161,7 +161,7 @@ async fn each_month_exports_its_own_part_of_an_invoice_in_every_time_zone() -> R
         billingctl(
             &test.cluster,
             &format!("invoice movements {flags}"),
-            1,
+            2,
             &[why],
         )
         .await?;

@@ -10,8 +10,8 @@ pub fn write(out: &mut dyn Write, rows: &[Vec<String>]) -> io::Result<()> {
     write_with_numbers(out, rows, &[])
 }
 
-/// Like [`write()`]. The columns at the positions `numbers` have our own amounts, and no user's text.
-/// They get no apostrophe, so a spreadsheet can add up `-30.00`.
+/// Like [`write()`]. The columns at the positions `numbers` have our own amounts, and no user's
+/// text. They get no apostrophe, so a spreadsheet can add up `-30.00`.
 pub fn write_with_numbers(
     out: &mut dyn Write,
     rows: &[Vec<String>],

@@ -103,8 +103,8 @@ impl Period {
         }
     }
 
-    /// Returns the sum of the invoice's payments and transfers in this period, in minor units of its
-    /// currency. The share of a split payment counts for the invoice that has got it.
+    /// Returns the sum of the invoice's payments and transfers in this period, in minor units of
+    /// its currency. The share of a split payment counts for the invoice that has got it.
     pub fn paid(&self, state: &InvoiceFacts) -> i64 {
         self.receipts(state)
             .filter(|entry| entry.currency == state.currency_code())
