@@ -14,6 +14,7 @@ pub mod fields;
 pub mod invoice;
 pub mod journal;
 pub mod json;
+pub mod movements;
 pub mod refusal;
 pub mod schedule;
 pub mod story;

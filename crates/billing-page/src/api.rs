@@ -99,11 +99,17 @@ impl Api {
         ledger.map(tonic::Response::into_inner).unwrap_or_default()
     }
 
-    /// The sums and the largest declined invoices, from the node's own copy.
-    pub async fn report(&self, declined_max: u32) -> Result<v1::GetReportResponse, Status> {
+    /// The sums, the largest declined invoices and the money of the last `days` days, from
+    /// the node's own copy.
+    pub async fn report(
+        &self,
+        declined_max: u32,
+        days: u32,
+    ) -> Result<v1::GetReportResponse, Status> {
         let mut request = v1::GetReportRequest::default();
         request.stale_ok = true;
         request.declined_max = declined_max;
+        request.days = days;
         Ok(self.reports().get_report(request).await?.into_inner())
     }
 

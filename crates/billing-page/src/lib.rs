@@ -11,6 +11,7 @@ mod form;
 mod guard;
 mod offers;
 mod perform;
+mod period;
 mod preview;
 mod progress;
 mod request;

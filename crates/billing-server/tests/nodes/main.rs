@@ -32,6 +32,7 @@ mod services {
     mod journal;
     mod lease;
     mod membership;
+    mod movements;
     mod pipeline;
     mod report;
     mod watch;

@@ -9,6 +9,7 @@ mod dev;
 mod doctor;
 mod invoice;
 mod lease;
+mod movements;
 mod selection;
 mod setup;
 mod shared;
@@ -38,6 +39,7 @@ pub use invoice::{
     Retry, Split, Submit, Undo,
 };
 pub use lease::{Acquire, Lease, Watch};
+pub use movements::Movements;
 pub use selection::{Filter, Selection};
 pub use setup::Setup;
 pub use shared::{Limit, Zone};
