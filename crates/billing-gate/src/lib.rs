@@ -77,6 +77,7 @@ pub use provider::{
     BadDetail, BadSecrets, ChargeDetails, MetadataKey, ProviderError, ProviderRead, ReadQuery,
     amount_from_stripe,
 };
+pub use recorded::struck_id;
 pub use secret::{KeyMode, SecretError, SecretKey};
 pub use transactions::{
     BooksError, ChargeState, NamedCharge, OpenObject, PaidBy, ProviderCharge, ProviderReturn,

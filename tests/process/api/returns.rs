@@ -172,6 +172,12 @@ impl Shop {
         self.act(Action::Record(v1::RecordAction::new(entry))).await
     }
 
+    async fn type_transfer(&self, id: &str, amount: i64) -> Result<()> {
+        let mut entry = v1::RecordEntryRequest::new(ID, id, v1::EntryKind::Transfer);
+        entry.amount_minor = amount;
+        self.act(Action::Record(v1::RecordAction::new(entry))).await
+    }
+
     /// Pays the invoice twice by card, and returns both payments.
     async fn pay_twice(&self) -> Result<[String; 2]> {
         let payments = [self.pay(CARD).await?, self.pay_in_shop(8000).await?];
@@ -383,6 +389,31 @@ async fn a_refund_that_the_provider_shows_counts_although_it_was_undone() -> Res
         shop.expect("review", json!({"to_refund_minor": 8000}))
             .await?;
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_payment_counts_although_a_transfer_with_its_id_was_undone() -> Result<()> {
+    for by_webhook in [true, false] {
+        let shop = Shop::start().await?;
+        let payment = shop.pay_in_shop(8000).await?;
+        shop.type_transfer(&payment, 8000).await?;
+        shop.undo_newest().await?;
+        shop.tell(by_webhook).await?;
+        shop.expect("paid", json!({"due_minor": 0})).await?;
+        assert_eq!(shop.taken().await?, [8000]);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_transfer_that_the_provider_shows_can_no_longer_be_undone() -> Result<()> {
+    let shop = Shop::start().await?;
+    let payment = shop.pay_in_shop(8000).await?;
+    shop.type_transfer(&payment, 8000).await?;
+    shop.deliver().await?;
+    let journal = shop.read().await?.journal.context("no journal")?;
+    assert_eq!(journal.undoable, []);
     Ok(())
 }
 

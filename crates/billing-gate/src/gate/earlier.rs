@@ -26,7 +26,7 @@ use super::{ChargeJob, Finding, Gate};
 use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::port::LedgerPort;
 use crate::provider::{CallContext, Payment, PaymentState};
-use crate::recorded::{debt, entries};
+use crate::recorded::{debt, entries, struck_id};
 use crate::transactions::{ChargeState, ProviderCharge, ReturnKind};
 use crate::webhooks::{EventError, try_later};
 
@@ -380,7 +380,7 @@ impl Gate {
     ) -> Result<bool, Finding> {
         if let Some(read) = &recorded.invoice {
             return Ok(id_among(&read.charge_references, charge).is_none()
-                && id_among(&read.struck_references, charge).is_some());
+                && struck_id(recorded, charge).is_some());
         }
         for id in charge.object.iter().chain([&charge.id]) {
             let struck = job.ledger.is_struck(&job.bill.invoice, id).await;

@@ -14,7 +14,7 @@ use billing_proto::{Failure, v1};
 use super::Gate;
 use super::invoice_matching::{PaymentTarget, target_of};
 use crate::port::{LedgerPort, ModeConflict, read_or_empty};
-use crate::recorded::{debt, entries, is_known, is_unconfirmed_payment};
+use crate::recorded::{debt, entries, is_known, is_unconfirmed_payment, proves_transfer, struck_id};
 use crate::transactions::{
     BooksError, ChargeState, NamedCharge, PaidBy, ProviderCharge, ProviderReturn, ReturnKind,
     ReturnState,
@@ -114,7 +114,7 @@ impl Gate {
         target.provider_customer = charge.paid_by.at_provider().and_then(|id| id.parse().ok());
         let is_new = target.recorded.invoice.iter().all(|read| {
             id_among(&read.charge_references, &charge).is_none()
-                && id_among(&read.struck_references, &charge).is_none()
+                && struck_id(&target.recorded, &charge).is_none()
         });
         if is_new
             && !self
@@ -224,7 +224,7 @@ impl Gate {
         }
         let known = id_among(&read.charge_references, charge);
         if known.is_none()
-            && let Some(struck) = id_among(&read.struck_references, charge)
+            && let Some(struck) = struck_id(recorded, charge)
         {
             // An operator can undo a strike, and a win brings back a payment that the bank took.
             if recorded.journal.is_none() {
@@ -234,7 +234,8 @@ impl Gate {
             let changed = self.record_returns(ledger, invoice, recorded, &id, found);
             return Ok(changed.await?.is_none().then_some(IgnoreReason::Struck));
         }
-        let id = Reference::new(known.unwrap_or(charge.reference())).map_err(unusable)?;
+        let undone = id_among(&read.struck_references, charge);
+        let id = Reference::new(known.or(undone).unwrap_or(charge.reference())).map_err(unusable)?;
         // A known payment that lists other invoices is sent again, because the ledger may have
         // learned of those since. For example, 130 for "a,b" are recorded on a, and b is submitted
         // afterwards. The repeat stops b's charge.
@@ -242,8 +243,8 @@ impl Gate {
             entry.entry_id == id.as_str() && entry.kind() == v1::EntryKind::Payment
         };
         let entry = entries(recorded).find(|entry| is_payment(entry));
-        // The repeat of a payment that an operator has resolved tells that the provider shows it.
-        let is_new = known.is_none() || entry.is_some_and(is_unconfirmed_payment);
+        // The repeat of a payment that an operator has typed tells that the provider shows it.
+        let is_new = known.is_none() || entry.is_some_and(is_unconfirmed_payment) || proves_transfer(recorded, id.as_str(), charge);
         if is_new || (!target.others.is_empty() && entry.is_some()) {
             let charged = Charged {
                 reference: id.clone(),

@@ -15,7 +15,7 @@ use super::{ChargeJob, Finding, Gate, is_customer_attempt};
 use crate::client::bill_of;
 use crate::port::{Account, Attempt, ModeConflict, read_or_empty};
 use crate::provider::ChargeParams;
-use crate::recorded::{entries, is_unconfirmed_payment};
+use crate::recorded::{entries, is_provable_transfer, is_unconfirmed_payment};
 use crate::webhooks::{
     Event, EventError, PaymentChange, Receipt, ReportedPayment, RowPayers, WebhookSecrets,
     try_later,
@@ -111,7 +111,7 @@ impl EventRecorder {
         if self.gate.is_other_mode(&invoice) {
             return Ok(IgnoreReason::Live.receipt());
         }
-        if lists(&invoice.struck_references, payment) {
+        if lists(&invoice.struck_references, payment) && !is_typed_as_transfer(&recorded, payment) {
             return Ok(IgnoreReason::Struck.receipt());
         }
         let of_attempt = match change {
@@ -144,6 +144,7 @@ impl EventRecorder {
         let mut invoice = recorded.invoice.iter();
         if invoice.any(|invoice| lists(&invoice.charge_references, payment))
             && !entries(recorded).any(is_unconfirmed_payment)
+            && !is_typed_as_transfer(recorded, payment)
         {
             return Ok(IgnoreReason::Known.receipt());
         }
@@ -282,4 +283,9 @@ impl EventRecorder {
 
 fn lists(references: &[String], payment: &ReportedPayment) -> bool {
     references.iter().any(|known| known == payment.id.as_str())
+}
+
+/// Whether an operator has typed the payment's id as a transfer, which the payment now proves.
+fn is_typed_as_transfer(recorded: &InvoiceBalance, payment: &ReportedPayment) -> bool {
+    entries(recorded).any(|entry| entry.entry_id == payment.id.as_str() && is_provable_transfer(entry))
 }

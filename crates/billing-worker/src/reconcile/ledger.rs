@@ -4,7 +4,7 @@
 use billing_client::v1::{self, EntryKind, NextStepKind, VoidReason};
 use billing_core::{Currency, InvoiceStatus, Money, ObjectId, Reference};
 use billing_explain::facts::InvoiceFacts;
-use billing_gate::ProviderCharge;
+use billing_gate::{ProviderCharge, struck_id};
 
 use super::next_step::OperatorStep;
 
@@ -171,8 +171,7 @@ impl ComparedInvoice for InvoiceFacts {
     }
 
     fn has_struck(&self, charge: &ProviderCharge) -> bool {
-        let is_charge = |id: &Reference| charge.has_reference(id.as_str());
-        !self.counts(charge) && self.struck_payments.iter().any(is_charge)
+        !self.counts(charge) && struck_id(self.message(), charge).is_some()
     }
 
     fn amount_of(&self, payment: &str) -> u64 {
