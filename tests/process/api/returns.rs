@@ -418,6 +418,19 @@ async fn a_transfer_that_the_provider_shows_can_no_longer_be_undone() -> Result<
 }
 
 #[tokio::test]
+async fn a_mistyped_refund_gets_the_amount_that_the_provider_shows() -> Result<()> {
+    for by_webhook in [true, false] {
+        let shop = Shop::start().await?;
+        let [_, second] = shop.pay_twice().await?;
+        let refund = shop.refund(&second, 8000).await?;
+        shop.type_refund(&refund, &second, 800).await?;
+        shop.tell(by_webhook).await?;
+        shop.expect("paid", json!({"refunded_minor": 8000})).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn reconcile_is_not_clean_while_a_strike_hides_a_loss() -> Result<()> {
     let shop = Shop::start().await?;
     let payment = shop.pay(CARD).await?;

@@ -81,12 +81,7 @@ impl Gate {
                 ..RecordEntry::new(invoice, &reference(&back.id)?, entry_kind(back, payment))
             };
             match reporter.entry_of(back) {
-                // A confirmation would fix a mistyped amount for good. `reconcile` reports that.
-                Some(known)
-                    if known.is_typed && known.amount_minor.unsigned_abs() == amount.get() =>
-                {
-                    reporter.confirm(known, entry).await?;
-                }
+                Some(known) if known.is_typed => reporter.confirm(known, entry).await?,
                 Some(_) => {}
                 None => {
                     self.env.pauses.reach("before_return").await;
@@ -203,7 +198,7 @@ impl<'a, L: LedgerPort> PaymentReporter<'a, L> {
         };
         let id = reference(&dispute.id)?;
         let news = PaymentNews::DisputeOpened { id, amount };
-        self.report(news, Some(date(dispute.created))).await
+        ignore_refusal(self.report(news, Some(date(dispute.created))).await)
     }
 
     async fn debit(&mut self) -> Result<(), Failure> {
@@ -226,8 +221,8 @@ impl<'a, L: LedgerPort> PaymentReporter<'a, L> {
         Ok(())
     }
 
-    /// Repeats a return that an operator has typed under the provider's id. It can then no longer
-    /// be undone, and counts again if it was.
+    /// Repeats a return that an operator has typed under the provider's id. It then has the
+    /// provider's amount, can no longer be undone, and counts again if it was.
     async fn confirm(&mut self, known: &v1::Entry, entry: RecordEntry) -> Result<(), Failure> {
         self.may_have_changed = true;
         let sent = self.ledger.record(entry).await.map(drop);
@@ -302,7 +297,8 @@ fn entry_kind(back: &ProviderReturn, payment: &Reference) -> EntryKind {
 }
 
 /// Only logs that the ledger has refused a report. Use it for a report that changes no amount due,
-/// and so must not stop a charge: a worker without a token may charge, but report no dispute.
+/// and so must not stop a charge: a worker without a token may charge, but report no lost or won
+/// dispute.
 fn ignore_refusal(sent: Result<(), Failure>) -> Result<(), Failure> {
     let is_forbidden = |status: &Status| {
         matches!(
