@@ -6,10 +6,10 @@ use std::time::Duration;
 use billing_client::v1;
 use billing_core::InvoiceId;
 use billing_explain::json::Json;
-use billing_explain::text::quoted;
+use billing_explain::text::{money, quoted};
 use serde::{Serialize, Serializer};
 
-use crate::source::plan::VOID_ROW_ADVICE;
+use crate::source::plan::{VOID_ROW_ADVICE, lowered_row_advice};
 
 /// What to do next. In JSON, `action` names the variant.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -54,6 +54,8 @@ pub enum OperatorStep {
     CheckVoidRow,
     /// Open the row again, unless other money has paid it.
     ReopenRow,
+    /// Let the row ask for only this much, because a booked transfer was lowered.
+    AskForRest { due_minor: u64, currency: String },
     /// Cancel the invoice, if its row was deleted on purpose.
     CancelInvoice,
     /// Run `recover` again after this many seconds.
@@ -92,6 +94,7 @@ impl OperatorStep {
             OperatorStep::BookPayment => "book the payment in the application".to_owned(),
             OperatorStep::CheckVoidRow => VOID_ROW_ADVICE.to_owned(),
             OperatorStep::ReopenRow => "if other money has paid the row, record that with `billingctl invoice paid`. Otherwise open the row again".to_owned(),
+            OperatorStep::AskForRest { due_minor, currency } => lowered_row_advice(&money((*due_minor).into(), currency)),
             OperatorStep::CancelInvoice => format!("if the row was deleted on purpose: billingctl invoice cancel {id} --reason TEXT"),
             OperatorStep::RecoverAgain { in_s } => {
                 let wait = humantime::format_duration(Duration::from_secs(*in_s));

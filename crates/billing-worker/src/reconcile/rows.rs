@@ -178,8 +178,14 @@ fn finding(RowPlan { ledger, row, step }: &RowPlan, gate: &Gate) -> Option<Findi
             (NotBooked, OperatorStep::Wait)
         }
         RowQuestion::VoidWithoutPayment(_) => (NotBooked, OperatorStep::CheckVoidRow),
-        RowQuestion::LossNotInRow | RowQuestion::CorrectionNotInRow(_) => {
-            (BookedOnly, OperatorStep::ReopenRow)
+        RowQuestion::LossNotInRow => (BookedOnly, OperatorStep::ReopenRow),
+        RowQuestion::CorrectionNotInRow(..) => {
+            let facts = &invoice?.facts;
+            let step = OperatorStep::AskForRest {
+                due_minor: facts.sums().due,
+                currency: facts.currency_code().to_owned(),
+            };
+            (BookedOnly, step)
         }
         RowQuestion::Rehearsal if has_booked_payment(row) => (BookedOnly, OperatorStep::ReopenRow),
         RowQuestion::LedgerLacksPayment if is_ours => (BookedOnly, OperatorStep::Fix),

@@ -2,7 +2,7 @@
 //! `owed` omits it although its state is open or failed.
 
 use billing_client::v1::{self, EntryKind};
-use billing_core::InvoiceStatus;
+use billing_core::{InvoiceStatus, Money};
 use billing_explain::facts::EntryFacts;
 use billing_source::RowState;
 
@@ -47,7 +47,8 @@ impl<'a> InvoiceAndRow<'a> {
             return RowStep::Book;
         }
         if let Some(transfer) = self.lowered_booking() {
-            return RowStep::Ask(RowQuestion::CorrectionNotInRow(transfer.id.to_string()));
+            let due = Money::new(invoice.facts.sums().due, invoice.debt.currency);
+            return RowStep::Ask(RowQuestion::CorrectionNotInRow(transfer.id.to_string(), due));
         }
         let is_cancelled = invoice.has_status(InvoiceStatus::Cancelled);
         if setup.may_change_ledger && self.may_report_closing() {
@@ -133,10 +134,13 @@ impl<'a> InvoiceAndRow<'a> {
     ///
     /// A worker books payments only once they cover the debt. So if 50 are due after a booked
     /// transfer without any loss, its 80 were corrected to 30. A report of the closed row would
-    /// give those 50 up.
+    /// give those 50 up. A struck payment that the row has never booked is no such loss.
     fn lowered_booking(self) -> Option<&'a EntryFacts> {
         let InvoiceAndRow { invoice, row, .. } = self;
-        if invoice.facts.sums().due == 0 || invoice.has_loss() || self.is_void() {
+        let sums = invoice.facts.sums();
+        let mut struck = invoice.facts.struck_payments.iter();
+        let has_booked_loss = sums.disputed > 0 || struck.any(|id| has_id(&row.booked, id));
+        if sums.due == 0 || has_booked_loss || self.is_void() {
             return None;
         }
         invoice

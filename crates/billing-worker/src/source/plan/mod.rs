@@ -31,7 +31,7 @@ use billing_gate::ModeConflict;
 use billing_source::{Debt, Row, RowState};
 use jiff::Timestamp;
 
-pub use self::question::{RowQuestion, VOID_ROW_ADVICE};
+pub use self::question::{RowQuestion, VOID_ROW_ADVICE, lowered_row_advice};
 use super::ledger::{InLedger, StatedInvoice, unix_second};
 
 /// What [`plan`] must know about the source and about its caller.

@@ -8,6 +8,12 @@ use jiff::Timestamp;
 /// What to do about a void row whose invoice was paid. `reconcile` gives the same advice.
 pub const VOID_ROW_ADVICE: &str = "if your books have the payment as owed, book it in the application. Only if the row was void before the payment, refund it, unless it is disputed";
 
+/// Returns what to do about a closed row whose booked transfer was lowered. `reconcile` gives the
+/// same advice. A row that is opened for 80 and still counts the transfer of 30 would owe 110.
+pub fn lowered_row_advice(due: &str) -> String {
+    format!("correct that payment in the application: let the row ask for only {due}, and do not open it for its whole amount")
+}
+
 /// Why the worker leaves a row to an operator. `Display` states the fact, and
 /// [`RowQuestion::with_advice`] adds what to do.
 #[derive(Debug, PartialEq, thiserror::Error)]
@@ -57,8 +63,9 @@ pub enum RowQuestion {
     ClosedWithoutPayment(Debt),
     #[error("paid as an invoice of {0}, but the row is void and lacks this payment")]
     VoidWithoutPayment(Debt),
-    #[error("an operator has lowered {0}, and the row still has the old amount")]
-    CorrectionNotInRow(String),
+    /// With the id of the transfer, and the amount that is due.
+    #[error("an operator has lowered {0}, so {1} is due, but the row is still closed")]
+    CorrectionNotInRow(String, Money),
     #[error("the row owes nothing, but a payment went back")]
     LossNotInRow,
     #[error("the table has no such row")]
@@ -114,9 +121,7 @@ impl RowQuestion {
             Self::OtherPaidDebt(..) => {
                 "run `billing-worker reconcile --fix`, which records disputes. If this stays, change the row back, and bill only the difference under a new id"
             }
-            Self::CorrectionNotInRow(_) => {
-                "correct that payment in the application, so that the row asks for the rest"
-            }
+            Self::CorrectionNotInRow(_, due) => &lowered_row_advice(&due.to_string()),
             Self::AsksLess(_) => "correct the row, or cancel the invoice",
             Self::MayCount(_) => {
                 "make sure that the application has booked it. Then let `payments` list it. Without that query, and only if the customer still owes the row's whole amount, run `billingctl source counted`"

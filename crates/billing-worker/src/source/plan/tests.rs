@@ -86,6 +86,10 @@ const TABLE: &str = "
     failed 80, ours 80 struck               | paid undone=ours               | paid
     failed 80 closed, page 80 struck counted | paid                          | LossNotInRow
 
+    # An operator lowers a booked transfer.
+    failed 80, wire 30                      | paid names=wire                | CorrectionNotInRow
+    failed 80, typo 8 wire struck, wire 30  | paid names=wire                | CorrectionNotInRow
+
     # The database is restored.
     paid 80 date=1, ours 80                 | open 80 unfenced written date=1 | Book
     paid 80 date=1, ours 80                 | open 80 unfenced date=2        | OtherDueDate
@@ -321,4 +325,11 @@ fn ledger(text: &'static str) -> InLedger {
     }
     message.next_step = Some(v1::NextStep::new(v1::NextStepKind::ListPayment, "", 0));
     InLedger::new(message.into())
+}
+
+#[test]
+fn the_advice_on_a_lowered_transfer_names_the_rest() {
+    let due = billing_core::Money::new(5000, billing_core::Currency::new("EUR").unwrap());
+    let advice = RowQuestion::CorrectionNotInRow("wire".to_owned(), due).with_advice();
+    assert!(advice.contains("ask for only 50.00 EUR"), "{advice}");
 }
