@@ -1,6 +1,8 @@
 //! The routes of the JSON API, and its OpenAPI file. The doc comments of the handlers are text of
 //! that file.
 
+use std::time::Duration;
+
 use axum::Router;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, RawQuery, Request, State};
@@ -34,6 +36,7 @@ const EVENTS_DEFAULT: usize = 100;
 const EVENTS_MAX: usize = 1_000;
 /// A day begins up to 14 hours earlier in the caller's time zone than in UTC.
 const ZONE_AHEAD_MS_MAX: u64 = 14 * 3_600_000;
+const DAY_LENGTH: Duration = Duration::from_secs(24 * 3_600);
 
 type Id<T = String> = Result<Path<T>, PathRejection>;
 
@@ -280,8 +283,10 @@ async fn cancel(
     Ok(json(status_of(&invoice), &invoice))
 }
 
-/// Returns when a day such as `2026-12-01` begins in UTC. Refuses a day that has begun nowhere yet.
-fn start_of(day: &str, now_ms: u64) -> Result<Timestamp, Problem> {
+/// Returns the time for an entry of a day such as `2026-12-01`: its start in UTC, or the present
+/// time if it has not ended there. Midnight would put today's entry before today's charges. Refuses
+/// a day that has begun nowhere yet.
+fn entry_time(day: &str, now_ms: u64) -> Result<Timestamp, Problem> {
     let invalid =
         |what| Problem::invalid(format!("date must be {what}")).with_param(Some("date".into()));
     let start: Timestamp = Day::new(day)
@@ -291,7 +296,8 @@ fn start_of(day: &str, now_ms: u64) -> Result<Timestamp, Problem> {
     if start.as_millisecond().unsigned_abs() > now_ms + ZONE_AHEAD_MS_MAX {
         return Err(invalid("today or an earlier day"));
     }
-    Ok(start)
+    let now = Timestamp::UNIX_EPOCH + Duration::from_millis(now_ms);
+    Ok(if start + DAY_LENGTH > now { now } else { start })
 }
 
 /// Records a transfer or a credit note.
@@ -332,7 +338,10 @@ async fn credit(
         return Err(Problem::invalid(why).with_param(Some("even_if_paid".into())));
     }
     if let Some(day) = &asked.date {
-        entry.at.get_or_insert_default().seconds = start_of(day, api.now_ms())?.as_second();
+        let time = entry_time(day, api.now_ms())?;
+        let at = entry.at.get_or_insert_default();
+        at.seconds = time.as_second();
+        at.nanos = time.subsec_nanosecond();
     }
     let mut action = v1::RecordAction::new(entry);
     action.day = asked.date.unwrap_or_default();
