@@ -172,8 +172,8 @@ fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
             refund(state, step)
         ),
         NextStepKind::ExplainRefund => format!(
-            "if {entry} was a gift, which the customer never owes: {answer} --gift {reference}; if \
-             it has returned an overpayment: {answer} --overpayment {reference}"
+            "if {sum} of {entry} was a gift, which the customer never owes: {answer} --gift \
+             {reference}; if it has returned an overpayment: {answer} --overpayment {reference}"
         ),
         NextStepKind::AwaitDispute => format!(
             "refund nothing until the bank has decided the dispute {entry}; a webhook or \

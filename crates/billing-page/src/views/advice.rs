@@ -97,8 +97,9 @@ fn step_in_words(state: &InvoiceFacts, step: &StepFacts) -> String {
             }
         }
         NextStepKind::ExplainRefund => format!(
-            "Find out why refund {entry} was made. The customer never owes a gift. A returned \
-             overpayment is open again if that overpayment is gone."
+            "Find out why {} of refund {entry} went back. The customer never owes a gift. A \
+             returned overpayment is open again if that overpayment is gone.",
+            state.amount_text(step.amount.cast_signed())
         ),
         NextStepKind::AcceptNewRules => {
             "Compare both sums with your books. Record an entry that is missing, and undo a wrong \

@@ -99,7 +99,7 @@ pub async fn split(mut context: Context<'_, '_>, split: Split) -> Result<Exit, P
     let to = &split.to;
     let before = context.cluster.invoice(from).await?;
     let minor = share_minor(&split.amount, before.currency_code())
-        .map_err(|mistake| refused(&mistake, from))?;
+        .map_err(|mistake| refused(&mistake, &before))?;
     let mut action = SplitAction::new(from, &split.payment, to, minor);
     action.even_if_unknown = split.even_if_unknown;
     if before.journal.is_some() || split.preview.dry_run {
@@ -186,7 +186,7 @@ pub fn parse(
 ) -> Result<RecordAction, Problem> {
     let now = context.now_for(zone, &[typed.date]);
     let action = typed.parse(state, &now);
-    action.map_err(|mistake| refused(&mistake, state.invoice_id()))
+    action.map_err(|mistake| refused(&mistake, state))
 }
 
 /// Records the entry that the operator typed, and prints the result. `before` is the invoice as it
@@ -198,7 +198,7 @@ pub async fn record(
     action: RecordAction,
 ) -> Result<Exit, Problem> {
     let invoice_id = before.invoice_id().to_owned();
-    check_against_balance(before, &action).map_err(|mistake| refused(&mistake, &invoice_id))?;
+    check_against_balance(before, &action).map_err(|mistake| refused(&mistake, before))?;
     let entry = action.entry.clone().unwrap_or_default();
     let client = context.cluster.client().await?;
     let now = act::send(&client, Action::Record(action)).await;
@@ -240,34 +240,45 @@ pub async fn record(
 }
 
 /// Names the flag or the command that corrects the mistake.
-pub fn refused(mistake: &Mistake, invoice_id: &str) -> Problem {
-    let id = quoted(invoice_id);
-    let correct = |reference| {
-        let reference = quoted(reference);
-        format!("billingctl invoice correct {id} --reference {reference} --amount AMOUNT")
-    };
+pub fn refused(mistake: &Mistake, state: &InvoiceFacts) -> Problem {
+    let id = quoted(state.invoice_id());
     let next = match mistake {
         Mistake::Reference(_) | Mistake::Date(_) | Mistake::FutureDate(_) => {
             return Problem::refused(format!("--{mistake}"), "");
         }
         Mistake::Amount(_) => String::new(),
         Mistake::NoCurrency => "name it in the amount, such as --amount '30.00 EUR'".to_owned(),
-        Mistake::Struck { reference } => {
-            format!(
-                "a repeat does not bring it back; if it counts after all: {}",
-                correct(reference)
-            )
+        Mistake::Struck { reference } => match correcting_command(state, reference) {
+            Some(command) => format!("a repeat does not bring it back; if it counts after all: {command}"),
+            None => "use another reference".to_owned(),
+        },
+        Mistake::Recorded { reference, .. } => {
+            let remedy = match correcting_command(state, reference) {
+                Some(command) => format!("if the recorded amount is wrong: {command}"),
+                None => "billingctl charge strike removes a wrong one".to_owned(),
+            };
+            format!("a further entry needs a reference of its own; {remedy}")
         }
-        Mistake::Recorded { reference, .. } => format!(
-            "a further entry needs a reference of its own; if the recorded amount is wrong: {}",
-            correct(reference)
-        ),
         Mistake::CreditAboveOpen { .. } => {
             "if money that was paid already is to go back, add --even-if-paid".to_owned()
         }
         Mistake::RefundAboveKept { .. } => format!("see its refunds: billingctl invoice get {id}"),
     };
     Problem::refused(mistake.to_string(), next)
+}
+
+/// Returns the command that corrects an entry or brings it back. Only a typed entry can be
+/// corrected. None: the cluster keeps no journals yet.
+pub fn correcting_command(state: &InvoiceFacts, reference: &str) -> Option<String> {
+    state.journal.as_ref()?;
+    let id = quoted(state.invoice_id());
+    let is_typed = state.entry(reference).is_some_and(|entry| entry.is_typed);
+    Some(if is_typed {
+        let reference = quoted(reference);
+        format!("billingctl invoice correct {id} --reference {reference} --amount AMOUNT")
+    } else {
+        format!("billingctl invoice undo {id}")
+    })
 }
 
 /// Tells the operator what is left to do for an invoice. Says nothing if it is closed for good.

@@ -211,9 +211,13 @@ async fn file(
     let mut payments = read.good;
     let is_struck =
         |new: &mut Payment| struck.contains(&(new.invoice_id.clone(), new.reference.clone()));
-    for payment in payments.extract_if(.., is_struck) {
-        let next = "if it counts after all: billingctl invoice correct ID --reference TEXT \
-                    --amount AMOUNT";
+    let struck_payments: Vec<_> = payments.extract_if(.., is_struck).collect();
+    for payment in struck_payments {
+        let state = cluster.invoice(&payment.invoice_id).await?;
+        let next = match entry::correcting_command(&state, &payment.reference) {
+            Some(command) => format!("if it counts after all: {command}"),
+            None => "if it counts again: billingctl invoice paid ID --reference TEXT".to_owned(),
+        };
         let message = Message::new(was_struck(&payment.reference), next);
         report.refuse(&mut reporter, payment, message);
     }

@@ -7,7 +7,7 @@ use billing_explain::{
     facts::EntryFacts,
     journal::{action_name, undo_warning},
 };
-use billing_proto::v1::{AcceptNewRulesAction, ExplainRefundAction, act_request::Action};
+use billing_proto::v1::{AcceptNewRulesAction, ActRequest, ExplainRefundAction, act_request::Action};
 
 use super::{
     act::{self, Proposal, require_journal},
@@ -65,7 +65,7 @@ pub async fn correct(mut context: Context<'_, '_>, correct: Correct) -> Result<E
     let now = context.now_for(&correct.zone, &[correct.date]);
     let amount = correct.amount.as_deref();
     let mut action = correction(&state, reference, amount, correct.date, &now)
-        .map_err(|mistake| refused(&mistake, &correct.invoice_id))?;
+        .map_err(|mistake| refused(&mistake, &state))?;
     action.reason = correct.reason.unwrap_or_default();
     let proposal = Proposal {
         state: &state,
@@ -126,7 +126,11 @@ pub async fn answer(mut context: Context<'_, '_>, answer: Answer) -> Result<Exit
         None => Action::AcceptNewRules(AcceptNewRulesAction::new(id)),
     };
     let client = context.cluster.client().await?;
-    let now = act::send(&client, action).await;
-    let now = now.map_err(|failure| act::problem(&state, failure))?;
+    // A repeat could answer the next question, which is about a further part of the refund.
+    let mut request = ActRequest::new(action);
+    request.version = state.journal.as_ref().map(|journal| journal.version);
+    let see = format!("before you answer again, see whether this answer is recorded: billingctl invoice explain {}", quoted(id));
+    let now = client.act(request).await;
+    let now = now.map_err(|failure| act::problem(&state, failure).if_unknown(&see))?;
     act::print_result(&mut context, id, now).await
 }
