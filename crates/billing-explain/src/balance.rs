@@ -218,7 +218,16 @@ impl InvoiceFacts {
 
     /// Whether a payment was struck or disputed. Such an invoice is charged again only by its id.
     pub fn lost_a_payment(&self) -> bool {
-        !self.struck_payments.is_empty() || self.sums().disputed > 0
+        self.has_struck_loss() || self.sums().disputed > 0
+    }
+
+    /// Whether a payment was struck, or all of it taken back. An undone one is no loss, because it
+    /// was only typed by mistake.
+    pub fn has_struck_loss(&self) -> bool {
+        self.struck_payments.iter().any(|id| {
+            self.entry(id.as_str())
+                .is_none_or(|entry| entry.void_reason != VoidReason::Undone)
+        })
     }
 
     /// Whether a worker must cancel the open attempt.

@@ -30,7 +30,7 @@ impl FailedInvoices {
         let cause = match last_decline(invoice) {
             // The newest decline may be older than that payment.
             _ if invoice.sums().disputed > 0 => "the bank took money back",
-            _ if !invoice.struck_payments.is_empty() => "its payment was struck",
+            _ if invoice.has_struck_loss() => "its payment was struck",
             Some(code) if !is_by_bank(code) => code,
             Some(_) => {
                 self.declined += 1;

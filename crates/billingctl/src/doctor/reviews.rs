@@ -16,7 +16,8 @@ const NAMED_MAX: usize = 3;
 /// The first invoices in REVIEW, or in one line why they could not be read.
 pub type Reviews = Result<Vec<InvoiceFacts>, String>;
 
-/// The steps that follow from no unexpected payment, each with the name and the words of its check.
+/// The steps that get a warning of their own instead of an alarm, each with the name and the words
+/// of its check.
 const OWN_CHECKS: [(NextStepKind, &str, &str); 2] = [
     (
         NextStepKind::AwaitDispute,
