@@ -150,7 +150,7 @@ impl Request<'_> {
         let retry = v1::RetryInvoiceRequest {
             invoice_id: invoice_id.clone(),
             reason: reason.clone(),
-            only_waiting: state.api_status() != InvoiceStatus::Failed,
+            only_waiting: state.api_status() != InvoiceStatus::Failed && state.grace_ms() == 0,
         };
         match action {
             // `changes` builds the calls of a split, and the others are about no invoice.
@@ -200,6 +200,11 @@ impl Request<'_> {
             Action::AcceptNewRules => {
                 let accept = v1::AcceptNewRulesAction::new(&invoice_id);
                 on_money(state, Act::AcceptNewRules(accept), false)
+            }
+            // `Act` always withdraws, which would leave a declined invoice IN_DOUBT.
+            Action::Cancel if state.open_attempt.is_none() => {
+                let request = v1::CancelInvoiceRequest { invoice_id, reason };
+                Ok(Change::CancelInvoice(request))
             }
             Action::Cancel => {
                 let cancel = v1::CancelAction::new(&invoice_id, &reason);

@@ -152,7 +152,10 @@ fn part_inputs(visit: &Visit<'_>, split: &Split, form: &Form) -> Markup {
                 "Amount for " (other.id) " in " (currency)
                 small {
                     "That invoice lacks " (text(other.lacking)) ". Type 0 if nothing is for it."
-                    @if split.stopped.len() > 1 { " If you leave this empty, it goes on waiting." }
+                    @if split.stopped.len() > 1 {
+                        " If you leave this empty, it goes on waiting as long as money of the "
+                        "payment is spare. After that, billingd charges it."
+                    }
                 }
                 input name=(part_field(nth, &other.id)) value=(form.part(nth, &other.id))
                     inputmode="decimal" autocomplete="off" data-previewed;
