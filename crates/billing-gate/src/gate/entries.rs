@@ -14,7 +14,9 @@ use billing_proto::{Failure, v1};
 use super::Gate;
 use super::invoice_matching::{PaymentTarget, target_of};
 use crate::port::{LedgerPort, ModeConflict, read_or_empty};
-use crate::recorded::{debt, entries, is_known, is_unconfirmed_payment, proves_transfer, struck_id};
+use crate::recorded::{
+    debt, entries, is_known, is_unconfirmed_payment, proves_transfer, struck_id,
+};
 use crate::transactions::{
     BooksError, ChargeState, NamedCharge, PaidBy, ProviderCharge, ProviderReturn, ReturnKind,
     ReturnState,
@@ -235,7 +237,8 @@ impl Gate {
             return Ok(changed.await?.is_none().then_some(IgnoreReason::Struck));
         }
         let undone = id_among(&read.struck_references, charge);
-        let id = Reference::new(known.or(undone).unwrap_or(charge.reference())).map_err(unusable)?;
+        let id =
+            Reference::new(known.or(undone).unwrap_or(charge.reference())).map_err(unusable)?;
         // A known payment that lists other invoices is sent again, because the ledger may have
         // learned of those since. For example, 130 for "a,b" are recorded on a, and b is submitted
         // afterwards. The repeat stops b's charge.
@@ -244,7 +247,9 @@ impl Gate {
         };
         let entry = entries(recorded).find(|entry| is_payment(entry));
         // The repeat of a payment that an operator has typed tells that the provider shows it.
-        let is_new = known.is_none() || entry.is_some_and(is_unconfirmed_payment) || proves_transfer(recorded, id.as_str(), charge);
+        let is_new = known.is_none()
+            || entry.is_some_and(is_unconfirmed_payment)
+            || proves_transfer(recorded, id.as_str(), charge);
         if is_new || (!target.others.is_empty() && entry.is_some()) {
             let charged = Charged {
                 reference: id.clone(),

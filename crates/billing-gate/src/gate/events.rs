@@ -287,5 +287,6 @@ fn lists(references: &[String], payment: &ReportedPayment) -> bool {
 
 /// Whether an operator has typed the payment's id as a transfer, which the payment now proves.
 fn is_typed_as_transfer(recorded: &InvoiceBalance, payment: &ReportedPayment) -> bool {
-    entries(recorded).any(|entry| entry.entry_id == payment.id.as_str() && is_provable_transfer(entry))
+    entries(recorded)
+        .any(|entry| entry.entry_id == payment.id.as_str() && is_provable_transfer(entry))
 }

@@ -126,21 +126,13 @@ impl InvoiceCase {
     }
 
     /// Whether the provider's report makes an undone entry count again.
-    fn counts_again(
-        &self,
-        known: &ChargeWithReturns,
-        entry: &v1::Entry,
-    ) -> bool {
+    fn counts_again(&self, known: &ChargeWithReturns, entry: &v1::Entry) -> bool {
         entry.void_reason() == VoidReason::Undone && self.can_confirm(known, entry)
     }
 
     /// Whether the ledger takes the provider's report as the proof of a typed entry. It does not
     /// for the returns of a payment that an operator has recorded as a transfer.
-    fn can_confirm(
-        &self,
-        known: &ChargeWithReturns,
-        entry: &v1::Entry,
-    ) -> bool {
+    fn can_confirm(&self, known: &ChargeWithReturns, entry: &v1::Entry) -> bool {
         let is_of_payment = self.ledger.entry_of(&known.charge).is_some_and(|payment| {
             payment.kind() == EntryKind::Payment && payment.entry_id == entry.payment_id
         });

@@ -41,9 +41,9 @@ pub async fn send(client: &Client, action: Action) -> Result<InvoiceStatus, Fail
         Err(Failure::NotApplied(status)) if status.code() == Code::Unauthenticated
     );
     match action {
-        Action::Record(v1::RecordAction { entry: Some(entry), .. })
-            if (is_denied || lacks_token) && entry.kind() == v1::EntryKind::Refund =>
-        {
+        Action::Record(v1::RecordAction {
+            entry: Some(entry), ..
+        }) if (is_denied || lacks_token) && entry.kind() == v1::EntryKind::Refund => {
             client.record_entry(entry).await
         }
         Action::Cancel(cancel) if is_denied => {

@@ -249,7 +249,9 @@ pub fn refused(mistake: &Mistake, state: &InvoiceFacts) -> Problem {
         Mistake::Amount(_) => String::new(),
         Mistake::NoCurrency => "name it in the amount, such as --amount '30.00 EUR'".to_owned(),
         Mistake::Struck { reference } => match correcting_command(state, reference) {
-            Some(command) => format!("a repeat does not bring it back; if it counts after all: {command}"),
+            Some(command) => {
+                format!("a repeat does not bring it back; if it counts after all: {command}")
+            }
             None => "use another reference".to_owned(),
         },
         Mistake::Recorded { reference, .. } => {

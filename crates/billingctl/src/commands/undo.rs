@@ -7,7 +7,9 @@ use billing_explain::{
     facts::EntryFacts,
     journal::{action_name, undo_warning},
 };
-use billing_proto::v1::{AcceptNewRulesAction, ActRequest, ExplainRefundAction, act_request::Action};
+use billing_proto::v1::{
+    AcceptNewRulesAction, ActRequest, ExplainRefundAction, act_request::Action,
+};
 
 use super::{
     act::{self, Proposal, require_journal},
@@ -129,7 +131,10 @@ pub async fn answer(mut context: Context<'_, '_>, answer: Answer) -> Result<Exit
     // A repeat could answer the next question, which is about a further part of the refund.
     let mut request = ActRequest::new(action);
     request.version = state.journal.as_ref().map(|journal| journal.version);
-    let see = format!("before you answer again, see whether this answer is recorded: billingctl invoice explain {}", quoted(id));
+    let see = format!(
+        "before you answer again, see whether this answer is recorded: billingctl invoice explain {}",
+        quoted(id)
+    );
     let now = client.act(request).await;
     let now = now.map_err(|failure| act::problem(&state, failure).if_unknown(&see))?;
     act::print_result(&mut context, id, now).await

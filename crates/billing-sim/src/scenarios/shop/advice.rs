@@ -183,12 +183,17 @@ impl InvoiceReview<'_, '_> {
                     self.shop.book(debt, &entry.entry_id)?;
                 }
             }
-            OperatorStep::CancelInvoice | OperatorStep::ReopenRow | OperatorStep::AskForRest { .. } | OperatorStep::IdentifyRow
+            OperatorStep::CancelInvoice
+            | OperatorStep::ReopenRow
+            | OperatorStep::AskForRest { .. }
+            | OperatorStep::IdentifyRow
                 if is_given_up =>
             {
                 self.ask(Request::CancelAsAdvised)
             }
-            OperatorStep::ReopenRow | OperatorStep::AskForRest { .. } | OperatorStep::IdentifyRow => {
+            OperatorStep::ReopenRow
+            | OperatorStep::AskForRest { .. }
+            | OperatorStep::IdentifyRow => {
                 if !self.book_losses()? {
                     self.record_transfers();
                 }

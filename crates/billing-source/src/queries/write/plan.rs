@@ -201,7 +201,8 @@ impl<'a> EventPlanner<'a> {
             .iter()
             .find(|payment| has(&self.events, Paid, &payment.reference))
         {
-            let why = "this payment was returned before: it counts again, so book it in the application";
+            let why =
+                "this payment was returned before: it counts again, so book it in the application";
             self.unbooked = Some(result.unbooked(old, why));
             return Vec::new();
         }

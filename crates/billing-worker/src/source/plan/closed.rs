@@ -48,7 +48,10 @@ impl<'a> InvoiceAndRow<'a> {
         }
         if let Some(transfer) = self.lowered_booking() {
             let due = Money::new(invoice.facts.sums().due, invoice.debt.currency);
-            return RowStep::Ask(RowQuestion::CorrectionNotInRow(transfer.id.to_string(), due));
+            return RowStep::Ask(RowQuestion::CorrectionNotInRow(
+                transfer.id.to_string(),
+                due,
+            ));
         }
         let is_cancelled = invoice.has_status(InvoiceStatus::Cancelled);
         if setup.may_change_ledger && self.may_report_closing() {

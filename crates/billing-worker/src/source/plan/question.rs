@@ -11,7 +11,9 @@ pub const VOID_ROW_ADVICE: &str = "if your books have the payment as owed, book 
 /// Returns what to do about a closed row whose booked transfer was lowered. `reconcile` gives the
 /// same advice. A row that is opened for 80 and still counts the transfer of 30 would owe 110.
 pub fn lowered_row_advice(due: &str) -> String {
-    format!("correct that payment in the application: let the row ask for only {due}, and do not open it for its whole amount")
+    format!(
+        "correct that payment in the application: let the row ask for only {due}, and do not open it for its whole amount"
+    )
 }
 
 /// Why the worker leaves a row to an operator. `Display` states the fact, and

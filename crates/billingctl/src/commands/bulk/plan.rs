@@ -165,7 +165,9 @@ fn predict(action: Action<'_>, state: &InvoiceFacts) -> ChangeOutcome {
             ChangeOutcome::Planned
         }
         (.., Some(_)) => refused("a charge attempt is open, and its outcome must be known first"),
-        (Action::Requeue(_), ..) if state.grace_ms() > 0 => refused("an operator has just corrected it, and nothing is charged for an hour after that"),
+        (Action::Requeue(_), ..) if state.grace_ms() > 0 => refused(
+            "an operator has just corrected it, and nothing is charged for an hour after that",
+        ),
         (Action::Requeue(_), ..) if state.lost_a_payment() => ChangeOutcome::Refunded,
         (.., None) => ChangeOutcome::Planned,
     }
