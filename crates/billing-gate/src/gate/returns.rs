@@ -81,12 +81,7 @@ impl Gate {
                 ..RecordEntry::new(invoice, &reference(&back.id)?, entry_kind(back, payment))
             };
             match reporter.entry_of(back) {
-                // A confirmation would fix a mistyped amount for good. `reconcile` reports that.
-                Some(known)
-                    if known.is_typed && known.amount_minor.unsigned_abs() == amount.get() =>
-                {
-                    reporter.confirm(known, entry).await?;
-                }
+                Some(known) if known.is_typed => reporter.confirm(known, entry).await?,
                 Some(_) => {}
                 None => {
                     self.env.pauses.reach("before_return").await;

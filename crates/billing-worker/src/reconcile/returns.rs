@@ -30,7 +30,7 @@ impl InvoiceCase {
     ) -> impl Iterator<Item = &'a ProviderReturn> {
         self.final_returns(known)
             .filter(|(returned, entry)| match entry {
-                Some(entry) => self.counts_again(known, returned, entry),
+                Some(entry) => self.counts_again(known, entry),
                 None => !self.ledger.has_struck_payment(returned.id.as_str()),
             })
             .map(|(returned, _)| returned)
@@ -43,15 +43,15 @@ impl InvoiceCase {
         known: &'a ChargeWithReturns,
     ) -> impl Iterator<Item = &'a ProviderReturn> {
         self.final_returns(known)
-            .filter(|(returned, entry)| {
-                entry.is_some_and(|entry| !entry.struck && self.can_confirm(known, returned, entry))
+            .filter(|(_, entry)| {
+                entry.is_some_and(|entry| !entry.struck && self.can_confirm(known, entry))
             })
             .map(|(returned, _)| returned)
     }
 
     /// Returns the charge's refunds and lost disputes that the ledger has, but does not count as
-    /// the provider shows them: an operator has struck them, or has typed another amount. `--fix`
-    /// never overrules that.
+    /// the provider shows them: an operator has struck them, or has typed another amount.
+    /// `--fix` never overrules a strike.
     pub fn miscounted_returns<'a>(
         &self,
         known: &'a ChargeWithReturns,
@@ -60,8 +60,9 @@ impl InvoiceCase {
             .filter(|(returned, entry)| {
                 entry.is_some_and(|entry| {
                     let is_void = entry.void_reason() != VoidReason::Unspecified;
-                    let is_mistyped = entry.is_typed && !has_amount(entry, returned);
-                    is_mistyped || (is_void && !self.counts_again(known, returned, entry))
+                    let is_mistyped = entry.is_typed
+                        && entry.amount_minor.unsigned_abs() != returned.amount_minor;
+                    is_mistyped || (is_void && !self.counts_again(known, entry))
                 })
             })
             .map(|(returned, _)| returned)
@@ -124,32 +125,18 @@ impl InvoiceCase {
     }
 
     /// Whether the provider's report makes an undone entry count again.
-    fn counts_again(
-        &self,
-        known: &ChargeWithReturns,
-        returned: &ProviderReturn,
-        entry: &v1::Entry,
-    ) -> bool {
-        entry.void_reason() == VoidReason::Undone && self.can_confirm(known, returned, entry)
+    fn counts_again(&self, known: &ChargeWithReturns, entry: &v1::Entry) -> bool {
+        entry.void_reason() == VoidReason::Undone && self.can_confirm(known, entry)
     }
 
     /// Whether the ledger takes the provider's report as the proof of a typed entry. It does not
     /// for the returns of a payment that an operator has recorded as a transfer.
-    fn can_confirm(
-        &self,
-        known: &ChargeWithReturns,
-        returned: &ProviderReturn,
-        entry: &v1::Entry,
-    ) -> bool {
+    fn can_confirm(&self, known: &ChargeWithReturns, entry: &v1::Entry) -> bool {
         let is_of_payment = self.ledger.entry_of(&known.charge).is_some_and(|payment| {
             payment.kind() == EntryKind::Payment && payment.entry_id == entry.payment_id
         });
-        entry.is_typed && is_of_payment && has_amount(entry, returned)
+        entry.is_typed && is_of_payment
     }
-}
-
-fn has_amount(entry: &v1::Entry, returned: &ProviderReturn) -> bool {
-    entry.amount_minor.unsigned_abs() == returned.amount_minor
 }
 
 /// Whether an operator has recorded a refund that did not go through the provider, such as a bank
