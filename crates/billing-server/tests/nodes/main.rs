@@ -29,8 +29,10 @@ mod services {
     mod damage;
     mod forwarding;
     mod invoice;
+    mod journal;
     mod lease;
     mod membership;
+    mod movements;
     mod pipeline;
     mod report;
     mod watch;

@@ -9,6 +9,7 @@ mod dev;
 mod doctor;
 mod invoice;
 mod lease;
+mod movements;
 mod selection;
 mod setup;
 mod shared;
@@ -34,9 +35,11 @@ pub use cluster::{Add, Backup, Cluster, PauseProvider, Promote, Remove, Restore}
 pub use dev::Dev;
 pub use doctor::Doctor;
 pub use invoice::{
-    Cancel, Credit, Entry, Generate, Invoice, List, Paid, Refunded, Retry, Split, Submit,
+    Answer, Cancel, Correct, Credit, Entry, Generate, Invoice, List, Paid, Preview, Refunded,
+    Retry, Split, Submit, Undo,
 };
 pub use lease::{Acquire, Lease, Watch};
+pub use movements::Movements;
 pub use selection::{Filter, Selection};
 pub use setup::Setup;
 pub use shared::{Limit, Zone};

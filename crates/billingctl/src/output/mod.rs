@@ -10,11 +10,13 @@ mod deferred;
 pub mod invoice;
 mod invoice_row;
 pub mod lease;
+pub mod movement;
 pub mod node;
 mod printer;
 pub mod story;
 mod table;
 pub mod token;
+pub mod undoable;
 
 pub use billing_explain::{
     facts::InvoiceFacts,

@@ -41,6 +41,10 @@ pub(crate) struct Line {
     pub origin: Origin,
     /// Of the newest fact that has recorded, corrected or voided it.
     pub changed_at: usize,
+    /// The same, without the corrections of its date alone.
+    pub sum_changed_at: usize,
+    /// Of the fact that has recorded it, or has let it count again.
+    pub counts_since: usize,
     /// 0: it has no amount, and the debt is not stated yet.
     pub amount: u64,
     pub void: Option<Void>,
@@ -57,6 +61,10 @@ pub(crate) struct Line {
     pub is_kept: bool,
     /// For a refund: the part that has returned an overpayment, by an operator's word.
     pub explained: Option<u64>,
+    /// For a refund: the least that was a gift, by an operator's word.
+    pub sure_gift: u64,
+    /// For a refund: see [`FactKind::RefundAssumed`].
+    pub assumed: Option<u64>,
     /// For a payment: what refunds, lost disputes and splits have taken from it.
     pub refunded: u64,
     pub lost: u64,
@@ -128,6 +136,8 @@ pub(crate) struct Share {
     pub to: InvoiceId,
     pub amount: u64,
     pub position: usize,
+    /// The position of the split that later ones have only corrected. None: the amount is 0.
+    pub given_at: Option<usize>,
 }
 
 /// A cancellation that no later fact has lifted.
@@ -137,6 +147,15 @@ pub(crate) struct Cancellation {
     pub at: Option<WallTime>,
     /// The invoice's row was closed, and no operator has cancelled it.
     pub by_row: bool,
+}
+
+impl Cancellation {
+    /// Whether the entry is dated before this cancellation, and was reported after it.
+    pub fn has_missed(&self, line: &Line) -> bool {
+        line.counts_since > self.position
+            && line.at().map(WallTime::second) < self.at.map(WallTime::second)
+            && !self.by_row
+    }
 }
 
 /// One version of the invoice's total.
@@ -212,11 +231,18 @@ impl Book {
             FactKind::RefundExplained { refund, returned } => {
                 self.change(refund, |line| line.explained = Some(*returned));
             }
+            FactKind::GiftConfirmed { refund, gift } => {
+                self.change(refund, |line| line.sure_gift = *gift);
+            }
+            FactKind::RefundAssumed { refund, returned } => {
+                self.change(refund, |line| line.assumed = Some(*returned));
+            }
             FactKind::Split {
                 payment,
                 to,
                 amount,
             } => {
+                let corrected = self.share(payment, to).and_then(|share| share.given_at);
                 self.shares
                     .retain(|share| share.payment != *payment || share.to != *to);
                 self.shares.push(Share {
@@ -224,6 +250,7 @@ impl Book {
                     to: to.clone(),
                     amount: *amount,
                     position,
+                    given_at: (*amount > 0).then_some(corrected.unwrap_or(position)),
                 });
             }
             FactKind::RowReported(_)
@@ -245,6 +272,8 @@ impl Book {
             position,
             origin,
             changed_at: position,
+            sum_changed_at: position,
+            counts_since: position,
             amount: 0,
             void: earlier.map(|nth| self.void_ids.remove(nth).1),
             was_retracted: false,
@@ -254,6 +283,8 @@ impl Book {
             is_verified: origin == Origin::Program && posting.kind != EntryKind::Transfer,
             is_kept: false,
             explained: None,
+            sure_gift: 0,
+            assumed: None,
             refunded: 0,
             lost: 0,
             moved: 0,
@@ -274,6 +305,12 @@ impl Book {
         date: Option<EntryDate>,
     ) {
         self.change(id, |line| {
+            if line.void.is_some() {
+                line.counts_since = position;
+            }
+            if line.void.is_some() || line.posting.amount != Some(amount) {
+                line.sum_changed_at = position;
+            }
             line.posting.amount = Some(amount);
             line.posting.date = date;
             line.void = None;
@@ -290,6 +327,7 @@ impl Book {
             line.void = Some(void);
             line.was_retracted |= reason == VoidReason::Undone;
             line.changed_at = position;
+            line.sum_changed_at = position;
         });
     }
 
@@ -389,8 +427,13 @@ impl Book {
         matches!(fact.kind, FactKind::Accepted { .. }) || self.is_marked_paid_by(fact)
     }
 
+    /// Whether the fact has marked the invoice as paid, and that was not struck, undone or lowered.
     fn is_marked_paid_by(&self, fact: &Fact) -> bool {
-        matches!(&fact.kind, FactKind::Entry(posting) if posting.pays_rest && !self.is_void(&posting.id))
+        let FactKind::Entry(posting) = &fact.kind else {
+            return false;
+        };
+        let stands = |line: &Line| line.void.is_none() && line.posting.amount >= posting.amount;
+        posting.pays_rest && self.line(&posting.id).is_some_and(stands)
     }
 
     /// Whether no payment from before this position was voided, corrected or lost in full since.
@@ -404,7 +447,16 @@ impl Book {
         self.lines
             .iter()
             .filter(|line| line.kind().is_money_in() && line.position < position)
-            .all(|payment| payment.changed_at < position && !is_lost_since(payment))
+            .all(|payment| payment.sum_changed_at < position && !is_lost_since(payment))
+    }
+
+    /// Lets the cancellation keep the payments that it has missed, as if the ledger had known them.
+    pub(super) fn keep_late_payments(&mut self) {
+        if let Some(cancellation) = self.cancellation {
+            for line in &mut self.lines {
+                line.is_kept |= line.is_from_outside() && cancellation.has_missed(line);
+            }
+        }
     }
 
     pub fn line(&self, id: &Reference) -> Option<&Line> {

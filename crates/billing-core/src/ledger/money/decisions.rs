@@ -257,7 +257,7 @@ impl Ledger {
             (_, Some(_)) => {
                 return Err(invalid(
                     "reference",
-                    "that of a payment which has not failed",
+                    "that of a payment which has not failed, and was not undone",
                 ));
             }
             (None, None) => {
@@ -312,6 +312,14 @@ impl Ledger {
         let id = &charged.reference;
         let keyed = ReportedAttempt::resolved(resolve.key.number);
         let made_by = invoice.attempt_paid_by(id, Some(keyed));
+        let account = invoice.account();
+        let line = account.book.line(id);
+        if line.is_some_and(|line| line.posting.share_of.is_some()) {
+            return Err(invalid(
+                "reference",
+                "that of no share: split its payment again",
+            ));
+        }
         if made_by.is_none() && !self.context.act.confirmed {
             return Err(invalid(
                 "reference",
@@ -322,7 +330,7 @@ impl Ledger {
         let undone = FactKind::Undone {
             position: struck_at as u32,
         };
-        if invoice.account().book.line(id).is_none() {
+        if line.is_none() {
             // Release 2 has kept only the id, so the payment is recorded anew.
             self.append_fact(invoice, undone);
             self.follow_journal(invoice);
@@ -361,6 +369,7 @@ impl Ledger {
         if invoice.share_question().is_some()
             || is_asked(Question::OtherDebt)
             || is_asked(Question::RefundPurpose)
+            || account.rule_change.is_some_and(|change| change.old_due > 0)
         {
             return invoice.status_reply();
         }
@@ -383,8 +392,11 @@ impl Ledger {
         }
         let confirmed = self.fact(invoice, FactKind::Accepted { owed: None });
         let sums = invoice.account_after([confirmed]).sums;
+        // A gift has lowered the overpayment already, so the merchant keeps only what it holds.
+        let held = sums.balance.paid.saturating_sub(sums.balance.refunded);
+        let kept = sums.covered.min(held.max(sums.whole));
         // Without a sum, the invoice still follows its row. A closed row would ask again.
-        let owed = (sums.covered != sums.whole || is_about_closed_row).then_some(sums.covered);
+        let owed = (kept != sums.whole || is_about_closed_row).then_some(kept);
         self.append_facts(
             invoice,
             MoneyChangeCause::Other,
@@ -392,8 +404,11 @@ impl Ledger {
         )
     }
 
-    /// Records an operator's word that a refund was a gift, or has returned an overpayment. Refused
-    /// unless the ledger asks. A repeat changes nothing.
+    /// Records an operator's word that the part of a refund in question was a gift, or has returned
+    /// an overpayment. After a gift, a further part may be in question. Refused unless the ledger
+    /// asks. The repeat of the last answer changes nothing.
+    ///
+    /// The invoice goes on as after a correction, because the question often follows one.
     pub(super) fn explain_refund(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -415,21 +430,26 @@ impl Ledger {
             };
         };
         invoice.check_room()?;
-        let (least, most) = &account.returned;
+        let purposes = &account.purposes;
         let returned = if was_gift {
-            least.by(line)
+            purposes.below_most.by(line)
         } else {
-            most.by(line)
+            purposes.most.by(line)
         };
+        let gift = line.amount - returned;
         let what = AuditEvent::RefundExplained {
             refund: refund.clone(),
-            gift: line.amount - returned,
+            gift,
             returned,
         };
         self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
         let refund = refund.clone();
-        let explained = FactKind::RefundExplained { refund, returned };
-        self.append_facts(invoice, MoneyChangeCause::Other, [explained])
+        let answer = if was_gift && returned > purposes.least.by(line) {
+            FactKind::GiftConfirmed { refund, gift }
+        } else {
+            FactKind::RefundExplained { refund, returned }
+        };
+        self.append_facts(invoice, MoneyChangeCause::Correction, [answer])
     }
 
     /// Lets the invoice go on with the sums of today's rules. If something is due, an operator then

@@ -7,7 +7,7 @@ use super::status::MoneyChangeCause;
 use crate::command::{Charged, MarkInvoicePaid, RecordEntry};
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Reference};
-use crate::journal::{Doubt, EntryDate, FactKind, Posting};
+use crate::journal::{Doubt, EntryDate, FactKind, Origin, Posting};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::record::audit::AuditEvent;
@@ -34,7 +34,7 @@ impl Invoice {
     pub(super) fn check_entry_limit(&self, account: &Account) -> Result<(), Rejection> {
         let lines = &account.book.lines;
         let standing = lines.iter().filter(|line| line.void.is_none()).count();
-        Bound::ChargesPerInvoice.check(standing, ENTRIES_MAX)?;
+        Bound::ChargesPerInvoice.check(standing + account.book.open_disputes.len(), ENTRIES_MAX)?;
         Bound::ChargesPerInvoice.check(self.journal().len(), FACTS_MAX)
     }
 
@@ -248,8 +248,9 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    /// A known payment changes no sum, but it can be news about the unresolved attempt. Only a
-    /// debit that had failed counts again, because its object has succeeded since.
+    /// A known payment changes no sum, but it can be news about the unresolved attempt. The provider's
+    /// report lets two void ones count again: a debit that had failed and has succeeded since, and a
+    /// transfer that an operator has typed under the payment's id and undone.
     fn repeat_money_in(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -264,13 +265,24 @@ impl Ledger {
             .book
             .line(id)
             .filter(|line| line.kind().is_money_in());
-        let has_failed = |line: &&Line| {
-            line.void
-                .is_some_and(|void| void.reason == VoidReason::Reversed)
+        let is_same_currency = payment
+            .currency
+            .is_none_or(|paid| Some(paid) == invoice.currency());
+        let is_proven = |line: &&Line| match line.void.map(|void| void.reason) {
+            Some(VoidReason::Reversed) => true,
+            Some(VoidReason::Undone) => {
+                line.is_typed_transfer() && self.context.origin == Origin::Program
+            }
+            Some(VoidReason::Struck) | None => false,
         };
-        if let Some(failed) = line.filter(has_failed) {
+        if let Some(void) = line.filter(is_proven).filter(|_| is_same_currency) {
+            let proven = Posting {
+                amount: payment.amount.or(void.posting.amount),
+                date: payment.date,
+                ..void.posting.clone()
+            };
             self.change_money(invoice, MoneyChangeCause::Payment, |ledger, invoice| {
-                ledger.count_again(invoice, failed, payment.date);
+                ledger.count_again(invoice, &proven);
                 if let Some(number) = made_by {
                     invoice.change().settle_attempt(number, id);
                 }
@@ -301,8 +313,14 @@ impl Ledger {
             if by_holder {
                 self.end_lease_by_command(invoice);
             }
-        } else if let Some(line) = line.filter(|_| payment.kind == EntryKind::Payment) {
-            self.verify(invoice, account, line);
+        }
+        if let Some(line) = line.filter(|line| line.counts && payment.kind == EntryKind::Payment) {
+            self.verify(
+                invoice,
+                account,
+                line,
+                payment.amount.filter(|_| is_same_currency),
+            );
         }
         invoice.status_reply()
     }
@@ -388,6 +406,13 @@ impl Ledger {
     ) -> Result<Reply, Rejection> {
         if Self::is_typed_again(invoice, &invoice.account(), record)? {
             return invoice.status_reply();
+        }
+        // That would settle the attempt, although its debit may still fail.
+        if invoice.attempt_paid_by(&record.id, None).is_some() {
+            return Err(invalid(
+                "entry_id",
+                "new: it names the payment of the open attempt",
+            ));
         }
         let mut transfer = self.posting(record);
         if record.amount.is_none() {

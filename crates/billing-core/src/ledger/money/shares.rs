@@ -146,7 +146,8 @@ impl Ledger {
             .invoice(&payment.0)
             .filter(|invoice| invoice.account().sums.excess() > 0)
             .into_iter()
-            .flat_map(|invoice| self.related_invoices(invoice));
+            .flat_map(|invoice| self.related_invoices(invoice))
+            .filter(|other| !other.is_settled());
         for other in others.map(|other| other.id.clone()).collect::<Vec<_>>() {
             self.review_if_covered(&other, payment);
         }
@@ -161,7 +162,10 @@ impl Ledger {
         let account = paid.account();
         let excess = account.sums.excess().min(paid.left_of(id));
         let is_covered = open.currency() == paid.currency() && open.balance().due <= excess;
-        let is_decided = account.book.share(id, other).is_some();
+        // A share is not offered back to the invoice that has the whole payment.
+        let is_decided = account.book.share(id, other).is_some()
+            || (account.book.line(id))
+                .is_some_and(|line| line.posting.share_of.as_ref() == Some(other));
         if is_covered
             && !is_decided
             && rule!(SharedPaymentReviewed)
