@@ -221,7 +221,10 @@ fn a_payment_that_the_provider_shows_outlasts_the_undo_of_a_transfer_with_its_id
     );
     open("
          1s  clerk records transfer pi_1 of 8 on inv          => PENDING
-         2s  hook records payment pi_1 of 80 on inv           => PAID
+         2s  hook records payment pi_1 of 80 on inv           => REVIEW
+             alarm: inv pi_1: charged with another sum than invoiced
+         2s  clerk amends pi_1 on inv to 80                   => PAID
+         3s  hook records payment pi_1 of 80 on inv           => PAID
          3s  clerk undoes 1 on inv                            => refused: number must be that of an operator's action which still stands
     ");
 }

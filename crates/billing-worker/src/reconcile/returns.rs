@@ -60,7 +60,7 @@ impl InvoiceCase {
             .filter(|(returned, entry)| {
                 entry.is_some_and(|entry| {
                     if entry.void_reason() == VoidReason::Unspecified {
-                        entry.is_typed && !has_amount(entry, returned)
+                        entry.is_typed && entry.amount_minor.unsigned_abs() != returned.amount_minor
                     } else {
                         !self.counts_again(known, entry)
                     }
@@ -138,10 +138,6 @@ impl InvoiceCase {
         });
         entry.is_typed && is_of_payment
     }
-}
-
-fn has_amount(entry: &v1::Entry, returned: &ProviderReturn) -> bool {
-    entry.amount_minor.unsigned_abs() == returned.amount_minor
 }
 
 /// Whether an operator has recorded a refund that did not go through the provider, such as a bank

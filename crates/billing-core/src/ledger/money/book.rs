@@ -310,6 +310,10 @@ impl Book {
             }
             if line.void.is_some() || line.posting.amount != Some(amount) {
                 line.sum_changed_at = position;
+                // An operator has checked the amount of a transfer that the provider contradicts.
+                if line.posting.kind == EntryKind::Transfer {
+                    line.doubt.take_if(|(doubt, _)| *doubt == Doubt::OtherSum);
+                }
             }
             line.posting.amount = Some(amount);
             line.posting.date = date;

@@ -8,7 +8,7 @@ use super::status::MoneyChangeCause;
 use crate::command::{PaymentNews, RecordEntry, ReportOnPayment};
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, Detail, Evidence, FencingToken, Reference};
-use crate::journal::{FactKind, OpenDispute, Origin, Posting};
+use crate::journal::{Doubt, FactKind, OpenDispute, Origin, Posting};
 use crate::ledger::Ledger;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -103,6 +103,9 @@ impl Ledger {
 
     /// Notes that the provider shows an entry which an operator has typed. It cannot be undone any
     /// more, counts again if it was, and has the provider's amount.
+    ///
+    /// A transfer with another amount raises a question instead, once. It may be a slip, or the
+    /// operator has typed one payment in parts on several invoices.
     pub(super) fn verify(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -125,7 +128,21 @@ impl Ledger {
             Some(void) => void.reason == VoidReason::Undone,
             None => shown != line.posting,
         };
-        if is_news {
+        if is_news && line.counts && line.is_typed_transfer() {
+            let doubted = FactKind::Doubted {
+                entry: shown.id,
+                doubt: Doubt::OtherSum,
+            };
+            if invoice.journal().iter().all(|fact| fact.kind != doubted) {
+                self.change_money(
+                    invoice,
+                    MoneyChangeCause::Contradiction,
+                    |ledger, invoice| {
+                        ledger.append_fact(invoice, doubted);
+                    },
+                );
+            }
+        } else if is_news {
             self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
                 ledger.count_again(invoice, &shown);
             });
