@@ -127,16 +127,15 @@ pub fn act_needlessly(office: &mut Office, truth: &Oracle, dice: &mut Dice) -> O
         .unwrap_or_else(|| panic!("the ledger offers no undo of this {mistake:?}"));
     *office = mistaken;
     let is_phantom = made.entry == Some(entry_id(PHANTOM));
+    let is_unsplit =
+        |id: &Reference| commands::day_of(id).is_some_and(|day| truth.payment(day).share.is_none());
     let (kind, action) = match made.entry.clone() {
         Some(id) if is_phantom && dice.percent(40) => {
             (RemedyKind::Strike, commands::strike(invoice, id))
         }
-        Some(id) if mistake == Mistake::Split && dice.percent(40) => {
-            let payment = truth.payment(commands::day_of(&id)?);
-            (
-                RemedyKind::Correction,
-                commands::split(invoice, id, payment.shared()),
-            )
+        // Only an undo brings back a share that the other invoice no longer lacks.
+        Some(id) if mistake == Mistake::Split && is_unsplit(&id) && dice.percent(60) => {
+            (RemedyKind::Correction, commands::split(invoice, id, 0))
         }
         _ => (RemedyKind::Undo, commands::undo(holder, &made)),
     };

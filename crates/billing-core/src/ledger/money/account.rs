@@ -224,12 +224,24 @@ fn is_stopped_by_loss(journal: &[Fact], book: &Book, returned: &Returned) -> boo
         .rposition(|fact| fact.kind == FactKind::Requeued);
     let losses = book.lines.iter().filter(|line| is_loss(line));
     let rises = (book.statements.windows(2)).filter(|pair| pair[1].amount > pair[0].amount);
-    losses
-        .map(|line| line.changed_at)
-        .chain(book.shares.iter().filter_map(|share| share.given_at))
-        .chain(rises.map(|pair| pair[1].position))
-        .filter(|position| Some(*position) > requeued_at)
-        .any(|position| was_closed_before(journal, book, returned, position))
+    // A win does not start the collection that the loss has stopped.
+    let stated_at = book.statements.first().map_or(0, |first| first.position);
+    let disputes = book.lines.iter().filter(|line| {
+        let is_won_later = line.void.is_some_and(|void| {
+            void.reason == VoidReason::Reversed && void.position > line.position.max(stated_at)
+        });
+        line.is_dispute() && (line.counts || is_won_later)
+    });
+    let is_requeued = |position: usize| Some(position) < requeued_at;
+    let is_early = |line: &Line| line.position < stated_at && !is_requeued(line.position);
+    disputes.clone().any(is_early)
+        || losses
+            .map(|line| line.changed_at)
+            .chain(disputes.map(|line| line.position))
+            .chain(book.shares.iter().filter_map(|share| share.given_at))
+            .chain(rises.map(|pair| pair[1].position))
+            .filter(|position| !is_requeued(*position))
+            .any(|position| was_closed_before(journal, book, returned, position))
 }
 
 /// Whether nothing was due when the fact at `position` came. The status of that time tells, unless
