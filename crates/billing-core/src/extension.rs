@@ -16,9 +16,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::debt::{Awaited, FormerPayer, RegisteredSource, Sharing, Stated, StopReason};
 use crate::entry::Row;
 use crate::ids::{AmountMinor, ClusterTime, ObjectId, RetryInMs};
-use crate::journal::{Fact, SuspendedSchedule};
+use crate::journal::Fact;
 use crate::legacy_entry::{Decision, Entry, KeptPayment};
-use crate::order::{BeforeCustomer, EarlyAttempts, Order};
+use crate::order::{BeforeCustomer, EarlyAttempts, Order, SuspendedSchedule};
 
 /// Declares a struct of optional fields. A line is `name: Type = tag, since release;`.
 macro_rules! extension {

@@ -9,8 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::currency::Currency;
 use crate::day::Day;
 use crate::entry::{EntryKind, Row};
-use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, Detail, InvoiceId, Reference, WallTime};
-use crate::order::MethodDecline;
+use crate::ids::{AmountMinor, AttemptNumber, InvoiceId, Reference, WallTime};
 use crate::status::InvoiceStatus;
 
 /// Something that has happened to an invoice's money, or that a person has decided about it.
@@ -179,16 +178,4 @@ pub(crate) enum Doubt {
     UnexplainedAmount,
     /// An earlier release did not know whether the row counts it.
     Uncounted,
-}
-
-/// How an invoice was being collected when money or a cancellation closed it. An undo returns to
-/// this.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SuspendedSchedule {
-    pub(crate) was_failed: bool,
-    pub(crate) next_try: ClusterTime,
-    /// Why the last attempt failed.
-    pub(crate) reason: Option<Detail>,
-    /// The declined payment methods of the invoice's charge request.
-    pub(crate) declines: Vec<MethodDecline>,
 }

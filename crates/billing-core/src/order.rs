@@ -86,3 +86,15 @@ pub struct OrderView {
     /// None: never.
     pub declines: Vec<(MethodDecline, Option<u64>)>,
 }
+
+/// How an invoice was being collected when money or a cancellation closed it. An undo returns to
+/// this.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SuspendedSchedule {
+    pub(crate) was_failed: bool,
+    pub(crate) next_try: ClusterTime,
+    /// Why the last attempt failed.
+    pub(crate) reason: Option<Detail>,
+    /// The declined payment methods of the invoice's charge request.
+    pub(crate) declines: Vec<MethodDecline>,
+}

@@ -6,13 +6,14 @@
 
 use crate::entry::EntryKind;
 use crate::ids::{AmountMinor, InvoiceId};
-use crate::journal::{Doubt, EntryDate, Fact, FactKind, Origin, Posting, SuspendedSchedule};
+use crate::journal::{Doubt, EntryDate, Fact, FactKind, Origin, Posting};
 use crate::journal_view::RuleChange;
 use crate::ledger::Ledger;
 use crate::ledger::money::account::Account;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::legacy_entry::{Decision, Entry, Question};
+use crate::order::SuspendedSchedule;
 use crate::status::InvoiceStatus;
 
 fn fact(kind: FactKind) -> Fact {
