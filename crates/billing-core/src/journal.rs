@@ -25,6 +25,12 @@ pub struct Fact {
 }
 
 impl Fact {
+    /// Returns when the ledger heard of it, or None if an earlier release has recorded it.
+    #[must_use]
+    pub fn recorded_at(&self) -> Option<WallTime> {
+        self.recorded_at
+    }
+
     /// Returns about how many ids the fact has, as a measure of its size.
     pub(crate) fn ids(&self) -> usize {
         match &self.kind {
@@ -104,12 +110,17 @@ pub(crate) enum FactKind {
     Accepted { owed: Option<u64> },
     /// This much of the refund has returned an overpayment. The rest was a gift.
     RefundExplained { refund: Reference, returned: u64 },
+    /// An earlier release has taken this much of the refund for a returned overpayment. It knew a
+    /// cancellation, or a version of the debt or of its row, that the journal lacks.
+    RefundAssumed { refund: Reference, returned: u64 },
     /// The rules of an earlier release gave these sums, and today's rules give others.
     RulesChanged { due: u64, to_refund: u64 },
     /// An operator has accepted the sums of today's rules.
     RulesAccepted,
     /// The fact at this position no longer counts. For an entry, see [`FactKind::Retracted`].
     Undone { position: u32 },
+    /// At least this much of the refund was a gift. The rest is still in question.
+    GiftConfirmed { refund: Reference, gift: u64 },
 }
 
 /// An entry as it was first recorded.

@@ -173,6 +173,7 @@ impl Api {
         let mut balances = self.balances();
         let mut debts = self.debts();
         match change {
+            Change::Act(request) => self.journals().act(request).await.map(drop),
             Change::RecordEntry(request) => balances.record_entry(request).await.map(drop),
             Change::ResolveCharge(request) => charges.resolve_charge(request).await.map(drop),
             Change::StrikePayment(request) => charges.strike_payment(request).await.map(drop),

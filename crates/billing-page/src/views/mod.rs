@@ -3,10 +3,13 @@
 
 pub mod action;
 mod advice;
+mod balances;
 mod banners;
 mod buttons;
+mod changes;
 pub mod cluster;
 mod customer;
+mod inputs;
 pub mod invoice;
 pub mod layout;
 pub mod list;
@@ -14,6 +17,7 @@ mod money;
 pub mod movements;
 pub mod overview;
 mod parts;
+mod refusal;
 mod run;
 pub mod search;
 pub mod sign_in;

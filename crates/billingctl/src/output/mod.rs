@@ -16,6 +16,7 @@ mod printer;
 pub mod story;
 mod table;
 pub mod token;
+pub mod undoable;
 
 pub use billing_explain::{
     facts::InvoiceFacts,

@@ -8,7 +8,7 @@ use super::status::MoneyChangeCause;
 use crate::command::{PaymentNews, RecordEntry, ReportOnPayment};
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, Detail, Evidence, FencingToken, Reference};
-use crate::journal::{EntryDate, FactKind, OpenDispute, Origin};
+use crate::journal::{FactKind, OpenDispute, Origin, Posting};
 use crate::ledger::Ledger;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -17,7 +17,8 @@ use crate::rejection::{Rejection, invalid};
 use crate::reply::{InvoiceStatus, Reply};
 
 impl Ledger {
-    /// Records a refund or a lost dispute, for at most what such entries have left of the payment.
+    /// Records a refund or a lost dispute. It counts for at most what such entries have left of the
+    /// payment, and an operator cannot type more.
     /// `is_old`: the ledger has only just heard of the payment, so a row may know more.
     pub(super) fn record_return(
         &mut self,
@@ -31,7 +32,7 @@ impl Ledger {
         };
         match account.book.line(&record.id) {
             Some(known) if *known.kind() == record.kind => {
-                self.verify(invoice, &account, known);
+                self.verify(invoice, &account, known, record.amount);
                 return invoice.status_reply();
             }
             Some(known) => {
@@ -57,7 +58,10 @@ impl Ledger {
             };
         // The provider's amount stays whole, because an earlier entry may be reversed later.
         let amount = match record.amount {
-            Some(amount) if self.context.origin == Origin::Operator => amount.get().min(left),
+            Some(amount) if self.context.origin == Origin::Operator && amount.get() > left => {
+                let bound = format!("at most {left}, which is left of the payment");
+                return Err(invalid("amount_minor", bound));
+            }
             Some(amount) => amount.get().min(payment.amount),
             None => left,
         };
@@ -65,6 +69,9 @@ impl Ledger {
             return invoice.status_reply();
         };
         invoice.check_entry_limit(&account)?;
+        if self.context.origin == Origin::Operator {
+            invoice.check_room()?;
+        }
         let mut entry = self.posting(record);
         entry.amount = Some(amount);
         entry.currency = payment.posting.currency;
@@ -95,49 +102,50 @@ impl Ledger {
     }
 
     /// Notes that the provider shows an entry which an operator has typed. It cannot be undone any
-    /// more, and counts again if it was.
-    pub(super) fn verify(&mut self, invoice: &mut InvoiceHandle, account: &Account, line: &Line) {
-        let is_by_provider =
-            self.context.origin == Origin::Program && line.origin == Origin::Operator;
+    /// more, counts again if it was, and has the provider's amount.
+    pub(super) fn verify(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        account: &Account,
+        line: &Line,
+        amount: Option<AmountMinor>,
+    ) {
+        // A provider knows nothing of the refund of a transfer.
         let payment = line.kind().payment().and_then(|id| account.book.line(id));
-        let is_at_provider = *payment.unwrap_or(line).kind() == EntryKind::Payment;
-        if !is_by_provider || !is_at_provider || line.is_verified {
+        let is_at_provider = payment.is_none_or(|payment| !payment.is_typed_transfer());
+        let is_by_provider = self.context.origin == Origin::Program && is_at_provider;
+        if !is_by_provider || !line.is_typed(account) || !invoice.has_journal() {
             return;
         }
-        let verified = FactKind::Verified {
-            entry: line.id().clone(),
+        let shown = Posting {
+            amount: amount.or(line.posting.amount),
+            ..line.posting.clone()
         };
-        if line
-            .void
-            .is_some_and(|void| void.reason == VoidReason::Undone)
-        {
+        let is_news = match line.void {
+            Some(void) => void.reason == VoidReason::Undone,
+            None => shown != line.posting,
+        };
+        if is_news {
             self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
-                ledger.count_again(invoice, line, line.posting.date);
+                ledger.count_again(invoice, &shown);
             });
         } else {
-            self.append_fact(invoice, verified);
+            let entry = shown.id;
+            self.append_fact(invoice, FactKind::Verified { entry });
         }
     }
 
-    /// Lets a void entry count again, because the provider shows it.
-    pub(super) fn count_again(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        line: &Line,
-        date: Option<EntryDate>,
-    ) {
-        let entry = line.id().clone();
-        if let Ok(amount) = AmountMinor::new(line.amount) {
-            let entry = entry.clone();
-            self.append_fact(
-                invoice,
-                FactKind::Corrected {
-                    entry,
-                    amount,
-                    date,
-                },
-            );
-            self.audit_entry(invoice, &line.posting);
+    /// Lets an entry count as the provider shows it, even if it was void.
+    pub(super) fn count_again(&mut self, invoice: &mut InvoiceHandle, shown: &Posting) {
+        let entry = shown.id.clone();
+        if let Some(amount) = shown.amount {
+            let corrected = FactKind::Corrected {
+                entry: entry.clone(),
+                amount,
+                date: shown.date,
+            };
+            self.append_fact(invoice, corrected);
+            self.audit_entry(invoice, shown);
         }
         self.append_fact(invoice, FactKind::Verified { entry });
     }
