@@ -69,6 +69,14 @@ impl Office {
         self.view(invoice)?.journal.as_ref()
     }
 
+    /// Returns the sum of the invoice's movements of money.
+    pub fn moved(&self, invoice: usize) -> i64 {
+        let all = MovementFilter::default();
+        let found = self.ledger.movements_of(&all, &invoice_id(invoice));
+        let movements = found.iter().flat_map(|found| &found.movements);
+        movements.map(|movement| movement.amount).sum()
+    }
+
     pub fn version(&self, invoice: usize) -> u32 {
         self.journal(invoice).map_or(0, |journal| journal.version)
     }

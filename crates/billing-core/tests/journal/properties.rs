@@ -114,11 +114,7 @@ pub fn check(office: &Office, truth: &Oracle) -> Result<Vec<NextStepKind>, Viola
         let Some(view) = office.view(invoice) else {
             continue;
         };
-        moved += view
-            .movements
-            .iter()
-            .map(|movement| movement.amount)
-            .sum::<i64>();
+        moved += office.moved(invoice);
         if truth.invoices[invoice].debt.is_some() {
             check_invoice(view, truth, invoice)?;
             questions.extend(question(view).map(|step| step.kind));
