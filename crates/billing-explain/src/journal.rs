@@ -4,7 +4,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use billing_core::{Reference, StopReason, WallTime};
+use billing_core::{InvoiceStatus, Reference, StopReason, WallTime};
 use billing_proto::convert::timestamp;
 use billing_proto::v1::{self, ActionKind, EntryKind, UndoWarning};
 use jiff::tz::TimeZone;
