@@ -155,7 +155,8 @@ impl Invoice {
         }
         journal.extend(entries.iter().filter_map(question_fact));
         // The record has only the newest version of its debt, its row and its cancellation.
-        journal.extend(entries.iter().filter_map(refund_fact));
+        let unclear = &entries[self.entries_with_known_gifts(&entries)..];
+        journal.extend(unclear.iter().filter_map(refund_fact));
 
         let old = self.sums_v4().balance;
         let new = Account::new(&journal, self.currency()).balance;
@@ -215,6 +216,21 @@ impl Invoice {
         };
         let id = entry.id.clone();
         (entry.struck && !is_all_lost).then(|| fact_while(status, FactKind::Struck { entry: id }))
+    }
+
+    /// Returns how many entries came before a cancellation that has kept all payments in full, or
+    /// else 0. Their refunds were gifts, even if release 4 has set a later overpayment against them.
+    fn entries_with_known_gifts(&self, entries: &[Entry]) -> usize {
+        let Some(Decision::Cancelled { kept, .. }) = self.decision_v4() else {
+            return 0;
+        };
+        let count = self.entries_before_cancellation(entries, kept);
+        let paid: u64 = entries[..count]
+            .iter()
+            .filter(|entry| entry.kind.is_money_in() && !entry.struck)
+            .map(|payment| self.net_paid_v4(entries, payment))
+            .sum();
+        if paid <= kept { count } else { 0 }
     }
 
     /// Returns how many entries came before the cancellation: those up to the last payment that it
