@@ -23,7 +23,7 @@ fn json(test: &TestBed, line: &str) -> Result<Value> {
     Ok(serde_json::from_str(&printed)?)
 }
 
-/// Checks an invoice's status, and what is due and to refund in minor units.
+/// Checks an invoice's status, and the sums due and to refund in minor units.
 fn check(test: &TestBed, id: &str, expected: (&str, i64, i64)) -> Result<()> {
     let state = json(test, &format!("invoice get {id}"))?;
     let sum = |name: &str| state["balance"][name].as_i64().context("a sum");

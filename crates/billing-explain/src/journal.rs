@@ -1,61 +1,13 @@
 //! What an invoice's journal shows besides the balance, in sentences for a clerk: open disputes,
 //! the wait after an undo, the actions that can be undone, and why money is to be refunded.
 
-use std::fmt;
-use std::str::FromStr;
-
-use billing_core::{InvoiceStatus, Reference, StopReason, WallTime};
-use billing_proto::convert::timestamp;
+use billing_core::{InvoiceStatus, Reference, StopReason};
 use billing_proto::v1::{self, ActionKind, EntryKind, UndoWarning};
 use jiff::tz::TimeZone;
 
 use crate::balance::kind_name;
 use crate::facts::{ActionFacts, DisputeFacts, InvoiceFacts, RuleChangeFacts};
 use crate::text::{local, money, span};
-
-/// Names one action of an invoice for good, such as `3-1796083200000`: its position in the journal
-/// and its time. The position alone can name another action after a restore.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ActionId {
-    pub number: u32,
-    /// `None`: a version before 0.5 has recorded the action.
-    pub recorded_at: Option<WallTime>,
-}
-
-impl ActionId {
-    /// Builds the undo of this action. `reason` may be empty.
-    pub fn undo(self, invoice_id: &str, reason: &str) -> v1::UndoAction {
-        let mut action = v1::UndoableAction::default();
-        action.number = self.number;
-        action.recorded_at = self.recorded_at.map(timestamp);
-        v1::UndoAction::new(invoice_id, &action, reason)
-    }
-}
-
-impl fmt::Display for ActionId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.recorded_at {
-            Some(at) => write!(f, "{}-{}", self.number, at.0),
-            None => write!(f, "{}", self.number),
-        }
-    }
-}
-
-impl FromStr for ActionId {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<ActionId, Self::Err> {
-        const EXPECTED: &str = "expected the id of an action, such as 3-1796083200000";
-        let (number, unix_ms) = match text.split_once('-') {
-            Some((number, unix_ms)) => (number, Some(unix_ms.parse().map_err(|_| EXPECTED)?)),
-            None => (text, None),
-        };
-        Ok(ActionId {
-            number: number.parse().map_err(|_| EXPECTED)?,
-            recorded_at: unix_ms.map(WallTime),
-        })
-    }
-}
 
 /// Names an action as the object of "undo", such as `the transfer "t1" of 40.00 EUR`. A reference
 /// is quoted, because it may be a customer's text from a bank statement.
@@ -209,20 +161,4 @@ pub fn rule_change_clause(state: &InvoiceFacts, change: &RuleChangeFacts) -> Str
         sums(change.old_due, change.old_to_refund),
         sums(change.new_due, change.new_to_refund)
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_action_id_is_read_as_it_is_printed() {
-        for text in ["3-1796083200000", "3"] {
-            let id = text.parse::<ActionId>();
-            assert_eq!(id.map(|id| id.to_string()).as_deref(), Ok(text));
-        }
-        for text in ["", "-3", "3-", "3-4-5", "last"] {
-            assert!(text.parse::<ActionId>().is_err(), "{text}");
-        }
-    }
 }

@@ -209,7 +209,7 @@ pub fn signed_money(minor: i128, currency: &str) -> String {
     format!("{sign}{}", money(minor.unsigned_abs(), currency))
 }
 
-/// The sums of the movements in one currency: either the real ones, or the ones in test mode.
+/// The sums of the movements in one currency: either of real money, or of test mode.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Total {
     pub currency: String,
@@ -263,7 +263,7 @@ impl Totals {
         *sum += i128::from(movement.amount_minor);
     }
 
-    /// Returns the totals of real money in order of currency, and then the ones in test mode.
+    /// Returns the totals of real money in order of currency, and then the totals of test mode.
     pub fn into_vec(self) -> Vec<Total> {
         self.0.into_values().collect()
     }

@@ -79,6 +79,16 @@ pub fn moment(rfc3339: &str) -> String {
     }
 }
 
+/// The month of a day, for URLs and file names: `2026-12`.
+pub fn year_month(day: jiff::civil::Date) -> String {
+    day.strftime("%Y-%m").to_string()
+}
+
+/// The month of a day, for people: `December 2026`.
+pub fn month_name(day: jiff::civil::Date) -> String {
+    day.strftime("%B %Y").to_string()
+}
+
 /// The local time: `2026-12-01 10:00 CET`. Empty when the time is beyond the calendar.
 pub fn local(unix_ms: u64, zone: &jiff::tz::TimeZone) -> String {
     let ms = i64::try_from(unix_ms).unwrap_or(i64::MAX);

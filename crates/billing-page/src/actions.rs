@@ -6,7 +6,6 @@ use billing_explain::decline::{self, Remedy};
 use billing_explain::facts::{ActionFacts, EntryFacts, InvoiceFacts};
 use billing_proto::v1::{ActionKind, EntryKind, InvoiceStatus, NextStepKind};
 
-use crate::split::divisible;
 use crate::visit::version_of;
 
 /// What an operator can do in the web UI. `views::buttons::wording` has the effect of each.
@@ -256,6 +255,15 @@ pub fn is_debit_running(state: &InvoiceFacts) -> bool {
 /// Whether an operator may give this entry another amount or date.
 pub fn is_correctable(entry: &EntryFacts) -> bool {
     entry.is_typed && !entry.struck && entry.kind != EntryKind::Payment
+}
+
+/// Returns the payments of this invoice that can be split, the oldest first. Our own payments are
+/// never meant for another invoice, and a part changes only with the split that has made it.
+pub fn divisible(state: &InvoiceFacts) -> impl DoubleEndedIterator<Item = &EntryFacts> {
+    state.receipts().filter(|receipt| {
+        let has_money = state.kept_minor(receipt) > 0 || receipt.moved > 0;
+        !receipt.own && receipt.split_from.is_none() && has_money
+    })
 }
 
 /// Returns the undoable action by which a person has recorded this entry.

@@ -89,7 +89,7 @@ async fn change_invoice(
     if is_stale(&state, fields) || !action.fits(&state) {
         return Err(ActionError::Stale);
     }
-    let split = Split::read_for(action, visit, &state, form).await?;
+    let split = Split::read_for(action, visit, &state, &form.entry, &form.other_invoice).await?;
     let request = Request {
         action,
         form,

@@ -2,7 +2,7 @@
 
 use billing_core::limits::PAGE_MAX;
 use billing_explain::movements::{Days, MovementRow, Total, Totals};
-use billing_explain::text::TimeArg;
+use billing_explain::text::{TimeArg, year_month};
 use billing_proto::v1;
 use jiff::tz::TimeZone;
 use tonic::Status;
@@ -11,7 +11,7 @@ use crate::{api::Api, visit::Visit};
 
 /// The fields of a query that select a period.
 pub const FIELDS: [&str; 3] = ["month", "from", "to"];
-/// The value of `month` that selects every movement, also the ones without a date.
+/// The value of `month` that selects every movement, with or without a date.
 pub const ALL_MONTHS: &str = "all";
 
 /// Whole days in the viewer's time zone.
@@ -34,7 +34,7 @@ impl Period {
     pub fn parse(visit: &Visit<'_>) -> Result<Period, Status> {
         let now = visit.now();
         let days = match FIELDS.map(|name| visit.query.get(name)) {
-            ["", "", ""] => month(&now.strftime("%Y-%m").to_string(), &now),
+            ["", "", ""] => month(&year_month(now.date()), &now),
             ["", from, to] => day(from).and_then(|from| Days::new(from, day(to)?, &now)),
             [ALL_MONTHS, ..] => Days::new(None, None, &now),
             [text, ..] => month(text, &now),
@@ -48,7 +48,7 @@ impl Period {
     /// Returns the period for a file's name: `2026-12`, `2026-12-01-to-2026-12-07` or `all`.
     pub fn slug(&self) -> String {
         match (self.days.month(), self.days.first(), self.days.last()) {
-            (Some(month), ..) => month.strftime("%Y-%m").to_string(),
+            (Some(month), ..) => year_month(month),
             (None, Some(first), Some(last)) => format!("{first}-to-{last}"),
             (None, Some(first), None) => format!("from-{first}"),
             (None, None, Some(last)) => format!("to-{last}"),

@@ -51,11 +51,6 @@ pub struct Period {
 /// One page of invoices, and the token of the next. An empty token ends the list.
 pub type Page = (Vec<InvoiceFacts>, String);
 
-/// `IN_DOUBT`, for URLs and the style sheet.
-pub fn status_key(status: InvoiceStatus) -> &'static str {
-    status.as_str_name().trim_start_matches("INVOICE_STATUS_")
-}
-
 /// `TO_REFUND`, for URLs and the style sheet.
 pub fn group_key(group: ReportGroup) -> &'static str {
     group.as_str_name().trim_start_matches("REPORT_GROUP_")

@@ -5,9 +5,8 @@ use billing_core::limits::PAGE_MAX;
 use billing_explain::facts::{EntryFacts, InvoiceFacts};
 use billing_proto::v1::{InvoiceStatus, NextStepKind};
 
-use crate::actions::Action;
+use crate::actions::{Action, divisible};
 use crate::error::ActionError;
-use crate::form::Form;
 use crate::selection::Selection;
 use crate::visit::Visit;
 
@@ -33,39 +32,35 @@ pub struct StoppedInvoice {
     pub lacking: i64,
 }
 
-/// Returns the payments of this invoice that can be split, the oldest first. Our own payments are
-/// never meant for another invoice, and a part changes only with the split that has made it.
-pub fn divisible(state: &InvoiceFacts) -> impl DoubleEndedIterator<Item = &EntryFacts> {
-    state.receipts().filter(|receipt| {
-        let has_money = state.kept_minor(receipt) > 0 || receipt.moved > 0;
-        !receipt.own && receipt.split_from.is_none() && has_money
-    })
-}
-
 impl Split {
     /// As [`Split::read`], if the action is a split.
     pub async fn read_for(
         action: Action,
         visit: &Visit<'_>,
         state: &InvoiceFacts,
-        form: &Form,
+        entry: &str,
+        other_invoice: &str,
     ) -> Result<Option<Split>, ActionError> {
         if action != Action::Split {
             return Ok(None);
         }
-        Split::read(visit, state, form).await.map(Some)
+        Split::read(visit, state, entry, other_invoice)
+            .await
+            .map(Some)
     }
 
-    /// Reads the payment that the form names. Otherwise takes that of the next step, or else the
-    /// newest. Reads the node's own copy, which is at least as new as `state`.
+    /// Reads the payment `entry`, or else that of the next step, or else the newest. `entry` and
+    /// `other_invoice` come from the form, and may be empty. Reads the node's own copy, which is at
+    /// least as new as `state`.
     async fn read(
         visit: &Visit<'_>,
         state: &InvoiceFacts,
-        form: &Form,
+        entry: &str,
+        other_invoice: &str,
     ) -> Result<Split, ActionError> {
         let step = state.step().unwrap_or_default();
         let (holder, first) = match step.kind {
-            _ if !form.entry.is_empty() => (state.clone(), ""),
+            _ if !entry.is_empty() => (state.clone(), ""),
             NextStepKind::SplitPayment => (state.clone(), step.other_invoice_id()),
             NextStepKind::TakeShare => {
                 let holder = visit.api.invoice(step.other_invoice_id(), true).await;
@@ -73,10 +68,10 @@ impl Split {
             }
             _ => (state.clone(), ""),
         };
-        let payment = if form.entry.is_empty() {
+        let payment = if entry.is_empty() {
             divisible(&holder).max_by_key(|payment| payment.id.as_str() == step.entry_id())
         } else {
-            divisible(&holder).find(|payment| payment.id.as_str() == form.entry)
+            divisible(&holder).find(|payment| payment.id.as_str() == entry)
         };
         let mut split = Split {
             payment: payment.ok_or(ActionError::Stale)?.clone(),
@@ -84,7 +79,7 @@ impl Split {
             stopped: Vec::new(),
         };
         let is_asked = !first.is_empty() && first != split.holder.invoice_id();
-        if is_asked && form.other_invoice.is_empty() {
+        if is_asked && other_invoice.is_empty() {
             split.stopped.push(StoppedInvoice {
                 id: first.to_owned(),
                 lacking: step.amount.cast_signed(),
@@ -146,7 +141,7 @@ impl Split {
     }
 
     /// Returns a part for each stopped invoice. Empty: the payment's own invoice needs all of it,
-    /// so no sum says what it was meant for.
+    /// so no sum shows its purpose.
     pub fn proposed_parts(&self) -> Vec<i64> {
         let lacking: Vec<_> = self.stopped.iter().map(|other| other.lacking).collect();
         match self.spare_minor() {

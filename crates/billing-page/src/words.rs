@@ -7,7 +7,10 @@ use billing_explain::text::clean;
 use billing_proto::v1::{EntryKind, InvoiceStatus, ReportGroup};
 use jiff::tz::TimeZone;
 
-use crate::selection::status_key;
+/// `IN_DOUBT`, for URLs and the style sheet.
+pub fn status_key(status: InvoiceStatus) -> &'static str {
+    status.as_str_name().trim_start_matches("INVOICE_STATUS_")
+}
 
 /// Returns the status for people, such as `In doubt`. It is `billingctl`'s name in other letters.
 pub fn status_name(status: InvoiceStatus) -> String {

@@ -4,6 +4,7 @@
 //! The view only states facts. What follows from them for a row, a charge call or a comparison with
 //! the provider is decided by its readers. What follows for an operator is in [`crate::balance`].
 
+mod action_id;
 mod parse;
 #[cfg(test)]
 mod tests;
@@ -17,7 +18,7 @@ use billing_core::{
 };
 use billing_proto::v1::{self, EntryKind};
 
-use crate::journal::ActionId;
+pub use action_id::ActionId;
 
 /// What the ledger knows under one invoice id. The default is an id that it does not know.
 ///

@@ -14,10 +14,9 @@ use prost_types::Timestamp;
 use serde::de::{DeserializeOwned, IntoDeserializer, value};
 
 use super::{
-    ActionFacts, AttemptFacts, DeclineFacts, DisputeFacts, EntryFacts, InvoiceFacts, JournalFacts,
-    OrderFacts, RuleChangeFacts, StepFacts,
+    ActionFacts, ActionId, AttemptFacts, DeclineFacts, DisputeFacts, EntryFacts, InvoiceFacts,
+    JournalFacts, OrderFacts, RuleChangeFacts, StepFacts,
 };
-use crate::journal::ActionId;
 
 /// Replaces a currency that is not three letters, which no node sends. ISO 4217 has no such code,
 /// so it equals the currency of no call, row or payment.

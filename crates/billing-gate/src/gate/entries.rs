@@ -161,7 +161,7 @@ impl Gate {
         Ok(paid_by.is_among(&payer_ids))
     }
 
-    /// Records the payment with its date, its refunds and its disputes, also those that are open,
+    /// Records the payment with its date, its refunds and its disputes, even if they are open,
     /// won or have failed. If the ledger lacks the invoice, it records only a payment with one of
     /// this ledger's idempotency keys. That entry then waits for the invoice's amount to be
     /// submitted.

@@ -75,7 +75,8 @@ pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Re
     }
     let now = visit.now();
     let mut form = Form::read(action, &visit.query, fields);
-    let split = match Split::read_for(action, visit, &state, &form).await {
+    let split = match Split::read_for(action, visit, &state, &form.entry, &form.other_invoice).await
+    {
         Ok(split) => split,
         Err(why) => return look_again(visit, why, fields).await,
     };

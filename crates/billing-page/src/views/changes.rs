@@ -13,7 +13,7 @@ use crate::visit::Visit;
 use crate::words::capitalized;
 
 /// Renders the actions, the newest first, and then the parts of other invoices' payments. Renders
-/// nothing without these, for a viewer who is no operator, or for a cluster without journals.
+/// nothing without these, for any viewer but an operator, or for a cluster without journals.
 pub fn changes(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
     let id = state.invoice_id();
     let parts: Vec<_> = state

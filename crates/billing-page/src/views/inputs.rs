@@ -10,10 +10,10 @@ use maud::{Markup, html};
 
 use super::buttons::{split_url, undo_url};
 use super::parts::banner;
-use crate::actions::{Action, recording_of};
+use crate::actions::{Action, divisible, recording_of};
 use crate::form::{Form, GIFT, OVERPAYMENT, entry_field, part_field};
 use crate::request::Request;
-use crate::split::{Split, divisible};
+use crate::split::Split;
 use crate::visit::Visit;
 use crate::words::entry_name;
 

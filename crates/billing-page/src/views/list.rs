@@ -9,9 +9,9 @@ use tonic::Status;
 use super::parts::{PAGE_ROWS, STATUSES, empty, pager};
 use super::{customer, layout, table::invoice_table};
 use crate::progress::count_in;
-use crate::selection::{FIELDS, Selection, status_key};
+use crate::selection::{FIELDS, Selection};
 use crate::visit::{Visit, url};
-use crate::words::{group_name, status_name};
+use crate::words::{group_name, status_key, status_name};
 
 const DATE_FIELDS: [&str; 3] = ["date", "from", "to"];
 

@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 use billing_explain::movements::{Days, MovementRow, Total, UNDATED_NOTE, signed_money};
-use billing_explain::text::{clean, customer_name, grouped, zone_name};
+use billing_explain::text::{clean, customer_name, grouped, month_name, year_month, zone_name};
 use jiff::{ToSpan, civil::Date};
 use maud::{Markup, html};
 use tonic::Status;
@@ -80,7 +80,7 @@ async fn read_page(visit: &Visit<'_>, period: &Period, token: &str) -> Result<Pa
 
 fn title(days: &Days) -> String {
     match (days.month(), days.first(), days.last()) {
-        (Some(month), ..) => format!("Movements in {}", month.strftime("%B %Y")),
+        (Some(month), ..) => format!("Movements in {}", month_name(month)),
         (None, Some(first), Some(last)) => format!("Movements from {first} to {last}"),
         (None, Some(first), None) => format!("Movements since {first}"),
         (None, None, Some(last)) => format!("Movements up to {last}"),
@@ -103,10 +103,6 @@ fn day_text(day: Option<Date>) -> String {
     day.map(|day| day.to_string()).unwrap_or_default()
 }
 
-fn month_text(first_day: Date) -> String {
-    first_day.strftime("%Y-%m").to_string()
-}
-
 /// Some browsers show a month's input as a text field, so it has a placeholder and a pattern.
 fn chooser(days: &Days) -> Markup {
     let month = days.month();
@@ -114,7 +110,7 @@ fn chooser(days: &Days) -> Markup {
         let other = month.and_then(|month| month.checked_add(months.months()).ok());
         html! {
             @if let Some(other) = other {
-                a.button href=(url("/movements", &[("month", &month_text(other))])) { (name) }
+                a.button href=(url("/movements", &[("month", &year_month(other))])) { (name) }
             }
         }
     };
@@ -124,7 +120,7 @@ fn chooser(days: &Days) -> Markup {
                 label {
                     "Month"
                     input type="month" name="month" required placeholder="2026-12"
-                        pattern="[0-9]{4}-[0-9]{2}" value=[month.map(month_text)];
+                        pattern="[0-9]{4}-[0-9]{2}" value=[month.map(year_month)];
                 }
                 button { "Show month" }
                 (neighbour(-1, "Previous month"))

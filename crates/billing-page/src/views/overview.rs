@@ -15,8 +15,8 @@ use super::money::{self, Sum};
 use super::parts::status_url;
 use super::{buttons::button, layout, run, table::short_table, trends};
 use crate::actions::Action;
-use crate::selection::{Selection, group_key, status_key};
-use crate::words::{group_name, status_name};
+use crate::selection::{Selection, group_key};
+use crate::words::{group_name, status_key, status_name};
 use crate::{api::count, visit::Visit};
 
 const ROWS_SHOWN: usize = 4;

@@ -9,9 +9,8 @@ use billing_proto::v1::InvoiceStatus;
 use maud::{Markup, html};
 use tonic::Status;
 
-use crate::selection::status_key;
 use crate::visit::{Visit, url, version_of};
-use crate::words::status_name;
+use crate::words::{status_key, status_name};
 
 pub const PAGE_ROWS: u32 = 50;
 

@@ -7,9 +7,8 @@ use maud::{Markup, html};
 use tonic::Status;
 
 use crate::progress::{CHART_BARS, PROCESSED, Progress, Sample};
-use crate::selection::status_key;
 use crate::visit::Visit;
-use crate::words::status_name;
+use crate::words::{status_key, status_name};
 
 /// Renders the card. `paused`: an operator has paused all charges.
 pub async fn card(visit: &Visit<'_>, paused: bool) -> Result<Markup, Status> {

@@ -327,7 +327,7 @@ fn paid_by_nothing(case: &InvoiceCase) -> Option<Finding> {
     Some(case.finding(FindingKind::Returned, &payments, detail))
 }
 
-/// Returns a finding if the ledger cannot tell what is due without an operator, even if no money is
+/// Returns a finding if the ledger cannot tell the sum due without an operator, even if no money is
 /// left to compare.
 fn open_question(case: &InvoiceCase) -> Option<Finding> {
     let step = case.ledger.named_step.as_ref()?;

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use billing_core::Money;
-use billing_explain::journal::ActionId;
+use billing_explain::facts::ActionId;
 use billing_proto::v1::InvoiceStatus;
 use billing_sheets::TimeArg;
 use clap::builder::{NonEmptyStringValueParser, TypedValueParser};

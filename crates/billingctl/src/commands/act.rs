@@ -5,6 +5,7 @@ use billing_client::{Client, Failure, Rejection};
 use billing_explain::{
     fields::all_sums,
     refusal::{Currencies, in_words_with},
+    story::{open_at_provider, question},
 };
 use billing_proto::v1::{
     self, ActRequest, InvoiceStatus, act_request::Action, preview_change_request::Change,
@@ -12,14 +13,15 @@ use billing_proto::v1::{
 };
 use tonic::Code;
 
-use super::{context::Context, entry::say_next};
+use super::context::Context;
 use crate::{
     args::Preview,
     failure::{Exit, Problem, or_rejection},
     output::{
         InvoiceFacts,
-        invoice::with_entry,
+        invoice::{advice_for, with_entry},
         json::{object, status},
+        story::next_step,
     },
     refusal::explained,
     text::{money, quoted, span},
@@ -286,4 +288,25 @@ pub async fn print_result(
         say_next(context, &state);
     }
     Ok(Exit::Done)
+}
+
+/// Tells the operator what is left to do for an invoice. Says nothing if it is closed for good.
+pub fn say_next(context: &mut Context<'_, '_>, state: &InvoiceFacts) {
+    let next = match state.api_status() {
+        InvoiceStatus::Review => {
+            context.say(&format!("note: {}", question(state)));
+            Some(advice_for(state))
+        }
+        InvoiceStatus::Waiting | InvoiceStatus::Paid if state.named_step.is_some() => {
+            Some(advice_for(state))
+        }
+        InvoiceStatus::Paid | InvoiceStatus::Cancelled => open_at_provider(state),
+        _ => {
+            let now_ms = context.env.clock.wall_ms();
+            Some(next_step(state, now_ms, &context.streams.local_time_zone))
+        }
+    };
+    if let Some(next) = next {
+        context.say(&format!("next: {next}"));
+    }
 }

@@ -5,11 +5,11 @@ use billing_explain::story::question;
 use billing_proto::v1::{CancelAction, InvoiceStatus, act_request};
 
 use super::{
-    act,
+    act::{self, say_next},
     bulk::{self, Action},
     cancellation::{has_open_payment, outcome, send},
     context::Context,
-    entry::{read_invoice, say_next, with_advice_for_unknown},
+    entry::{read_invoice, with_advice_for_unknown},
 };
 use crate::{
     args::Cancel,

@@ -3,17 +3,14 @@
 
 use billing_client::{Failure, Rejection};
 use billing_core::release::DEBTS;
-use billing_explain::{
-    entry::{Mistake, TypedEntry, check_against_balance, share_minor},
-    story::{open_at_provider, question},
-};
+use billing_explain::entry::{Mistake, TypedEntry, check_against_balance, share_minor};
 use billing_proto::v1::{
     ActionKind, EntryKind, GetInvoiceResponse, InvoiceStatus, RecordAction, SplitAction,
     act_request::Action,
 };
 
 use super::{
-    act::{self, Proposal, require_journal},
+    act::{self, Proposal, require_journal, say_next},
     cancellation::has_open_payment,
     context::Context,
 };
@@ -24,7 +21,6 @@ use crate::{
     output::{
         InvoiceFacts,
         invoice::{advice_for, with_entry},
-        story::next_step,
     },
     text::{money, quoted},
 };
@@ -281,25 +277,4 @@ pub fn correcting_command(state: &InvoiceFacts, reference: &str) -> Option<Strin
     } else {
         format!("billingctl invoice undo {id}")
     })
-}
-
-/// Tells the operator what is left to do for an invoice. Says nothing if it is closed for good.
-pub fn say_next(context: &mut Context<'_, '_>, state: &InvoiceFacts) {
-    let next = match state.api_status() {
-        InvoiceStatus::Review => {
-            context.say(&format!("note: {}", question(state)));
-            Some(advice_for(state))
-        }
-        InvoiceStatus::Waiting | InvoiceStatus::Paid if state.named_step.is_some() => {
-            Some(advice_for(state))
-        }
-        InvoiceStatus::Paid | InvoiceStatus::Cancelled => open_at_provider(state),
-        _ => {
-            let now_ms = context.env.clock.wall_ms();
-            Some(next_step(state, now_ms, &context.streams.local_time_zone))
-        }
-    };
-    if let Some(next) = next {
-        context.say(&format!("next: {next}"));
-    }
 }

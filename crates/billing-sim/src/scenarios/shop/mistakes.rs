@@ -1,7 +1,7 @@
 //! The operator makes a mistake about money, notices it later, and *mends* it with an undo or a
 //! correction.
 //!
-//! A mistake changes no true debt, so the judge expects the same end as without it. None of them
+//! A mistake changes no true debt, so the judge expects the same end as without it. No mistake
 //! tells billingd to charge more than is owed: no program could notice that.
 
 use anyhow::Result;
@@ -198,7 +198,7 @@ impl Desk {
     }
 
     /// Sends the undo or the correction. Then a late copy of the wrong request arrives, which
-    /// must change nothing. Returns the requests that say what is true.
+    /// must change nothing. Returns the requests that state the true facts.
     async fn mend(&self, mistake: Mistake, made: Option<MadeMistake>) -> Vec<Request> {
         let requests = match (mistake, &made) {
             (Mistake::Amount { id, real, .. }, _) => {

@@ -105,7 +105,7 @@ pub struct CreditRequest {
     /// now.
     #[schema(format = Date, example = "2026-12-01")]
     pub date: Option<String>,
-    /// For a credit note: it may exceed what is due. The invoice is then in `review` until you have
+    /// For a credit note: it may exceed the sum due. The invoice is then in `review` until you have
     /// refunded `to_refund_minor`.
     #[serde(default)]
     pub even_if_paid: bool,

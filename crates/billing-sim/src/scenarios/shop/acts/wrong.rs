@@ -94,7 +94,7 @@ impl OutsideActors {
     }
 
     /// Forgets a mistake once it is mended, and lets the operator repeat the requests that have
-    /// mended it. That must change nothing, and puts them among those that follow a restore.
+    /// mended it. That must change nothing, and the operator repeats them after a restore too.
     ///
     /// If billingd has charged while the mistake stood, the operator also discards the backups.
     /// After a restore, only the lost mistake would explain why that charge was too small.
