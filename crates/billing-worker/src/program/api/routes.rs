@@ -296,7 +296,7 @@ fn entry_time(day: &str, now_ms: u64) -> Result<Timestamp, Problem> {
     if start.as_millisecond().unsigned_abs() > now_ms + ZONE_AHEAD_MS_MAX {
         return Err(invalid("today or an earlier day"));
     }
-    let now = Timestamp::UNIX_EPOCH + Duration::from_millis(now_ms);
+    let now = Timestamp::from_millisecond(now_ms.cast_signed()).unwrap_or(Timestamp::MAX);
     Ok(if start + DAY_LENGTH > now { now } else { start })
 }
 
