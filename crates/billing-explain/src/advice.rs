@@ -101,8 +101,17 @@ fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
             } else {
                 "; refund nothing while a dispute is open"
             };
+            // Stripe may show another amount under this id. A confirmation would make a slip final.
+            let check = if state.is_typed_transfer(entry) {
+                format!(
+                    "if the bank or the provider shows another amount: billingctl invoice correct \
+                     {id} --reference {reference} --amount AMOUNT; "
+                )
+            } else {
+                String::new()
+            };
             format!(
-                "{rest}if {entry} {does}: {confirm}; if not: {strike}, then record it where it \
+                "{check}{rest}if {entry} {does}: {confirm}; if not: {strike}, then record it where it \
                  belongs{or_refund}"
             )
         }

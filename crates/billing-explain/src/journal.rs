@@ -78,6 +78,14 @@ pub fn dispute_amount(state: &InvoiceFacts, dispute: &DisputeFacts) -> String {
     money(dispute.amount.into(), currency)
 }
 
+impl InvoiceFacts {
+    /// Whether this entry is a transfer whose amount a person can correct.
+    pub fn is_typed_transfer(&self, entry_id: &str) -> bool {
+        let entry = self.entry(entry_id);
+        entry.is_some_and(|entry| entry.is_typed && entry.kind == EntryKind::Transfer)
+    }
+}
+
 /// Says how long nothing is charged after an undo or a correction. `None`: no money waits for that.
 pub fn grace_sentence(state: &InvoiceFacts, now_ms: u64, zone: &TimeZone) -> Option<String> {
     let wait_ms = state.grace_ms();

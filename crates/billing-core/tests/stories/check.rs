@@ -165,7 +165,7 @@ impl Play {
             [_, "starts", ..] => self.start(command),
             [
                 "look" | "time" | "ticks" | "events" | "balance" | "entries" | "objects" | "mode"
-                | "step" | "payer" | "undoable",
+                | "step" | "payer" | "undoable" | "movements",
                 ..,
             ] => {
                 let (_, expected) = split(command);
@@ -178,6 +178,7 @@ impl Play {
                     "mode" => self.mode(),
                     "payer" => self.payer(words[2]),
                     "undoable" => self.undoable(words[2]),
+                    "movements" => self.movements(words[2]),
                     "step" => self.next_step(words[2]),
                     "time" => format!("{} ms", self.ledger.now().0),
                     _ => self

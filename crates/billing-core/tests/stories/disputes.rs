@@ -103,3 +103,18 @@ fn a_debit_that_was_resolved_as_charged_and_fails_reopens_the_invoice() {
          3s  hook hears failed from pi_1 on inv               => refused: payment_id must be that of a payment that an operator has resolved
     "));
 }
+
+#[test]
+fn a_credit_note_also_covers_an_overpayment_that_went_back_twice() {
+    check(
+        "
+        from release 5
+         0s  op submits inv of 80                             => submitted
+         1s  hook records payment pi_1 of 130 on inv          => REVIEW
+             alarm: inv pi_1: charged with another sum than invoiced
+         2s  hook records refund re_1 of 50 from pi_1 on inv  => PAID
+         3s  hook records dispute du_1 from pi_1 on inv       => FAILED
+         4s  clerk records credit cn1 of 130 on inv           => CANCELLED
+    ",
+    );
+}

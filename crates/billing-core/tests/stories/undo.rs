@@ -313,3 +313,17 @@ fn a_refunded_share_stays_with_its_invoice() {
          4s  clerk strikes pi_1 of other                      => refused: amount_minor must be at least what was refunded or split off: undo that first
     "));
 }
+
+#[test]
+fn a_closed_day_changes_only_by_a_corrected_date() {
+    open(
+        "
+         1s  clerk records transfer t1 of 30 on inv           => PENDING
+         2d  clerk undoes 1 on inv                            => PENDING
+         2d  clerk records transfer t1 of 35 dated 5s on inv confirmed => PENDING
+         2d  movements of inv                                 => day 0: 30, day 2: 5
+         3d  clerk amends t1 on inv dated 1d                  => PENDING
+         3d  movements of inv                                 => day 0: 0, day 1: 35, day 2: 0
+    ",
+    );
+}

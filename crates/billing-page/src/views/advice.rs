@@ -106,6 +106,11 @@ fn step_in_words(state: &InvoiceFacts, step: &StepFacts) -> String {
              one. Then accept the new sums. Until then nothing is charged."
                 .into()
         }
+        NextStepKind::ConfirmOrStrike if state.is_typed_transfer(step.entry_id()) => format!(
+            "First compare the amount of {entry} with the bank's or the provider's, and correct it \
+             if it differs. If the amount is right and {entry} belongs to this invoice, confirm it. \
+             If it does not belong here, void it, and record it where it belongs."
+        ),
         NextStepKind::ConfirmOrStrike if !may_refund => format!(
             "If {entry} belongs to this invoice, confirm it. If it does not, void it, and record \
              it where it belongs. If it is more than was owed, first wait for the bank's decision."

@@ -100,7 +100,7 @@ impl Reading {
         // A bank can take back an overpayment that was refunded, so the customer has it twice. A
         // cancellation gives that up too, and a row states its own amount.
         let overdrawn = match (&row, kept) {
-            (None, None) => given_back.saturating_sub(paid),
+            (None, None) => given_back.saturating_sub(paid + credited.saturating_sub(debt)),
             _ => 0,
         };
         let uncovered = collectable.saturating_sub(covered) + overdrawn;

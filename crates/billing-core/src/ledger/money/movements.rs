@@ -8,6 +8,7 @@
 
 use super::book::{Book, Line, standing_facts};
 use crate::currency::Currency;
+use crate::day::Day;
 use crate::entry::EntryKind;
 use crate::ids::Reference;
 use crate::journal::{EntryDate, Fact, FactKind, Origin};
@@ -45,6 +46,8 @@ struct ListedEntry {
     /// The entry as it has last counted, with its own date.
     last: Option<Movement>,
     counts: bool,
+    /// What was listed since the entry got its present day.
+    rows: Vec<Movement>,
 }
 
 impl ListedEntry {
@@ -56,27 +59,41 @@ impl ListedEntry {
         listed: &mut Vec<Movement>,
     ) {
         let old = self.last.as_ref().filter(|_| self.counts);
-        if old == new.as_ref() {
+        let value = |movement: &Movement| (movement.amount, day(movement));
+        if old.map(value) == new.as_ref().map(value) {
             return;
         }
-        let last_date = self.last.as_ref().map(|last| last.date);
-        let is_late_fact = new.as_ref().is_some_and(|new| Some(new.date) != last_date);
-        let made = made.filter(|_| !is_late_fact);
-        listed.extend(old.map(|old| Movement {
-            is_reversal: true,
-            amount: -old.amount,
-            date: made.or(old.date),
-            ..old.clone()
-        }));
-        self.counts = new.is_some();
-        if let Some(new) = new {
-            listed.push(Movement {
-                date: made.or(new.date),
-                ..new.clone()
-            });
-            self.last = Some(new);
+        let has_new_day =
+            (new.as_ref()).is_some_and(|new| Some(day(new)) != self.last.as_ref().map(day));
+        let mut rows = Vec::new();
+        if has_new_day {
+            let on_old_day = std::mem::take(&mut self.rows);
+            listed.extend(on_old_day.iter().filter(|_| self.counts).map(reversal));
+            rows.extend(new.clone());
+        } else {
+            rows.extend(old.map(reversal).into_iter().chain(new.clone()));
+            for row in &mut rows {
+                row.date = made.or(row.date);
+            }
         }
+        listed.extend(rows.iter().cloned());
+        self.rows.extend(rows);
+        self.counts = new.is_some();
+        self.last = new.or(self.last.take());
     }
+}
+
+fn reversal(movement: &Movement) -> Movement {
+    Movement {
+        is_reversal: !movement.is_reversal,
+        amount: -movement.amount,
+        ..movement.clone()
+    }
+}
+
+/// The typed day of a movement, or else its day in UTC.
+fn day(movement: &Movement) -> Option<Day> {
+    (movement.date).map(|date| date.day.unwrap_or(Day::of(date.at)))
 }
 
 /// Returns the positions of the facts that can move money, in the order in which they are listed.
@@ -133,7 +150,9 @@ fn movement(book: &Book, line: &Line) -> Option<Movement> {
     let payment = line.kind().payment().and_then(|id| book.line(id));
     let is_of_share = payment.is_some_and(|payment| payment.posting.share_of.is_some());
     let is_copy = line.posting.share_of.is_some()
-        || (line.is_dispute() && is_of_share && line.origin != Origin::Operator);
+        || (line.is_dispute()
+            && is_of_share
+            && matches!(line.origin, Origin::Ledger | Origin::EarlierRelease));
     // Until the debt is stated, it is not known how much "the rest" is.
     let has_amount = line.posting.amount.is_some() || !line.posting.pays_rest;
     if !line.counts || is_copy || line.amount == 0 || !has_amount {

@@ -245,8 +245,11 @@ impl Ledger {
             self.withdraw_outdated(invoice);
             self.close_object(invoice);
         }
-        // A fact that ends the question about a refund is as good as an operator's answer.
-        let cause = if asked_about_refund && invoice.review_reason(&account).is_none() {
+        // A fact that ends the question about a refund is as good as an operator's answer. A strike
+        // starts no charge, though.
+        let is_strike = |fact: &Fact| matches!(fact.kind, FactKind::Struck { .. });
+        let is_answered = asked_about_refund && !invoice.journal().last().is_some_and(is_strike);
+        let cause = if is_answered && invoice.review_reason(&account).is_none() {
             MoneyChangeCause::Correction
         } else {
             cause

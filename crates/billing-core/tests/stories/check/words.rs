@@ -84,6 +84,24 @@ impl Play {
         format!("[{}]", each.join("; "))
     }
 
+    /// The sum of each day's movements of an invoice in memory. The story begins on day 0.
+    pub(super) fn movements(&self, id: &str) -> String {
+        const DAY_MS: u64 = 86_400_000;
+        let listed = self
+            .ledger
+            .movements_of(&MovementFilter::default(), &invoice(id));
+        let mut days = BTreeMap::<u64, i64>::new();
+        for movement in listed.expect("an invoice with money").movements {
+            let at = movement.date.expect("a date").at;
+            *days.entry((at.0 - WALL_START_MS) / DAY_MS).or_default() += movement.amount;
+        }
+        let each: Vec<String> = days
+            .iter()
+            .map(|(day, sum)| format!("day {day}: {sum}"))
+            .collect();
+        each.join(", ")
+    }
+
     /// The method of the order, and the former payers.
     pub(super) fn payer(&self, id: &str) -> String {
         let view = self.view(id).expect("a known invoice");
