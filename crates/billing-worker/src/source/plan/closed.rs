@@ -146,10 +146,12 @@ impl<'a> InvoiceAndRow<'a> {
         if sums.due == 0 || has_booked_loss || self.is_void() {
             return None;
         }
-        invoice
-            .facts
-            .receipts()
-            .find(|entry| entry.kind == EntryKind::Transfer && has_id(&row.booked, &entry.id))
+        // A file of version 1 keeps no list of bookings. Its row only names the payment.
+        let named = row.reference.as_deref().filter(|_| has_booked_payment(row));
+        invoice.facts.receipts().find(|entry| {
+            let is_booked = has_id(&row.booked, &entry.id) || named == Some(entry.id.as_str());
+            entry.kind == EntryKind::Transfer && is_booked
+        })
     }
 
     /// Whether the worker may tell the ledger that the row is closed.

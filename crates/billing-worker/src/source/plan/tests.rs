@@ -88,6 +88,7 @@ const TABLE: &str = "
 
     # An operator lowers a booked transfer.
     failed 80, wire 30                      | paid names=wire                | CorrectionNotInRow
+    pending 80, wire 30                     | paid names=wire version_1      | CorrectionNotInRow
     failed 80, typo 8 wire struck, wire 30  | paid names=wire                | CorrectionNotInRow
 
     # The database is restored.
@@ -238,7 +239,9 @@ fn row(words: Words) -> Row {
     row.fence = row.is_recognised.then_some(FencingToken(1));
     row.is_remainder = !words.has("total");
     row.reference = words.value("names");
-    row.booked.extend(words.value("names"));
+    if !words.has("version_1") {
+        row.booked.extend(words.value("names"));
+    }
     row.counted.extend(words.value("names"));
     row.counted.extend(words.value("lists"));
     row.returns.extend(words.value("undone").zip(Some(true)));
