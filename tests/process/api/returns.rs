@@ -396,6 +396,8 @@ async fn a_refund_that_the_provider_shows_counts_although_it_was_undone() -> Res
 async fn a_payment_counts_although_a_transfer_with_its_id_was_undone() -> Result<()> {
     for by_webhook in [true, false] {
         let shop = Shop::start().await?;
+        // `--fix` records a test payment only on an invoice that was tried in test mode.
+        shop.charge(POOR).await?;
         let payment = shop.pay_in_shop(8000).await?;
         shop.type_transfer(&payment, 8000).await?;
         shop.undo_newest().await?;

@@ -140,15 +140,14 @@ impl Invoice {
 fn struck_ids(account: &Account) -> Vec<Reference> {
     let book = &account.book;
     let payments = book.lines.iter().filter(|line| line.kind().is_money_in());
-    let gone = payments
-        .filter(|line| !line.is_received())
-        .map(|line| line.id());
+    let mut gone: Vec<_> = payments.filter(|line| !line.is_received()).collect();
+    gone.sort_by_key(|line| line.changed_at);
     let is_reversed = |id| {
         book.void_of(id)
             .is_some_and(|void| void.reason == VoidReason::Reversed)
     };
     (book.void_ids.iter().map(|(id, _)| id))
-        .chain(gone)
+        .chain(gone.into_iter().map(|line| line.id()))
         .filter(|id| !is_reversed(id))
         .take(STRUCK_KEPT_MAX)
         .cloned()

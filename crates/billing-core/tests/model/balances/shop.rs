@@ -17,6 +17,8 @@ struct Shop<'a> {
     begun: u64,
     /// Nothing new happens, and every charge succeeds.
     is_calm: bool,
+    /// The refunds that have returned an overpayment, at least in part.
+    returned_excess: Vec<String>,
 }
 
 pub fn play(story: &mut Story, dice: &mut Dice) {
@@ -31,6 +33,7 @@ pub fn play(story: &mut Story, dice: &mut Dice) {
         table,
         begun: 0,
         is_calm: false,
+        returned_excess: Vec::new(),
     };
     match table {
         Some(_) => shop.report_row(0),
@@ -38,6 +41,7 @@ pub fn play(story: &mut Story, dice: &mut Dice) {
     }
     for _ in 0..shop.dice.between(5, 80) {
         shop.step();
+        shop.explain_refunds();
         shop.books.judge(&shop.view());
     }
     shop.calm_down();
@@ -248,12 +252,28 @@ impl Shop<'_> {
         let payment = &mut self.books.payments[nth];
         payment.refunded += amount;
         payment.refunded_excess += amount.min(excess);
+        self.returned_excess
+            .extend((excess > 0).then(|| id.clone()));
         let from = &payment.id;
         let line = format!("hook records refund {id} of {amount} from {from} on inv");
         // Within one second, the dates would not say what came before the refund.
         self.story.wait(1);
         self.story.tell(&line);
         self.story.wait(1);
+    }
+
+    /// The merchant says what its refunds were for. The ledger may ask that only after a loss.
+    fn explain_refunds(&mut self) {
+        let is_asked = |step: &InvoiceNextStep| step.kind == NextStepKind::ExplainRefund;
+        while let Some(step) = self.view().next_step.filter(is_asked) {
+            let may_ask = self.books.refund_is_unclear || self.table.is_some();
+            assert!(may_ask, "a needless question about a refund");
+            let refund = step.entry.expect("the refund").to_string();
+            let is_gift = !self.returned_excess.contains(&refund);
+            let purpose = if is_gift { "gift" } else { "overpayment" };
+            self.story
+                .tell(&format!("clerk explains {refund} on inv as {purpose}"));
+        }
     }
 
     /// The bank takes money back, or an operator strikes a payment of which nothing is left.
@@ -368,6 +388,7 @@ impl Shop<'_> {
                     self.report(nth, "");
                 }
             }
+            self.explain_refunds();
             let view = self.view();
             self.books.judge(&view);
             match view.status {

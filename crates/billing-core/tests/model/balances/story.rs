@@ -80,7 +80,7 @@ impl Story {
         let verb = line.split(' ').nth(1).expect("a name and a verb");
         if [
             "records", "reports", "strikes", "marks", "cancels", "revokes", "states", "splits",
-            "undoes", "amends", "explains", "accepts", "hears",
+            "undoes", "amends", "accepts", "hears",
         ]
         .contains(&verb)
         {
