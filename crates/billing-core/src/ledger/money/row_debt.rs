@@ -149,7 +149,7 @@ impl RowHistory {
             status != InvoiceStatus::Paid && !self.is_cancelled && self.row.closed_by.is_none();
         if let Some(payment) = disputed_outside_payment(book, line)
             && is_open
-            && (self.lists(payment) || (self.row.open.is_some() && self.unlisted.contains(payment)))
+            && (self.lists(payment) || self.unlisted.contains(payment))
         {
             self.unclear_losses.push(line.id().clone());
         }

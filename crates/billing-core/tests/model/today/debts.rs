@@ -59,6 +59,7 @@ impl DebtModel {
             let is_owner = owner == Owner::Api || self.owner == Some(owner);
             let is_open = match self.status {
                 Some(Paid) => self.gap() > 0 && amount + self.gap() >= self.amount,
+                Some(Cancelled) => is_draft,
                 _ => (self.kept.is_none() && self.whole() > 0) || is_draft,
             };
             if !(is_owner && is_open && (is_entitled || is_draft)) {
