@@ -533,19 +533,22 @@ fn a_row_that_returns_need_not_list_our_payment_that_was_refunded_as_too_much() 
 /// After a restore, the first report may already have subtracted a deposit.
 #[test]
 fn a_lost_deposit_that_the_first_report_may_count_stays_a_question() {
-    check("
+    check(
+        "
         from release 5
          0s  db reports inv of 61 remainder                      => submitted
          1s  hook records payment pi_a of 29 on inv              => REVIEW
              alarm: inv pi_a: charged with another sum than invoiced
          2s  hook records dispute du_a from pi_a on inv          => REVIEW
          2s  step of inv                                         => CheckDispute 29, du_a
-    ");
+    ",
+    );
 }
 
 #[test]
 fn a_struck_payment_that_the_row_still_lists_is_not_owed_twice_after_the_undo() {
-    check("
+    check(
+        "
         from release 5
          0s  db reports inv of 80                                => submitted
          1s  clerk records transfer t1 of 80 on inv              => PAID
@@ -554,5 +557,6 @@ fn a_struck_payment_that_the_row_still_lists_is_not_owed_twice_after_the_undo() 
          3s  undoable of inv                                     => [3 strike t1]
          4s  clerk undoes 3 on inv                               => PAID
          4s  balance of inv                                      => PAID, owed 80, paid 80
-    ");
+    ",
+    );
 }

@@ -136,7 +136,10 @@ impl Ledger {
             });
             self.append_fact(invoice, FactKind::RowAssumed(row));
         }
-        self.append_fact(invoice, FactKind::Cancelled { by_row });
+        let earlier = invoice.account().book.cancellation;
+        if earlier.is_none_or(|earlier| earlier.by_row != by_row) {
+            self.append_fact(invoice, FactKind::Cancelled { by_row });
+        }
         invoice.change().extension.stop_reason = None;
         self.follow_journal(invoice)
     }

@@ -27,6 +27,8 @@ pub struct Entry {
     pub doubt: Option<Question>,
     /// An operator keeps it, although it was reported after the cancellation.
     pub is_kept: bool,
+    /// Only an operator says that this money has come.
+    pub is_typed: bool,
     /// The attempt number under which a payment or transfer is recorded.
     pub number: Option<AttemptNumber>,
 }

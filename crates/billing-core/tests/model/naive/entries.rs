@@ -20,7 +20,7 @@ impl Model {
     fn new_entry(&self, id: &Reference, kind: EntryKind, amount: Option<AmountMinor>) -> Entry {
         Entry {
             id: id.clone(),
-            kind,
+            kind: kind.clone(),
             amount: amount.map(AmountMinor::get),
             currency: None,
             at: self.wall_low,
@@ -29,6 +29,7 @@ impl Model {
             question: None,
             doubt: None,
             is_kept: false,
+            is_typed: kind == EntryKind::Transfer,
             number: None,
         }
     }
@@ -112,7 +113,9 @@ impl Model {
         let invoice = self.invoices.entry(id.clone()).or_default();
         let made_by = invoice.attempt_that_made(&entry.id, key);
         if invoice.entry(&entry.id).is_some() {
-            return self.repeat_payment(id, &entry.id, made_by, by_holder, is_outcome);
+            self.repeat_payment(id, &entry.id, made_by, by_holder, is_outcome)?;
+            self.verify(id, &entry);
+            return self.changed(id);
         }
         let live = invoice.live().map(|attempt| attempt.number);
         let of_key = key
@@ -190,6 +193,37 @@ impl Model {
         self.changed(id)
     }
 
+    /// From release 5 on, the provider's report gives its amount to a payment that an operator has
+    /// resolved. A transfer with another amount is in question instead.
+    fn verify(&mut self, id: &InvoiceId, shown: &Entry) {
+        let invoice = self.invoice_mut(id);
+        let at = invoice.index_of(&shown.id);
+        let known = &invoice.entries[at];
+        if invoice.steps.is_none() || known.struck || !known.is_typed {
+            return;
+        }
+        let currency = invoice.bill.as_ref().map(|bill| bill.currency);
+        let has_currency = shown.currency.is_none() || shown.currency == currency;
+        let amount = shown.amount.filter(|_| has_currency);
+        let recorded = known
+            .amount
+            .or(Some(invoice.amount()).filter(|sum| *sum > 0));
+        let other_sum = Some(Question::Contradicts(ReviewReason::OtherSum));
+        if amount.is_none() || amount == recorded {
+            invoice.entries[at].is_typed = false;
+        } else if known.kind == EntryKind::Payment {
+            self.change_money(id, Change::Other, |invoice| {
+                invoice.entries[at].is_typed = false;
+                invoice.entries[at].amount = amount;
+                invoice.take_step(Step::Amend(at));
+            });
+        } else if known.doubt != other_sum {
+            self.change_money(id, Change::ContradictingPayment, |invoice| {
+                invoice.entries[at].doubt = other_sum;
+            });
+        }
+    }
+
     /// An operator has found a payment. A new or struck one is recorded. For a recorded one, the
     /// operator accepts the amount paid as the amount owed, unless a part or a second payment is
     /// left.
@@ -204,7 +238,9 @@ impl Model {
             known.is_some_and(|entry| entry.question == Some(Question::BeforeCancellation));
         if !invoice.charges.contains(&charged.reference) {
             invoice.unstrike(&charged.reference);
-            return self.record_outcome(id, resolve.key.number, charged, FencingToken::NONE);
+            let reply = self.record_outcome(id, resolve.key.number, charged, FencingToken::NONE)?;
+            self.invoice_mut(id).entry_mut(&charged.reference).is_typed = true;
+            return Ok(reply);
         }
         let mut questions = invoice.entries.iter().map(|entry| entry.question);
         let is_part =

@@ -18,6 +18,8 @@ pub enum Step {
     MarkPaid(usize),
     /// The entry with this index was struck, and still is.
     Strike(usize),
+    /// The entry with this index has got the provider's amount.
+    Amend(usize),
 }
 
 impl Invoice {
@@ -61,7 +63,7 @@ impl Invoice {
                 Step::Accept(known, owed) => {
                     confirmed = known;
                     let is_lost = |later: &Step| {
-                        matches!(*later, Step::Strike(at)
+                        matches!(*later, Step::Strike(at) | Step::Amend(at)
                             if at < known && self.entries[at].kind != EntryKind::CreditNote)
                     };
                     if !steps[nth..].iter().any(is_lost) {
@@ -71,7 +73,7 @@ impl Invoice {
                         accepted = owed.map(|owed| owed.saturating_sub(credited));
                     }
                 }
-                Step::MarkPaid(_) | Step::Strike(_) => {}
+                Step::MarkPaid(_) | Step::Strike(_) | Step::Amend(_) => {}
             }
         }
         let kept = cancelled.map(|(known, _)| {
