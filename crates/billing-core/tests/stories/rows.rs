@@ -555,8 +555,9 @@ fn a_struck_payment_that_the_row_still_lists_is_not_owed_twice_after_the_undo() 
          2s  clerk strikes t1 of inv                             => FAILED
          3s  db reports inv of 80 remainder counting t1          => corrected
          3s  undoable of inv                                     => [3 strike t1]
-         4s  clerk undoes 3 on inv                               => PAID
-         4s  balance of inv                                      => PAID, owed 80, paid 80
+         4s  clerk undoes 3 on inv                               => REVIEW
+             alarm: inv t1: charged with another sum than invoiced
+         4s  balance of inv                                      => REVIEW, owed 80, paid 80
     ",
     );
 }

@@ -268,6 +268,14 @@ impl Ledger {
         let is_same_currency = payment
             .currency
             .is_none_or(|paid| Some(paid) == invoice.currency());
+        if let Some(line) = line.filter(|line| line.counts && payment.kind == EntryKind::Payment) {
+            self.verify(
+                invoice,
+                account,
+                line,
+                payment.amount.filter(|_| is_same_currency),
+            );
+        }
         let is_proven = |line: &&Line| match line.void.map(|void| void.reason) {
             Some(VoidReason::Reversed) => true,
             Some(VoidReason::Undone) => {
@@ -313,14 +321,6 @@ impl Ledger {
             if by_holder {
                 self.end_lease_by_command(invoice);
             }
-        }
-        if let Some(line) = line.filter(|line| line.counts && payment.kind == EntryKind::Payment) {
-            self.verify(
-                invoice,
-                account,
-                line,
-                payment.amount.filter(|_| is_same_currency),
-            );
         }
         invoice.status_reply()
     }

@@ -113,9 +113,8 @@ impl Model {
         let invoice = self.invoices.entry(id.clone()).or_default();
         let made_by = invoice.attempt_that_made(&entry.id, key);
         if invoice.entry(&entry.id).is_some() {
-            self.repeat_payment(id, &entry.id, made_by, by_holder, is_outcome)?;
             self.verify(id, &entry);
-            return self.changed(id);
+            return self.repeat_payment(id, &entry.id, made_by, by_holder, is_outcome);
         }
         let live = invoice.live().map(|attempt| attempt.number);
         let of_key = key

@@ -84,7 +84,8 @@ impl Invoice {
         let accepted = accepted.map(|owed| Decision::Accepted { owed });
         self.decision = kept.map(|kept| Decision::Cancelled { kept }).or(accepted);
         for at in 0..self.entries.len() {
-            self.entries[at].question = self.open_question(at, at >= confirmed, cancelled);
+            let question = self.open_question(at, at >= confirmed, cancelled);
+            self.entries[at].question = question.filter(|_| !self.entries[at].struck);
         }
     }
 
