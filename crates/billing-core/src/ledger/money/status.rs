@@ -328,6 +328,10 @@ impl Ledger {
     fn await_attempt(&mut self, invoice: &mut InvoiceHandle, needs_review: bool) {
         let is_unanswered = invoice.phase == Phase::Review(ReviewReason::Unanswered);
         if invoice.has_withdrawn_attempt() && !needs_review && !is_unanswered {
+            // After a review, the end of the attempt sets the schedule.
+            if matches!(invoice.phase, Phase::Review(_)) && !invoice.is_cancelled() {
+                invoice.change().extension.suspended = None;
+            }
             self.move_to(invoice, Phase::Ready, AuditEvent::Requeued { reason: None });
         }
         self.review_if_unanswered(invoice);

@@ -165,6 +165,11 @@ impl Ledger {
             _ if account.book.is_void(id) => {}
             // Clients of earlier releases strike a payment that the bank has taken back.
             Some(line) if line.is_all_lost() => {}
+            // The ledger would copy the dispute to the share again.
+            Some(line) if line.is_dispute() && line.counts && line.origin == Origin::Ledger => {
+                let bound = "no dispute of a share: strike it on the invoice of its payment";
+                return Err(invalid("reference", bound));
+            }
             Some(line) => {
                 invoice.check_room()?;
                 self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
