@@ -217,7 +217,7 @@ impl Invoice {
     }
 
     /// Why the money needs an operator. None: it does not.
-    fn review_reason(&self) -> Option<ReviewReason> {
+    pub fn review_reason(&self) -> Option<ReviewReason> {
         let is_overpaid = self.to_refund() > 0;
         if is_overpaid && self.is_given_up() {
             return Some(ReviewReason::WasCancelled);

@@ -117,6 +117,11 @@ impl Model {
             return Err(vec![invalid()]);
         }
         invoice.reopen();
+        // From release 5 on, a question that the cancellation had made needless comes back.
+        if invoice.steps.is_some() && invoice.review_reason().is_some() {
+            self.change_money(id, Change::Other, |_| {});
+            return self.changed(id);
+        }
         invoice.final_status = None;
         invoice.was_cancelled = false;
         invoice.tries = 0;
