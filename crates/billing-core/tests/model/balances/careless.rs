@@ -212,8 +212,11 @@ fn clear_and_charge(story: &mut Story) {
     if let Some(object) = story.view().and_then(|view| view.object) {
         story.say(&format!("op forgets {object} of inv"));
     }
-    story.say("clerk accepts rules on inv");
-    story.say("op requeues inv");
+    // The question about an upgrade rests while both rules give the same sums.
+    for _ in 0..2 {
+        story.say("clerk accepts rules on inv");
+        story.say("op requeues inv");
+    }
     story.say("op retries inv");
     let view = story.view().expect("submitted");
     if let (Some(Owner::Api), Some(bill)) = (view.stated.map(|stated| stated.owner), view.bill) {
