@@ -232,7 +232,7 @@ async fn a_booked_transfer_that_is_corrected_or_undone_leaves_its_rest_due() -> 
     assert_eq!(shop.sql(JOURNAL).await?, "1:8000 2:-8000 2:8000");
     let compare = "reconcile --since 1d --wait 0s --source billing.toml";
     billing
-        .run(compare, 1, &["the row still has the old amount"])
+        .run(compare, 1, &["let the row ask for only 50.00 EUR"])
         .await?;
 
     shop.sql(
