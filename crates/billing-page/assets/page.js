@@ -60,6 +60,16 @@ function update(shown, fresh) {
   rest.forEach(remove);
 }
 
+// Scrolls so that a visible element with the focus stays where it is. The browser would hold some
+// other element in place, and a button could move away under the pointer.
+function keepingFocusInPlace(change) {
+  const focused = document.activeElement;
+  const top = () => focused.getBoundingClientRect().top;
+  const before = top();
+  change();
+  if (focused !== document.body && before >= 0 && before < innerHeight) scrollBy(0, top() - before);
+}
+
 // A screen reader announces each change of this text.
 function report(state, text, linkText) {
   const line = byId("connection");
@@ -91,8 +101,10 @@ async function refresh() {
     if (paused) return;
     if (response.ok) {
       heldBySelection = false;
-      for (const part of fresh.querySelectorAll("[data-live]")) update(byId(part.id), part);
-      reportSuccess();
+      keepingFocusInPlace(() => {
+        for (const part of fresh.querySelectorAll("[data-live]")) update(byId(part.id), part);
+        reportSuccess();
+      });
     } else if (fresh.getElementById("sign-in")) {
       report("lost", "Out of date: your sign-in has ended.", "Sign in");
     } else {
