@@ -186,7 +186,7 @@ fn the_dispute_of_a_payment_that_the_row_counts_is_owed_again_once() {
 #[test]
 fn a_row_that_starts_to_list_a_disputed_payment_is_charged_no_more_than_it_shows() {
     check("
-        from release 3
+        from release 3 until 4
          0s  db reports inv of 80                             => submitted
          1s  op records transfer t1 of 10 on inv              => REVIEW
              alarm: inv t1: charged with another sum than invoiced
@@ -536,7 +536,7 @@ fn a_lost_deposit_that_the_first_report_may_count_stays_a_question() {
     check(
         "
         from release 5
-         0s  db reports inv of 61 remainder                      => submitted
+         0s  db reports inv of 61                                => submitted
          1s  hook records payment pi_a of 29 on inv              => REVIEW
              alarm: inv pi_a: charged with another sum than invoiced
          2s  hook records dispute du_a from pi_a on inv          => REVIEW

@@ -149,7 +149,7 @@ impl RowHistory {
             status != InvoiceStatus::Paid && !self.is_cancelled && self.row.closed_by.is_none();
         if let Some(payment) = disputed_outside_payment(book, line)
             && is_open
-            && (self.lists(payment) || (self.is_remainder() && self.unlisted.contains(payment)))
+            && (self.lists(payment) || self.unlisted.contains(payment))
         {
             self.unclear_losses.push(line.id().clone());
         }
@@ -165,13 +165,9 @@ impl RowHistory {
             .filter(|line| line.position < payment.position && !self.lists(line.id()))
             .map(Line::worth)
             .sum();
+        let is_remainder = self.row.remainder || self.row.open.is_some();
         let is_all_due = (open.saturating_sub(earlier)..=open).contains(&payment.amount);
-        !self.lists(payment.id()) && (self.is_remainder() || !is_all_due)
-    }
-
-    /// Whether the table subtracts payments from the row's amount, or that amount has changed.
-    fn is_remainder(&self) -> bool {
-        self.row.remainder || self.row.open.is_some()
+        !self.lists(payment.id()) && (is_remainder || !is_all_due)
     }
 
     fn read_report(&mut self, book: &Book, past: &[Fact], row: &Row) {
