@@ -246,7 +246,8 @@ async fn a_payment_intent_and_its_charge_are_one_payment() -> Result<()> {
         .mark_invoice_paid(INVOICE, object_id(&charge))
         .await?;
     let success = test.event(SUCCEEDED).await?;
-    test.check(&success, "200 ignored", Status::Paid).await?;
+    // The event confirms the operator's entry, unless the worker has read the payment before.
+    test.check(&success, "200", Status::Paid).await?;
     // The worker reads the payment when it closes the object, and would record a dispute itself.
     let client = &test.cluster.client;
     let closed = async || Ok(!client.get_balance(INVOICE, false).await?.closing_object);

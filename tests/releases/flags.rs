@@ -17,6 +17,8 @@ fn entries(help: &str) -> Vec<(&str, String)> {
         let words = line.split_whitespace().collect::<Vec<_>>().join(" ");
         match (line.len() - line.trim_start().len(), entries.last_mut()) {
             (0, _) => section = line,
+            // The second line of an example can begin with a flag.
+            _ if section.starts_with("Example") => {}
             (7.., Some((_, entry))) => *entry += &format!(" {words}"),
             _ => entries.push((section, words)),
         }
