@@ -28,7 +28,7 @@ use time::{ProcessClock, TimelessLog};
 pub use time::{settle, until};
 
 /// The name of the cluster and of its ledger.
-const NAME: &str = "tests";
+pub const NAME: &str = "tests";
 /// The machine of the gRPC clients.
 const CLIENTS: u64 = 100;
 

@@ -1,7 +1,9 @@
 //! InvoiceService over gRPC: each method, and its refusals with their details.
 
 use anyhow::{Context, Result};
-use billing_core::{CancelInvoice, Command, Evidence, InvoiceId, RequeueInvoice};
+use billing_core::{
+    Charged, Command, Evidence, IdempotencyKey, InvoiceId, Reference, Resolution, ResolveCharge,
+};
 use billing_proto::v1;
 use billing_server::services::REFUSALS_LISTED_MAX;
 use tonic::Code;
@@ -10,7 +12,7 @@ use super::calls::{
     WrongFields, assert_refused, check_bounds, failed, history, invoice, out_of_bounds, pages,
     refused, send, session, submit,
 };
-use crate::harness::Cluster;
+use crate::harness::{Cluster, NAME};
 
 #[tokio::test]
 async fn one_bad_invoice_is_refused_by_itself_and_the_stream_goes_on() -> Result<()> {
@@ -203,17 +205,21 @@ async fn every_bound_of_an_invoice_is_refused_by_field() -> Result<()> {
     cluster.stop_all().await
 }
 
-/// Cancels and requeues an invoice `times` times. Each time leaves two records of about 2 KB.
+/// Resolves an invoice as charged `times` times. Each time leaves a record of about 2 KB.
 async fn fill_history(cluster: &Cluster, invoice: &str, times: usize) -> Result<()> {
-    let invoice = InvoiceId::new(invoice)?;
-    let reason = Some(Evidence::new(&"x".repeat(1_024))?);
-    let cancel = Command::CancelInvoice(CancelInvoice {
-        invoice: invoice.clone(),
-        reason: reason.clone(),
-    });
-    let requeue = Command::RequeueInvoice(RequeueInvoice { invoice, reason });
-    let commands = std::iter::repeat_n([cancel, requeue], times).flatten();
-    cluster.apply_all(1, commands).await
+    let resolve = Command::ResolveCharge(Box::new(ResolveCharge {
+        invoice: InvoiceId::new(invoice)?,
+        key: IdempotencyKey::parse(&format!("{NAME}.1.{invoice}"))?,
+        verdict: Resolution::Charged(Charged {
+            reference: Reference::new("pi_1")?,
+            amount: None,
+            currency: None,
+        }),
+        evidence: Evidence::new(&"x".repeat(1_024))?,
+    }));
+    cluster
+        .apply_all(1, std::iter::repeat_n(resolve, times))
+        .await
 }
 
 #[tokio::test]
@@ -222,7 +228,7 @@ async fn a_history_of_any_length_is_read_in_pages_and_the_first_has_the_newest_r
     let cluster = Cluster::start(1).await?;
     submit(&cluster, vec![invoice("inv-7", 100), invoice("inv-8", 100)]).await?;
     // More than the 4 MiB that a client accepts by default.
-    fill_history(&cluster, "inv-7", 1_100).await?;
+    fill_history(&cluster, "inv-7", 2_200).await?;
     fill_history(&cluster, "inv-8", 1).await?;
 
     // A client of the first release knows no pages and reads only this response.
@@ -233,7 +239,7 @@ async fn a_history_of_any_length_is_read_in_pages_and_the_first_has_the_newest_r
         .into_inner()
         .records;
     assert!(first.len() > 1_000, "only {} records", first.len());
-    assert_eq!(first.last().context("a record")?.what, "requeued");
+    assert_eq!(first.last().context("a record")?.what, "resolved");
 
     for (page_size, pages_wanted) in [(0, 2), (1_000, 3), (100, 23)] {
         // The newest page comes first.
@@ -249,7 +255,8 @@ async fn a_history_of_any_length_is_read_in_pages_and_the_first_has_the_newest_r
         .await?;
         assert_eq!(pages.len(), pages_wanted, "pages of {page_size}");
         let records: Vec<_> = pages.into_iter().rev().flatten().collect();
-        assert_eq!(records.len(), 2_201);
+        let resolved = records.iter().filter(|record| record.what == "resolved");
+        assert_eq!(resolved.count(), 2_200);
         assert_eq!(records[0].what, "submitted");
         assert!(records.is_sorted_by(|one, next| one.index < next.index));
         assert!(records.iter().all(|record| record.invoice_id == "inv-7"));
