@@ -80,7 +80,7 @@ fn clients_can_believe_what_they_are_told_about_leases() -> Result<()> {
 #[ignore = "takes minutes without the optimizer: make sim-events"]
 fn every_kind_of_event_occurs_in_the_shop() -> Result<()> {
     /// These had all kinds together. When a change gives them other events, more seeds follow.
-    const SEEDS: [u64; 8] = [18, 10, 3023, 1, 3019, 12, 3008, 5];
+    const SEEDS: [u64; 9] = [59, 18, 1, 5, 10, 3023, 3019, 12, 3008];
     /// Few seeds leave an invoice undisturbed, or have the rarer undos and questions.
     const STORIES: [u64; 5] = [45, 60, 61, 62, 63];
     let folder = tempfile::tempdir()?;

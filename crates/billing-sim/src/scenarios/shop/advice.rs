@@ -66,6 +66,12 @@ impl OperatorSession {
                 })
                 .flat_map(|finding| &finding.next_step);
             if steps.clone().any(|step| *step == OperatorStep::Wait) {
+                // Waiting is also how the operator follows this step of the ledger.
+                let awaits_dispute =
+                    |step: &v1::NextStep| step.kind() == NextStepKind::AwaitDispute;
+                if in_ledger.next_step.as_ref().is_some_and(awaits_dispute) {
+                    shop.count("step AwaitDispute", 1);
+                }
                 continue;
             }
             let mut steps = steps.filter(|step| !matches!(step, OperatorStep::Ledger { .. }));
