@@ -17,8 +17,6 @@ fn entries(help: &str) -> Vec<(&str, String)> {
         let words = line.split_whitespace().collect::<Vec<_>>().join(" ");
         match (line.len() - line.trim_start().len(), entries.last_mut()) {
             (0, _) => section = line,
-            // The second line of an example can begin with a flag.
-            _ if section.starts_with("Example") => {}
             (7.., Some((_, entry))) => *entry += &format!(" {words}"),
             _ => entries.push((section, words)),
         }
@@ -80,6 +78,10 @@ fn global_entries<'a>(
     let mut global = Vec::new();
     let mut line = command.to_owned();
     for (section, entry) in entries(program) {
+        // The second line of an example can begin with a flag.
+        if section.starts_with("Example") {
+            continue;
+        }
         let mut words = entry.split(' ').skip_while(|word| word.ends_with(','));
         let flag = words
             .next()
