@@ -257,7 +257,7 @@ test("a clerk says what a refund was for", async (t) => {
   await page.getByRole("checkbox").check();
   await confirm(page);
   assert.deepEqual(await offered(page), ["Explain the refund"]);
-  for (const [answer, status, due] of [["A gift", "PAID", 0], ["It returned", "FAILED", 8000]]) {
+  for (const [answer, status, due] of [["A gift", "PAID", 0], ["It returned", "PENDING", 8000]]) {
     await page.goto("/invoice?id=refunded");
     await follow(page, "Explain the refund");
     assert.equal(await page.locator(":checked").count(), 0);
