@@ -425,12 +425,11 @@ class Test:
         self.look("running")
         self.look("nodes 10.0.0.4")
         self.provider("/_config/faults", "-d delay_ms=0")
-        in_run = INVOICES + len(self.called)
-        self.look(f"finished {in_run}")
+        # The page also counts the first live charge, which came before the run.
+        self.paid = INVOICES + len(self.called) + 1
+        self.look(f"finished {self.paid}")
         paid = self.ask("invoice list --status PAID --limit 0")["invoices"]
         ledger = {row["invoice"]["invoice_id"]: [row["invoice"]["amount_minor"]] for row in paid}
-        # The first live charge came before the run.
-        self.paid = in_run + 1
         expect("paid invoices", len(ledger), self.paid)
         self.look(f"invoice {min(ledger)}")
         charges = self.charges()
