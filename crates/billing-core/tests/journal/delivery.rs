@@ -31,7 +31,7 @@ pub enum Delivery {
     Mistaken,
 }
 
-/// What has come of one delivery.
+/// The result of one delivery.
 #[derive(Default)]
 pub struct Outcome {
     /// The invoices a day after the last command, with all questions answered.

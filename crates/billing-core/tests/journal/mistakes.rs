@@ -1,4 +1,4 @@
-//! An operator's mistakes, and their remedies. No mistake changes what has happened in the world.
+//! An operator's mistakes, and their remedies. No mistake changes the true events.
 
 use billing_core::*;
 

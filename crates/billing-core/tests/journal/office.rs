@@ -21,7 +21,7 @@ pub struct Office {
     views: [OnceCell<Option<Rc<InvoiceView>>>; 2],
     /// The accepted commands that are safe to repeat. The caller takes them.
     pub repeatable: Vec<Command>,
-    /// Set while a failed story is played again: what was sent, and what the ledger then showed.
+    /// Set while a failed story is played again: each command, and the ledger's next view.
     pub transcript: Option<Vec<String>>,
 }
 
@@ -116,7 +116,7 @@ impl Office {
 
     /// Sends an operator's action, and confirms it if the ledger asks.
     ///
-    /// An entry, a split, a correction and an undo name what they change, so their copies must be
+    /// An entry, a split, a correction and an undo name their target, so their copies must be
     /// harmless without a version. Any other action, and a confirmed one, comes from a form.
     pub fn act(&mut self, action: Action) -> Result<(), Rejection> {
         let invoice = index_of(action.invoice());

@@ -123,7 +123,7 @@ impl Author<'_> {
             .collect()
     }
 
-    /// Returns what is neither refunded, lost nor split of a payment.
+    /// Returns the part of a payment that is neither refunded, lost nor split.
     fn rest_of(&self, payment: Day) -> i64 {
         let whole = self.oracle.payment(payment);
         whole.amount - whole.shared() - self.oracle.refunded(payment) - self.oracle.lost(payment)
@@ -272,7 +272,7 @@ impl Author<'_> {
             .invoices
             .iter()
             .any(|terms| terms.charging.is_some());
-        // Our own charge took exactly what was due, so it is for no other invoice.
+        // Our own charge took exactly the amount due, so it is for no other invoice.
         let is_whole = payment.share.is_none() && payment.channel != Channel::Attempt;
         if !self.has_second || is_charging || !is_whole {
             return None;

@@ -63,7 +63,7 @@ fn touch(replica: &mut Replica, invoice: &InvoiceView) {
     replica.run(won).unwrap();
 }
 
-/// What is due, and what is to be refunded.
+/// The amount due, and the sum to refund.
 fn sums(invoice: &InvoiceView) -> (u64, u64) {
     (invoice.balance.due, invoice.balance.to_refund)
 }

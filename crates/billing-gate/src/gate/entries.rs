@@ -325,7 +325,7 @@ impl Gate {
         Ok(changed.await?.unwrap_or(status))
     }
 
-    /// Reads the refunds and disputes of each recorded payment, and records what has changed. A
+    /// Reads the refunds and disputes of each recorded payment, and records the changes. A
     /// ledger without journals takes none for a struck payment.
     pub(super) async fn update_returns(
         &self,

@@ -168,7 +168,7 @@ fn done(back: &str) -> Response {
     Redirect::to(&format!("{back}#done")).into_response()
 }
 
-/// Whether the operator must see what has happened before sending another form.
+/// Whether the operator must see the invoice's new state before sending another form.
 fn ends_form(error: &ActionError) -> bool {
     matches!(
         error,

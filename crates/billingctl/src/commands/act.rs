@@ -290,7 +290,7 @@ pub async fn print_result(
     Ok(Exit::Done)
 }
 
-/// Tells the operator what is left to do for an invoice. Says nothing if it is closed for good.
+/// Tells the operator the next step for an invoice. Says nothing if it is closed for good.
 pub fn say_next(context: &mut Context<'_, '_>, state: &InvoiceFacts) {
     let next = match state.api_status() {
         InvoiceStatus::Review => {

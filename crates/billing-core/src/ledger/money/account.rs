@@ -82,7 +82,7 @@ impl Account {
             questions.extend(unclear.map(|line| (line.id().clone(), Question::RefundPurpose)));
         }
 
-        // 4. Only what is sure is due, or to be refunded.
+        // 4. The sums that hold for every answer.
         balance.due = balance.due.min(if_gifts.due);
         balance.to_refund = balance.to_refund.min(if_gifts.to_refund);
         // What a cancellation has kept moves no money, so it is worth no question. The dates decide.
@@ -324,7 +324,7 @@ fn doubt_that_matters(
     let book = &reading.book;
     let (doubt, _) = line.doubt?;
     let is_listed = (reading.row.iter()).any(|row| row.ever_listed.contains(line.id()));
-    // A payment that has gone back as too much pays nothing, whoever it was for.
+    // A payment that has gone back as too much pays no invoice, so its doubt is moot.
     let given_back = if book.has_currency(line) {
         returned.of_payment(book, line)
     } else {

@@ -1,5 +1,5 @@
 //! The first step from a journal to a balance: which facts count. Applies the corrections, strikes
-//! and undos, and adds up what has left each payment. Draws no conclusion about the debt.
+//! and undos, and adds up each payment's refunds, disputes and shares. Says nothing about the debt.
 
 use crate::currency::Currency;
 use crate::entry::{EntryKind, VoidReason};
@@ -11,7 +11,7 @@ use crate::status::InvoiceStatus;
 /// A fact with its position in the journal.
 pub(super) type Numbered<'a> = (usize, &'a Fact);
 
-/// Returns the facts that `is_known` selects, without those that one of them has undone.
+/// Returns the facts that `is_known` selects, except any fact that a selected undo takes back.
 pub(super) fn standing_facts(
     journal: &[Fact],
     is_known: impl Fn(usize) -> bool,

@@ -1,4 +1,4 @@
-//! An operator's decisions about a debt: to cancel it, to collect it again, to keep what was paid,
+//! An operator's decisions about a debt: to cancel it, to collect it again, to keep its payments,
 //! and the answers to the account's questions. Each is a fact, and changes no other fact.
 
 use super::account::{Account, Question};

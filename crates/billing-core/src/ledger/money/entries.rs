@@ -434,8 +434,8 @@ impl Ledger {
         self.record_money_in(invoice, transfer, None)
     }
 
-    /// A credit note is at most what is due. If the request says that it is meant, it may also
-    /// lower what is paid already, and so make a sum to refund.
+    /// A credit note is at most the amount due. If the request says that it is meant, it may also
+    /// lower the paid part of the debt, and so make a sum to refund.
     fn record_credit_note(
         &mut self,
         invoice: &mut InvoiceHandle,

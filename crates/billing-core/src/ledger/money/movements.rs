@@ -46,7 +46,7 @@ struct ListedEntry {
     /// The entry as it has last counted, with its own date.
     last: Option<Movement>,
     counts: bool,
-    /// What was listed since the entry got its present day.
+    /// The movements that were listed since the entry got its present day.
     rows: Vec<Movement>,
 }
 

@@ -203,7 +203,7 @@ impl Past<'_> {
             | FactKind::RowReturned
             | FactKind::Accepted { .. }
             | FactKind::DisputeOpened(_) => is_recorded_earlier,
-            // The other facts say what was true all along.
+            // The other facts were true all along.
             _ => true,
         }
     }

@@ -16,7 +16,7 @@ use crate::rejection::{Rejection, invalid};
 use crate::reply::{Alarm, AttemptState, ReviewReason};
 use crate::rule;
 
-/// What has changed the money of an invoice.
+/// The cause of a change in an invoice's money.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MoneyChangeCause {
     Payment,

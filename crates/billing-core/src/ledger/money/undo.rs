@@ -234,7 +234,7 @@ impl Ledger {
     }
 
     /// Refuses an amount that the entry could not have had when it was recorded, or that is less
-    /// than what has left a transfer.
+    /// than a transfer's refunds, disputes and shares.
     fn check_new_amount(
         &mut self,
         invoice: &Invoice,

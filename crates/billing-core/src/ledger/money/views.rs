@@ -22,7 +22,7 @@ impl Invoice {
         self.extension.journal.is_some()
     }
 
-    /// Returns the stored journal, or else the one that the record would get.
+    /// Returns the stored journal, or else the record's conversion to a journal.
     pub fn journal(&self) -> Cow<'_, [Fact]> {
         match &self.extension.journal {
             Some(journal) => Cow::Borrowed(journal),

@@ -26,7 +26,7 @@ use crate::rejection::Rejection;
 use crate::reply::Reply;
 
 impl Ledger {
-    /// Runs a command under the rules of release 4. Those that touch no money are today's.
+    /// Runs a command under the rules of release 4. Leases and attempts share today's code.
     pub(super) fn run_release_4(&mut self, command: &Command) -> Result<Reply, Rejection> {
         match command {
             Command::RecordEntry(record) => self.record_entry_v4(record),
