@@ -526,12 +526,17 @@ async fn without_the_operator_token_a_worker_charges_and_corrects_nothing() -> R
         let mut entry = v1::RecordEntryRequest::new("outside", &format!("{kind:?}"), kind);
         entry.amount_minor = 100;
         entry.payment_id = payment_id.to_owned();
-        let failure = client.record_entry(entry).await.err();
-        assert_eq!(
-            failure.as_ref().map(is_denied),
-            needs_token.then_some(true),
-            "{failure:?}"
-        );
+        let typed = v1::act_request::Action::Record(v1::RecordAction::new(entry.clone()));
+        for failure in [
+            client.record_entry(entry).await.err(),
+            client.act(v1::ActRequest::new(typed)).await.err(),
+        ] {
+            assert_eq!(
+                failure.as_ref().map(is_denied),
+                needs_token.then_some(true),
+                "{failure:?}"
+            );
+        }
     }
     let rows: Vec<_> = invoices(1).map(v1::Row::new).collect();
     assert!(

@@ -59,9 +59,12 @@ pub fn stricter_name(command: &Command) -> Option<&'static str> {
         Command::RecordEntry(entry) => stricter_entry_name(&entry.kind),
         Command::RecordMoney(money) => stricter_entry_name(&money.record.kind),
         // A worker records the transfers and credit notes of its HTTP API, and undoes nothing.
-        Command::Act(act) if act.confirmed || !matches!(act.action, Action::Record { .. }) => {
-            Some("Act other than a new entry")
-        }
+        Command::Act(act) => match &act.action {
+            Action::Record { money, .. } if !act.confirmed => {
+                stricter_entry_name(&money.record.kind)
+            }
+            _ => Some("Act other than a new entry"),
+        },
         Command::ReportOnPayment(report) if report.news.reversal(&report.payment).is_some() => {
             Some("ReportOnPayment of a reversal")
         }

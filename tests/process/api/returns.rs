@@ -447,12 +447,22 @@ async fn reconcile_is_not_clean_while_a_strike_hides_a_loss() -> Result<()> {
 
 #[tokio::test]
 async fn reconcile_is_clean_once_an_operator_has_dealt_with_a_second_payment() -> Result<()> {
-    for way in ["refunded by hand", "set aside", "moved"] {
+    for way in [
+        "refunded by hand",
+        "refunded with an older client",
+        "set aside",
+        "moved",
+    ] {
         let shop = Shop::start().await?;
         let [_, second] = shop.pay_twice().await?;
         shop.expect_findings("", &["inv-1 twice ledger"])?;
         match way {
             "refunded by hand" => shop.type_refund("wire 7", &second, 8000).await?,
+            "refunded with an older client" => {
+                let mut entry = v1::RecordEntryRequest::new(ID, "wire 7", v1::EntryKind::Refund);
+                entry.payment_id = second.clone();
+                shop.test.cluster.client.record_entry(entry).await?;
+            }
             "set aside" => {
                 let mut split = v1::SplitAction::new(ID, &second, "inv-2", 8000);
                 split.even_if_unknown = true;

@@ -230,7 +230,7 @@ command_table! {
     // A worker records the transfers and credit notes of its HTTP API.
     Act(act) {
         release: 5, work: Ongoing,
-        calls: ["Act" => NamedGate, "Act other than a new entry" => Operator],
+        calls: ["Act" => Gate, "Act other than a new entry" => Operator],
         token: NONE, reads: act.action, sessions: (),
     }
     ReportOnPayment(report) {

@@ -30,24 +30,15 @@ use crate::{
 /// Sends an action without a confirmation, and returns the invoice's new status.
 ///
 /// `Act` needs a stronger role than some released calls. Scripts with the role `gate` could always
-/// strike, resolve and cancel, and a refund needed no token. They get the released call if `Act` is
-/// refused, and the node checks that call's own role.
+/// strike, resolve and cancel. They get the released call if `Act` is refused, and the node
+/// checks that call's own role.
 pub async fn send(client: &Client, action: Action) -> Result<InvoiceStatus, Failure> {
     let answer = client.act(ActRequest::new(action.clone())).await;
     let is_denied = matches!(
         &answer,
         Err(Failure::NotApplied(status)) if status.code() == Code::PermissionDenied
     );
-    let lacks_token = matches!(
-        &answer,
-        Err(Failure::NotApplied(status)) if status.code() == Code::Unauthenticated
-    );
     match action {
-        Action::Record(v1::RecordAction {
-            entry: Some(entry), ..
-        }) if (is_denied || lacks_token) && entry.kind() == v1::EntryKind::Refund => {
-            client.record_entry(entry).await
-        }
         Action::Cancel(cancel) if is_denied => {
             let reason = v1::StopReason::Unspecified;
             let mut debt = v1::CancelDebtRequest::new(&cancel.invoice_id, &cancel.reason, reason);
