@@ -248,6 +248,39 @@ async fn a_booked_transfer_that_is_corrected_or_undone_leaves_its_rest_due() -> 
 }
 
 #[tokio::test]
+async fn reconcile_says_to_book_a_returned_payment_that_counts_again() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    open_shop(&shop, &[DECLINED]).await?;
+    let billing = Billing::start(&shop).await?;
+    billing.charge_all(0, &["declined=1"]).await?;
+    billing.record("1", EntryKind::Transfer, "wire", 0).await?;
+    billing.charge_all(0, &[]).await?;
+    billing
+        .operator("charge strike 1 --reference wire --evidence slip")
+        .await?;
+    billing.charge_all(0, &[]).await?;
+    assert_eq!(shop.sql(JOURNAL).await?, "1:-8000 1:8000");
+
+    let journal = billing.balance("1").await?.journal.context("a journal")?;
+    let undo = Action::Undo(v1::UndoAction::new("1", &journal.undoable[0], ""));
+    billing
+        .cluster
+        .client
+        .act(v1::ActRequest::new(undo))
+        .await?;
+    assert_eq!(billing.statuses("1").await?, "Paid");
+    let compare = "reconcile --since 1d --wait 0s --source billing.toml";
+    billing
+        .run(
+            compare,
+            1,
+            &["book the payment in the application under its reference"],
+        )
+        .await?;
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_booked_debit_that_fails_is_taken_out_of_the_table() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop(&shop, &[DEBIT]).await?;

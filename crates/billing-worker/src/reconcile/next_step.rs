@@ -91,7 +91,7 @@ impl OperatorStep {
             OperatorStep::IdentifyRow => format!("if the row is another debt, change nothing. If it is the same, record what has paid it, or open the row again, or: billingctl invoice cancel {id} --reason TEXT"),
             OperatorStep::IdentifySource => "change nothing, because the workers read another database or query under this name. Do what the warning about billing.toml says, then compare again".to_owned(),
             OperatorStep::RunWorker => "run a worker with --source, and read its log".to_owned(),
-            OperatorStep::BookPayment => "book the payment in the application".to_owned(),
+            OperatorStep::BookPayment => "book the payment in the application under its reference, unless it is there already".to_owned(),
             OperatorStep::CheckVoidRow => VOID_ROW_ADVICE.to_owned(),
             OperatorStep::ReopenRow => "if other money has paid the row, record that with `billingctl invoice paid`. Otherwise open the row again".to_owned(),
             OperatorStep::AskForRest { due_minor, currency } => lowered_row_advice(&money((*due_minor).into(), currency)),

@@ -141,10 +141,10 @@ impl InvoiceCase {
 }
 
 /// Whether an operator has recorded a refund that did not go through the provider, such as a bank
-/// transfer to the customer.
+/// transfer to the customer. Its id decides, because older clients do not mark an entry as typed.
 fn is_refund_by_hand(entry: &v1::Entry, known: &ChargeWithReturns) -> bool {
     let id = &entry.entry_id;
     let names_provider =
         known.returned(id).is_some() || REFUND_PREFIXES.iter().any(|prefix| id.starts_with(prefix));
-    entry.kind() == EntryKind::Refund && entry.is_typed && !names_provider
+    entry.kind() == EntryKind::Refund && !names_provider
 }

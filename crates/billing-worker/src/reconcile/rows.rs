@@ -147,6 +147,11 @@ fn finding(RowPlan { ledger, row, step }: &RowPlan, gate: &Gate) -> Option<Findi
     };
     let question = match step {
         RowStep::Ask(question) => question,
+        // `on_paid` runs only once for a payment.
+        RowStep::Book if is_paid && references.iter().any(|id| row.returns.contains_key(id)) => {
+            let detail = "a returned payment counts again, but the row is open".to_owned();
+            return found(NotBooked, detail, OperatorStep::BookPayment);
+        }
         RowStep::Book if is_paid => {
             let debt = &invoice?.debt;
             let detail = format!("paid as an invoice of {debt}, but the row is open");

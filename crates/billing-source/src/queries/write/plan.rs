@@ -201,8 +201,7 @@ impl<'a> EventPlanner<'a> {
             .iter()
             .find(|payment| has(&self.events, Paid, &payment.reference))
         {
-            let why =
-                "this payment was returned before: it counts again, so book it in the application";
+            let why = "this payment was returned before: it counts again, so book it in the application under this reference, unless it is there already";
             self.unbooked = Some(result.unbooked(old, why));
             return Vec::new();
         }
