@@ -425,7 +425,7 @@ class Test:
         self.look("running")
         self.look("nodes 10.0.0.4")
         self.provider("/_config/faults", "-d delay_ms=0")
-        # The page also counts the first live charge, which came before the run.
+        # The first live charge came before the run.
         self.paid = INVOICES + len(self.called) + 1
         self.look(f"finished {self.paid}")
         paid = self.ask("invoice list --status PAID --limit 0")["invoices"]

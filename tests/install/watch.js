@@ -51,7 +51,9 @@ async function watch(browser) {
     },
     async finished(count) {
       const all = Number(count).toLocaleString("en");
-      await progress.filter({ hasText: `${all} of ${all}` }).waitFor({ timeout: 600_000 });
+      await overview.locator("#money").getByText(`${all} invoices`).waitFor({ timeout: 600_000 });
+      // The run includes the first live charge only if the node had taken a sample before it.
+      await progress.filter({ hasText: /(?<![\d,])([\d,]+) of \1 / }).waitFor();
       assert.equal(reloads, 0);
       await shoot(overview, "finished");
       return `${await progress.textContent()}, without a reload`;
