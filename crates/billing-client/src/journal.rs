@@ -5,13 +5,11 @@
 use billing_core::ReportOnPayment;
 use billing_proto::v1::act_request::Action;
 use billing_proto::{Failure, v1};
-use futures::Stream;
 
 use crate::{
     balances::{if_known, needs_upgrade, out_of_bounds},
     calls::Repeat,
     client::Client,
-    pages::Paged,
 };
 
 crate::unary::unary! {
@@ -77,38 +75,13 @@ impl Client {
             .await
     }
 
-    /// One page of [`Client::movements`]. Only an empty `next_page_token` ends the list.
+    /// One page of the movements of money, in order of invoice id. Only an empty `next_page_token`
+    /// ends the list.
     pub async fn list_movements(
         &self,
         request: v1::ListMovementsRequest,
     ) -> Result<v1::ListMovementsResponse, Failure> {
         let reply = self.call_upgraded(Repeat::Freely, request).await;
         Ok(reply.map_err(Failure::of_read)?.value)
-    }
-
-    /// All movements of money that match, in order of invoice id. Each page shows its invoices at
-    /// the time it is read.
-    pub fn movements(
-        &self,
-        request: v1::ListMovementsRequest,
-    ) -> impl Stream<Item = Result<v1::Movement, Failure>> + Send + use<> {
-        self.pages(request)
-    }
-}
-
-impl Paged for v1::ListMovementsRequest {
-    type Item = v1::Movement;
-
-    fn with_page_token(mut self, page_token: String) -> Self {
-        self.page_token = page_token;
-        self
-    }
-
-    async fn read(self, client: &Client) -> Result<Self::Response, Failure> {
-        client.list_movements(self).await
-    }
-
-    fn split(page: Self::Response) -> (Vec<Self::Item>, String) {
-        (page.movements, page.next_page_token)
     }
 }

@@ -41,7 +41,7 @@ impl Fact {
     }
 }
 
-/// Who has told the ledger a fact.
+/// The sender of a fact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Origin {
     /// A person, or an application that speaks for one, through [`crate::Command::Act`].

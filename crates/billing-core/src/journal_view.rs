@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::currency::Currency;
+use crate::day::Day;
 use crate::entry::{Balance, EntryKind};
 use crate::ids::{InvoiceId, Reference, WallTime};
 use crate::journal::{EntryDate, OpenDispute};
@@ -127,4 +128,11 @@ pub struct Movement {
     pub date: Option<EntryDate>,
     /// The provider was in test mode, so no money moved.
     pub test: bool,
+}
+
+impl Movement {
+    /// Returns the typed day, or else the day in UTC. None: it has no date.
+    pub(crate) fn day(&self) -> Option<Day> {
+        self.date.map(|date| date.day.unwrap_or(Day::of(date.at)))
+    }
 }

@@ -29,7 +29,7 @@ pub struct Offers {
 }
 
 impl Offers {
-    /// Asks the node for a preview of each action that fits. A viewer who is no operator gets none.
+    /// Asks the node for a preview of each action that fits. Only an operator gets any.
     pub async fn read(visit: &Visit<'_>, state: &InvoiceFacts) -> Offers {
         let mut offers = Offers::default();
         if !visit.is_operator() {

@@ -14,7 +14,7 @@ use crate::{
     text::clean,
 };
 
-/// The next step for an operator who has given no endpoints, certificate or token.
+/// The next step if the operator has given no endpoints, certificate or token.
 pub const LOAD_SETTINGS: &str =
     "if `cluster setup` made this cluster, load your settings: . setup/billingctl.env";
 

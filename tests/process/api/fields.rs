@@ -1,4 +1,4 @@
-//! A wrong field of a JSON body is named, and the answer says what it must be.
+//! A wrong field of a JSON body is named, and the answer states its rule.
 
 use super::*;
 

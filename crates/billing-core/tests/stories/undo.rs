@@ -327,3 +327,19 @@ fn a_closed_day_changes_only_by_a_corrected_date() {
     ",
     );
 }
+
+#[test]
+fn a_dispute_is_struck_on_the_invoice_of_its_payment_and_not_on_a_share() {
+    for (releases, upgrade) in [("5", ""), ("4 until 4", "4s  op upgrades to 5 => done")] {
+        check(&format!("
+        from release {releases}
+         0s  op submits inv of 80                             => submitted{SHARED}
+         2s  op splits pi_1 on inv to other giving 50         => PAID
+         3s  hook records dispute du_1 of 100 from pi_1 on inv => FAILED
+         {upgrade}
+         5s  clerk strikes du_1 of other                      => refused: reference must be no dispute of a share: strike it on the invoice of its payment
+         6s  clerk strikes du_1 of inv                        => PAID
+         6s  balance of other                                 => PAID, owed 50, paid 50
+        "));
+    }
+}

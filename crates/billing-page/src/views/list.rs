@@ -33,7 +33,11 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         (customer, _) => format!("Invoices of {}", customer_name(customer)),
     });
     // The node's status also counts the ids that are only leased, which no list shows.
-    let workload = visit.site.workload().await?;
+    let workload = if is_all {
+        visit.site.workload().await?
+    } else {
+        billing_core::Workload::default()
+    };
     let tab = |to: &str, name: &str, count: u64| {
         let value = |field: &str| match field {
             "status" => to,

@@ -141,8 +141,7 @@ impl StatedInvoice {
 
     /// Whether a bank has yet to decide a dispute of one of its payments.
     pub fn has_open_dispute(&self) -> bool {
-        let mut journal = self.facts.message().journal.iter();
-        journal.any(|journal| !journal.open_disputes.is_empty())
+        !self.facts.open_disputes().is_empty()
     }
 
     /// Whether a bank has taken money back, or an operator has struck a payment.

@@ -1,6 +1,6 @@
 //! Makes one invoice of all lines with the same id, or says why they are not one.
 
-use billing_core::{AmountMinor, Currency, Money};
+use billing_core::{AmountMinor, Currency};
 use billing_proto::v1;
 use serde::{Deserialize, Serialize};
 
@@ -33,8 +33,7 @@ impl Terms {
 
 /// Formats minor units with their currency, and with a minus sign if they are negative.
 pub fn signed_money(minor: i64, currency: Currency) -> String {
-    let sign = if minor < 0 { "-" } else { "" };
-    format!("{sign}{}", Money::new(minor.unsigned_abs(), currency))
+    billing_explain::movements::signed_money(minor.into(), currency.as_str())
 }
 
 /// What the amounts of several lines with one id mean.

@@ -463,6 +463,14 @@ impl Book {
         }
     }
 
+    /// Whether the ledger has copied this dispute to a share from the invoice of its payment.
+    pub(super) fn is_copied_dispute(&self, line: &Line) -> bool {
+        let payment = line.kind().payment().and_then(|id| self.line(id));
+        line.is_dispute()
+            && payment.is_some_and(|payment| payment.posting.share_of.is_some())
+            && matches!(line.origin, Origin::Ledger | Origin::EarlierRelease)
+    }
+
     pub fn line(&self, id: &Reference) -> Option<&Line> {
         self.lines.iter().find(|line| line.id() == id)
     }

@@ -395,7 +395,7 @@ impl Ledger {
         }
         let confirmed = self.fact(invoice, FactKind::Accepted { owed: None });
         let sums = invoice.account_after([confirmed]).sums;
-        // A gift has lowered the overpayment already, so the merchant keeps only what it holds.
+        // A gift has lowered the overpayment already, so the merchant keeps only the money held.
         let held = sums.balance.paid.saturating_sub(sums.balance.refunded);
         let kept = sums.covered.min(held.max(sums.whole));
         // Without a sum, the invoice still follows its row. A closed row would ask again.

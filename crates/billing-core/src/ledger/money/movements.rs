@@ -8,7 +8,6 @@
 
 use super::book::{Book, Line, standing_facts};
 use crate::currency::Currency;
-use crate::day::Day;
 use crate::entry::EntryKind;
 use crate::ids::Reference;
 use crate::journal::{EntryDate, Fact, FactKind, Origin};
@@ -59,12 +58,12 @@ impl ListedEntry {
         listed: &mut Vec<Movement>,
     ) {
         let old = self.last.as_ref().filter(|_| self.counts);
-        let value = |movement: &Movement| (movement.amount, day(movement));
+        let value = |movement: &Movement| (movement.amount, movement.day());
         if old.map(value) == new.as_ref().map(value) {
             return;
         }
-        let has_new_day =
-            (new.as_ref()).is_some_and(|new| Some(day(new)) != self.last.as_ref().map(day));
+        let has_new_day = (new.as_ref())
+            .is_some_and(|new| Some(new.day()) != self.last.as_ref().map(Movement::day));
         let mut rows = Vec::new();
         if has_new_day {
             let on_old_day = std::mem::take(&mut self.rows);
@@ -89,11 +88,6 @@ fn reversal(movement: &Movement) -> Movement {
         amount: -movement.amount,
         ..movement.clone()
     }
-}
-
-/// The typed day of a movement, or else its day in UTC.
-fn day(movement: &Movement) -> Option<Day> {
-    (movement.date).map(|date| date.day.unwrap_or(Day::of(date.at)))
 }
 
 /// Returns the positions of the facts that can move money, in the order in which they are listed.
@@ -147,12 +141,7 @@ fn can_move_money(fact: &Fact) -> bool {
 
 /// The movement of an entry on its own date. None: it moves no money, or does not count.
 fn movement(book: &Book, line: &Line) -> Option<Movement> {
-    let payment = line.kind().payment().and_then(|id| book.line(id));
-    let is_of_share = payment.is_some_and(|payment| payment.posting.share_of.is_some());
-    let is_copy = line.posting.share_of.is_some()
-        || (line.is_dispute()
-            && is_of_share
-            && matches!(line.origin, Origin::Ledger | Origin::EarlierRelease));
+    let is_copy = line.posting.share_of.is_some() || book.is_copied_dispute(line);
     // Until the debt is stated, it is not known how much "the rest" is.
     let has_amount = line.posting.amount.is_some() || !line.posting.pays_rest;
     if !line.counts || is_copy || line.amount == 0 || !has_amount {

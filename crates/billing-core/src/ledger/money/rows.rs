@@ -2,7 +2,7 @@
 //!
 //! A worker reports each row: its open amount, and the payments that it *counts*, which means that
 //! the table has already taken them into account. A report that says something new is a fact of the
-//! journal, and `row_debt.rs` works out what it means. A row is *closed* if it owes nothing.
+//! journal, and `row_debt.rs` works out its meaning. A row is *closed* if it owes nothing.
 
 use super::row_debt::disputed_outside_payment;
 use super::status::MoneyChangeCause;

@@ -135,7 +135,7 @@ impl Invoice {
     }
 }
 
-/// Returns the payments that a gate must not record again. A failed debit is none of them, because
+/// Returns the payments that a gate must not record again. A failed debit is left out, because
 /// its object may still succeed.
 fn struck_ids(account: &Account) -> Vec<Reference> {
     let book = &account.book;

@@ -166,7 +166,7 @@ impl Ledger {
             // Clients of earlier releases strike a payment that the bank has taken back.
             Some(line) if line.is_all_lost() => {}
             // The ledger would copy the dispute to the share again.
-            Some(line) if line.is_dispute() && line.counts && line.origin == Origin::Ledger => {
+            Some(line) if line.counts && account.book.is_copied_dispute(line) => {
                 let bound = "no dispute of a share: strike it on the invoice of its payment";
                 return Err(invalid("reference", bound));
             }

@@ -110,7 +110,7 @@ impl Sums {
         self.0.get(&(currency, kind)).copied().unwrap_or_default()
     }
 
-    /// Returns the sum of a day's movements, either the real ones or the ones in test mode.
+    /// Returns the sum of a day's movements, either of real money or in test mode.
     #[must_use]
     pub fn moved_on(&self, currency: Currency, day: Day, test: bool) -> i128 {
         let moved_in = self.total(currency, SumKind::MovedIn { day, test });
@@ -190,9 +190,7 @@ struct DayAmount {
 impl DayAmount {
     fn of(movement: &Movement) -> Self {
         Self {
-            day: movement
-                .date
-                .map(|date| date.day.unwrap_or(Day::of(date.at))),
+            day: movement.day(),
             currency: movement.currency,
             amount: movement.amount,
             test: movement.test,

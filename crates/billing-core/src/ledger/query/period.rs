@@ -39,7 +39,7 @@ impl Period {
 /// Selects the movements of a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MovementFilter {
-    /// None: all movements, also the ones without a date.
+    /// None: all movements, also without a date.
     pub period: Option<Period>,
 }
 

@@ -165,32 +165,20 @@ impl Request {
                 to,
                 amount,
             } => {
-                let mut split = v1::SplitAction::default();
-                split.invoice_id = invoice.to_owned();
-                split.entry_id = payment.clone();
-                split.to_invoice_id = to.clone();
-                split.amount_minor = amount.cast_signed();
+                let split = v1::SplitAction::new(invoice, payment, to, amount.cast_signed());
                 act(Action::Split(split)).await
             }
             Request::Correct { id, amount } => {
-                let mut correct = v1::CorrectAction::default();
-                correct.invoice_id = invoice.to_owned();
-                correct.entry_id = id.clone();
+                let mut correct = v1::CorrectAction::new(invoice, id);
                 correct.amount_minor = amount.cast_signed();
                 act(Action::Correct(correct)).await
             }
             Request::Undo(action) => {
-                let mut undo = v1::UndoAction::default();
-                undo.invoice_id = invoice.to_owned();
-                undo.number = action.number;
-                undo.recorded_at = action.recorded_at;
+                let undo = v1::UndoAction::new(invoice, action, "");
                 act(Action::Undo(undo)).await
             }
             Request::ExplainRefund { id, was_gift } => {
-                let mut explain = v1::ExplainRefundAction::default();
-                explain.invoice_id = invoice.to_owned();
-                explain.entry_id = id.clone();
-                explain.was_gift = *was_gift;
+                let explain = v1::ExplainRefundAction::new(invoice, id, *was_gift);
                 act(Action::ExplainRefund(explain)).await
             }
             Request::RequeueAsAdvised => {
@@ -210,15 +198,11 @@ fn record(invoice: &str, id: &str, kind: v1::EntryKind, amount: u64, payment: &s
     entry.currency = "USD".to_owned();
     entry.payment_id = payment.to_owned();
     entry.awaited = payment.is_empty().then(v1::Awaited::default);
-    let mut record = v1::RecordAction::default();
-    record.entry = Some(entry);
-    Action::Record(record)
+    Action::Record(v1::RecordAction::new(entry))
 }
 
 fn cancel(invoice: &str, reason: &str, even_if_unknown: bool) -> Action {
-    let mut cancel = v1::CancelAction::default();
-    cancel.invoice_id = invoice.to_owned();
-    cancel.reason = reason.to_owned();
+    let mut cancel = v1::CancelAction::new(invoice, reason);
     cancel.even_if_unknown = even_if_unknown;
     Action::Cancel(cancel)
 }
@@ -241,9 +225,8 @@ impl Manner {
 
     async fn act(self, client: &Client, action: Action) -> Result<(), Failure> {
         let confirms = self.confirms && !matches!(action, Action::Record(_));
-        let mut request = v1::ActRequest::default();
+        let mut request = v1::ActRequest::new(action);
         request.version = self.version;
-        request.action = Some(action);
         match client.act(request.clone()).await {
             Err(Failure::Rejected(Rejection::InvalidArgument { field, .. }))
                 if field == "confirmed" && confirms =>

@@ -1,4 +1,4 @@
-//! Parses the JSON body of a request. A refusal names the wrong field, and says what it must be.
+//! Parses the JSON body of a request. A refusal names the wrong field, and states its rule.
 
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_path_to_error::Segment;

@@ -27,7 +27,7 @@ pub struct Webhooks {
 }
 
 impl Webhooks {
-    /// Call it after the folder has reserved its ports, so that it takes none of them.
+    /// Call it after the folder has reserved its ports, so that it takes another one.
     pub fn new(env: &Env) -> Result<Webhooks, Problem> {
         let (port, reservation) =
             Port::free(env).ok_or_else(|| Problem::failed("no port is free for webhooks", ""))?;
