@@ -19,6 +19,7 @@ const GROWING: &[&str] = &[
     "billing/v1/report.proto",
     "billing/v1/debt.proto",
     "billing/v1/journal.proto",
+    "billing/v1/collection.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

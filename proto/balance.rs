@@ -317,6 +317,7 @@ pub fn to_wire(view: InvoiceView, applied_index: u64) -> v1::InvoiceBalance {
         row_open_minor: view.row_open.map_or(0, |open| sum_to_wire(open.get())),
         next_step: view.next_step.as_ref().map(Into::into),
         journal: view.journal.as_ref().map(Into::into),
+        collection: view.collection.as_ref().map(Into::into),
         former_payers: former_payers.map(Into::into).collect(),
         invoice: Some(invoice_to_wire(view, applied_index)),
     }
@@ -377,6 +378,7 @@ macro_rules! status_responses {
 status_responses! {
     RecordEntryResponse OpenCustomerAttemptResponse CancelDebtResponse HoldInvoiceResponse
     SplitPaymentResponse RetryWithDefaultMethodResponse ActResponse ReportOnPaymentResponse
+    ReportUnpaidResponse RetryWithNewMethodResponse
 }
 
 impl From<ObjectToClose> for v1::ObjectToClose {

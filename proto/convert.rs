@@ -7,9 +7,9 @@ use billing_core::{
     AccountId, ActionKind, AmountMinor, AttemptOutcome, AttemptState, Bill, Bound, ChargeAttempt,
     Charged, Claimed, ClaimedInvoice, Currency, CustomerId, DeclineCode, Detail, Finality,
     Fingerprint, InFlightMs, InvoiceId, InvoiceStatus, InvoiceView, LeaseView, Leased,
-    MembershipReason, NextStepKind, NotCharged, ObjectId, OutOfBounds, Owner, Priority, ProviderId,
-    Reference, Retry, RetryInMs, RetryWaits, SessionView, StopReason, SubmitInvoice, Terms,
-    UndoWarning, ValidForMs, VoidReason, WallTime,
+    MembershipReason, NextStepKind, NotCharged, ObjectId, OutOfBounds, Owner, PersonReason,
+    Priority, ProviderId, Reference, Retry, RetryInMs, RetryWaits, SessionView, StopReason,
+    SubmitInvoice, Terms, UndoWarning, UnpaidCause, ValidForMs, VoidReason, WallTime,
 };
 use prost_types::Timestamp;
 
@@ -93,6 +93,14 @@ macro_rules! wire_enums {
 }
 
 wire_enums! {
+    PersonReason = v1::PersonReason {
+        Question OpenDispute RepeatDiffers MoneyReturned Failed NoMethod UnknownCustomer MethodBlocked
+        AccountRefused OtherAccount Held Stalled NoWorker ChargesPaused ApplicationSilent
+    }
+    UnpaidCause = v1::UnpaidCause {
+        Declined LackOfFunds AuthenticationNeeded MethodCondemned AmountRefused RequestRefused
+        NoMethod UnknownCustomer MethodBlocked AccountRefused OtherPaymentRunning Temporary Held
+    }
     InvoiceStatus = v1::InvoiceStatus {
         Pending Processing Charging InDoubt Waiting Paid Failed Review Cancelled
     }

@@ -3,6 +3,7 @@
 
 pub mod backup;
 pub mod balance;
+mod collection;
 pub mod convert;
 pub mod debt;
 #[cfg(any(test, fuzzing))]

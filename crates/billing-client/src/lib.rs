@@ -66,6 +66,7 @@ mod calls;
 mod charges;
 mod client;
 mod cluster;
+mod collection;
 mod deadline;
 mod debts;
 mod guard;

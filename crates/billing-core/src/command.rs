@@ -1,6 +1,7 @@
 //! The commands of the ledger. Each field checks its bounds when it is created. The Raft log stores
 //! commands, so a released one never changes: a new field needs a new command.
 
+mod collection;
 mod debts;
 mod facts;
 mod journal;
@@ -18,6 +19,7 @@ use crate::ids::*;
 use crate::limits::ALL_PROVIDERS;
 use crate::limits::RETRY_WAITS_MAX;
 
+pub use collection::{ReportUnpaid, RetryWithNewMethod, UnpaidStep};
 pub use debts::{CancelDebt, HoldInvoice, RecordMoney, RegisterSource, SplitPayment, StateDebt};
 pub use facts::{NamesSessions, Sender, Work};
 pub use journal::{Act, Action, CorrectEntry, PaymentNews, ReportOnPayment, UndoAction};
@@ -95,6 +97,11 @@ pub enum Command {
     RequestAmount(Box<RequestAmount>),
     Act(Box<Act>),
     ReportOnPayment(Box<ReportOnPayment>),
+    ReportUnpaid(Box<ReportUnpaid>),
+    RetryWithNewMethod(RetryWithNewMethod),
+    /// Writes to the audit log which of these invoices have begun to need a person. The leader
+    /// proposes it by itself.
+    AnnounceNeeds(Vec<InvoiceId>),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.

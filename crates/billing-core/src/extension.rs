@@ -13,9 +13,10 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::collection::{PersonReason, TriedMethods, Unpaid, UnpaidCause, WorkerGroup};
 use crate::debt::{Awaited, FormerPayer, RegisteredSource, Sharing, Stated, StopReason};
 use crate::entry::Row;
-use crate::ids::{AmountMinor, ClusterTime, ObjectId, RetryInMs};
+use crate::ids::{AmountMinor, ClusterTime, ObjectId, RetryInMs, WallTime};
 use crate::journal::Fact;
 use crate::legacy_entry::{Decision, Entry, KeptPayment};
 use crate::order::{BeforeCustomer, EarlyAttempts, Order, SuspendedSchedule};
@@ -125,6 +126,16 @@ extension! {
         suspended: Box<SuspendedSchedule> = 18, since 5;
         /// No attempt begins before this time, because an undo or a correction has made money due.
         grace_until: ClusterTime = 19, since 5;
+        /// Why the last lease holder has left the invoice unpaid.
+        unpaid: Unpaid = 20, since 5;
+        /// Set if workers try a new payment method by themselves.
+        tried_methods: Box<TriedMethods> = 21, since 5;
+        /// When an operator last asked for another attempt.
+        retried_at: WallTime = 22, since 5;
+        /// When its application last stated the debt or got an attempt.
+        called_at: WallTime = 23, since 5;
+        /// The need for a person that the audit log has recorded last, unless that need has ended.
+        announced: PersonReason = 24, since 5;
         #[cfg(test)]
         test_text: String = 1_000_001, since 2;
         #[cfg(test)]
@@ -146,6 +157,8 @@ extension! {
         wait_after_decline: Option<RetryInMs> = 4, since 4;
         /// The provider has reported that the payment is running.
         was_pending: () = 5, since 4;
+        /// The type of its decline, if the gate has named one.
+        cause: UnpaidCause = 6, since 5;
         #[cfg(test)]
         test_number: u64 = 1_000_000, since 2;
     }
@@ -160,6 +173,8 @@ extension! {
         tested: () = 2, since 3;
         /// The names of sources that are tied to a table.
         sources: Vec<RegisteredSource> = 3, since 4;
+        /// The workers that have claimed invoices lately.
+        workers: Vec<WorkerGroup> = 4, since 5;
     }
 }
 

@@ -9,6 +9,7 @@ mod recent;
 mod refusal;
 mod table;
 
+pub mod collection;
 pub mod command;
 pub mod currency;
 pub mod day;
@@ -31,6 +32,10 @@ pub mod reply;
 pub mod rules;
 mod status;
 
+pub use collection::{
+    Collection, CollectionFilter, CollectionView, PersonReason, TriedMethods, Unfinished, Unpaid,
+    UnpaidCause,
+};
 pub use command::*;
 pub use currency::Currency;
 pub use day::{Day, Month};

@@ -175,3 +175,18 @@ const _: () = assert!(
         <= KEY_BYTES_MAX,
     "the longest key with its suffix must be one that a provider accepts"
 );
+
+/// An invoice needs a person once its application has not called for this long.
+pub const APPLICATION_AWAITED_MS: u64 = 7 * DAY_MS;
+/// An invoice needs a person once a passing problem or one lease has held it up for this long.
+pub const STALLED_AFTER_MS: u64 = DAY_MS;
+/// Likewise for another program's running payment. A bank debit takes up to two weeks.
+pub const OTHER_PAYMENT_AWAITED_MS: u64 = 21 * DAY_MS;
+/// For this long after a decline, a new payment method restarts the invoice.
+pub const NEW_METHOD_AWAITED_MS: u64 = 30 * DAY_MS;
+/// After this many methods, only an operator restarts it.
+pub const TRIED_METHODS_MAX: usize = 16;
+/// The combinations of provider account and table whose workers the ledger knows.
+pub const WORKER_GROUPS_MAX: usize = 256;
+/// The sessions that the ledger keeps for each of them. One open session is enough.
+pub const WORKER_SESSIONS_MAX: usize = 4;

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
+use crate::collection::CollectionView;
 use crate::command::{ProviderAccount, Terms};
 use crate::currency::Currency;
 use crate::debt::{InvoiceNextStep, Stated, StopReason};
@@ -343,6 +344,8 @@ pub struct InvoiceView {
     pub next_step: Option<InvoiceNextStep>,
     /// None: the cluster does not have release 5 yet.
     pub journal: Option<JournalView>,
+    /// None: likewise.
+    pub collection: Option<CollectionView>,
 }
 
 /// A provider object that a worker must cancel.

@@ -175,6 +175,7 @@ fn describe(event: &AuditEvent, invoiced: Option<Currency>) -> String {
         | AuditEvent::DisputeWon { .. }
         | AuditEvent::Undone { .. }
         | AuditEvent::NewRulesAccepted
+        | AuditEvent::PersonNeeded { .. }
         | AuditEvent::DefaultMethodChosen
         | AuditEvent::DebtTakenBack => event.detail(),
     }

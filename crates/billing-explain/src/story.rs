@@ -374,6 +374,7 @@ fn sentence(
         | AuditEvent::SessionClosed { .. }
         | AuditEvent::SessionExpired { .. }
         | AuditEvent::SourceRegistered { .. }
+        | AuditEvent::PersonNeeded { .. }
         | AuditEvent::UpgradeFinished { .. } => return None,
     })
 }

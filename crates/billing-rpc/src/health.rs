@@ -10,13 +10,14 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 /// The names for a health check; the empty name stands for the whole node.
-pub const SERVICES: [&str; 8] = [
+pub const SERVICES: [&str; 9] = [
     "billing.v1.LeaseService",
     "billing.v1.InvoiceService",
     "billing.v1.ChargeService",
     "billing.v1.BalanceService",
     "billing.v1.DebtService",
     "billing.v1.JournalService",
+    "billing.v1.CollectionService",
     "billing.v1.ReportService",
     "billing.v1.ClusterService",
 ];

@@ -29,6 +29,8 @@ fn roles_for(method: &str) -> Option<&'static [Role]> {
         | "ListGroup"
         | "ListCustomers"
         | "ListMovements"
+        | "GetCollectionReport"
+        | "ListCollection"
         | "GetDamage"
         | "ReadAuditLog"
         | "ServerReflectionInfo" => &[Reader],

@@ -9,9 +9,10 @@ use billing_env::BoxFuture;
 use billing_proto::raft::{Payload, Relayed, raft_service_server as raft};
 use billing_proto::v1::{
     self, balance_service_server as balance, charge_service_server as charge,
-    cluster_service_server as cluster, debt_service_server as debt,
-    invoice_service_server as invoice, journal_service_server as journal,
-    lease_service_server as lease, report_service_server as report,
+    cluster_service_server as cluster, collection_service_server as collection,
+    debt_service_server as debt, invoice_service_server as invoice,
+    journal_service_server as journal, lease_service_server as lease,
+    report_service_server as report,
 };
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::BoxStream;
@@ -71,6 +72,7 @@ pub struct ClientServices {
     pub balances: Arc<dyn balance::BalanceService>,
     pub debts: Arc<dyn debt::DebtService>,
     pub journals: Arc<dyn journal::JournalService>,
+    pub collections: Arc<dyn collection::CollectionService>,
     pub reports: Arc<dyn report::ReportService>,
     pub cluster: ClusterHandler,
 }
@@ -94,6 +96,9 @@ pub fn client_routes(services: ClientServices) -> RoutesBuilder {
     add!(balance::BalanceServiceServer::new(services.balances));
     add!(debt::DebtServiceServer::new(services.debts));
     add!(journal::JournalServiceServer::new(services.journals));
+    add!(collection::CollectionServiceServer::new(
+        services.collections
+    ));
     add!(report::ReportServiceServer::new(services.reports));
     add!(cluster::ClusterServiceServer::new(services.cluster));
     routes

@@ -12,6 +12,7 @@ pub mod access;
 pub mod address;
 pub mod cli;
 mod cluster_name;
+mod collection_report;
 pub mod config;
 pub mod exit;
 #[cfg(any(test, fuzzing))]

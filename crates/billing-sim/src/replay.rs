@@ -315,6 +315,7 @@ impl Replay {
             | AuditEvent::DisputeOpened { .. }
             | AuditEvent::RefundExplained { .. }
             | AuditEvent::NewRulesAccepted
+            | AuditEvent::PersonNeeded { .. }
             | AuditEvent::PaymentSplit { .. }
             | AuditEvent::SourceRegistered { .. }
             | AuditEvent::DefaultMethodChosen

@@ -53,6 +53,7 @@ impl Command {
                     evidence,
                 })
             }
+            Self::ReportUnpaid(report) => report.step.command().in_release(release)?,
             // Waiting is safe for every command.
             _ => return None,
         };

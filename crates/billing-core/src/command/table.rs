@@ -238,4 +238,17 @@ command_table! {
         calls: ["ReportOnPayment" => Gate, "ReportOnPayment of a reversal" => NamedGate],
         token: NONE, reads: report.invoice, sessions: (),
     }
+    ReportUnpaid(report) {
+        release: 5, work: Ongoing, calls: ["ReportUnpaid" => Gate],
+        token: report.step.command().token_needed(), reads: *report.step.invoice(), sessions: (),
+    }
+    RetryWithNewMethod(retry) {
+        release: 5, work: Ongoing, calls: ["RetryWithNewMethod" => NamedGate],
+        token: NONE, reads: retry.invoice, sessions: (),
+    }
+    // An archived invoice needs no person.
+    AnnounceNeeds(_) {
+        release: 5, work: New, calls: [],
+        token: NONE, reads: (), sessions: (),
+    }
 }

@@ -2,14 +2,16 @@
 //! its rule. See docs/internals/ledger.md.
 //!
 //! Start reading at `lease/`, which decides who may work on an invoice. `attempt/` decides when
-//! that holder may charge, and `money/` how much is due. `record/` holds and stores the state, and
-//! `query/` answers reads. `operator.rs` has the operator's commands for the whole ledger.
+//! that holder may charge, and `money/` how much is due. `collection/` says how a debt gets paid, or
+//! why it needs a person. `record/` holds and stores the state, and `query/` answers reads.
+//! `operator.rs` has the operator's commands for the whole ledger.
 //!
 //! A *release* with a number is a version of the cluster's rules and formats: see `release.rs`.
 //! `legacy/` keeps the rules of earlier releases. `rule!(Name)` is `true` in every shipped build:
 //! see `rules.rs`.
 
 mod attempt;
+mod collection;
 mod lease;
 mod legacy;
 mod money;
@@ -189,6 +191,8 @@ struct ApplyContext {
     stated: Vec<InvoiceId>,
     /// For `follow_shared_payments`: the invoices whose shared payments a change concerns.
     sharing: BTreeSet<InvoiceId>,
+    /// For `announce_changed`: the changed records that are more than a leased id.
+    changed_debts: Vec<InvoiceId>,
     archived: Vec<ArchivedInvoice>,
     archived_audit: Vec<ArchivedAudit>,
     /// Archived invoices that this log entry has put back into memory, with their record numbers.
@@ -221,6 +225,7 @@ impl ApplyContext {
             money_in: Vec::new(),
             stated: Vec::new(),
             sharing: BTreeSet::new(),
+            changed_debts: Vec::new(),
             archived: Vec::new(),
             archived_audit: Vec::new(),
             put_back: Vec::new(),
@@ -309,6 +314,7 @@ impl Ledger {
             self.advance(proposed);
         }
         self.expire();
+        self.announce_changed();
         let mut failed_self_checks = Vec::new();
         for (nth, (actor, command)) in batch.iter().enumerate() {
             if results[nth].is_none() {
@@ -319,6 +325,7 @@ impl Ledger {
                 }
                 results[nth] = Some(result);
                 self.serve_freed_invoices();
+                self.announce_changed();
             }
         }
         self.context.actor = self.context.ledger_actor.clone();
@@ -349,7 +356,7 @@ impl Ledger {
         if self.release < JOURNAL {
             return self.run_as_released(command);
         }
-        let result = self.run_rule(command);
+        let result = self.run_and_note(command);
         self.context.origin = Origin::Program;
         self.context.act = ActContext::default();
         self.context.evidence = None;
@@ -405,6 +412,11 @@ impl Ledger {
             Command::ReportOnPayment(report) => {
                 self.on_invoice(&report.invoice, &**report, Self::report_on_payment)
             }
+            Command::ReportUnpaid(report) => self.report_unpaid(report),
+            Command::RetryWithNewMethod(retry) => {
+                self.on_invoice(&retry.invoice, retry, Self::retry_with_new_method)
+            }
+            Command::AnnounceNeeds(ids) => Ok(self.announce_needs(ids)),
             Command::ForgetObject(forget) => {
                 self.on_invoice(&forget.invoice, forget, Self::forget_object)
             }
@@ -474,6 +486,7 @@ impl Ledger {
                 panic!("{broken}");
             }
         }
+        self.context.changed_debts.clear();
         self.context.invoices.clear();
         self.context.sessions.clear();
     }

@@ -39,7 +39,7 @@ use super::write::memory_limit::MemoryLimit;
 use super::write::proposals::proposal_queue;
 use super::write::proposer::EntriesInFlight;
 use super::write::record_retry::RecordRetry;
-use super::write::{forward, proposer, ticks};
+use super::write::{announcements, forward, proposer, ticks};
 use crate::raft::acknowledgements::Acknowledgements;
 use crate::raft::archivist::Archivist;
 use crate::raft::bounds::{BATCH_BYTES_MAX, COPIES_MAX, NODE_CONNECTIONS_MAX};
@@ -255,6 +255,7 @@ pub(super) async fn start(
         spawn(memory_limit.watch(node.env.clock.clone())),
         spawn(linearizable::run(peers.clone(), pending_reads)),
         spawn(ticks::run(commands.clone())),
+        spawn(announcements::run(commands.clone())),
         spawn(watch_disk(node.clone(), disk.log.clone())),
         spawn(watch_consensus(node.clone(), role_sender)),
         spawn(log_growth::run(growth)),

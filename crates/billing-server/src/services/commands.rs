@@ -9,7 +9,8 @@ use billing_core::{
     ClaimInvoices, ClaimWork, CloseSession, Command, ForceRelease, ForgetObject, HoldInvoice,
     InvoiceStatus, KeepAlive, MarkInvoicePaid, OpenCustomerAttempt, OutOfBounds, PauseProvider,
     PostponeInvoice, RegisterSource, ReleaseLease, RenewLease, Reply, ReportOnPayment,
-    RequeueInvoice, ResolveCharge, RetryInvoice, SettleCharge, SplitPayment, StrikePayment,
+    ReportUnpaid, RequeueInvoice, ResolveCharge, RetryInvoice, RetryWithNewMethod, SettleCharge,
+    SplitPayment, StrikePayment,
 };
 use billing_proto::{debt, request, v1};
 use futures::future::BoxFuture;
@@ -140,6 +141,14 @@ ledger_requests! {
 
     ReportOnPaymentRequest => ReportOnPaymentResponse, |_| CLIENT,
         |request, _| ReportOnPayment::try_from(request).map(|report| Command::ReportOnPayment(Box::new(report))),
+        Reply::Status { status } => status.into();
+
+    ReportUnpaidRequest => ReportUnpaidResponse, |_| CLIENT,
+        |request, _| ReportUnpaid::try_from(request).map(|report| Command::ReportUnpaid(Box::new(report))),
+        Reply::Status { status } => status.into();
+
+    RetryWithNewMethodRequest => RetryWithNewMethodResponse, |_| CLIENT,
+        |request, _| RetryWithNewMethod::try_from(request).map(Command::RetryWithNewMethod),
         Reply::Status { status } => status.into();
 
     RegisterSourceRequest => RegisterSourceResponse, |_| CLIENT,

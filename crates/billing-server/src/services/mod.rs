@@ -12,6 +12,7 @@ mod batch;
 pub(crate) mod caller;
 mod charge;
 mod cluster;
+mod collection;
 mod commands;
 mod debt;
 mod failures;
@@ -61,6 +62,7 @@ pub fn routes(
         balances: Arc::new(balance::Balances(backend.clone(), searches.clone())),
         debts: Arc::new(debt::Debts(backend.clone())),
         journals: Arc::new(journal::Journals(backend.clone(), searches.clone())),
+        collections: Arc::new(collection::Collections(backend.clone(), Default::default())),
         reports: Arc::new(report::Reports(backend.clone(), searches)),
         cluster: Arc::new(cluster::Cluster(backend.clone(), readiness)),
     })

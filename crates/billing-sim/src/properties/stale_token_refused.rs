@@ -60,6 +60,7 @@ impl Property for StaleTokenRefused {
             | AuditEvent::EntryCorrected { .. }
             | AuditEvent::RefundExplained { .. }
             | AuditEvent::NewRulesAccepted
+            | AuditEvent::PersonNeeded { .. }
             | AuditEvent::PaymentSplit { .. }
             | AuditEvent::SourceRegistered { .. }
             | AuditEvent::DefaultMethodChosen

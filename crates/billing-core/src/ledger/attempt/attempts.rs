@@ -19,7 +19,7 @@ use crate::rule;
 pub(crate) const CLOSING_OBJECT_MS: u64 = 1_000;
 /// The provider of [`Terms::manual`]. A person makes such a charge, so it counts as neither live
 /// nor test mode.
-const MANUAL: &str = "manual";
+pub(crate) const MANUAL: &str = "manual";
 
 impl Ledger {
     /// Opens a charge attempt for the lease holder, or lets the holder continue the open one.

@@ -5,13 +5,39 @@
 //!
 //! `wall_earliest` is the earliest wall time that may be right, given that clocks jump or disagree.
 
-use crate::command::{ClaimInvoices, ClaimWork};
-use crate::ids::{FencingToken, InvoiceId};
+use crate::command::{ClaimInvoices, ClaimWork, ProviderAccount};
+use crate::ids::{FencingToken, InvoiceId, SourceId};
 use crate::ledger::Ledger;
 use crate::ledger::record::state::{Answer, Lane, RequestBody};
 use crate::rejection::Rejection;
 use crate::reply::{Claimed, ClaimedInvoice, Reply};
 use crate::rule;
+
+/// The lanes whose invoices one worker can charge. A [`Lane`] is the queue of the invoices that need
+/// the same table, provider account and worker version.
+pub(crate) struct ServedLanes {
+    source: u64,
+    /// None: the worker names no account.
+    account: Option<u64>,
+    /// The ledger allows new attempts in the worker's mode.
+    may_begin: bool,
+}
+
+impl ServedLanes {
+    pub fn contains(&self, lane: &Lane) -> bool {
+        (self.reads(lane) || !rule!(ClaimsFollowSource))
+            && match (self.account, lane.account) {
+                (None, _) => !lane.newer_worker,
+                (Some(_), 0) => self.may_begin,
+                (Some(own), other) => own == other || !rule!(ClaimsFollowAccount),
+            }
+    }
+
+    /// Whether the worker reads the lane's table, or the lane has none.
+    pub fn reads(&self, lane: &Lane) -> bool {
+        lane.source == 0 || lane.source == self.source
+    }
+}
 
 impl Ledger {
     /// Leases up to `claim.max` due invoices to the session. A retry gets those of the same leases
@@ -53,7 +79,9 @@ impl Ledger {
         let leases_left = self.config.leases_per_session_max.saturating_sub(held);
         let max = usize::from(claim.max.get()).min(leases_left);
         let mut leases = Vec::with_capacity(max.min(64));
-        let serves_lane = self.lanes_served_by(work);
+        let account = work.map(|work| &work.account);
+        let served = self.lanes_served_by(account, work.and_then(|work| work.source.as_ref()));
+        let serves_lane = |lane: &Lane| served.contains(lane);
         for id in self.claimable(max, &serves_lane) {
             let token = self.grant(&id, claim.session, None);
             leases.push((id, token));
@@ -65,22 +93,16 @@ impl Ledger {
         Ok(Reply::Claimed(reply))
     }
 
-    /// Returns a filter for the lanes whose invoices this worker can charge. A [`Lane`] is the
-    /// queue of the invoices that need the same table, provider account and worker version.
-    fn lanes_served_by(&self, work: Option<&ClaimWork>) -> impl Fn(&Lane) -> bool + use<> {
-        let source = Lane::of_source(work.and_then(|work| work.source.as_ref()));
-        let own = work.map(|work| &work.account);
-        let account =
-            own.map(|account| Lane::of_account(&account.provider, &account.account, account.live));
-        let may_begin = own.is_none_or(|own| self.allows_mode(&own.provider, own.live));
-        move |lane| {
-            let by_source = lane.source == 0 || lane.source == source || !rule!(ClaimsFollowSource);
-            by_source
-                && match (account, lane.account) {
-                    (None, _) => !lane.newer_worker,
-                    (Some(_), 0) => may_begin,
-                    (Some(own), other) => own == other || !rule!(ClaimsFollowAccount),
-                }
+    /// Returns the lanes whose invoices a worker with this account and table can charge.
+    pub(crate) fn lanes_served_by(
+        &self,
+        account: Option<&ProviderAccount>,
+        source: Option<&SourceId>,
+    ) -> ServedLanes {
+        ServedLanes {
+            source: Lane::of_source(source),
+            account: account.map(|own| Lane::of_account(&own.provider, &own.account, own.live)),
+            may_begin: account.is_none_or(|own| self.allows_mode(&own.provider, own.live)),
         }
     }
 

@@ -13,7 +13,7 @@
 //!
 //! These rules know nothing of balances: no file here imports `money/`. tests/tidy checks that.
 
-mod claims;
+pub(super) mod claims;
 pub(super) mod leases;
 mod sessions;
 mod time;

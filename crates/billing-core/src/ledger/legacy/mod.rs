@@ -7,6 +7,7 @@
 //! All other rules are shared. Where an earlier release lacks one step in the middle of a shared
 //! rule, that step is an [`Addition`].
 
+pub(super) mod causes;
 mod conversion;
 mod either;
 mod records;
@@ -33,6 +34,8 @@ pub(super) enum Addition {
     Archive,
     /// Workers cancel the provider objects that an invoice no longer needs.
     ClosingObjects,
+    /// The ledger says how each invoice gets paid, and announces that one needs a person.
+    Collection,
     /// A gate cannot open an attempt with the terms of a customer attempt.
     CustomerAttempts,
     /// A cancellation stores which payments the merchant keeps.
@@ -95,6 +98,7 @@ impl Ledger {
         let since = match addition {
             Addition::AbsentWaiters | Addition::AgedRefusals => DEBTS,
             Addition::Archive => 2,
+            Addition::Collection => JOURNAL,
             Addition::ClosingObjects | Addition::CustomerAttempts => BALANCES,
             Addition::KeptPayments | Addition::LateDeclines | Addition::StoredOwners => DEBTS,
         };

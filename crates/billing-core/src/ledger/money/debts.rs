@@ -4,32 +4,20 @@
 
 use super::account::Question;
 use super::status::MoneyChangeCause;
+use crate::collection::UnpaidCause;
 use crate::command::{StateDebt, SubmitInvoice};
 use crate::debt::{FormerPayer, Owner, Stated};
-use crate::ids::{AmountMinor, CustomerId, DeclineCode};
+use crate::ids::{AmountMinor, CustomerId};
 use crate::journal::FactKind;
 use crate::ledger::attempt::invoices::check_same_bill;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase, Submission};
+use crate::ledger::record::state::{Attempt, Invoice, Phase, Submission};
 use crate::ledger::{Ledger, UNCHANGED};
 use crate::limits::FORMER_PAYERS_MAX;
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
 use crate::rule;
-
-/// The decline codes that refuse an amount or a currency. They say nothing about the payment
-/// method.
-const AMOUNT_REFUSALS: &[&str] = &[
-    "amount_not_chargeable",
-    "amount_too_large",
-    "amount_too_small",
-    "charge_exceeds_transaction_limit",
-    "charge_exceeds_weekly_limit",
-    "currency_not_supported",
-    "invalid_amount",
-    "invalid_charge_amount",
-];
 
 impl Ledger {
     /// Creates or corrects an invoice for an operator or an application, and then counts the
@@ -237,34 +225,37 @@ impl Ledger {
             // The payment method and its declines were the former payer's.
             changed.extension.order = None;
             changed.restart_schedule(now);
-        } else if (before.amount, before.currency) != (submit.amount, submit.currency) {
-            self.forget_amount_refusals(invoice, submit.amount < before.amount);
+            changed.extension.unpaid = None;
+            changed.extension.tried_methods = None;
+        } else if before.currency != submit.currency {
+            self.forget_amount_refusals(invoice, false);
         }
     }
 
-    /// Forgets the declines that a new amount makes obsolete, and requeues an operator's invoice
-    /// that failed because its amount was refused.
+    /// Forgets the declines that another amount due makes obsolete, and requeues an invoice that
+    /// failed because its amount was refused. An application asks for its next attempt by itself.
     ///
     /// If the provider has refused 0.30 as too small, the same card may pay 30.00. A card that
     /// lacked 80 may pay 40 at once. A stolen card and a returned debit stay refused.
-    fn forget_amount_refusals(&mut self, invoice: &mut InvoiceHandle, is_lower: bool) {
-        let is_about_amount = |code: &DeclineCode| AMOUNT_REFUSALS.contains(&code.as_str());
+    pub(crate) fn forget_amount_refusals(&mut self, invoice: &mut InvoiceHandle, is_lower: bool) {
         let changed = invoice.change();
+        let attempts = &changed.attempts;
         if let Some(order) = &mut changed.extension.order {
             order.declines.retain(|decline| {
-                let lacked_funds =
-                    decline.code.as_str() == "insufficient_funds" && decline.retry_at.is_some();
-                !(is_about_amount(&decline.code) || (is_lower && lacked_funds))
+                let attempt = attempts.iter().find(|own| own.number == decline.attempt);
+                match attempt.and_then(Attempt::cause) {
+                    Some(UnpaidCause::AmountRefused) => false,
+                    Some(UnpaidCause::LackOfFunds) => !(is_lower && decline.retry_at.is_some()),
+                    _ => true,
+                }
             });
         }
-        let decline = changed
-            .attempts
-            .last()
-            .and_then(|attempt| attempt.decline.as_ref());
-        // An application asks for the next attempt by itself.
-        if decline.is_some_and(|decline| is_about_amount(&decline.code))
+        // An outside payment has an attempt number, and no terms.
+        let newest = attempts.iter().rfind(|attempt| attempt.terms.is_some());
+        if newest.and_then(Attempt::cause) == Some(UnpaidCause::AmountRefused)
             && changed.phase == Phase::Failed
-            && changed.owner() == Some(Owner::Operator)
+            && changed.owner() != Some(Owner::Api)
+            && !changed.needs_operator_to_restart()
         {
             self.close_invoice(invoice, Phase::Ready, AuditEvent::Requeued { reason: None });
         }

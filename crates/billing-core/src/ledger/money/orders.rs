@@ -566,9 +566,12 @@ impl Invoice {
 
     /// Sets the invoice's phase, which is its status without regard to leases and attempts. PAID,
     /// CANCELLED and REVIEW close its charge request, and FAILED answers one that waits. For PAID
-    /// and CANCELLED, the ledger also forgets the request's personal data and declines.
+    /// and CANCELLED, the ledger also forgets the request's personal data and all declines.
     pub(crate) fn set_phase(&mut self, phase: Phase) {
         self.phase = phase;
+        if self.is_settled() {
+            self.forget_collection();
+        }
         let Some(order) = &mut self.extension.order else {
             return;
         };

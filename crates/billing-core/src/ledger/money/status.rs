@@ -270,6 +270,9 @@ impl Ledger {
         if is_first_statement && invoice.phase == Phase::Ready && account.balance.disputed > 0 {
             self.close_invoice(invoice, Phase::Failed, AuditEvent::Failed);
         }
+        if was_open && due != due_before && due > 0 {
+            self.forget_amount_refusals(invoice, due < due_before);
+        }
         self.after_attempt(invoice);
         // A job has asked for 50, and a deposit of 30 comes first. No worker may charge it 20.
         if (invoice.extension.only_amount).is_some_and(|amount| amount.get() != due) {

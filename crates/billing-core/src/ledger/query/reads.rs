@@ -295,7 +295,7 @@ impl Ledger {
 
     /// Returns a page with what `show` makes of the records `ids`, and skips a record if that is
     /// None. Reads at most [`PAGE_MAX`] records, because no log entry is applied meanwhile.
-    pub(super) fn scan<'a, T>(
+    pub(crate) fn scan<'a, T>(
         &self,
         ids: impl Iterator<Item = &'a InvoiceId>,
         limit: usize,
@@ -505,6 +505,7 @@ impl Ledger {
             balance: money.balance,
             entries: money.entries,
             journal: money.journal,
+            collection: self.collection_view(invoice),
             source: invoice.extension.row.as_ref().map(|row| row.source.clone()),
             row_closed: invoice.has_closed_row(),
             object: invoice.payable_object().map(|object| object.id.clone()),

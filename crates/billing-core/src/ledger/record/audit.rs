@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::collection::PersonReason;
 use crate::command::{Finality, Resolution};
 use crate::entry::EntryKind;
 use crate::ids::{
@@ -364,6 +365,10 @@ pub enum AuditEvent {
     },
     /// An operator has accepted that an upgrade changes the invoice's sums.
     NewRulesAccepted,
+    /// The invoice has begun to need a person, or needs one for another reason than before.
+    PersonNeeded {
+        reason: PersonReason,
+    },
 }
 
 impl AuditEvent {
@@ -426,6 +431,7 @@ impl AuditEvent {
             | Self::EntryCorrected { .. }
             | Self::RefundExplained { .. }
             | Self::NewRulesAccepted
+            | Self::PersonNeeded { .. }
             | Self::CustomerAttemptOpened => None,
         }
     }
@@ -491,6 +497,7 @@ impl AuditEvent {
             Self::EntryCorrected { .. } => "entry corrected",
             Self::RefundExplained { .. } => "refund explained",
             Self::NewRulesAccepted => "new rules accepted",
+            Self::PersonNeeded { .. } => "needs a person",
         }
     }
 
@@ -625,6 +632,7 @@ impl AuditEvent {
                 format!("{id} of {payment}: {}", sum(*amount, *currency))
             }
             Self::DisputeWon { id } => id.to_string(),
+            Self::PersonNeeded { reason } => reason.as_str().to_owned(),
             Self::Undone {
                 action,
                 entry,

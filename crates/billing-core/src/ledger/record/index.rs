@@ -242,7 +242,7 @@ impl Lane {
 
 impl Invoice {
     /// Whether the record can be archived: it is small enough for one log entry, has no unresolved
-    /// attempt, and shares no payment. Nearly all PAID and CANCELLED records can.
+    /// attempt, shares no payment and needs no person. Nearly all PAID and CANCELLED records can.
     fn fits_archive(&self) -> bool {
         let struck = self.notes.as_ref().map_or(0, |notes| notes.struck.len());
         let entries = self.extension.entries.as_ref().map_or(0, Vec::len);
@@ -268,9 +268,11 @@ impl Invoice {
             && self.unresolved_attempt().is_none()
             // A dispute of a shared payment changes all of its invoices.
             && self.extension.sharing.is_none()
+            && self.open_matter().is_none()
     }
 
-    fn lane(&self) -> Lane {
+    /// Returns what a worker needs to charge the invoice.
+    pub fn lane(&self) -> Lane {
         let terms = self
             .unresolved_attempt()
             .and_then(|attempt| attempt.terms.as_ref());

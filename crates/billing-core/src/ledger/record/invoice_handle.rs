@@ -11,6 +11,7 @@ use std::sync::Arc;
 use super::state::{Attempt, Invoice, Phase};
 use crate::ids::InvoiceId;
 use crate::ledger::Ledger;
+use crate::ledger::legacy::Addition;
 use crate::ledger::query::listing::Listing;
 use crate::rejection::Rejection;
 use crate::reply::Reply;
@@ -165,6 +166,9 @@ impl Ledger {
             if let Some(before) = &taken.changed {
                 let listings = &mut self.index.listings;
                 listings.update(&invoice.id, before, &Listing::of(invoice));
+            }
+            if self.has(Addition::Collection) && !invoice.is_lease_only() {
+                self.context.changed_debts.push(invoice.id.clone());
             }
             if taken.changed.is_some() && !invoice.stale {
                 invoice.stale = true;

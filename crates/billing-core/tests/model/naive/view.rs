@@ -172,6 +172,7 @@ impl Model {
             row_open: None,
             next_step: told.and_then(|told| told.next_step.clone()),
             journal: told.and_then(|told| told.journal.clone()),
+            collection: told.and_then(|told| told.collection.clone()),
             row_closed: false,
             waiters: invoice.waiters.len() as u64,
             next_try_in_ms: match told {

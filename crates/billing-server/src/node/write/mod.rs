@@ -8,8 +8,10 @@
 //! - `record_retry.rs` repeats a command on an archived invoice, with the invoice's record.
 //! - `acquire_waiting.rs` keeps a caller waiting while another one holds the lease.
 //! - `ticks.rs` moves cluster time forward when no client sends a command.
+//! - `announcements.rs` finds the invoices that have begun to need a person meanwhile.
 
 pub(crate) mod acquire_waiting;
+pub(super) mod announcements;
 pub(super) mod commands;
 pub(super) mod disk_limit;
 pub(super) mod forward;

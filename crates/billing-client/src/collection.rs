@@ -1,0 +1,73 @@
+//! Reads how debts get paid or why they need a person, and reports why an invoice stays unpaid.
+
+use billing_core::OutOfBounds;
+use billing_proto::v1::report_unpaid_request::Step;
+use billing_proto::{Failure, v1};
+
+use crate::{
+    balances::{if_known, out_of_bounds},
+    calls::Repeat,
+    client::Client,
+};
+
+crate::unary::unary! {
+    CollectionService {
+        GetCollectionReport(GetCollectionReportRequest) -> GetCollectionReportResponse,
+        ListCollection(ListCollectionRequest) -> ListBalancesResponse,
+        ReportUnpaid(ReportUnpaidRequest) -> ReportUnpaidResponse,
+        RetryWithNewMethod(RetryWithNewMethodRequest) -> RetryWithNewMethodResponse,
+    }
+}
+
+impl Client {
+    /// Counts the invoices that are not finished, by case and reason. Returns None until the cluster
+    /// is upgraded. With `stale_ok`, any node answers from its own state.
+    pub async fn collection_report(
+        &self,
+        stale_ok: bool,
+    ) -> Result<Option<v1::GetCollectionReportResponse>, Failure> {
+        let mut request = v1::GetCollectionReportRequest::default();
+        request.stale_ok = stale_ok;
+        let reply = self.call_upgraded(Repeat::Freely, request).await;
+        Ok(if_known(reply.map_err(Failure::of_read))?.map(|reply| reply.value))
+    }
+
+    /// One page of the invoices that need a person, or that await a new payment method. Only an empty
+    /// `next_page_token` ends the list. Fails until the cluster is upgraded.
+    pub async fn list_collection(
+        &self,
+        request: v1::ListCollectionRequest,
+    ) -> Result<v1::ListBalancesResponse, Failure> {
+        let reply = self.call_upgraded(Repeat::Freely, request).await;
+        Ok(reply.map_err(Failure::of_read)?.value)
+    }
+
+    /// Settles an attempt without a payment, or postpones an invoice, and returns its new status.
+    /// Until the cluster is upgraded, it keeps no cause.
+    pub async fn report_unpaid(
+        &self,
+        request: v1::ReportUnpaidRequest,
+    ) -> Result<v1::InvoiceStatus, Failure> {
+        if let Some(response) = if_known(self.change(request.clone()).await)? {
+            return Ok(response.status());
+        }
+        match request.step {
+            Some(Step::Postpone(postpone)) => Ok(self.change(postpone).await?.status()),
+            Some(Step::Settle(settle)) => Ok(self.change(settle).await?.status()),
+            _ => Err(out_of_bounds(OutOfBounds::new("step", "set"))),
+        }
+    }
+
+    /// Restarts a declined invoice if it awaits a new payment method and has not tried this one.
+    /// Returns its status. Safe to repeat.
+    pub async fn retry_with_new_method(
+        &self,
+        invoice_id: &str,
+        method: &str,
+    ) -> Result<v1::InvoiceStatus, Failure> {
+        let mut request = v1::RetryWithNewMethodRequest::default();
+        request.invoice_id = invoice_id.to_owned();
+        request.method = method.to_owned();
+        Ok(self.change(request).await?.status())
+    }
+}

@@ -1,0 +1,236 @@
+//! The types that say how an invoice gets paid from here on, or why it needs a person. The rule is
+//! in `ledger/collection/`. See docs/internals/collection.md.
+
+use serde::{Deserialize, Serialize};
+
+use crate::command::ProviderAccount;
+use crate::currency::Currency;
+use crate::ids::{InvoiceId, MethodId, SessionId, SourceId, WallTime};
+
+/// What happens next to an invoice that is not finished. Each such invoice is in exactly one case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Collection {
+    NotDue {
+        due_at: WallTime,
+    },
+    /// A worker, the provider or the customer is working on a payment.
+    Running,
+    /// A worker tries it at this time, or as soon as one has room after it.
+    Scheduled {
+        at: WallTime,
+    },
+    /// Only a call of its application starts the next attempt.
+    AwaitsApplication,
+    NeedsPerson(PersonReason),
+}
+
+impl Collection {
+    /// Returns why the invoice needs a person, or None in the other cases.
+    #[must_use]
+    pub fn reason(self) -> Option<PersonReason> {
+        match self {
+            Self::NeedsPerson(reason) => Some(reason),
+            Self::NotDue { .. } | Self::Running | Self::Scheduled { .. } => None,
+            Self::AwaitsApplication => None,
+        }
+    }
+}
+
+/// Why an invoice needs a person. The audit log stores a variant by its position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum PersonReason {
+    /// The ledger asks about its money: see [`crate::InvoiceNextStep`].
+    Question,
+    OpenDispute,
+    /// A job's call with other metadata has got the payment of an earlier call.
+    RepeatDiffers,
+    /// A bank has taken a payment back, or an operator has struck one.
+    MoneyReturned,
+    /// No further attempt follows by itself.
+    Failed,
+    /// The customer has no payment method, or has removed it.
+    NoMethod,
+    /// The provider does not know the customer, or has deleted it.
+    UnknownCustomer,
+    /// Workers do not send the customer's method, after a lost dispute or a final decline.
+    MethodBlocked,
+    /// The provider refuses the merchant's key or account.
+    AccountRefused,
+    /// Workers run, and none has the provider account or the mode that the invoice needs.
+    OtherAccount,
+    /// A worker has postponed it for another lasting reason, which the invoice's `reason` gives.
+    Held,
+    /// A passing problem or another program's payment has held it up for too long.
+    Stalled,
+    /// It is due, and no running worker claims it.
+    NoWorker,
+    /// It is due, and charges are paused, or not allowed yet after a restore.
+    ChargesPaused,
+    /// It is due, and its application has not called for a week.
+    ApplicationSilent,
+}
+
+impl PersonReason {
+    pub const ALL: [Self; 15] = [
+        Self::Question,
+        Self::OpenDispute,
+        Self::RepeatDiffers,
+        Self::MoneyReturned,
+        Self::Failed,
+        Self::NoMethod,
+        Self::UnknownCustomer,
+        Self::MethodBlocked,
+        Self::AccountRefused,
+        Self::OtherAccount,
+        Self::Held,
+        Self::Stalled,
+        Self::NoWorker,
+        Self::ChargesPaused,
+        Self::ApplicationSilent,
+    ];
+
+    /// Returns the reason's name in the audit log, JSON, flags and metrics. It never changes.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Question => "question",
+            Self::OpenDispute => "open_dispute",
+            Self::RepeatDiffers => "repeat_differs",
+            Self::MoneyReturned => "money_returned",
+            Self::Failed => "failed",
+            Self::NoMethod => "no_method",
+            Self::UnknownCustomer => "unknown_customer",
+            Self::MethodBlocked => "method_blocked",
+            Self::AccountRefused => "account_refused",
+            Self::OtherAccount => "other_account",
+            Self::Held => "held",
+            Self::Stalled => "stalled",
+            Self::NoWorker => "no_worker",
+            Self::ChargesPaused => "charges_paused",
+            Self::ApplicationSilent => "application_silent",
+        }
+    }
+
+    /// Whether a restart of a worker or a short pause gives this reason to all due invoices at
+    /// once. The audit log records such a reason only after it has lasted some minutes.
+    #[must_use]
+    pub fn is_cluster_wide(self) -> bool {
+        matches!(
+            self,
+            Self::OtherAccount | Self::NoWorker | Self::ChargesPaused
+        )
+    }
+}
+
+/// Why a gate has not collected an invoice, in terms that fit every provider. The log stores a
+/// variant by its position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UnpaidCause {
+    /// The bank has declined for another reason than the next three.
+    Declined,
+    /// The bank has declined for lack of funds, so a lower amount may succeed.
+    LackOfFunds,
+    /// The bank wants the customer to confirm, as with 3-D Secure. The method itself is good.
+    AuthenticationNeeded,
+    /// The method is stolen, lost, closed or revoked.
+    MethodCondemned,
+    /// The amount or the currency is refused. That says nothing about the method.
+    AmountRefused,
+    /// The provider refuses another parameter, and no bank was asked.
+    RequestRefused,
+    NoMethod,
+    UnknownCustomer,
+    /// The gate has not sent the method, because of a lost dispute or an earlier condemnation.
+    MethodBlocked,
+    AccountRefused,
+    /// A payment that this ledger has not started may still pay the invoice.
+    OtherPaymentRunning,
+    /// A passing problem, such as a rate limit or a lost connection.
+    Temporary,
+    /// A lasting problem of another kind, such as a row that cannot be charged.
+    Held,
+}
+
+impl UnpaidCause {
+    /// Whether another payment method may succeed where this one has not.
+    #[must_use]
+    pub fn concerns_method(self) -> bool {
+        match self {
+            Self::Declined
+            | Self::LackOfFunds
+            | Self::AuthenticationNeeded
+            | Self::MethodCondemned
+            | Self::NoMethod
+            | Self::UnknownCustomer
+            | Self::MethodBlocked => true,
+            Self::AmountRefused
+            | Self::RequestRefused
+            | Self::AccountRefused
+            | Self::OtherPaymentRunning
+            | Self::Temporary
+            | Self::Held => false,
+        }
+    }
+}
+
+/// Why the last lease holder has left an invoice unpaid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unpaid {
+    pub cause: UnpaidCause,
+    /// The first of the reports in a row with this cause.
+    pub since: WallTime,
+}
+
+/// The payment methods that have not paid an invoice whose workers try a new method by themselves.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TriedMethods {
+    pub methods: Vec<MethodId>,
+    /// The time of the newest decline.
+    pub declined_at: WallTime,
+}
+
+/// The workers that claim invoices with one provider account and table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkerGroup {
+    /// None: they claim with `ClaimInvoices`, which names no account.
+    pub(crate) account: Option<ProviderAccount>,
+    pub(crate) source: Option<SourceId>,
+    /// Some of their sessions. The group is present while one of these is open.
+    pub(crate) sessions: Vec<SessionId>,
+}
+
+/// What clients see of an invoice's collection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CollectionView {
+    /// None: the invoice is finished, or its id is only leased.
+    pub case: Option<Collection>,
+    pub unpaid: Option<Unpaid>,
+    /// When an operator last asked for another attempt.
+    pub retried_at: Option<WallTime>,
+    /// Set while [`crate::RetryWithNewMethod`] can restart the invoice.
+    pub tried_methods: Option<TriedMethods>,
+}
+
+/// An invoice that is not finished, as a scan of the ledger finds it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Unfinished<'a> {
+    pub invoice: &'a InvoiceId,
+    pub case: Collection,
+    /// None: the invoice was never submitted.
+    pub currency: Option<Currency>,
+    /// The amount due, in minor units.
+    pub due: u64,
+    /// None: the invoice was never submitted.
+    pub due_at: Option<WallTime>,
+}
+
+/// Selects the invoices of [`crate::Ledger::list_collection`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CollectionFilter {
+    /// With None, for any reason.
+    NeedsPerson(Option<PersonReason>),
+    /// [`crate::RetryWithNewMethod`] can restart them.
+    AwaitsNewMethod,
+}

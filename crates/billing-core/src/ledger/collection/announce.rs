@@ -1,0 +1,65 @@
+//! Writes to the audit log that an invoice needs a person, once for each reason. Applications read
+//! these records as events.
+//!
+//! A reason that a command causes is announced with that command. Time and the absence of workers
+//! cause the others, so the leader looks for those and proposes `AnnounceNeeds`.
+
+use crate::collection::{Collection, PersonReason};
+use crate::ids::{FencingToken, InvoiceId};
+use crate::ledger::Ledger;
+use crate::ledger::record::audit::AuditEvent;
+use crate::ledger::record::state::Invoice;
+use crate::reply::Reply;
+
+impl Ledger {
+    /// Announces the needs of the invoices that have changed since the last call.
+    pub(in crate::ledger) fn announce_changed(&mut self) {
+        let mut changed = std::mem::take(&mut self.context.changed_debts);
+        changed.dedup();
+        self.announce(&changed, |reason| !reason.is_cluster_wide());
+    }
+
+    /// Announces the needs of these invoices, as far as they stand and are not announced yet.
+    pub(in crate::ledger) fn announce_needs(&mut self, ids: &[InvoiceId]) -> Reply {
+        self.announce(ids, |_| true);
+        Reply::Done
+    }
+
+    fn announce(&mut self, ids: &[InvoiceId], is_wanted: impl Fn(PersonReason) -> bool) {
+        if ids.is_empty() {
+            return;
+        }
+        let workers = self.workers();
+        let wall = self.wall_earliest();
+        let case_of = |id| {
+            let invoice = self.invoice(id)?;
+            let case = self.collection(invoice, &workers, wall);
+            // A reason that must wait still ends the one before it.
+            let reason = (case.and_then(Collection::reason)).filter(|reason| is_wanted(*reason));
+            (invoice.has_news(case) && reason != invoice.extension.announced)
+                .then_some((id, reason))
+        };
+        let news: Vec<_> = ids.iter().filter_map(case_of).collect();
+        let sender = std::mem::replace(&mut self.context.actor, self.context.ledger_actor.clone());
+        for (id, reason) in news {
+            self.with_existing_invoice(id, |ledger, invoice| {
+                let before = std::mem::replace(&mut invoice.change().extension.announced, reason);
+                if let Some(reason) = reason.filter(|reason| before != Some(*reason)) {
+                    let what = AuditEvent::PersonNeeded { reason };
+                    ledger.append_audit(what, Some(id), FencingToken::NONE, None);
+                }
+            });
+        }
+        self.context.actor = sender;
+        self.context.changed_debts.clear();
+    }
+}
+
+impl Invoice {
+    /// Whether `case` begins or ends a need. A running payment ends none, because workers try an
+    /// invoice with a lasting problem again and again.
+    pub(super) fn has_news(&self, case: Option<Collection>) -> bool {
+        case != Some(Collection::Running)
+            && case.and_then(Collection::reason) != self.extension.announced
+    }
+}

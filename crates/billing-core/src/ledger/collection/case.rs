@@ -1,0 +1,164 @@
+//! Decides how an invoice gets paid from here on, or why it needs a person. Every list, count, metric
+//! and event about that comes from [`Ledger::collection`]. Changes nothing, and no rule about money
+//! depends on it.
+
+use super::workers::Workers;
+use crate::collection::{Collection, PersonReason, UnpaidCause};
+use crate::debt::StopReason;
+use crate::ids::WallTime;
+use crate::ledger::Ledger;
+use crate::ledger::attempt::attempts::MANUAL;
+use crate::ledger::record::state::{Invoice, Phase};
+use crate::limits::{
+    APPLICATION_AWAITED_MS, OTHER_PAYMENT_AWAITED_MS, REQUEST_DECLINES_MAX, STALLED_AFTER_MS,
+};
+use crate::order::{Order, OrderStage};
+use crate::reply::InvoiceStatus;
+
+impl Ledger {
+    /// Returns the invoice's case at the time `wall`, or None if it is finished or only leased.
+    pub(super) fn collection(
+        &self,
+        invoice: &Invoice,
+        workers: &Workers<'_>,
+        wall: WallTime,
+    ) -> Option<Collection> {
+        // A record that can be archived needs no person: see `fits_archive`.
+        if invoice.indexed.settled.is_some() || invoice.is_lease_only() {
+            return None;
+        }
+        if let Some(reason) = invoice.open_matter() {
+            return Some(Collection::NeedsPerson(reason));
+        }
+        match invoice.phase {
+            Phase::Paid | Phase::Cancelled => None,
+            Phase::Review(_) => Some(Collection::NeedsPerson(PersonReason::Question)),
+            Phase::Failed => Some(failed_case(invoice, wall)),
+            Phase::Ready => Some(self.open_case(invoice, workers, wall)),
+        }
+    }
+
+    /// Returns the case of an invoice that workers or its application may still charge.
+    fn open_case(&self, invoice: &Invoice, workers: &Workers<'_>, wall: WallTime) -> Collection {
+        let Some(submission) = &invoice.submission else {
+            return Collection::NeedsPerson(PersonReason::Question);
+        };
+        let attempt = invoice.unresolved_attempt();
+        // The ledger itself asks a person when a manual attempt stays unanswered.
+        let is_manual = attempt
+            .and_then(|attempt| attempt.terms.as_ref())
+            .is_some_and(|terms| terms.provider.as_str() == MANUAL);
+        if invoice.status() == InvoiceStatus::Waiting || is_manual {
+            return Collection::Running;
+        }
+        if attempt.is_none() && submission.due_at > wall {
+            let due_at = submission.due_at;
+            return Collection::NotDue { due_at };
+        }
+        if attempt.is_none() && invoice.waits_for_order() {
+            return application_case(invoice, wall);
+        }
+        if let Some(reason) = invoice.obstacle(wall) {
+            return Collection::NeedsPerson(reason);
+        }
+        let wait_ms = self.scalars.now.ms_until(invoice.chargeable_from());
+        if wait_ms == 0
+            && let Some(reason) = workers.lack_for(invoice)
+        {
+            return Collection::NeedsPerson(reason);
+        }
+        if invoice.lease.is_some() || attempt.is_some() || invoice.awaits_other_payment() {
+            return Collection::Running;
+        }
+        let at = self.wall_earliest().plus(wait_ms);
+        Collection::Scheduled { at }
+    }
+}
+
+fn failed_case(invoice: &Invoice, wall: WallTime) -> Collection {
+    let may_call = |order: &Order| order.caller_retries && order.stage != OrderStage::Closed;
+    if invoice.extension.order.as_deref().is_some_and(may_call)
+        && invoice.retries < REQUEST_DECLINES_MAX
+    {
+        return application_case(invoice, wall);
+    }
+    let is_returned = invoice.has_journal() && invoice.account().is_stopped_by_loss;
+    let reason = if is_returned {
+        Some(PersonReason::MoneyReturned)
+    } else {
+        invoice.lasting_obstacle()
+    };
+    Collection::NeedsPerson(reason.unwrap_or(PersonReason::Failed))
+}
+
+/// An application has a week from the due date, and from each of its calls about the invoice.
+fn application_case(invoice: &Invoice, wall: WallTime) -> Collection {
+    let due_at = invoice.submission.as_ref().map(|debt| debt.due_at);
+    let since = due_at.max(invoice.extension.called_at).unwrap_or_default();
+    if since.ms_until(wall) >= APPLICATION_AWAITED_MS {
+        Collection::NeedsPerson(PersonReason::ApplicationSilent)
+    } else {
+        Collection::AwaitsApplication
+    }
+}
+
+impl Invoice {
+    /// Returns why a person must look at the invoice in any status, even if it is PAID. A review
+    /// comes first, unless it only waits for the dispute.
+    pub(crate) fn open_matter(&self) -> Option<PersonReason> {
+        if !self.has_journal() {
+            return None;
+        }
+        let account = self.account();
+        let is_asked = matches!(self.phase, Phase::Review(_)) && !account.awaits_dispute();
+        if is_asked || account.balance.gap > 0 {
+            Some(PersonReason::Question)
+        } else if !account.book.open_disputes.is_empty() {
+            Some(PersonReason::OpenDispute)
+        } else {
+            None
+        }
+    }
+
+    /// Returns why further attempts are unlikely to succeed before a person has acted.
+    fn obstacle(&self, wall: WallTime) -> Option<PersonReason> {
+        let patience_ms = |cause| match cause {
+            UnpaidCause::Temporary => Some(STALLED_AFTER_MS),
+            UnpaidCause::OtherPaymentRunning => Some(OTHER_PAYMENT_AWAITED_MS),
+            _ => None,
+        };
+        let is_held_up = self.extension.unpaid.is_some_and(|unpaid| {
+            patience_ms(unpaid.cause).is_some_and(|max| unpaid.since.ms_until(wall) >= max)
+        });
+        let is_kept = (self.lease.as_ref())
+            .is_some_and(|lease| lease.granted_wall.ms_until(wall) >= STALLED_AFTER_MS);
+        if is_held_up || is_kept {
+            return Some(PersonReason::Stalled);
+        }
+        self.lasting_obstacle()
+    }
+
+    fn lasting_obstacle(&self) -> Option<PersonReason> {
+        match self.extension.unpaid?.cause {
+            UnpaidCause::NoMethod => Some(PersonReason::NoMethod),
+            UnpaidCause::UnknownCustomer => Some(PersonReason::UnknownCustomer),
+            UnpaidCause::MethodBlocked => Some(PersonReason::MethodBlocked),
+            UnpaidCause::AccountRefused => Some(PersonReason::AccountRefused),
+            UnpaidCause::Held => Some(PersonReason::Held),
+            // These use up the schedule, and the invoice then becomes FAILED.
+            UnpaidCause::Declined
+            | UnpaidCause::LackOfFunds
+            | UnpaidCause::AuthenticationNeeded
+            | UnpaidCause::MethodCondemned
+            | UnpaidCause::AmountRefused
+            | UnpaidCause::RequestRefused => None,
+            UnpaidCause::OtherPaymentRunning | UnpaidCause::Temporary => None,
+        }
+    }
+
+    fn awaits_other_payment(&self) -> bool {
+        let cause = self.extension.unpaid.map(|unpaid| unpaid.cause);
+        cause == Some(UnpaidCause::OtherPaymentRunning)
+            || self.extension.stop_reason == Some(StopReason::PaymentRunning)
+    }
+}

@@ -1,0 +1,178 @@
+//! Stores why a worker has left an invoice unpaid, and when an operator or an application last asked
+//! for a charge. Opens and ends no attempt.
+
+use crate::collection::{Unpaid, UnpaidCause};
+use crate::command::{AttemptOutcome, Command, ReportUnpaid, Retry, SettleCharge, UnpaidStep};
+use crate::debt::{Owner, StopReason};
+use crate::ids::{InvoiceId, MethodId};
+use crate::ledger::Ledger;
+use crate::ledger::legacy::causes::cause_of_code;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Attempt, Invoice, Phase};
+use crate::rejection::Rejection;
+use crate::reply::Reply;
+
+impl Ledger {
+    /// Runs a command, and notes what it says about the collection of its invoice. A command that
+    /// leaves no audit record is a repeat, and says nothing new.
+    pub(in crate::ledger) fn run_and_note(
+        &mut self,
+        command: &Command,
+    ) -> Result<Reply, Rejection> {
+        let audited_before = self.audit.last_index();
+        let was_cancelled = matches!(command, Command::RequeueInvoice(requeue)
+            if self.invoice(&requeue.invoice).is_some_and(|known| known.phase == Phase::Cancelled));
+        let reply = self.run_rule(command)?;
+        match command {
+            Command::ClaimInvoices(claim) => self.note_worker(claim.session, None),
+            Command::ClaimWork(work) => self.note_worker(work.claim.session, Some(work)),
+            _ if self.audit.last_index() == audited_before => {}
+            Command::ReportUnpaid(report) => self.note_report(report),
+            Command::SettleCharge(settle) => self.note_outcome(settle),
+            Command::PostponeInvoice(postpone) => {
+                self.note_cause(&postpone.invoice, UnpaidCause::Held, None);
+            }
+            Command::HoldInvoice(hold) => {
+                let cause = match hold.stop_reason {
+                    StopReason::PaymentRunning => UnpaidCause::OtherPaymentRunning,
+                    StopReason::RowClosed | StopReason::RowRepeated => UnpaidCause::Held,
+                };
+                self.note_cause(&hold.postpone.invoice, cause, None);
+            }
+            Command::RetryInvoice(retry) | Command::RetryWithDefaultMethod(retry)
+                if !retry.only_waiting =>
+            {
+                self.note_retry(&retry.invoice);
+            }
+            // A worker requeues a CANCELLED invoice whose row is open again.
+            Command::RequeueInvoice(requeue) if !was_cancelled => self.note_retry(&requeue.invoice),
+            Command::StateDebt(debt) if debt.owner == Owner::Api => {
+                self.note_call(&debt.submit.invoice);
+            }
+            Command::RequestCharge(request) => self.note_call(&request.submit.invoice),
+            Command::RequestAmount(exact) => self.note_call(&exact.request.submit.invoice),
+            _ => {}
+        }
+        Ok(reply)
+    }
+
+    /// Settles the attempt or postpones the invoice. `run_and_note` then stores the cause.
+    pub(in crate::ledger) fn report_unpaid(
+        &mut self,
+        report: &ReportUnpaid,
+    ) -> Result<Reply, Rejection> {
+        self.run_rule(&report.step.command())
+    }
+
+    fn note_report(&mut self, report: &ReportUnpaid) {
+        let method = report.replaceable_method.as_ref();
+        self.note_cause(report.step.invoice(), report.cause, method);
+        if let UnpaidStep::Settle(settle) = &report.step {
+            self.note_attempt(settle, Some(report.cause));
+        }
+    }
+
+    /// Notes an outcome that has come without a cause.
+    fn note_outcome(&mut self, settle: &SettleCharge) {
+        let id = &settle.invoice;
+        match &settle.outcome {
+            AttemptOutcome::Declined { code, .. } => {
+                self.note_cause(id, cause_of_code(code, true), None);
+            }
+            AttemptOutcome::NotCharged(ended) => {
+                let counted = !matches!(ended.retry, Retry::Uncounted(_));
+                self.note_cause(id, cause_of_code(&ended.code, counted), None);
+            }
+            AttemptOutcome::LookedUp(None)
+            | AttemptOutcome::Unknown { .. }
+            | AttemptOutcome::Undecided { .. } => {
+                self.note_cause(id, UnpaidCause::Temporary, None);
+            }
+            AttemptOutcome::Pending { .. } => self.on_open_debt(id, |_, invoice| {
+                invoice.change().extension.unpaid = None;
+            }),
+            AttemptOutcome::Charged(_)
+            | AttemptOutcome::LookedUp(Some(_))
+            | AttemptOutcome::Cancelled { .. } => {}
+        }
+        self.note_attempt(settle, None);
+    }
+
+    fn note_cause(&mut self, id: &InvoiceId, cause: UnpaidCause, method: Option<&MethodId>) {
+        let wall = self.wall_earliest();
+        self.on_open_debt(id, |_, invoice| {
+            let changed = invoice.change();
+            let is_same = (changed.extension.unpaid).is_some_and(|unpaid| unpaid.cause == cause);
+            if !is_same {
+                changed.extension.unpaid = Some(Unpaid { cause, since: wall });
+            }
+            changed.note_tried_method(cause, method, wall);
+        });
+    }
+
+    /// Stores the cause of a settled attempt's decline. If the attempt was for another amount than
+    /// is due by now, a refusal of that amount is obsolete at once.
+    fn note_attempt(&mut self, settle: &SettleCharge, cause: Option<UnpaidCause>) {
+        self.on_open_debt(&settle.invoice, |ledger, invoice| {
+            let attempts = &mut invoice.change().attempts;
+            let Some(attempt) = (attempts.iter_mut())
+                .find(|attempt| attempt.number == settle.key.number && attempt.decline.is_some())
+            else {
+                return;
+            };
+            attempt.extension.cause = cause.or(attempt.extension.cause);
+            let attempt = attempt.clone();
+            let due = invoice.balance().due;
+            let asked = invoice
+                .amount_of_attempt(&attempt)
+                .map_or(due, |sum| sum.get());
+            if asked != due && !attempt.is_unresolved() {
+                ledger.forget_amount_refusals(invoice, due < asked);
+            }
+        });
+    }
+
+    fn note_retry(&mut self, id: &InvoiceId) {
+        let wall = self.wall_earliest();
+        self.on_open_debt(id, |_, invoice| {
+            let extension = &mut invoice.change().extension;
+            extension.retried_at = Some(wall);
+            extension.unpaid = None;
+        });
+    }
+
+    fn note_call(&mut self, id: &InvoiceId) {
+        let wall = self.wall_earliest();
+        self.on_open_debt(id, |_, invoice| {
+            let extension = &mut invoice.change().extension;
+            extension.called_at = Some(wall);
+            extension.unpaid = None;
+        });
+    }
+
+    /// Runs `note` if the id has a debt that is neither PAID nor CANCELLED.
+    fn on_open_debt(&mut self, id: &InvoiceId, note: impl FnOnce(&mut Self, &mut InvoiceHandle)) {
+        let invoice = self.invoice(id);
+        if invoice.is_some_and(|invoice| invoice.submission.is_some() && !invoice.is_settled()) {
+            self.with_existing_invoice(id, note);
+        }
+    }
+}
+
+impl Invoice {
+    /// Forgets why the invoice was unpaid, and who has asked for its charge.
+    pub(crate) fn forget_collection(&mut self) {
+        self.extension.unpaid = None;
+        self.extension.tried_methods = None;
+        self.extension.retried_at = None;
+        self.extension.called_at = None;
+    }
+}
+
+impl Attempt {
+    /// Returns the type of the attempt's decline, or None if it has none.
+    pub(crate) fn cause(&self) -> Option<UnpaidCause> {
+        let decline = self.decline.as_ref()?;
+        Some((self.extension.cause).unwrap_or_else(|| cause_of_code(&decline.code, true)))
+    }
+}

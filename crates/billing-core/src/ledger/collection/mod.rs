@@ -1,0 +1,15 @@
+//! Makes sure that each debt is collected, or that a person is told. See
+//! docs/internals/collection.md.
+//!
+//! - `case.rs` has the one function that says how an invoice gets paid, or why it needs a person.
+//!   `reads.rs` gives readers its results.
+//! - `causes.rs` stores why a worker has left an invoice unpaid, and `workers.rs` which workers run.
+//! - `announce.rs` writes to the audit log that an invoice needs a person.
+//! - `new_method.rs` restarts a declined invoice when its customer has another payment method.
+
+mod announce;
+mod case;
+mod causes;
+mod new_method;
+mod reads;
+mod workers;

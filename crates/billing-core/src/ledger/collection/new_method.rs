@@ -1,0 +1,109 @@
+//! Restarts a declined invoice when its customer has a payment method that it has not tried.
+
+use crate::collection::{TriedMethods, UnpaidCause};
+use crate::command::RetryWithNewMethod;
+use crate::ids::{Evidence, FencingToken, MethodId, WallTime};
+use crate::ledger::Ledger;
+use crate::ledger::record::audit::AuditEvent;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Invoice, Phase, Proof};
+use crate::limits::{NEW_METHOD_AWAITED_MS, TRIED_METHODS_MAX};
+use crate::order::{Order, OrderStage};
+use crate::rejection::Rejection;
+use crate::reply::Reply;
+
+impl Ledger {
+    /// Makes the invoice due with its whole schedule, if it awaits a new method and has not tried
+    /// this one. Replies with its status in any case.
+    ///
+    /// For example, an expired card has left 80 FAILED, and the customer saves another card a week
+    /// later.
+    pub(in crate::ledger) fn retry_with_new_method(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        retry: &RetryWithNewMethod,
+    ) -> Result<Reply, Rejection> {
+        let tried = invoice.awaits_new_method(self.wall_latest());
+        if tried.is_none_or(|tried| tried.methods.contains(&retry.method)) {
+            return invoice.status_reply();
+        }
+        let reason = Evidence::new("the customer has another payment method").ok();
+        let what = if invoice.phase == Phase::Failed {
+            AuditEvent::Requeued { reason }
+        } else {
+            AuditEvent::RetriedNow { reason }
+        };
+        let changed = invoice.change();
+        changed.set_phase(Phase::Ready);
+        changed.retries = 0;
+        changed.next_try = self.scalars.now;
+        changed.extension.early_attempts = None;
+        changed.extension.unpaid = None;
+        if let Some(tried) = &mut changed.extension.tried_methods {
+            tried.methods.push(retry.method.clone());
+        }
+        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        invoice.status_reply()
+    }
+}
+
+impl Invoice {
+    /// Returns the methods tried so far, if a new one may restart the invoice at the time `wall`.
+    ///
+    /// None may after money has gone back, after an operator's finding about the last attempt, or in
+    /// place of a method that a call has named.
+    pub(super) fn awaits_new_method(&self, wall: WallTime) -> Option<&TriedMethods> {
+        let tried = self.extension.tried_methods.as_deref()?;
+        let is_declined = (self.extension.unpaid).is_some_and(|last| last.cause.concerns_method());
+        let is_idle = matches!(self.phase, Phase::Ready | Phase::Failed)
+            && self.lease.is_none()
+            && self.unresolved_attempt().is_none();
+        let follows_default = |order: &Order| {
+            order.is_default && !order.caller_retries && order.stage == OrderStage::Answered
+        };
+        let last_proof = self.attempts.last().and_then(|last| last.proof.as_ref());
+        let awaits = is_declined
+            && is_idle
+            && tried.declined_at.ms_until(wall) < NEW_METHOD_AWAITED_MS
+            && tried.methods.len() < TRIED_METHODS_MAX
+            && self.extension.order.as_deref().is_none_or(follows_default)
+            && !matches!(last_proof, Some(Proof::Person { .. }))
+            && !self.needs_operator_to_restart();
+        awaits.then_some(tried)
+    }
+
+    /// Whether a dispute, a strike or its row has left every restart of the invoice to an operator.
+    pub(crate) fn needs_operator_to_restart(&self) -> bool {
+        let account = self.account();
+        let row = self.extension.row.as_ref();
+        account.has_lost_money()
+            || account.is_stopped_by_loss
+            || !account.book.open_disputes.is_empty()
+            || row.is_some_and(|row| row.closed_by.is_some() || row.closing.is_some())
+    }
+
+    /// Notes a method that has not paid. A decline without one ends the wait for a new method,
+    /// because its sender does not try any.
+    pub(super) fn note_tried_method(
+        &mut self,
+        cause: UnpaidCause,
+        method: Option<&MethodId>,
+        wall: WallTime,
+    ) {
+        if !cause.concerns_method() {
+            return;
+        }
+        let earlier = self.extension.tried_methods.take();
+        let Some(method) = method else {
+            return;
+        };
+        let mut methods = earlier.map_or_else(Vec::new, |tried| tried.methods);
+        if !methods.contains(method) && methods.len() < TRIED_METHODS_MAX {
+            methods.push(method.clone());
+        }
+        self.extension.tried_methods = Some(Box::new(TriedMethods {
+            methods,
+            declined_at: wall,
+        }));
+    }
+}

@@ -1,0 +1,84 @@
+//! Gives readers the cases of `case.rs`. Changes nothing.
+//!
+//! All reads use the ledger's own wall time, so they agree. That time stands still in an idle
+//! cluster, until the leader finds with [`Ledger::unannounced`] that it makes a difference.
+
+use crate::collection::{Collection, CollectionFilter, CollectionView, Unfinished};
+use crate::ids::{InvoiceId, WallTime};
+use crate::ledger::Ledger;
+use crate::ledger::legacy::Addition;
+use crate::ledger::record::state::Invoice;
+use crate::reply::{InvoiceView, ScanPage};
+
+impl Ledger {
+    /// Returns what clients see of the invoice's collection, or None until the upgrade that begins
+    /// to record its causes.
+    pub(crate) fn collection_view(&self, invoice: &Invoice) -> Option<CollectionView> {
+        self.has(Addition::Collection).then(|| CollectionView {
+            case: self.collection(invoice, &self.workers(), self.wall_earliest()),
+            unpaid: invoice.extension.unpaid,
+            retried_at: invoice.extension.retried_at,
+            tried_methods: invoice.awaits_new_method(self.wall_latest()).cloned(),
+        })
+    }
+
+    /// Returns one item for each record in memory, in no order: the invoice, or None if it is
+    /// finished. So a caller can pause after a fixed amount of work. Call it on a copy of the ledger.
+    pub fn unfinished(&self) -> impl Iterator<Item = Option<Unfinished<'_>>> {
+        let workers = self.workers();
+        self.invoices.values().map(move |invoice| {
+            Some(Unfinished {
+                case: self.collection(invoice, &workers, self.wall_earliest())?,
+                invoice: &invoice.id,
+                currency: invoice.currency(),
+                due: invoice.balance().due,
+                due_at: invoice.submission.as_ref().map(|debt| debt.due_at),
+            })
+        })
+    }
+
+    /// Like [`Ledger::unfinished`], with the invoices that [`crate::Command::AnnounceNeeds`] would
+    /// change at the time `wall`, each with its case then.
+    pub fn unannounced(
+        &self,
+        wall: WallTime,
+    ) -> impl Iterator<Item = Option<(&InvoiceId, Option<Collection>)>> {
+        let workers = self.workers();
+        let wall = wall.max(self.wall_earliest());
+        self.invoices.values().map(move |invoice| {
+            let case = self.collection(invoice, &workers, wall);
+            invoice.has_news(case).then_some((&invoice.id, case))
+        })
+    }
+
+    /// Whether the invoice's due date is still ahead by the ledger's own time.
+    #[must_use]
+    pub fn is_due_later(&self, id: &InvoiceId) -> bool {
+        let debt = self.invoice(id).and_then(|known| known.submission.as_ref());
+        debt.is_some_and(|debt| debt.due_at > self.wall_earliest())
+    }
+
+    /// Returns a page of the invoices that match the filter. The page is ordered by id, and begins
+    /// above `after`. No archived invoice matches.
+    #[must_use]
+    pub fn list_collection(
+        &self,
+        filter: CollectionFilter,
+        after: Option<&InvoiceId>,
+        limit: usize,
+    ) -> ScanPage<InvoiceView> {
+        let workers = self.workers();
+        let matches = |invoice: &Invoice| match filter {
+            CollectionFilter::NeedsPerson(wanted) => self
+                .collection(invoice, &workers, self.wall_earliest())
+                .and_then(Collection::reason)
+                .is_some_and(|reason| wanted.is_none_or(|wanted| wanted == reason)),
+            CollectionFilter::AwaitsNewMethod => {
+                invoice.awaits_new_method(self.wall_latest()).is_some()
+            }
+        };
+        self.scan(self.ids_after(after), limit, |invoice| {
+            matches(invoice).then(|| self.view(invoice))
+        })
+    }
+}

@@ -1,0 +1,99 @@
+//! Knows which kinds of workers run. A worker counts from its first claim until its session ends.
+//! Claims do not depend on this record.
+
+use crate::collection::{PersonReason, WorkerGroup};
+use crate::command::ClaimWork;
+use crate::ids::{ProviderId, SessionId};
+use crate::ledger::Ledger;
+use crate::ledger::lease::claims::ServedLanes;
+use crate::ledger::record::state::{Invoice, Lane};
+use crate::limits::{WORKER_GROUPS_MAX, WORKER_SESSIONS_MAX};
+
+/// The workers that run now.
+pub(super) struct Workers<'a> {
+    /// For each group: the invoices that it can charge, and whether its provider is paused.
+    groups: Vec<(ServedLanes, bool)>,
+    ledger: &'a Ledger,
+}
+
+impl Workers<'_> {
+    /// Returns why no running worker can charge this due invoice, or None if one can. Any lease
+    /// holder counts as a worker, unless the invoice belongs to another account.
+    pub fn lack_for(&self, invoice: &Invoice) -> Option<PersonReason> {
+        let lane = lane_needed(invoice);
+        let mut able = (self.groups.iter()).filter(|(served, _)| served.contains(&lane));
+        let is_any_able = able.clone().next().is_some();
+        let is_paused = !self.ledger.charges_allowed()
+            || self.ledger.charges_paused.is_some()
+            || (is_any_able && able.all(|(_, is_paused)| *is_paused));
+        if is_paused {
+            Some(PersonReason::ChargesPaused)
+        } else if is_any_able {
+            None
+        } else if self.groups.iter().any(|(served, _)| served.reads(&lane)) {
+            Some(PersonReason::OtherAccount)
+        } else {
+            invoice.lease.is_none().then_some(PersonReason::NoWorker)
+        }
+    }
+}
+
+/// Returns the invoice's lane for claims, narrowed to the account of a provider object that can
+/// still be paid. Any worker may claim such an invoice, and only that account can charge it.
+fn lane_needed(invoice: &Invoice) -> Lane {
+    let mut lane = invoice.lane();
+    if lane.account == 0
+        && let Some(object) = invoice.payable_object()
+    {
+        lane.account = Lane::of_account(&object.provider, &object.account, object.live);
+    }
+    lane
+}
+
+impl Ledger {
+    pub(super) fn workers(&self) -> Workers<'_> {
+        let is_paused = |provider: &ProviderId| self.paused.contains_key(provider);
+        let groups = (self.extension.workers.iter().flatten())
+            .filter(|group| group.sessions.iter().any(|id| self.sessions.contains(id)))
+            .map(|group| {
+                let account = group.account.as_ref();
+                (
+                    self.lanes_served_by(account, group.source.as_ref()),
+                    account.is_some_and(|account| is_paused(&account.provider)),
+                )
+            });
+        Workers {
+            groups: groups.collect(),
+            ledger: self,
+        }
+    }
+
+    /// Notes that a worker has claimed under this open session, and forgets the ended sessions. A
+    /// worker that finds no room is noted at a later claim.
+    pub(super) fn note_worker(&mut self, session: SessionId, work: Option<&ClaimWork>) {
+        let account = work.map(|work| &work.account);
+        let source = work.and_then(|work| work.source.as_ref());
+        let groups = self.extension.workers.get_or_insert_default();
+        groups.retain_mut(|group| {
+            group.sessions.retain(|id| self.sessions.contains(id));
+            !group.sessions.is_empty()
+        });
+        let has_room = groups.len() < WORKER_GROUPS_MAX;
+        let own = (groups.iter_mut())
+            .find(|group| group.account.as_ref() == account && group.source.as_ref() == source);
+        match own {
+            Some(group) => {
+                if group.sessions.len() < WORKER_SESSIONS_MAX && !group.sessions.contains(&session)
+                {
+                    group.sessions.push(session);
+                }
+            }
+            None if has_room => groups.push(WorkerGroup {
+                account: account.cloned(),
+                source: source.cloned(),
+                sessions: vec![session],
+            }),
+            None => {}
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! Counts the invoices that are not finished, by case and reason, for `CollectionService` and the
+//! metrics.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use billing_core::limits::PAGE_MAX;
+use billing_core::{Currency, InvoiceId, Ledger, PersonReason, Unfinished, WallTime};
+use billing_proto::convert::{WireEnum, timestamp};
+use billing_proto::v1;
+
+/// The invoices that a group names.
+const OLDEST_MAX: usize = 5;
+
+#[derive(Default)]
+struct Group<'a> {
+    count: u64,
+    due: BTreeMap<Currency, u64>,
+    oldest: BTreeSet<(Option<WallTime>, &'a InvoiceId)>,
+}
+
+/// Reads every invoice in memory, so `ledger` must be a copy. Lets other tasks run after each page.
+pub(crate) async fn groups(ledger: &Ledger) -> Vec<v1::CollectionGroup> {
+    let mut groups: BTreeMap<_, Group<'_>> = BTreeMap::new();
+    for (nth, found) in ledger.unfinished().enumerate() {
+        if let Some(found) = found {
+            let key = (v1::CollectionCase::from(found.case), found.case.reason());
+            groups.entry(key).or_default().add(found);
+        }
+        if (nth + 1).is_multiple_of(PAGE_MAX) {
+            tokio::task::yield_now().await;
+        }
+    }
+    groups
+        .into_iter()
+        .map(|((case, reason), group)| group.into_wire(case, reason))
+        .collect()
+}
+
+impl<'a> Group<'a> {
+    fn add(&mut self, found: Unfinished<'a>) {
+        self.count += 1;
+        if let Some(currency) = found.currency.filter(|_| found.due > 0) {
+            let sum = self.due.entry(currency).or_default();
+            *sum = sum.saturating_add(found.due);
+        }
+        self.oldest.insert((found.due_at, found.invoice));
+        if self.oldest.len() > OLDEST_MAX {
+            self.oldest.pop_last();
+        }
+    }
+
+    fn into_wire(
+        self,
+        case: v1::CollectionCase,
+        reason: Option<PersonReason>,
+    ) -> v1::CollectionGroup {
+        let amount_due = |(currency, sum): (Currency, u64)| {
+            let mut due = v1::AmountDue::default();
+            due.currency = currency.to_string();
+            due.amount_minor = sum.try_into().unwrap_or(i64::MAX);
+            due
+        };
+        let mut group = v1::CollectionGroup::default();
+        group.set_case(case);
+        group.reason = reason.map_or(0, WireEnum::number);
+        group.count = self.count;
+        group.due = self.due.into_iter().map(amount_due).collect();
+        group.oldest_due_at = self.oldest.iter().find_map(|(at, _)| *at).map(timestamp);
+        group.oldest_invoice_ids = self.oldest.iter().map(|(_, id)| id.to_string()).collect();
+        group
+    }
+}

@@ -1,0 +1,77 @@
+//! CollectionService. `commands.rs` translates the calls that are one command of the ledger.
+
+use billing_core::release::JOURNAL;
+use billing_core::{CollectionFilter, Ledger};
+use billing_proto::v1;
+use billing_proto::v1::collection_service_server::CollectionService;
+use tokio::sync::Mutex;
+use tonic::{Request, Response, Status};
+
+use super::backend::{Backend, Read};
+use super::balance::page_of_balances;
+use super::commands::command_calls;
+use super::failures::out_of_bounds;
+use super::page::PageRequest;
+use super::time_left::{count_from_now, leases_of};
+use crate::collection_report;
+
+/// The mutex lets one report at a time keep a copy of the ledger.
+pub struct Collections(pub Backend, pub Mutex<()>);
+
+#[tonic::async_trait]
+impl CollectionService for Collections {
+    command_calls! {
+        report_unpaid(ReportUnpaidRequest);
+        retry_with_new_method(RetryWithNewMethodRequest);
+    }
+
+    async fn get_collection_report(
+        &self,
+        request: Request<v1::GetCollectionReportRequest>,
+    ) -> Result<Response<v1::GetCollectionReportResponse>, Status> {
+        let _alone = self.1.lock().await;
+        let copy = self.read(request.get_ref().stale_ok, Ledger::clone).await?;
+        let mut response = v1::GetCollectionReportResponse::default();
+        response.groups = collection_report::groups(&copy.value).await;
+        response.applied_index = copy.applied_index;
+        Ok(Response::new(response))
+    }
+
+    async fn list_collection(
+        &self,
+        request: Request<v1::ListCollectionRequest>,
+    ) -> Result<Response<v1::ListBalancesResponse>, Status> {
+        let request = request.into_inner();
+        let filter = CollectionFilter::try_from(&request).map_err(out_of_bounds)?;
+        let wanted = PageRequest::read(request.page_size, &request.page_token, request.stale_ok)?;
+        let list = |ledger: &Ledger| {
+            let mut page = ledger.list_collection(filter, wanted.after.as_ref(), wanted.rows);
+            count_from_now(&self.0.node, ledger, leases_of(&mut page.rows));
+            page
+        };
+        let read = self.read(wanted.stale_ok, list).await?;
+        Ok(Response::new(page_of_balances(read)))
+    }
+}
+
+impl Collections {
+    /// Reads the ledger. Refuses until the upgrade is finished, because the ledger does not know its
+    /// workers before.
+    async fn read<T>(
+        &self,
+        stale_ok: bool,
+        read: impl FnOnce(&Ledger) -> T + Send,
+    ) -> Result<Read<T>, Status> {
+        let look = |ledger: &Ledger| (ledger.release_in_use() >= JOURNAL).then(|| read(ledger));
+        let Read {
+            value,
+            applied_index,
+        } = self.0.read(stale_ok, look).await?;
+        let too_early =
+            || Status::unimplemented("this read works once the upgrade of the cluster is finished");
+        Ok(Read {
+            value: value.ok_or_else(too_early)?,
+            applied_index,
+        })
+    }
+}
