@@ -18,6 +18,8 @@
 // With these paths, the other tests can include this file too.
 #[path = "check/actions.rs"]
 mod actions;
+#[path = "check/collection.rs"]
+mod collection;
 #[path = "check/commands.rs"]
 mod commands;
 #[path = "check/words.rs"]
@@ -163,6 +165,8 @@ impl Play {
                 self.since_ms = self.now_ms;
             }
             [_, "starts", ..] => self.start(command),
+            ["case", "of", id, ..] => assert_eq!(self.case(id), split(command).1, "{command}"),
+            ["needs", "of", id, ..] => assert_eq!(self.needs(id), split(command).1, "{command}"),
             [
                 "look" | "time" | "ticks" | "events" | "balance" | "entries" | "objects" | "mode"
                 | "step" | "payer" | "undoable" | "movements",

@@ -13,6 +13,7 @@ mod balances;
 mod batches;
 mod begins;
 mod claims;
+mod collection;
 mod corrections;
 mod debts;
 mod disputes;

@@ -40,6 +40,8 @@ impl Play {
             "undoes" | "amends" | "explains" | "accepts" => actions::act(self.action(rest), rest),
             "hears" => actions::report(rest),
             "tick" => Command::Tick,
+            "announces" => Command::AnnounceNeeds(vec![invoice(second)]),
+            "tries" => collection::new_method(rest),
             "bootstraps" => {
                 let bootstrap = Bootstrap {
                     ledger_id: LedgerId::new(second).unwrap(),
@@ -302,6 +304,7 @@ impl Play {
             }
             _ => panic!("unknown command: {line}"),
         };
+        let command = collection::with_cause(command, rest);
         let command = match *who {
             "clerk" => actions::as_act(command, rest),
             _ => command,
