@@ -179,6 +179,8 @@ pub struct Unpaid {
     pub cause: UnpaidCause,
     /// The first of the reports in a row with this cause.
     pub since: WallTime,
+    /// The first of the reports in a row that have neither used up a retry nor called for a person.
+    pub(crate) held_up_since: Option<WallTime>,
 }
 
 /// The payment methods that have not paid an invoice whose workers try a new method by themselves.

@@ -180,7 +180,8 @@ const _: () = assert!(
 pub const APPLICATION_AWAITED_MS: u64 = 7 * DAY_MS;
 /// An invoice needs a person once a passing problem or one lease has held it up for this long.
 pub const STALLED_AFTER_MS: u64 = DAY_MS;
-/// Likewise for another program's running payment. A bank debit takes up to two weeks.
+/// Likewise for a running payment, also another program's, and for any series of reports that use
+/// up no retry. A bank debit takes up to two weeks.
 pub const OTHER_PAYMENT_AWAITED_MS: u64 = 21 * DAY_MS;
 /// For this long after a decline, a new payment method restarts the invoice.
 pub const NEW_METHOD_AWAITED_MS: u64 = 30 * DAY_MS;

@@ -128,6 +128,30 @@ fn an_application_has_a_week_from_the_due_date_and_from_each_call() {
 }
 
 #[test]
+fn a_payment_that_never_ends_and_reports_that_use_up_no_retry_need_a_person() {
+    check(
+        "
+        from release 5
+         0s  ana starts debit with token 1 for 60s                 => L.1.debit within 3600000 ms
+         0s  ana settles debit/1 with token 1 pending 29d          => WAITING
+         0s  op submits inv                                        => submitted
+         0s  ana acquires inv for 60s                              => token 2
+         0s  ana postpones inv with token 2 until 1h because debit => PENDING
+        10d  ana acquires inv for 60s                              => token 3
+        10d  ana postpones inv with token 3 until 1h because outage => PENDING
+        10d  ana acquires inv for 60s                              => token 4
+        10d  ana postpones inv with token 4 until 20d because decline => PENDING
+        20d  leader tick                                           => done
+        20d  case of debit                                         => running
+        20d  case of inv                                           => tried at 2592000s
+        22d  leader tick                                           => done
+        22d  case of debit                                         => stalled
+        22d  case of inv                                           => stalled
+    ",
+    );
+}
+
+#[test]
 fn a_paid_invoice_with_an_open_dispute_needs_a_person() {
     check(
         "

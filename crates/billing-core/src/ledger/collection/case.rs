@@ -49,7 +49,7 @@ impl Ledger {
             .and_then(|attempt| attempt.terms.as_ref())
             .is_some_and(|terms| terms.provider.as_str() == MANUAL);
         if invoice.status() == InvoiceStatus::Waiting || is_manual {
-            return Collection::Running;
+            return running_case(invoice, wall);
         }
         if attempt.is_none() && submission.due_at > wall {
             let due_at = submission.due_at;
@@ -68,10 +68,31 @@ impl Ledger {
             return Collection::NeedsPerson(reason);
         }
         if invoice.lease.is_some() || attempt.is_some() || invoice.awaits_other_payment() {
-            return Collection::Running;
+            return running_case(invoice, wall);
         }
         let at = self.wall_earliest().plus(wait_ms);
         Collection::Scheduled { at }
+    }
+}
+
+/// A payment runs, unless its attempt has stayed unresolved for too long after its key's last use.
+/// A bank or a customer gets more time than a lost answer.
+fn running_case(invoice: &Invoice, wall: WallTime) -> Collection {
+    let Some(attempt) = invoice.unresolved_attempt() else {
+        return Collection::Running;
+    };
+    let is_slow = invoice.waiting_until.is_some()
+        || attempt.extension.was_pending.is_some()
+        || attempt.is_by_customer();
+    let patience_ms = if is_slow {
+        OTHER_PAYMENT_AWAITED_MS
+    } else {
+        STALLED_AFTER_MS
+    };
+    if attempt.in_flight_until_wall().ms_until(wall) >= patience_ms {
+        Collection::NeedsPerson(PersonReason::Stalled)
+    } else {
+        Collection::Running
     }
 }
 
@@ -122,13 +143,11 @@ impl Invoice {
 
     /// Returns why further attempts are unlikely to succeed before a person has acted.
     fn obstacle(&self, wall: WallTime) -> Option<PersonReason> {
-        let patience_ms = |cause| match cause {
-            UnpaidCause::Temporary => Some(STALLED_AFTER_MS),
-            UnpaidCause::OtherPaymentRunning => Some(OTHER_PAYMENT_AWAITED_MS),
-            _ => None,
-        };
         let is_held_up = self.extension.unpaid.is_some_and(|unpaid| {
-            patience_ms(unpaid.cause).is_some_and(|max| unpaid.since.ms_until(wall) >= max)
+            let is_temporary = unpaid.cause == UnpaidCause::Temporary;
+            let held_up_ms = unpaid.held_up_since.map_or(0, |since| since.ms_until(wall));
+            held_up_ms >= OTHER_PAYMENT_AWAITED_MS
+                || (is_temporary && unpaid.since.ms_until(wall) >= STALLED_AFTER_MS)
         });
         let is_kept = (self.lease.as_ref())
             .is_some_and(|lease| lease.granted_wall.ms_until(wall) >= STALLED_AFTER_MS);
@@ -139,26 +158,31 @@ impl Invoice {
     }
 
     fn lasting_obstacle(&self) -> Option<PersonReason> {
-        match self.extension.unpaid?.cause {
-            UnpaidCause::NoMethod => Some(PersonReason::NoMethod),
-            UnpaidCause::UnknownCustomer => Some(PersonReason::UnknownCustomer),
-            UnpaidCause::MethodBlocked => Some(PersonReason::MethodBlocked),
-            UnpaidCause::AccountRefused => Some(PersonReason::AccountRefused),
-            UnpaidCause::Held => Some(PersonReason::Held),
-            // These use up the schedule, and the invoice then becomes FAILED.
-            UnpaidCause::Declined
-            | UnpaidCause::LackOfFunds
-            | UnpaidCause::AuthenticationNeeded
-            | UnpaidCause::MethodCondemned
-            | UnpaidCause::AmountRefused
-            | UnpaidCause::RequestRefused => None,
-            UnpaidCause::OtherPaymentRunning | UnpaidCause::Temporary => None,
-        }
+        lasting_reason(self.extension.unpaid?.cause)
     }
 
     fn awaits_other_payment(&self) -> bool {
         let cause = self.extension.unpaid.map(|unpaid| unpaid.cause);
         cause == Some(UnpaidCause::OtherPaymentRunning)
             || self.extension.stop_reason == Some(StopReason::PaymentRunning)
+    }
+}
+
+/// Returns the reason for which this cause needs a person at once, if it does.
+pub(super) fn lasting_reason(cause: UnpaidCause) -> Option<PersonReason> {
+    match cause {
+        UnpaidCause::NoMethod => Some(PersonReason::NoMethod),
+        UnpaidCause::UnknownCustomer => Some(PersonReason::UnknownCustomer),
+        UnpaidCause::MethodBlocked => Some(PersonReason::MethodBlocked),
+        UnpaidCause::AccountRefused => Some(PersonReason::AccountRefused),
+        UnpaidCause::Held => Some(PersonReason::Held),
+        // These use up the schedule, and the invoice then becomes FAILED.
+        UnpaidCause::Declined
+        | UnpaidCause::LackOfFunds
+        | UnpaidCause::AuthenticationNeeded
+        | UnpaidCause::MethodCondemned
+        | UnpaidCause::AmountRefused
+        | UnpaidCause::RequestRefused => None,
+        UnpaidCause::OtherPaymentRunning | UnpaidCause::Temporary => None,
     }
 }

@@ -1,6 +1,7 @@
 //! Stores why a worker has left an invoice unpaid, and when an operator or an application last asked
 //! for a charge. Opens and ends no attempt.
 
+use super::case::lasting_reason;
 use crate::collection::{Unpaid, UnpaidCause};
 use crate::command::{AttemptOutcome, Command, ReportUnpaid, Retry, SettleCharge, UnpaidStep};
 use crate::debt::{Owner, StopReason};
@@ -102,10 +103,15 @@ impl Ledger {
         let wall = self.wall_earliest();
         self.on_open_debt(id, |_, invoice| {
             let changed = invoice.change();
-            let is_same = (changed.extension.unpaid).is_some_and(|unpaid| unpaid.cause == cause);
-            if !is_same {
-                changed.extension.unpaid = Some(Unpaid { cause, since: wall });
-            }
+            let before = changed.extension.unpaid;
+            let same = before.filter(|unpaid| unpaid.cause == cause);
+            let held_up_since = before.and_then(|unpaid| unpaid.held_up_since);
+            let is_passing = lasting_reason(cause).is_none();
+            changed.extension.unpaid = Some(Unpaid {
+                cause,
+                since: same.map_or(wall, |unpaid| unpaid.since),
+                held_up_since: is_passing.then_some(held_up_since.unwrap_or(wall)),
+            });
             changed.note_tried_method(cause, method, wall);
         });
     }
@@ -122,6 +128,10 @@ impl Ledger {
             };
             attempt.extension.cause = cause.or(attempt.extension.cause);
             let attempt = attempt.clone();
+            // An attempt stores only a decline that uses up a retry.
+            if let Some(unpaid) = &mut invoice.change().extension.unpaid {
+                unpaid.held_up_since = None;
+            }
             let due = invoice.balance().due;
             let asked = invoice
                 .amount_of_attempt(&attempt)
