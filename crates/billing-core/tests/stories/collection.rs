@@ -152,6 +152,22 @@ fn a_payment_that_never_ends_and_reports_that_use_up_no_retry_need_a_person() {
 }
 
 #[test]
+fn a_missing_method_needs_a_person_also_if_the_application_does_the_retries() {
+    check(
+        "
+        from release 5
+         0s  app requests inv of 80 by pm_1 alone                  => submitted
+         0s  ana acquires inv for 60s                              => token 1
+         0s  ana begins inv with token 1 print order: charging 80  => L.1.inv within 3600000 ms
+         0s  ana settles inv/1 with token 1 declined gone sole uncounted 1h because no-method => FAILED
+         0s  case of inv                                           => no_method
+         1s  app states inv of 85 replacing 1                      => corrected
+         1s  case of inv                                           => no_method
+    ",
+    );
+}
+
+#[test]
 fn a_paid_invoice_with_an_open_dispute_needs_a_person() {
     check(
         "

@@ -101,7 +101,9 @@ fn failed_case(invoice: &Invoice, wall: WallTime) -> Collection {
     if invoice.extension.order.as_deref().is_some_and(may_call)
         && invoice.retries < REQUEST_DECLINES_MAX
     {
-        return application_case(invoice, wall);
+        // Each call restarts the application's week, and no call removes a lasting obstacle.
+        let obstacle = invoice.lasting_obstacle();
+        return obstacle.map_or_else(|| application_case(invoice, wall), Collection::NeedsPerson);
     }
     let is_returned = invoice.has_journal() && invoice.account().is_stopped_by_loss;
     let reason = if is_returned {

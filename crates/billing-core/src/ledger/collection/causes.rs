@@ -48,7 +48,7 @@ impl Ledger {
             // A worker requeues a CANCELLED invoice whose row is open again.
             Command::RequeueInvoice(requeue) if !was_cancelled => self.note_retry(&requeue.invoice),
             Command::StateDebt(debt) if debt.owner == Owner::Api => {
-                self.note_call(&debt.submit.invoice);
+                self.note_statement(&debt.submit.invoice);
             }
             Command::RequestCharge(request) => self.note_call(&request.submit.invoice),
             Command::RequestAmount(exact) => self.note_call(&exact.request.submit.invoice),
@@ -148,6 +148,14 @@ impl Ledger {
             let extension = &mut invoice.change().extension;
             extension.retried_at = Some(wall);
             extension.unpaid = None;
+        });
+    }
+
+    /// A statement asks for no charge, so the cause stands.
+    fn note_statement(&mut self, id: &InvoiceId) {
+        let wall = self.wall_earliest();
+        self.on_open_debt(id, |_, invoice| {
+            invoice.change().extension.called_at = Some(wall);
         });
     }
 
