@@ -168,6 +168,19 @@ fn a_missing_method_needs_a_person_also_if_the_application_does_the_retries() {
 }
 
 #[test]
+fn only_an_operator_restarts_an_invoice_after_an_operators_finding() {
+    check(
+        "
+        from release 5
+         0s  ana starts inv with token 1 for 60s                   => L.1.inv within 3600000 ms
+         0s  ana settles inv/1 with token 1 declined big waits never because amount => IN_DOUBT
+         1d  op resolves inv/1 not charged                         => FAILED
+         1d  op records transfer T1 of 100 on inv                  => FAILED
+    ",
+    );
+}
+
+#[test]
 fn a_paid_invoice_with_an_open_dispute_needs_a_person() {
     check(
         "

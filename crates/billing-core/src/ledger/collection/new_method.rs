@@ -61,19 +61,23 @@ impl Invoice {
         let follows_default = |order: &Order| {
             order.is_default && !order.caller_retries && order.stage == OrderStage::Answered
         };
-        let last_proof = self.attempts.last().and_then(|last| last.proof.as_ref());
         let awaits = is_declined
             && is_idle
             && tried.declined_at.ms_until(wall) < NEW_METHOD_AWAITED_MS
             && tried.methods.len() < TRIED_METHODS_MAX
             && self.extension.order.as_deref().is_none_or(follows_default)
-            && !matches!(last_proof, Some(Proof::Person { .. }))
             && !self.needs_operator_to_restart();
         awaits.then_some(tried)
     }
 
-    /// Whether a dispute, a strike or its row has left every restart of the invoice to an operator.
+    /// Whether a dispute, a strike, an operator's "not charged" or its row has left every restart
+    /// of the invoice to an operator.
     pub(crate) fn needs_operator_to_restart(&self) -> bool {
+        // An outside payment has an attempt number, and no terms.
+        let newest = self.attempts.iter().rfind(|own| own.terms.is_some());
+        if newest.is_some_and(|attempt| matches!(attempt.proof, Some(Proof::Person { .. }))) {
+            return true;
+        }
         let account = self.account();
         let row = self.extension.row.as_ref();
         account.has_lost_money()
