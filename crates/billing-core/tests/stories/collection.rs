@@ -181,6 +181,21 @@ fn only_an_operator_restarts_an_invoice_after_an_operators_finding() {
 }
 
 #[test]
+fn a_pause_needs_a_person_also_if_the_worker_names_no_account() {
+    check(
+        "
+        from release 5
+         0s  op submits inv                                        => submitted
+         0s  ana opens for 60s                                     => session for 60000 ms
+         0s  ana claims 1 as 1                                     => claimed [inv:1]
+         1s  ana releases inv with token 1                         => released
+         2s  op pauses psp                                         => done
+         2s  case of inv                                           => charges_paused
+    ",
+    );
+}
+
+#[test]
 fn a_paid_invoice_with_an_open_dispute_needs_a_person() {
     check(
         "

@@ -59,7 +59,8 @@ impl Ledger {
                 let account = group.account.as_ref();
                 (
                     self.lanes_served_by(account, group.source.as_ref()),
-                    account.is_some_and(|account| is_paused(&account.provider)),
+                    // A worker that names no account may use any provider.
+                    account.map_or(!self.paused.is_empty(), |own| is_paused(&own.provider)),
                 )
             });
         Workers {
