@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use billing_core::limits::PAGE_MAX;
 use billing_core::release::JOURNAL;
-use billing_core::{Actor, Collection, Command, InvoiceId, Ledger, WallTime};
+use billing_core::{Actor, Collection, Command, InvoiceId, Ledger, Stamp, WallTime};
 use billing_env::MonoTime;
 
 use super::commands::Commands;
@@ -18,7 +18,7 @@ const PAUSE_PER_PAGE: Duration = Duration::from_millis(50);
 /// How long a cluster-wide reason must last before it is announced for each invoice. A worker's
 /// restart takes less.
 const CLUSTER_WIDE_AFTER: Duration = Duration::from_secs(300);
-/// The most invoices of one command.
+/// The most invoices of one command. The longest ids then take 13 of a log entry's 48 KiB.
 const COMMAND_INVOICES_MAX: usize = 100;
 /// The most invoices of one look. The next look finds the others.
 const LOOK_INVOICES_MAX: usize = 10_000;
@@ -42,13 +42,16 @@ pub(crate) async fn run(commands: Arc<Commands>) {
     let mut cluster_wide_since: Option<MonoTime> = None;
     loop {
         clock.sleep(pause).await;
-        let ledger = {
+        let stamp = node
+            .leadership()
+            .and_then(|own| node.replica.clock.stamp(own));
+        let copy = stamp.and_then(|stamp| {
             let state = node.replica.state();
-            let is_ready = node.leadership().is_some() && state.ledger.release_in_use() >= JOURNAL;
-            is_ready.then(|| state.ledger.clone())
-        };
-        let mut found = match ledger {
-            Some(ledger) => look(&ledger, WallTime(clock.wall_ms())).await,
+            let is_upgraded = state.ledger.release_in_use() >= JOURNAL;
+            is_upgraded.then(|| (state.ledger.clone(), wall_earliest(&stamp)))
+        });
+        let mut found = match copy {
+            Some((ledger, wall)) => look(&ledger, wall).await,
             None => Found::default(),
         };
         pause = LOOK_EVERY + PAUSE_PER_PAGE * found.pages;
@@ -68,6 +71,13 @@ pub(crate) async fn run(commands: Arc<Commands>) {
             }
         }
     }
+}
+
+/// Returns the time by which the ledger would judge a command with this stamp. By a later time, the
+/// leader would propose the same needs again and again, and the ledger would see none of them.
+fn wall_earliest(stamp: &Stamp) -> WallTime {
+    let ahead_ms = stamp.wall_jumped_ms.max(0).unsigned_abs();
+    WallTime(stamp.wall.0.saturating_sub(ahead_ms))
 }
 
 async fn look(ledger: &Ledger, wall: WallTime) -> Found {
