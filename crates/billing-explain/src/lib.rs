@@ -6,6 +6,7 @@ pub mod attempt;
 pub mod audience;
 pub mod audit;
 pub mod balance;
+pub mod collection;
 pub mod csv;
 pub mod decline;
 pub mod entry;

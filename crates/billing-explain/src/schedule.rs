@@ -34,6 +34,14 @@ pub fn next_attempt(state: &InvoiceFacts, now_ms: u64, zone: &jiff::tz::TimeZone
     }
 }
 
+/// As [`next_attempt`], in a clerk's words.
+pub(crate) fn next_charge(state: &InvoiceFacts, now_ms: u64, zone: &jiff::tz::TimeZone) -> String {
+    match next_attempt_in_ms(state, now_ms) {
+        None | Some(0) => "as soon as possible".to_owned(),
+        Some(_) => next_attempt(state, now_ms, zone),
+    }
+}
+
 /// Returns the time until the next attempt may begin. A PENDING invoice also waits for its due
 /// date, and one IN_DOUBT may wait until a look-up can prove the outcome. None: it has another
 /// status.

@@ -1,0 +1,499 @@
+//! Puts into words how an invoice gets paid, or why it needs a person and what that person does.
+//! The ledger decides the case and the reason: see docs/internals/collection.md.
+//!
+//! People follow a step to the letter. So only an invoice whose charges have ended gets the advice
+//! to ask for a transfer, and no step ends a wait that protects the customer from a second charge.
+
+use billing_core::{PersonReason as LedgerReason, StopReason};
+use billing_proto::convert::WireEnum;
+use billing_proto::v1::{self, CollectionCase, InvoiceStatus, PersonReason, UnpaidCause};
+use jiff::tz::TimeZone;
+
+use crate::advice::advice_for;
+use crate::audience::Audience;
+use crate::decline::{self, Remedy};
+use crate::facts::InvoiceFacts;
+use crate::schedule::next_charge;
+use crate::text::{money, quoted};
+
+/// What people read about one reason, whichever invoice has it.
+struct Words {
+    label: &'static str,
+    sentence: &'static str,
+    for_clerk: &'static str,
+    /// Begins in lower case and has no full stop, because it may end with a command.
+    for_operator: &'static str,
+}
+
+fn words(reason: PersonReason) -> Words {
+    match reason {
+        PersonReason::Question => Words {
+            label: "Open question",
+            sentence: "billingd lacks a fact about the money, and does not guess.",
+            for_clerk: "Open each invoice, and answer its question.",
+            for_operator: "answer the question that billingctl invoice get shows",
+        },
+        PersonReason::OpenDispute => Words {
+            label: "Open dispute",
+            sentence: "The customer disputes a payment, and the bank has not decided yet.",
+            for_clerk: "Answer the dispute at the provider before its deadline. Refund nothing \
+                        until the bank has decided.",
+            for_operator: "answer the dispute at the provider before its deadline, and refund \
+                           nothing until the bank has decided; a webhook or billing-worker \
+                           reconcile --fix records the decision",
+        },
+        PersonReason::RepeatDiffers => Words {
+            label: "Repeated call differs",
+            sentence: "A call with other metadata got the payment of an earlier call, so a second \
+                       debt may be unpaid.",
+            for_clerk: "Find out whether both calls were for the same debt. A second debt needs \
+                        an invoice id of its own.",
+            for_operator: "find out whether both calls were for the same debt, and charge a \
+                           second debt under an invoice id of its own",
+        },
+        PersonReason::MoneyReturned => Words {
+            label: "Money returned",
+            sentence: "A payment has gone back or was voided, and no charge follows by itself.",
+            for_clerk: "Ask the customer why the money went back. Retry only if it is still owed.",
+            for_operator: "find out why the money went back; retry the invoice only if it is \
+                           still owed, and otherwise cancel it",
+        },
+        PersonReason::Failed => Words {
+            label: "Charge failed",
+            sentence: "The charge has failed, and no further one is scheduled.",
+            for_clerk: "Ask the customer for another payment method and retry, or for a transfer.",
+            for_operator: "ask the customer for another payment method and retry the invoice, or \
+                           ask for a transfer and record it",
+        },
+        PersonReason::NoMethod => Words {
+            label: "No payment method",
+            sentence: "The customer has no payment method that billingd can charge.",
+            for_clerk: "Get a payment method from the customer and have it saved. Then retry.",
+            for_operator: "name a payment method in the payers file or the row, or set the \
+                           customer's default at the provider; then retry the invoice",
+        },
+        PersonReason::UnknownCustomer => Words {
+            label: "Unknown customer",
+            sentence: "The provider does not know the customer, or has deleted it.",
+            for_clerk: "Have the customer's id at the provider corrected. Then retry.",
+            for_operator: "correct the provider's id of the customer in the payers file, the row \
+                           or the application; then retry the invoice",
+        },
+        PersonReason::MethodBlocked => Words {
+            label: "Payment method blocked",
+            sentence: "billingd no longer charges this payment method, after a lost dispute or a \
+                       final decline.",
+            for_clerk: "Get another payment method from the customer and have it saved. Only then \
+                        retry, because a retry also frees the blocked one.",
+            for_operator: "name another payment method; only then retry the invoice, because a \
+                           retry also frees the blocked one",
+        },
+        PersonReason::AccountRefused => Words {
+            label: "Account refused",
+            sentence: "The provider refuses your key or your account.",
+            for_clerk: "Ask your operator to check the key and the account at the provider.",
+            for_operator: "restart the workers with a valid key of the same account, or lift the \
+                           account's restriction at the provider; then retry the invoice",
+        },
+        PersonReason::OtherAccount => Words {
+            label: "Other account",
+            sentence: "The charge needs a provider account or mode that billingd is not using now.",
+            for_clerk: "Ask your operator to start charging with that account.",
+            for_operator: "start a worker with the key of the account and mode that the invoice \
+                           needs",
+        },
+        PersonReason::Held => Words {
+            label: "Held back",
+            sentence: "billingd holds the charge back until a problem is solved.",
+            for_clerk: "Have the problem solved that the invoice names. billingd then continues.",
+            for_operator: "solve the problem that the invoice's reason names; workers then \
+                           continue by themselves",
+        },
+        PersonReason::Stalled => Words {
+            label: "Stalled",
+            sentence: "A passing problem or another payment has held the charge up for too long.",
+            for_clerk: "Ask your operator to find the cause. Do not ask the customer to pay again.",
+            for_operator: "find the cause in the invoice's reason and the workers' logs, and \
+                           remove it; do not charge the customer by hand",
+        },
+        PersonReason::NoWorker => Words {
+            label: "Charging is not running",
+            sentence: "The payment is due, but the program that charges it is not running.",
+            for_clerk: "Ask your operator to start charging.",
+            for_operator: "start billing-worker, with --source for the invoices of a table; if a \
+                           worker logs --calls-only, finish going live first",
+        },
+        PersonReason::ChargesPaused => Words {
+            label: "Charges paused",
+            sentence: "The payment is due, but charges are paused or not allowed yet.",
+            for_clerk: "Find out why charges were stopped, and resume them once that is solved.",
+            for_operator: "find out why charges were stopped; once that is solved, follow the \
+                           check `charges` of billingctl doctor",
+        },
+        PersonReason::ApplicationSilent => Words {
+            label: "Application is silent",
+            sentence: "The payment is due, but your application has not asked for it in a week.",
+            for_clerk: "Have the application ask for the charge. If the invoice is paid or void, \
+                        record that here.",
+            for_operator: "let the application make its charge call; if the customer has paid \
+                           another way, record that; if nothing is owed, cancel the invoice",
+        },
+        _ => Words {
+            label: "Other reason",
+            sentence: "This version of billingd does not know the reason.",
+            for_clerk: "Open the page of an upgraded node.",
+            for_operator: "use the billingctl of the cluster's version",
+        },
+    }
+}
+
+/// Returns the reason's name in flags, URLs and metrics, such as `no_method`. The reason of a newer
+/// release is `unknown`.
+pub fn reason_key(reason: PersonReason) -> &'static str {
+    LedgerReason::from_number(reason.into()).map_or("unknown", LedgerReason::as_str)
+}
+
+/// Returns the reason with this [`reason_key`].
+pub fn reason_of_key(key: &str) -> Option<PersonReason> {
+    let mut reasons = LedgerReason::ALL.into_iter();
+    reasons.find(|known| known.as_str() == key).map(Into::into)
+}
+
+/// Returns a heading for the reason, such as `No payment method`.
+pub fn reason_label(reason: PersonReason) -> &'static str {
+    words(reason).label
+}
+
+/// Says in one sentence what the reason means.
+pub fn reason_sentence(audience: Audience, reason: PersonReason) -> &'static str {
+    match (audience, reason) {
+        (Audience::Operator, PersonReason::NoWorker) => {
+            "The payment is due, but no running worker claims it."
+        }
+        (Audience::Operator, PersonReason::OtherAccount) => {
+            "No running worker has the provider account or the mode that the charge needs."
+        }
+        _ => words(reason).sentence,
+    }
+}
+
+/// Says what a person does about any invoice with this reason. A clerk gets sentences. An operator
+/// gets a text that begins in lower case and has no full stop, like [`crate::advice`].
+pub fn reason_step(audience: Audience, reason: PersonReason) -> &'static str {
+    match audience {
+        Audience::Clerk => words(reason).for_clerk,
+        Audience::Operator => words(reason).for_operator,
+    }
+}
+
+/// Formats the amounts due of a group: `80.00 EUR + 500 JPY`. Empty: nothing is due.
+pub fn due_text(group: &v1::CollectionGroup) -> String {
+    let text = |due: &v1::AmountDue| money(due.amount_minor.unsigned_abs().into(), &due.currency);
+    group.due.iter().map(text).collect::<Vec<_>>().join(" + ")
+}
+
+/// Returns the report's groups that need a person, one for each reason.
+pub fn needs(
+    report: &v1::GetCollectionReportResponse,
+) -> impl Iterator<Item = &v1::CollectionGroup> {
+    let groups = report.groups.iter();
+    groups.filter(|group| group.case() == CollectionCase::NeedsPerson)
+}
+
+/// Whether the reason is about money that has moved. Charges of the rest may then go on. Every
+/// other reason keeps the invoice from being charged.
+pub fn concerns_payment(reason: PersonReason) -> bool {
+    matches!(
+        reason,
+        PersonReason::Question | PersonReason::OpenDispute | PersonReason::RepeatDiffers
+    )
+}
+
+impl InvoiceFacts {
+    /// Returns the invoice's case. A cluster before release 5 names none, so there the status
+    /// decides as far as it can. `Unspecified`: the invoice is finished, or the case is not known.
+    pub fn case(&self) -> CollectionCase {
+        match (&self.message().collection, self.api_status()) {
+            (Some(collection), _) => collection.case(),
+            (None, InvoiceStatus::Review | InvoiceStatus::Failed) => CollectionCase::NeedsPerson,
+            (None, InvoiceStatus::Pending) if self.awaits_call() => {
+                CollectionCase::AwaitsApplication
+            }
+            (None, InvoiceStatus::Pending) => CollectionCase::Scheduled,
+            (None, _) => CollectionCase::Unspecified,
+        }
+    }
+
+    /// Returns why the invoice needs a person, or None in the other cases. Before release 5, only
+    /// REVIEW and FAILED have a reason. `Unspecified` is the reason of a newer release.
+    pub fn person_reason(&self) -> Option<PersonReason> {
+        match (&self.message().collection, self.api_status()) {
+            (Some(_), _) => self.message().person_reason(),
+            (None, InvoiceStatus::Review) => Some(PersonReason::Question),
+            (None, InvoiceStatus::Failed) if self.lost_a_payment() => {
+                Some(PersonReason::MoneyReturned)
+            }
+            (None, InvoiceStatus::Failed) => Some(PersonReason::Failed),
+            (None, _) => None,
+        }
+    }
+
+    /// Returns the reason if it keeps the invoice from being charged.
+    pub fn obstacle(&self) -> Option<PersonReason> {
+        let reason = self.person_reason();
+        reason.filter(|reason| !concerns_payment(*reason))
+    }
+
+    /// Returns why the last lease holder has left the invoice unpaid. `Unspecified`: not known.
+    pub fn unpaid_cause(&self) -> UnpaidCause {
+        let collection = self.message().collection.as_ref();
+        collection.map_or(UnpaidCause::Unspecified, v1::Collection::cause)
+    }
+}
+
+/// Returns the case in a word or two, or the [`reason_key`] if the invoice needs a person. Empty:
+/// the invoice is finished, or the cluster names no case.
+pub fn case_name(state: &InvoiceFacts) -> String {
+    let Some(collection) = &state.message().collection else {
+        return String::new();
+    };
+    match collection.case() {
+        CollectionCase::NotDue => "not due".to_owned(),
+        CollectionCase::Running => "running".to_owned(),
+        CollectionCase::Scheduled => "scheduled".to_owned(),
+        CollectionCase::AwaitsApplication => "awaits application".to_owned(),
+        CollectionCase::NeedsPerson => format!("needs person: {}", reason_key(collection.reason())),
+        _ => String::new(),
+    }
+}
+
+/// Says how the invoice gets paid from here on and when, or why it needs a person. None: its case
+/// is `Unspecified`.
+pub fn case_sentence(
+    audience: Audience,
+    state: &InvoiceFacts,
+    now_ms: u64,
+    zone: &TimeZone,
+) -> Option<String> {
+    let next = if state.awaits_call() || state.case() == CollectionCase::AwaitsApplication {
+        "No charge follows until the application asks for the charge.".to_owned()
+    } else if state.closing_object {
+        let when = next_charge(state, now_ms, zone);
+        format!("After that, the next charge follows {when}.")
+    } else {
+        format!(
+            "The next charge follows {}.",
+            next_charge(state, now_ms, zone)
+        )
+    };
+    Some(match state.case() {
+        CollectionCase::NotDue => format!("{next} It is not due yet."),
+        CollectionCase::Running => {
+            "A payment is running. Do not ask the customer to pay again.".to_owned()
+        }
+        CollectionCase::Scheduled | CollectionCase::AwaitsApplication => next,
+        CollectionCase::NeedsPerson => {
+            let sentence = reason_sentence(audience, state.person_reason()?);
+            format!("It needs a person. {sentence}")
+        }
+        _ => return None,
+    })
+}
+
+/// Like [`reason_step`], for one invoice: with its id, its owner and its last decline. None: the
+/// invoice needs no person. For an invoice with a next step, a clerk gets the web UI's own words.
+pub fn invoice_step(audience: Audience, state: &InvoiceFacts) -> Option<String> {
+    let reason = state.person_reason()?;
+    let own = match audience {
+        Audience::Clerk => clerk_step(state, reason).map(str::to_owned),
+        Audience::Operator => operator_step(state, reason),
+    };
+    let step = own.unwrap_or_else(|| reason_step(audience, reason).to_owned());
+    let is_in_doubt = state.open_attempt.is_some()
+        && !concerns_payment(reason)
+        && reason != PersonReason::Stalled;
+    Some(match audience {
+        Audience::Clerk if is_in_doubt => {
+            format!("{step} A charge is open, so do not ask the customer to pay again.")
+        }
+        Audience::Operator if is_in_doubt => {
+            format!("{step}; a charge is open, so do not charge the customer by hand")
+        }
+        Audience::Clerk | Audience::Operator => step,
+    })
+}
+
+/// None: the reason's general step says it all.
+fn clerk_step(state: &InvoiceFacts, reason: PersonReason) -> Option<&'static str> {
+    Some(match reason {
+        _ if !state.is_submitted() => {
+            "No invoice was submitted under this id. Ask your operator which program uses it."
+        }
+        PersonReason::MoneyReturned if state.sums().disputed == 0 => {
+            "The customer may have been refunded. Retry only if the amount is still owed."
+        }
+        PersonReason::Failed => match (state.unpaid_cause(), decline::remedy(state)) {
+            (UnpaidCause::AmountRefused, _) => {
+                "The provider refuses this amount or currency, so a retry fails again. Ask the \
+                 customer for a transfer, or give the amount up."
+            }
+            (_, Some(Remedy::PayNow)) => {
+                "Ask the customer to pay on your site or by transfer. A retry of this card fails \
+                 again."
+            }
+            (_, Some(Remedy::OtherMethod)) => {
+                "Ask the customer for another payment method, or for a transfer."
+            }
+            (_, Some(Remedy::Retry)) => "Retry when the customer can pay, or ask for a transfer.",
+            (_, None) => "Retry when the cause is corrected.",
+        },
+        PersonReason::UnknownCustomer if state.order.is_some() => {
+            "Have the application correct the invoice's customer, and ask for the charge again. \
+             Or ask the customer for a transfer."
+        }
+        PersonReason::Held if state.api_status() == InvoiceStatus::Failed => {
+            "Have the problem solved that the invoice names. Then retry."
+        }
+        _ => return None,
+    })
+}
+
+/// None: the reason's general step says it all.
+fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
+    let id = quoted(state.invoice_id());
+    let retry = format!("billingctl invoice retry {id}");
+    let record = format!("billingctl invoice paid {id} --reference TEXT");
+    // A row that stays open would contradict a cancellation.
+    let give_up = if state.source.is_some() && !state.row_closed {
+        "close its row".to_owned()
+    } else {
+        format!("billingctl invoice cancel {id} --reason TEXT")
+    };
+    let new_method = new_method_step(state, &retry);
+    let open = state.amount_text(state.open_minor());
+    // Workers charge a table's invoice only while its row is open.
+    let charge_again = if state.source.is_some() {
+        format!("see that its row is open, then: {retry}")
+    } else {
+        retry.clone()
+    };
+    Some(match reason {
+        _ if concerns_payment(reason) && state.step().is_some() => advice_for(state),
+        PersonReason::OpenDispute | PersonReason::RepeatDiffers => return None,
+        _ if !state.is_submitted() => format!(
+            "no debt was stated under this id, so let the program that uses it finish its charge; \
+             it is named in: billingctl invoice history {id}"
+        ),
+        PersonReason::MoneyReturned if state.sums().disputed > 0 => format!(
+            "ask the customer why the money went back; only if they agree to a new charge of \
+             {open}: {charge_again}; if they pay another way: {record}; to give it up: {give_up}"
+        ),
+        PersonReason::MoneyReturned => format!(
+            "the customer may have been refunded; only if {open} are still owed: {charge_again}; if \
+             not: {give_up}"
+        ),
+        PersonReason::Failed => match (state.unpaid_cause(), decline::remedy(state)) {
+            (UnpaidCause::AmountRefused, _) => format!(
+                "the provider refuses this amount or currency, so a retry fails again; once the \
+                 customer has paid another way: {record}; to give it up: {give_up}"
+            ),
+            (_, Some(Remedy::PayNow)) => format!(
+                "a retry of this card fails again, so ask the customer to pay on your site or by \
+                 transfer; once a transfer has arrived: {record}"
+            ),
+            (_, Some(Remedy::OtherMethod)) => {
+                format!("ask the customer for another payment method; {new_method}")
+            }
+            (_, Some(Remedy::Retry)) => {
+                format!("when the customer can pay: {retry}; if they pay another way: {record}")
+            }
+            (_, None) => format!("when the cause is corrected: {retry}"),
+        },
+        PersonReason::NoMethod => new_method,
+        PersonReason::MethodBlocked => format!(
+            "a retry also frees the blocked method, so first ask the customer for another one; \
+             {new_method}"
+        ),
+        PersonReason::UnknownCustomer if state.order.is_some() => format!(
+            "let the application PUT the invoice with the customer's present id, and repeat its \
+             charge call; if the customer pays another way: {record}"
+        ),
+        PersonReason::UnknownCustomer => format!(
+            "give the customer's present id at the provider and a payment method in {}, then: \
+             {retry}",
+            payer_place(state)
+        ),
+        PersonReason::AccountRefused => format!(
+            "restart the workers with a valid key of the same account, or lift the account's \
+             restriction at the provider, then: {retry}"
+        ),
+        PersonReason::OtherAccount => {
+            let ordered = state
+                .order
+                .as_ref()
+                .and_then(|order| order.account.as_ref());
+            let needed = ordered.or(state.newest_account().filter(|_| state.object.is_some()))?;
+            let mode = if needed.live { "live" } else { "test" };
+            format!(
+                "start a worker with the {mode} key of {} account {}",
+                needed.provider, needed.account
+            )
+        }
+        PersonReason::Held if state.api_status() == InvoiceStatus::Failed => {
+            format!("solve the problem that the invoice's reason names, then: {retry}")
+        }
+        PersonReason::Stalled if state.is_leased => format!(
+            "one client has held its lease for a day; if that client hangs: billingctl lease \
+             force-release {id} --reason TEXT; do not charge the customer by hand"
+        ),
+        PersonReason::Stalled if awaits_other_payment(state) => {
+            "look at the provider why the customer's other payment has not ended, and cancel it \
+             there if it never will; do not charge the customer by hand"
+                .to_owned()
+        }
+        PersonReason::NoWorker if state.source.is_some() => format!(
+            "start billing-worker with the --source file of {}; if a worker logs --calls-only, \
+             finish going live first",
+            state.source_id()
+        ),
+        PersonReason::NoWorker => {
+            "start billing-worker; if a worker logs --calls-only, finish going live first"
+                .to_owned()
+        }
+        PersonReason::ApplicationSilent => format!(
+            "let the application make its charge call; if the customer has paid another way: \
+             {record}; if nothing is owed: {give_up}"
+        ),
+        _ => return None,
+    })
+}
+
+/// Says how the invoice gets another payment method, which depends on who names the method.
+fn new_method_step(state: &InvoiceFacts, retry: &str) -> String {
+    if state.order.is_none() {
+        return format!(
+            "name the customer's payment method in {}, or set the default at the provider if \
+             workers charge that, then: {retry}",
+            payer_place(state)
+        );
+    }
+    let flag = state.named_method().map_or("", |_| " --default-method");
+    format!(
+        "let the application repeat its charge call with another payment method, or set the \
+         customer's default at the provider, then: {retry}{flag}"
+    )
+}
+
+/// Where workers read how the customer of a file's or a table's invoice pays.
+fn payer_place(state: &InvoiceFacts) -> &'static str {
+    if state.source.is_some() {
+        "its row or the payers file"
+    } else {
+        "the payers file"
+    }
+}
+
+fn awaits_other_payment(state: &InvoiceFacts) -> bool {
+    state.unpaid_cause() == UnpaidCause::OtherPaymentRunning
+        || state.stop_reason == Some(StopReason::PaymentRunning)
+}
