@@ -8,12 +8,13 @@ use billing_core::{
     AccountId, AmountMinor, AttemptOutcome, AuditRecord, Bill, CHAIN_START, Detail, EntryKind,
     Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId,
     OutOfBounds, PaymentNews, ProviderId, RecordEntry, RecordMoney, Reference, Rejection,
-    ReportOnPayment, SubmitInvoice, Terms, WallTime,
+    ReportOnPayment, ReportUnpaid, SubmitInvoice, Terms, UnpaidStep, WallTime,
 };
+use billing_proto::v1::report_unpaid_request::Step;
 use billing_proto::{Failure, convert, v1};
 use tonic::Status;
 
-use crate::port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort, read_each};
+use crate::port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort, read_each, take_step};
 
 impl LedgerPort for Client {
     async fn begin(
@@ -147,6 +148,40 @@ impl LedgerPort for Client {
             .await?;
         convert::status_from_wire(status.into()).map_err(unreadable)
     }
+
+    async fn report_unpaid(&self, report: ReportUnpaid) -> Result<InvoiceStatus, Failure> {
+        match Client::report_unpaid(self, unpaid_request(&report)).await {
+            // A node of the first release finds no outcome in the request.
+            Err(Failure::Rejected(Rejection::InvalidArgument { field, .. }))
+                if field == "outcome" =>
+            {
+                take_step(self, report.step).await
+            }
+            reported => convert::status_from_wire(reported?.into()).map_err(unreadable),
+        }
+    }
+}
+
+fn unpaid_request(report: &ReportUnpaid) -> v1::ReportUnpaidRequest {
+    let step = match &report.step {
+        UnpaidStep::Settle(settle) => Step::Settle(v1::SettleChargeRequest {
+            invoice_id: settle.invoice.to_string(),
+            token: settle.token.0,
+            idempotency_key: settle.key.to_string(),
+            outcome: Some((&settle.outcome).into()),
+        }),
+        UnpaidStep::Postpone(postpone) => Step::Postpone(v1::PostponeInvoiceRequest {
+            invoice_id: postpone.invoice.to_string(),
+            token: postpone.token.0,
+            reason: postpone.reason.to_string(),
+            retry_in_ms: postpone.retry_in.get(),
+        }),
+    };
+    let mut request = v1::ReportUnpaidRequest::new(step, report.cause.into());
+    if let Some(method) = &report.replaceable_method {
+        request.replaceable_method = method.to_string();
+    }
+    request
 }
 
 fn begun_attempt(begun: &Begun) -> Result<BegunAttempt, Failure> {

@@ -9,7 +9,7 @@
 //! - `payment_search.rs` searches for earlier payments of the invoice, and `earlier.rs` acts on
 //!   them. `invoice_matching.rs` decides which invoice such a payment is for.
 //! - `exchange.rs` sends every request.
-//! - `settle.rs` reports the outcome to the ledger.
+//! - `settle.rs` reports the outcome to the ledger, and `unpaid.rs` the cause if it is no payment.
 //!
 //! Beside a charge:
 //!
@@ -42,12 +42,14 @@ mod returns;
 mod settle;
 mod shared_search;
 mod transactions;
+mod unpaid;
 mod waits;
 
 use std::time::Duration;
 
 use billing_core::{
-    Bill, Charged, CustomerId, Finality, InvoiceStatus, Money, ObjectId, Rejection, Terms, rule,
+    Bill, Charged, CustomerId, Finality, InvoiceStatus, Money, ObjectId, Rejection, Terms,
+    UnpaidCause, rule,
 };
 use billing_env::{BootTime, Env, doubled};
 use billing_proto::Failure;
@@ -60,7 +62,7 @@ pub use self::customer::{PaymentForm, is_customer_attempt};
 pub use self::earlier::PayerPayments;
 pub use self::orders::NoDefaultMethod;
 
-use self::waits::WAIT_MIN;
+use self::unpaid::Postponement;
 use crate::config::{GateConfig, GateError, LookSettings, terms};
 use crate::http::Connections;
 use crate::https_proxy::HttpsProxy;
@@ -73,7 +75,6 @@ use crate::port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort};
 use crate::profile::Api;
 use crate::provider::{
     self, CallContext, ChargeDetails, ChargeParams, Provider, ProviderAnswer, Refusal, SafeCall,
-    bounded_detail,
 };
 use crate::webhooks::WebhookSender;
 
@@ -217,8 +218,8 @@ impl<'a, L> ChargeJob<'a, L> {
 /// Whether a bill can be charged now.
 enum Chargeable {
     Now(Payer, ChargeParams),
-    /// The payment method or a setting is missing. Holds the reason and the wait.
-    NotYet(String, Duration),
+    /// The payment method or a setting is missing.
+    NotYet(Postponement),
     /// The gate could not ask the provider for the customer's payment method. The `Obstacle` says
     /// why, such as a rate limit.
     Blocked(Obstacle),
@@ -390,6 +391,9 @@ impl Gate {
         open_attempt: Option<&Attempt>,
         payer: PayerChoice,
     ) -> ChargeOutcome {
+        let payer = self
+            .chosen_payer(&bill.customer, payer)
+            .map_err(|why| Postponement::new(UnpaidCause::NoMethod, why));
         self.charge_as(ledger, lease, bill, open_attempt, payer, None)
             .await
     }
@@ -402,7 +406,7 @@ impl Gate {
         lease: &H,
         bill: &Bill,
         open_attempt: Option<&Attempt>,
-        payer: PayerChoice,
+        payer: Result<Payer, Postponement>,
         order: Option<&ChargeDetails>,
     ) -> ChargeOutcome {
         let terms_with = |fingerprint| Terms {
@@ -428,7 +432,6 @@ impl Gate {
             };
             return look_up(attempt, why).await;
         }
-        let payer = self.chosen_payer(&bill.customer, payer);
         if let Some(attempt) = open_attempt
             && payer.as_ref().is_ok_and(Payer::uses_default_method)
             && let Some(outcome) = self.poll(ledger, lease, bill, attempt).await
@@ -439,22 +442,22 @@ impl Gate {
             (Chargeable::Now(payer, params), _) => (payer, params),
             // This gate cannot charge the bill, but the gate that opened the attempt could. Its
             // charge may have succeeded, so look it up.
-            (Chargeable::NotYet(why, _), Some(attempt)) => return look_up(attempt, &why).await,
+            (Chargeable::NotYet(postponement), Some(attempt)) => {
+                return look_up(attempt, &postponement.why).await;
+            }
             (Chargeable::Never(refusal), Some(attempt)) => {
                 return look_up(attempt, refusal.code.as_str()).await;
             }
             (Chargeable::Blocked(obstacle), Some(attempt)) => {
                 return look_up(attempt, &obstacle.why).await;
             }
-            (Chargeable::NotYet(why, wait), None) => {
-                return self.postpone(ledger, lease, bill, why, wait).await;
+            (Chargeable::NotYet(postponement), None) => {
+                return self.postpone(ledger, lease, bill, postponement).await;
             }
             (Chargeable::Blocked(obstacle), None) => {
                 let key_refused = obstacle.key_refused();
-                return match self
-                    .postpone(ledger, lease, bill, obstacle.why, WAIT_MIN)
-                    .await
-                {
+                let postponement = Postponement::new(obstacle.kind.cause(), obstacle.why);
+                return match self.postpone(ledger, lease, bill, postponement).await {
                     ChargeOutcome::Postponed { why } => {
                         ChargeOutcome::NotHandled { why, key_refused }
                     }
@@ -536,13 +539,13 @@ impl Gate {
 
     /// Decides whether the bill can be charged now, and builds the parameters of the charge. Asks
     /// the provider for the default payment method if the payer names none.
-    async fn chargeable(&self, bill: &Bill, payer: Result<Payer, String>) -> Chargeable {
+    async fn chargeable(&self, bill: &Bill, payer: Result<Payer, Postponement>) -> Chargeable {
         if let Some(why) = self.provider.missing_setting(bill) {
-            return Chargeable::NotYet(why, WAIT_MIN);
+            return Chargeable::NotYet(Postponement::new(UnpaidCause::Held, why));
         }
         let mut payer = match payer {
             Ok(payer) => payer,
-            Err(why) => return Chargeable::NotYet(why, WAIT_MIN),
+            Err(postponement) => return Chargeable::NotYet(postponement),
         };
         if payer.uses_default_method() {
             match self.default_method(bill, &payer).await {
@@ -574,47 +577,38 @@ impl Gate {
                 "customer {} has neither a payment method nor an id at the provider",
                 bill.customer
             );
-            return Err(Chargeable::NotYet(why, WAIT_MIN));
+            return Err(Chargeable::NotYet(Postponement::new(
+                UnpaidCause::NoMethod,
+                why,
+            )));
         };
         let call = SafeCall::DefaultMethod(customer);
         let reply = self.send_without_lease(call, CallContext::NO_CHARGE).await;
-        let why = match reply.map_err(Chargeable::Blocked)?.answer {
+        let (cause, why) = match reply.map_err(Chargeable::Blocked)?.answer {
             ProviderAnswer::DefaultMethod(Some(method)) => return Ok(method),
             ProviderAnswer::DefaultMethod(None) => {
-                format!("customer {customer} has no default payment method at the provider")
+                let why =
+                    format!("customer {customer} has no default payment method at the provider");
+                (UnpaidCause::NoMethod, why)
             }
-            ProviderAnswer::Refused(refusal) => refusal
-                .message
-                .map_or(refusal.code.to_string(), |message| message.to_string()),
-            ProviderAnswer::Unclear(why) => return Err(Chargeable::NotYet(why, WAIT_MIN)),
-            other => format!("unexpected answer to the request for a payment method: {other:?}"),
-        };
-        Err(Chargeable::NotYet(why, self.default_method_wait(bill)))
-    }
-
-    /// Ends the lease without an attempt. The invoice shows `why` and is tried again later.
-    async fn postpone<L: LedgerPort, H: HeldLease>(
-        &self,
-        ledger: &L,
-        lease: &H,
-        bill: &Bill,
-        why: String,
-        wait: Duration,
-    ) -> ChargeOutcome {
-        let Some(reason) = bounded_detail(&why) else {
-            return ChargeOutcome::LeaseLost;
-        };
-        match ledger
-            .postpone(&bill.invoice, lease.token(), &reason, wait)
-            .await
-        {
-            Ok(_) => ChargeOutcome::Postponed { why },
-            Err(Failure::Rejected(rejection)) => {
-                tracing::debug!(invoice = %bill.invoice, %rejection, "not postponed");
-                ChargeOutcome::LeaseLost
+            ProviderAnswer::Refused(refusal) => {
+                let why = refusal
+                    .message
+                    .map_or(refusal.code.to_string(), |message| message.to_string());
+                (refusal.cause, why)
             }
-            Err(failure) => ChargeOutcome::NotBegun(failure),
-        }
+            ProviderAnswer::Unclear(why) => {
+                let postponement = Postponement::new(UnpaidCause::Temporary, why);
+                return Err(Chargeable::NotYet(postponement));
+            }
+            other => {
+                let why =
+                    format!("unexpected answer to the request for a payment method: {other:?}");
+                (UnpaidCause::Temporary, why)
+            }
+        };
+        let wait = self.default_method_wait(bill);
+        Err(Chargeable::NotYet(Postponement { cause, why, wait }))
     }
 
     /// Opens an attempt, or continues the open one. Repeats the command if its answer is lost; the

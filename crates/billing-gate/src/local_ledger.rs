@@ -8,7 +8,7 @@ use billing_core::{
     AmountMinor, AttachProviderObject, AttemptOutcome, AuditRecord, BeginCharge, BeginPayment,
     Command, Detail, Evidence, FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView,
     ObjectId, PostponeInvoice, RecordEntry, RecordMoney, Reference, Rejection, Reply,
-    ReportOnPayment, RetryInMs, SettleCharge, StrikePayment, Terms,
+    ReportOnPayment, ReportUnpaid, RetryInMs, SettleCharge, StrikePayment, Terms,
 };
 use billing_env::BootTime;
 use billing_proto::{Failure, balance, v1};
@@ -145,6 +145,10 @@ impl<L: LocalLedger> LedgerPort for L {
             retry_in,
         };
         new_status(self, Command::PostponeInvoice(postpone))
+    }
+
+    async fn report_unpaid(&self, report: ReportUnpaid) -> Result<InvoiceStatus, Failure> {
+        new_status(self, Command::ReportUnpaid(Box::new(report)))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use billing_core::{RefusalKind, refusal_kind};
+use billing_core::{RefusalKind, UnpaidCause, refusal_kind};
 
 /// Why a request was not sent or not carried out, and when to try again.
 #[derive(Debug)]
@@ -18,8 +18,12 @@ pub(crate) enum ObstacleKind {
     RateLimited,
     /// The provider refuses the secret key.
     KeyRefused,
-    /// Another payment of the invoice may still succeed, or the gate could not check for one.
-    EarlierPayments,
+    /// Another payment of the invoice may still succeed.
+    OtherPaymentRunning,
+    /// The gate could not check for other payments, or could not read the amount due.
+    CheckFailed,
+    /// Another payment of the invoice has succeeded, and only an operator can record it.
+    OtherPaymentUnrecorded,
     AmountChanged,
     /// The customer has not completed 3-D Secure yet.
     AwaitsCustomer,
@@ -36,11 +40,29 @@ impl ObstacleKind {
             Self::NotConnected => "not_connected",
             Self::RateLimited => "rate_limited",
             Self::KeyRefused => "key_refused",
-            Self::EarlierPayments => "earlier_payments",
+            Self::OtherPaymentRunning | Self::CheckFailed | Self::OtherPaymentUnrecorded => {
+                "earlier_payments"
+            }
             Self::AmountChanged => "amount_changed",
             Self::AwaitsCustomer => "awaits_customer",
             Self::KeyUsed => "key_used",
             Self::NotPrepared => "not_prepared",
+        }
+    }
+
+    /// Returns the cause that the ledger stores with the invoice.
+    pub fn cause(self) -> UnpaidCause {
+        match self {
+            Self::KeyRefused => UnpaidCause::AccountRefused,
+            Self::OtherPaymentRunning => UnpaidCause::OtherPaymentRunning,
+            Self::OtherPaymentUnrecorded => UnpaidCause::Held,
+            Self::AwaitsCustomer => UnpaidCause::AuthenticationNeeded,
+            Self::NotConnected
+            | Self::RateLimited
+            | Self::CheckFailed
+            | Self::AmountChanged
+            | Self::KeyUsed
+            | Self::NotPrepared => UnpaidCause::Temporary,
         }
     }
 }

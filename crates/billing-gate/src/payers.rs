@@ -57,8 +57,9 @@ pub enum PayerChoice {
     /// The customer's entry in the gate's [`Payers`].
     Configured,
     Given(Payer),
-    /// The gate sends no charge, for this reason. It postpones the invoice, or looks up its open
-    /// attempt.
+    /// The gate sends no charge, for this reason. It looks up the invoice's open attempt. Without
+    /// one, it postpones the invoice for lack of a payment method. To name another cause, postpone
+    /// the invoice yourself with [`LedgerPort::report_unpaid`](crate::LedgerPort::report_unpaid).
     Withheld(String),
 }
 

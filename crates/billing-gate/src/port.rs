@@ -7,7 +7,7 @@ use billing_core::{
     AccountId, AmountMinor, AttemptOutcome, AttemptState, AuditRecord, ChargeAttempt, Charged,
     Detail, EntryKind, Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId,
     InvoiceStatus, ObjectId, ProviderId, RecordEntry, RecordMoney, Reference, Rejection,
-    ReportOnPayment, Terms,
+    ReportOnPayment, ReportUnpaid, Terms, UnpaidStep,
 };
 use billing_env::BootTime;
 use billing_proto::{Failure, v1};
@@ -256,6 +256,35 @@ pub trait LedgerPort: Send + Sync {
         reason: &Detail,
         retry_in: Duration,
     ) -> impl Future<Output = Result<InvoiceStatus, Failure>> + Send;
+
+    /// Records an outcome without a payment, or a postponement, with its typed cause. By default,
+    /// drops the cause and calls `settle` or `postpone`.
+    fn report_unpaid(
+        &self,
+        report: ReportUnpaid,
+    ) -> impl Future<Output = Result<InvoiceStatus, Failure>> + Send {
+        take_step(self, report.step)
+    }
+}
+
+/// Settles the attempt or postpones the invoice, without a cause.
+pub(crate) async fn take_step(
+    ledger: &(impl LedgerPort + ?Sized),
+    step: UnpaidStep,
+) -> Result<InvoiceStatus, Failure> {
+    match step {
+        UnpaidStep::Settle(settle) => {
+            ledger
+                .settle(&settle.invoice, settle.token, &settle.key, settle.outcome)
+                .await
+        }
+        UnpaidStep::Postpone(postpone) => {
+            let wait = Duration::from_millis(postpone.retry_in.get());
+            ledger
+                .postpone(&postpone.invoice, postpone.token, &postpone.reason, wait)
+                .await
+        }
+    }
 }
 
 /// Reads the invoice's balance. Returns an empty one if the ledger lacks the invoice, as after a

@@ -16,6 +16,7 @@ use billing_proto::{Failure, convert};
 
 use super::customer::is_customer_attempt;
 use super::entries::OwnPayment;
+use super::unpaid::settle_step;
 use super::{ChargeJob, Finding, Gate};
 use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::port::{Attempt, LedgerPort, read_or_empty};
@@ -310,10 +311,10 @@ impl Gate {
         attempt: &Attempt,
         refusal: &Refusal,
     ) -> Result<(), String> {
-        let key = &attempt.key;
-        let token = FencingToken::NONE;
         let declined = self.not_charged(attempt, refusal, Finality::None);
-        match ledger.settle(&key.invoice, token, key, declined).await {
+        let step = settle_step(&attempt.key, FencingToken::NONE, declined);
+        let report = self.unpaid_report(step, refusal.cause);
+        match ledger.report_unpaid(report).await {
             // Rejected: another gate has ended the attempt, or the cluster is not upgraded yet.
             Ok(_) | Err(Failure::Rejected(_)) => Ok(()),
             Err(failure) => Err(format!("cannot record the decline: {failure}")),

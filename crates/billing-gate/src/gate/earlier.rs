@@ -248,7 +248,7 @@ impl Gate {
                         "the customer is authenticating {}, another payment of this invoice",
                         other.id
                     );
-                    return Err(self.try_later(job, why));
+                    return Err(self.put_off(job, ObstacleKind::OtherPaymentRunning, why));
                 }
                 PaymentState::AwaitsTransfer if self.is_running(&other).await => {
                     return Err(self.other_payment_processing(job, &other.id));
@@ -318,12 +318,13 @@ impl Gate {
                 Err(Finding::ChargedEarlier(charged.clone()))
             };
         }
+        let needs_operator = |why| self.put_off(job, ObstacleKind::OtherPaymentUnrecorded, why);
         if is_understated(&recorded, charge) {
             let paid = Money::new(charge.amount_minor, charge.currency);
             let why = format!(
                 "{id} has paid {paid}, but an operator has recorded less: record the difference under another reference"
             );
-            return Err(self.try_later(job, why));
+            return Err(needs_operator(why));
         }
         let token = job.lease.token();
         let target = PaymentTarget::new(invoice, recorded, invoice.as_str());
@@ -334,8 +335,9 @@ impl Gate {
                 Ok(true)
             }
             Ok(Some(IgnoreReason::Known | IgnoreReason::Struck)) => Ok(false),
-            Ok(Some(ignored)) => Err(self.try_later(job, not_recorded(charged, ignored.why()))),
-            Err(EventError::Unusable(why)) => Err(self.try_later(job, not_recorded(charged, &why))),
+            Ok(Some(IgnoreReason::Pending)) => Err(self.other_payment_processing(job, &charge.id)),
+            Ok(Some(ignored)) => Err(needs_operator(not_recorded(charged, ignored.why()))),
+            Err(EventError::Unusable(why)) => Err(needs_operator(not_recorded(charged, &why))),
             // The payment may be recorded without its dispute. The attempt stays open, so that the
             // next holder completes the balance before the ledger decides the status.
             Err(error) => Err(Finding::Unclear(not_recorded(charged, &error.reason()))),
@@ -424,12 +426,19 @@ impl Gate {
     /// attempt, because a bank debit takes days.
     fn other_payment_processing<L>(&self, job: &ChargeJob<'_, L>, other: &ObjectId) -> Finding {
         let why = format!("{other}, another payment of this invoice, is being processed");
-        self.held_back(job, obstacle(why, self.pending_wait(job.bill)))
+        let kind = ObstacleKind::OtherPaymentRunning;
+        self.held_back(job, Obstacle::new(kind, why, self.pending_wait(job.bill)))
+    }
+
+    /// Returns a finding that puts the charge off because a check has failed for this reason.
+    pub(super) fn try_later<L>(&self, job: &ChargeJob<'_, L>, why: String) -> Finding {
+        self.put_off(job, ObstacleKind::CheckFailed, why)
     }
 
     /// Returns a finding that puts the charge off for this reason, without using up an attempt.
-    pub(super) fn try_later<L>(&self, job: &ChargeJob<'_, L>, why: String) -> Finding {
-        self.held_back(job, obstacle(why, waits::after_uncounted(job.attempt)))
+    fn put_off<L>(&self, job: &ChargeJob<'_, L>, kind: ObstacleKind, why: String) -> Finding {
+        let wait = waits::after_uncounted(job.attempt);
+        self.held_back(job, Obstacle::new(kind, why, wait))
     }
 
     /// Returns the finding for a charge that the gate puts off. `obstacle` has the reason and the
@@ -469,8 +478,4 @@ fn is_understated(recorded: &v1::InvoiceBalance, charge: &ProviderCharge) -> boo
 fn not_recorded(other: &Charged, why: &str) -> String {
     let id = &other.reference;
     format!("{id}, another payment of this invoice, could not be recorded: {why}")
-}
-
-fn obstacle(why: String, retry_in: Duration) -> Obstacle {
-    Obstacle::new(ObstacleKind::EarlierPayments, why, retry_in)
 }

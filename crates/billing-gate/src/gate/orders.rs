@@ -2,17 +2,18 @@
 //! ledger stores with the invoice: a payment method, and details such as a description. Also
 //! forwards the application's reads to the provider. See docs/internals/orders.md.
 
-use billing_core::{Bill, Fingerprint, ORDER_FINGERPRINT_PREFIX};
+use billing_core::{Bill, Fingerprint, ORDER_FINGERPRINT_PREFIX, UnpaidCause};
 use billing_proto::v1;
 use serde_json::Value;
 
 use super::Gate;
+use super::unpaid::Postponement;
 use crate::outcome::ChargeOutcome;
-use crate::payers::{Payer, PayerChoice};
+use crate::payers::Payer;
 use crate::port::{Attempt, HeldLease, LedgerPort};
 use crate::profile::Api;
 use crate::provider::{
-    CallContext, ChargeDetails, ProviderAnswer, ProviderRead, ReadQuery, SafeCall,
+    CUSTOMER_DELETED, CallContext, ChargeDetails, ProviderAnswer, ProviderRead, ReadQuery, SafeCall,
 };
 
 /// Why the gate has no default payment method of a customer.
@@ -53,15 +54,14 @@ impl Gate {
     ) -> ChargeOutcome {
         let details = ChargeDetails::decode(&order.details);
         let payer = match &details {
-            _ if !self.takes_orders() => {
-                PayerChoice::Withheld("this provider takes no orders".to_owned())
-            }
-            Ok(_) => PayerChoice::Given(Payer {
+            _ if !self.takes_orders() => Err("this provider takes no orders".to_owned()),
+            Ok(_) => Ok(Payer {
                 provider_customer: Some(bill.customer.to_string()),
                 payment_method: order.payment_method.clone(),
             }),
-            Err(bad) => PayerChoice::Withheld(format!("its order cannot be sent: {}", bad.why)),
+            Err(bad) => Err(format!("its order cannot be sent: {}", bad.why)),
         };
+        let payer = payer.map_err(|why| Postponement::new(UnpaidCause::Held, why));
         let details = details.unwrap_or_default();
         self.charge_as(ledger, lease, bill, open_attempt, payer, Some(&details))
             .await
@@ -85,6 +85,9 @@ impl Gate {
             ProviderAnswer::DefaultMethod(None) => NoDefaultMethod::Missing(format!(
                 "customer {customer} has no default payment method at the provider"
             )),
+            ProviderAnswer::Refused(refusal) if refusal.code.as_str() == CUSTOMER_DELETED => {
+                NoDefaultMethod::Missing(format!("customer {customer} was deleted at the provider"))
+            }
             ProviderAnswer::Refused(_) => NoDefaultMethod::UnknownCustomer(format!(
                 "the provider knows no customer {customer}"
             )),

@@ -9,11 +9,12 @@ use std::time::Duration;
 use billing_core::limits::DEBIT_REPEATS_MAX;
 use billing_core::{
     AttemptNumber, AttemptOutcome, Charged, Finality, IdempotencyKey, InvoiceStatus, NotCharged,
-    ObjectId, Rejection, Retry, RetryWaits, UNKNOWN_CUSTOMER, WallTime, rule,
+    ObjectId, Rejection, Retry, RetryWaits, UNKNOWN_CUSTOMER, UnpaidCause, WallTime, rule,
 };
 use billing_proto::{Failure, convert};
 
 use super::entries::{FoundPayment, OwnPayment};
+use super::unpaid::settle_step;
 use super::waits::{self, CUSTOMER_PRESENT_S};
 use super::{ChargeJob, Finding, Gate, LEDGER_TRIES_MAX, ledger_back_off};
 use crate::obstacle::{Obstacle, ObstacleKind};
@@ -29,6 +30,8 @@ const CHARGED_TRIES_MAX: u32 = 12;
 /// What the gate tells the ledger about an attempt.
 enum LedgerReport<'a> {
     Outcome(AttemptOutcome),
+    /// A decline or an obstacle, with its type.
+    Unpaid(AttemptOutcome, UnpaidCause),
     /// The attempt's payment, with the provider's record of it if the gate has read that.
     Payment(&'a Charged, Option<&'a FoundPayment>),
 }
@@ -179,8 +182,9 @@ impl Gate {
                     finality,
                     retry: Retry::Uncounted(waits::bounded(obstacle.retry_in)),
                 }));
+                let report = LedgerReport::Unpaid(settlement, obstacle.kind.cause());
                 let why = obstacle.why;
-                self.report(job, settlement, |status| {
+                self.send_report(job, report, |status| {
                     paid_by_other(status).unwrap_or(ChargeOutcome::NotHandled { why, key_refused })
                 })
                 .await
@@ -238,7 +242,7 @@ impl Gate {
         mut refusal: Refusal,
         finality: Finality,
     ) -> ChargeOutcome {
-        if job.params.by_application && refusal.is_of_unknown_customer() {
+        if job.params.by_application && refusal.cause == UnpaidCause::UnknownCustomer {
             refusal.code = decline_code(UNKNOWN_CUSTOMER);
         }
         if self.has_waited_for_payer(job, &refusal).await {
@@ -246,6 +250,11 @@ impl Gate {
         }
         let settlement = self.not_charged(job.attempt, &refusal, finality);
         let account_refused = self.refusals.add(job, &refusal);
+        let cause = if account_refused {
+            UnpaidCause::AccountRefused
+        } else {
+            refusal.cause
+        };
         // The outcome is logged, and the message may quote an application's details.
         let message = if job.params.by_application && !account_refused {
             refusal.reason()
@@ -253,7 +262,7 @@ impl Gate {
             refusal.message
         };
         let code = refusal.code;
-        self.report(job, settlement, |status| {
+        self.send_report(job, LedgerReport::Unpaid(settlement, cause), |status| {
             if account_refused {
                 ChargeOutcome::NotHandled {
                     why: format!(
@@ -381,18 +390,26 @@ impl Gate {
         }
     }
 
-    /// Reports an outcome other than a charge. Once the ledger has recorded it, `outcome` builds
-    /// the result from the invoice's new status.
+    /// Reports an outcome that is neither a charge nor a refusal, as `send_report` does.
     async fn report(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
         settlement: AttemptOutcome,
         outcome: impl FnOnce(InvoiceStatus) -> ChargeOutcome,
     ) -> ChargeOutcome {
-        match self
-            .repeat_settle(job, LedgerReport::Outcome(settlement), LEDGER_TRIES_MAX)
+        self.send_report(job, LedgerReport::Outcome(settlement), outcome)
             .await
-        {
+    }
+
+    /// Reports an outcome other than a charge. Once the ledger has recorded it, `outcome` builds
+    /// the result from the invoice's new status.
+    async fn send_report(
+        &self,
+        job: &ChargeJob<'_, impl LedgerPort>,
+        report: LedgerReport<'_>,
+        outcome: impl FnOnce(InvoiceStatus) -> ChargeOutcome,
+    ) -> ChargeOutcome {
+        match self.repeat_settle(job, report, LEDGER_TRIES_MAX).await {
             Ok(status) => outcome(status),
             Err(Failure::Rejected(
                 Rejection::StaleToken { .. } | Rejection::LeaseExpired { .. },
@@ -422,6 +439,11 @@ impl Gate {
                     job.ledger
                         .settle(&job.bill.invoice, token, key, outcome.clone())
                         .await
+                }
+                LedgerReport::Unpaid(ref outcome, cause) => {
+                    let step = settle_step(key, token, outcome.clone());
+                    let unpaid = self.unpaid_report(step, cause);
+                    job.ledger.report_unpaid(unpaid).await
                 }
                 LedgerReport::Payment(charged, found) => {
                     let own = OwnPayment {

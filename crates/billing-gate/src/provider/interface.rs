@@ -9,7 +9,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use billing_core::{Bill, Charged, DeclineCode, Detail, IdempotencyKey, InvoiceId, ObjectId};
+use billing_core::{
+    Bill, Charged, DeclineCode, Detail, IdempotencyKey, InvoiceId, ObjectId, UnpaidCause,
+};
 use http::StatusCode;
 use http::header::{HeaderMap, HeaderValue};
 
@@ -21,6 +23,9 @@ use crate::payers::Payer;
 use crate::secret::SecretKey;
 use crate::transactions::{PaidBy, TransactionsAnswer, TransactionsQuery};
 use crate::webhooks::WebhookFormat;
+
+/// The code of the refusal with which a provider answers for a customer that it has deleted.
+pub(crate) const CUSTOMER_DELETED: &str = "customer_deleted";
 
 /// A payment provider. Every method is a pure function of its arguments.
 pub trait Provider: Send + Sync {
@@ -328,6 +333,8 @@ pub struct Refusal {
     pub message: Option<Detail>,
     /// True: the customer's bank declined. False: the provider rejected the request.
     pub by_bank: bool,
+    /// The refusal's type, in terms that fit every provider.
+    pub cause: UnpaidCause,
     pub retry: RetryAdvice,
     /// The card network fines an earlier retry.
     pub wait_min: Duration,
@@ -370,15 +377,9 @@ impl Refusal {
         bounded_detail(&format!("{what} ({code}{request})"))
     }
 
-    /// Whether the provider does not know the customer.
-    pub fn is_of_unknown_customer(&self) -> bool {
-        let param = self.error.as_ref().and_then(|error| error.param.as_deref());
-        param == Some("customer") && self.code.as_str() == "resource_missing"
-    }
-
     /// Returns the refusal for an invoice that an operator cancelled before anything was charged.
     pub fn withdrawn() -> Refusal {
-        Refusal::new("withdrawn", RetryAdvice::Stop)
+        Refusal::new("withdrawn", RetryAdvice::Stop).with_cause(UnpaidCause::Temporary)
     }
 
     /// Returns a refusal that wrongly takes a missing response for a decline. Only a test that
@@ -392,12 +393,16 @@ impl Refusal {
         let what = format!(
             "{amount} is more than amount_max in the provider's profile, which is {max} in the provider's unit"
         );
-        Refusal::new("amount_too_large", RetryAdvice::Stop).with_message(&what)
+        Refusal::new("amount_too_large", RetryAdvice::Stop)
+            .with_cause(UnpaidCause::AmountRefused)
+            .with_message(&what)
     }
 
     /// Returns the refusal for an amount that the provider's unit cannot express.
     pub fn not_chargeable(why: &str) -> Refusal {
-        Refusal::new("amount_not_chargeable", RetryAdvice::Stop).with_message(why)
+        Refusal::new("amount_not_chargeable", RetryAdvice::Stop)
+            .with_cause(UnpaidCause::AmountRefused)
+            .with_message(why)
     }
 
     /// Returns a final decline for a payment that has failed for a reason that the provider no
@@ -407,6 +412,7 @@ impl Refusal {
         Refusal {
             message: bounded_detail("the payment has failed, and the provider shows no reason"),
             by_bank: true,
+            cause: UnpaidCause::Declined,
             ..Refusal::new("payment_failed", RetryAdvice::Stop)
         }
     }
@@ -417,12 +423,20 @@ impl Refusal {
         self
     }
 
-    /// Creates a refusal that has no message and does not come from a bank.
+    /// Replaces the cause that follows from the advice with a more exact one.
+    pub fn with_cause(mut self, cause: UnpaidCause) -> Refusal {
+        self.cause = cause;
+        self
+    }
+
+    /// Creates a refusal that has no message and does not come from a bank. Its cause follows from
+    /// the advice.
     pub fn new(code: &str, retry: RetryAdvice) -> Refusal {
         Refusal {
             code: decline_code(code),
             message: None,
             by_bank: false,
+            cause: retry.cause(),
             retry,
             wait_min: Duration::ZERO,
             error: None,
@@ -452,6 +466,23 @@ pub enum RetryAdvice {
     /// The provider rejected the request for a reason that the gate does not know. No bank was
     /// asked, so the attempt does not count.
     Unexplained,
+}
+
+impl RetryAdvice {
+    /// Returns the cause of a refusal with this advice, if its codes say no more.
+    ///
+    /// A refusal that uses up no attempt gets a cause that needs a person, because no schedule ends
+    /// its repeats.
+    pub fn cause(self) -> UnpaidCause {
+        match self {
+            Self::TryLater => UnpaidCause::Declined,
+            Self::RepeatDebit => UnpaidCause::LackOfFunds,
+            Self::Stop => UnpaidCause::RequestRefused,
+            Self::CorrectPayer => UnpaidCause::NoMethod,
+            Self::CorrectAccount => UnpaidCause::AccountRefused,
+            Self::NotOffered | Self::ReplaceObject | Self::Unexplained => UnpaidCause::Held,
+        }
+    }
 }
 
 /// One page of a customer's payments.

@@ -1,6 +1,7 @@
 //! The payment providers. `interface.rs` has the trait, and each folder implements it for one
 //! provider.
 
+mod causes;
 mod interface;
 mod keyed_http;
 mod params;
@@ -8,12 +9,12 @@ mod stripe;
 
 use crate::profile::{Api, Profile, ProfileError};
 
+pub(crate) use interface::{CUSTOMER_DELETED, bounded_detail, decline_code};
 pub use interface::{
     CallContext, MoneyCall, Payment, PaymentState, PaymentsQuery, Provider, ProviderAnswer,
     ProviderCall, ProviderError, ProviderRead, ReadQuery, Refusal, ResponseHints, RetryAdvice,
     SafeCall,
 };
-pub(crate) use interface::{bounded_detail, decline_code};
 pub use params::{ChargeKind, ChargeParams};
 pub use stripe::{
     BadDetail, BadSecrets, ChargeDetails, MetadataKey, amount_from_stripe, test_mode,

@@ -3,6 +3,7 @@
 //! each invoice was charged.
 
 mod balances;
+mod causes;
 mod chaos;
 mod charges;
 mod closing;

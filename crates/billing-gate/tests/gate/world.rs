@@ -11,7 +11,8 @@ use billing_core::{
     AcquireLease, Actor, AmountMinor, AuditRecord, Bill, Bootstrap, ClusterTime, Command, Config,
     Currency, CustomerId, EntryKind, FencingToken, FinishUpgrade, HolderId, InvoiceId,
     InvoiceStatus, InvoiceView, Ledger, LedgerId, Priority, RecordEntry, Reference, Rejection,
-    ReleaseLease, Reply, RequestId, Requester, Stamp, SubmitInvoice, TtlMs, WaitMs, WallTime,
+    ReleaseLease, Reply, RequestId, Requester, Stamp, SubmitInvoice, TtlMs, UnpaidCause, WaitMs,
+    WallTime,
 };
 use billing_env::{BootTime, BoxFuture, Clock, Env, MonoTime, PausePoints, RealClock};
 use billing_gate::{
@@ -640,6 +641,11 @@ impl World {
     pub fn reference(&self, invoice: &str) -> String {
         let reference = self.view(invoice).charge_reference;
         reference.expect("charged").to_string()
+    }
+
+    /// Why the last lease holder has left the invoice unpaid.
+    pub fn cause(&self, invoice: &str) -> Option<UnpaidCause> {
+        Some(self.view(invoice).collection?.unpaid?.cause)
     }
 
     pub fn alarms(&self) -> u64 {

@@ -6,7 +6,7 @@
 mod fields;
 mod units;
 
-use billing_core::{AmountMinor, Bill, Charged, Currency, ObjectId, Reference};
+use billing_core::{AmountMinor, Bill, Charged, Currency, ObjectId, Reference, UnpaidCause};
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use http::{Method, StatusCode};
@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use self::fields::EchoedField;
 use self::units::ProviderUnits;
+use super::causes::cause_of_codes;
 use super::interface::ProviderCall::{Money, Safe};
 use super::interface::{
     CallContext, MoneyCall, Provider, ProviderAnswer, ProviderCall, Refusal, ResponseHints,
@@ -168,6 +169,7 @@ impl KeyedHttp {
                 .as_deref()
                 .and_then(bounded_detail),
             by_bank: true,
+            cause: cause_of_codes(&[&code]).unwrap_or(UnpaidCause::Declined),
             ..Refusal::new(&code, retry)
         }
     }

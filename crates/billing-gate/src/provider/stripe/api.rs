@@ -1,7 +1,9 @@
 //! Builds the requests and parses the responses that Stripe's PaymentIntents, charges, lists and
 //! events have in common.
 
-use billing_core::{AmountMinor, Charged, Currency, IdempotencyKey, ObjectId, Reference};
+use billing_core::{
+    AmountMinor, Charged, Currency, IdempotencyKey, ObjectId, Reference, UnpaidCause,
+};
 use bytes::Bytes;
 use form_urlencoded::Serializer;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
@@ -12,8 +14,8 @@ use super::amount;
 use super::declines::RawEnvelope;
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::provider::interface::{
-    Payment, PaymentsPage, PaymentsQuery, ProviderAnswer, ProviderRead, ReadQuery, Refusal,
-    ResponseHints, RetryAdvice, bounded_detail,
+    CUSTOMER_DELETED, Payment, PaymentsPage, PaymentsQuery, ProviderAnswer, ProviderRead,
+    ReadQuery, Refusal, ResponseHints, RetryAdvice, bounded_detail,
 };
 use crate::secret::SecretKey;
 
@@ -174,8 +176,8 @@ pub(super) fn interpret_ping(response: &HttpResponse) -> Result<ProviderAnswer, 
     Ok(ProviderAnswer::Ready)
 }
 
-/// Reads the default payment method from the response with a customer. A deleted customer has none,
-/// and an unknown one is a refusal. With `has_intents`, prefers the payment method of the invoice
+/// Reads the default payment method from the response with a customer. A deleted or unknown
+/// customer is a refusal. With `has_intents`, prefers the payment method of the invoice
 /// settings to the older default source. Without it, prefers the source.
 pub(super) fn default_method(
     response: &HttpResponse,
@@ -195,15 +197,24 @@ pub(super) fn default_method(
         #[serde(default)]
         default_payment_method: serde_json::Value,
     }
+    let refused = |code, message: String| {
+        let refusal = Refusal::new(code, RetryAdvice::CorrectPayer)
+            .with_cause(UnpaidCause::UnknownCustomer)
+            .with_message(&message);
+        Ok(ProviderAnswer::Refused(refusal))
+    };
     let raw: RawCustomer = match response.status {
         StatusCode::OK => response.json()?,
         StatusCode::NOT_FOUND => {
-            let refusal = Refusal::new("customer_unknown", RetryAdvice::CorrectPayer);
             let message = format!("the provider knows no customer {customer}");
-            return Ok(ProviderAnswer::Refused(refusal.with_message(&message)));
+            return refused("customer_unknown", message);
         }
         _ => return Err(response.describe_unreadable()),
     };
+    if raw.deleted {
+        let message = format!("customer {customer} was deleted at the provider");
+        return refused(CUSTOMER_DELETED, message);
+    }
     let method = id_of(&raw.invoice_settings.default_payment_method);
     let source = id_of(&raw.default_source);
     // Stripe's own invoices prefer the payment method. The Charges API needs a source.
@@ -212,9 +223,7 @@ pub(super) fn default_method(
     } else {
         source.or(method)
     };
-    Ok(ProviderAnswer::DefaultMethod(
-        method.filter(|_| !raw.deleted),
-    ))
+    Ok(ProviderAnswer::DefaultMethod(method))
 }
 
 /// Returns the id of a related object. Stripe shows only that id, or the whole object if the

@@ -1,33 +1,31 @@
 //! Decides from Stripe's error whether a charge may be tried again: by the advice in the error,
-//! else by its code. The provider's profile (its TOML table) has the retry schedule.
+//! else by its code. Also gives the error its type, as `Refusal::cause`. The provider's profile (its
+//! TOML table) has the retry schedule.
 
 use std::time::Duration;
 
-use billing_core::{RefusalKind, refusal_kind};
+use billing_core::{RefusalKind, UnpaidCause, refusal_kind};
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::provider::causes::{CONDEMNING, cause_of_codes};
 use crate::provider::interface::{ProviderError, Refusal, RetryAdvice, bounded_detail};
 
-/// Codes after which the same card or account must not be charged again before the customer or an
-/// operator acts.
+/// Codes after which the same card, account or wallet must not be charged again before the
+/// customer or an operator acts. The same holds for the codes in `CONDEMNING`.
 const FINAL: &[&str] = &[
-    "account_closed",
     "authentication_not_handled",
     "authentication_required",
-    "authorization_revoked",
-    "bank_account_closed",
     "bank_account_frozen",
-    "bank_account_invalid_details",
     "bank_account_restricted",
-    "bank_ownership_changed",
+    "bank_account_unusable",
     "card_not_supported",
+    "compliance_violation",
     "currency_not_supported",
     "debit_authorization_not_match",
-    "debit_disputed",
-    "debit_not_authorized",
     "duplicate_transaction",
     "expired_card",
+    "expired_payment_information",
     "fraudulent",
     "highest_risk_level",
     "incorrect_address",
@@ -35,34 +33,31 @@ const FINAL: &[&str] = &[
     "incorrect_number",
     "incorrect_pin",
     "incorrect_zip",
-    "india_recurring_payment_mandate_canceled",
-    "invalid_account",
     "invalid_account_number",
     "invalid_cvc",
     "invalid_expiry_month",
     "invalid_expiry_year",
     "invalid_number",
+    "invalid_payment_information",
     "invalid_pin",
     "live_mode_test_card",
-    "lost_card",
     "merchant_blacklist",
     "new_account_information_available",
-    "no_account",
     "no_action_taken",
     "not_permitted",
     "offline_pin_required",
     "online_or_offline_pin_required",
-    "pickup_card",
+    "partner_action_not_supported",
+    "partner_duplicate_transaction",
+    "partner_expired_card",
+    "partner_high_risk_customer",
+    "partner_invalid_amount",
+    "partner_invalid_currency",
     "pin_try_exceeded",
-    "recipient_deceased",
-    "recurring_authorization_revoked",
+    "recurring_not_supported_by_bank",
     "restricted_card",
-    "revocation_of_all_authorizations",
-    "revocation_of_authorization",
     "security_violation",
     "service_not_allowed",
-    "stolen_card",
-    "stop_payment_order",
     "test_mode_live_card",
     "testmode_decline",
     "transaction_not_allowed",
@@ -102,6 +97,12 @@ const FINAL_REJECTIONS: &[&str] = &[
     "payment_intent_payment_attempt_failed",
     "payment_intent_unexpected_state",
 ];
+
+/// The code of every decline by a wallet. Its decline code has the reason.
+const BY_WALLET: &str = "payment_method_provider_decline";
+
+/// Mastercard's advice that the cardholder has ended the recurring payments.
+const MASTERCARD_REVOKED: u64 = 21;
 
 /// A caller gets this many characters of Stripe's message.
 const MESSAGE_CHARS_MAX: usize = 1_000;
@@ -143,7 +144,7 @@ impl RawError {
             || self.decline_code.is_some()
             || self.is_debit()
             || self.merchant_advice().is_some()
-            || FINAL.contains(&code);
+            || is_final(code);
         declined.then(|| self.declined_with(code))
     }
 
@@ -227,7 +228,7 @@ impl RawError {
             _ if code == "payment_intent_incompatible_payment_method" => RetryAdvice::ReplaceObject,
             Some("customer" | "mandate" | "payment_method" | "source") => RetryAdvice::CorrectPayer,
             _ if is_of_sum => RetryAdvice::Stop,
-            _ if FINAL_REJECTIONS.contains(&code) || FINAL.contains(&code) => RetryAdvice::Stop,
+            _ if FINAL_REJECTIONS.contains(&code) || is_final(code) => RetryAdvice::Stop,
             Some(_) | None => RetryAdvice::Unexplained,
         };
         Some(self.refusal(code, false, self.merchant_advice().unwrap_or(retry)))
@@ -238,6 +239,7 @@ impl RawError {
         Refusal {
             message: self.message.as_deref().and_then(bounded_detail),
             by_bank,
+            cause: self.cause(code, by_bank, retry),
             wait_min: self.network_wait().unwrap_or_default(),
             error: Some(Box::new(ProviderError {
                 param: self.param.as_ref().map(bounded),
@@ -248,15 +250,49 @@ impl RawError {
         }
     }
 
+    /// Returns the type of the error, which the ledger stores under `code`.
+    fn cause(&self, code: &str, by_bank: bool, retry: RetryAdvice) -> UnpaidCause {
+        match retry {
+            RetryAdvice::TryLater | RetryAdvice::RepeatDebit | RetryAdvice::Stop => {}
+            RetryAdvice::CorrectPayer
+                if code == "resource_missing" && self.param.as_deref() == Some("customer") =>
+            {
+                return UnpaidCause::UnknownCustomer;
+            }
+            uncounted => return uncounted.cause(),
+        }
+        let codes = [
+            code,
+            self.code.as_deref().unwrap_or_default(),
+            self.decline_code.as_deref().unwrap_or_default(),
+        ];
+        let is_revoked = self.network_advice() == ("mastercard", Some(MASTERCARD_REVOKED));
+        let has_asked_bank = by_bank || self.decline_code.is_some() || !self.charge.is_null();
+        match cause_of_codes(&codes) {
+            Some(UnpaidCause::AuthenticationNeeded) => UnpaidCause::AuthenticationNeeded,
+            _ if is_revoked => UnpaidCause::MethodCondemned,
+            Some(cause) => cause,
+            // The Charges API declines a customer without a card with this code.
+            None if code == "missing" => UnpaidCause::NoMethod,
+            None if has_asked_bank => UnpaidCause::Declined,
+            None => UnpaidCause::RequestRefused,
+        }
+    }
+
+    /// Returns the card's network, and the number of its advice.
+    fn network_advice(&self) -> (&str, Option<u64>) {
+        let brand = self.payment_method["card"]["brand"].as_str();
+        let advice = self.network_advice_code.as_ref();
+        (
+            brand.unwrap_or("mastercard"),
+            advice.and_then(|code| code.parse().ok()),
+        )
+    }
+
     /// Returns for how long the card's network fines another try. None: for ever.
     fn network_wait(&self) -> Option<Duration> {
-        let brand = self.payment_method["card"]["brand"].as_str();
-        let advice = self
-            .network_advice_code
-            .as_ref()
-            .and_then(|code| code.parse::<u64>().ok());
-        let hours = match (brand.unwrap_or("mastercard"), advice) {
-            ("mastercard", Some(3 | 21)) | ("visa", Some(1)) => return None,
+        let hours = match self.network_advice() {
+            ("mastercard", Some(3 | MASTERCARD_REVOKED)) | ("visa", Some(1)) => return None,
             ("mastercard", Some(24)) => 1,
             ("mastercard", Some(25)) => 24,
             ("mastercard", Some(code @ 26..=30)) => (code - 25) * 48,
@@ -274,9 +310,13 @@ impl RawError {
             Some("try_again_later") => RetryAdvice::TryLater,
             // The code of a returned bank debit is the bank's reason, and its decline code is more
             // general. Either one can rule out another try.
-            Some(_) | None => match self.code.as_deref().map(advice_on) {
-                Some(RetryAdvice::Stop) => RetryAdvice::Stop,
-                _ => advice_on(decline_code),
+            Some(_) | None => match (self.code.as_deref(), decline_code) {
+                // A card's issuer may allow the amount later, and a wallet never does.
+                (Some(BY_WALLET), "invalid_amount") => RetryAdvice::Stop,
+                (code, _) if code.is_some_and(is_final) || is_final(decline_code) => {
+                    RetryAdvice::Stop
+                }
+                _ => RetryAdvice::TryLater,
             },
         }
     }
@@ -289,13 +329,10 @@ impl RawError {
     }
 }
 
-/// Returns the advice for a code. An unknown code may be tried again, because the schedule limits
-/// the tries.
-fn advice_on(code: &str) -> RetryAdvice {
-    match FINAL.binary_search(&code) {
-        Ok(_) => RetryAdvice::Stop,
-        Err(_) => RetryAdvice::TryLater,
-    }
+/// Whether the code rules out another try. An unknown code does not, because the schedule limits the
+/// tries.
+fn is_final(code: &str) -> bool {
+    FINAL.contains(&code) || CONDEMNING.contains(&code)
 }
 
 #[cfg(test)]
@@ -303,8 +340,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_error_has_its_code_its_kind_and_its_advice() {
-        assert!(FINAL.is_sorted());
+    fn each_error_has_its_code_its_kind_its_cause_and_its_advice() {
         let lines = include_str!("declines.txt").lines();
         for line in lines.filter(|line| !line.starts_with('#')) {
             let (expected, json) = line.split_once(" | ").expect("two columns");
@@ -317,7 +353,7 @@ mod tests {
             let code = read.code;
             let hours = read.wait_min.as_secs() / 3_600;
             assert_eq!(
-                format!("{code} {kind:?} {:?} {hours}h", read.retry),
+                format!("{code} {kind:?} {:?} {:?} {hours}h", read.cause, read.retry),
                 expected
             );
         }

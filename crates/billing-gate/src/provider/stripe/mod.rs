@@ -5,10 +5,10 @@
 //! Other code depends on Stripe too:
 //!
 //! - In this crate, `gate/customer.rs`, `gate/orders.rs` and `gate/waits.rs` read fields of a
-//!   PaymentIntent, and `interface.rs` knows its path and one error code. The rate limits in
+//!   PaymentIntent, and `interface.rs` knows its path. The rate limits in
 //!   `pace.rs`, the sizes of pages and searches, and `assumptions/` follow Stripe.
-//! - The ledger stores Stripe's decline codes as text. `billing-core`, `billing-worker` and
-//!   `billing-explain` compare some of them, such as `insufficient_funds`.
+//! - The ledger stores Stripe's decline codes as text. `../causes.rs` gives them their types.
+//!   `billing-worker` and `billing-explain` compare some of them, such as `insufficient_funds`.
 
 mod amount;
 mod api;
