@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::Result;
+use billing_client::v1::report_unpaid_request::Step;
 use billing_client::{LeaseGuard, v1};
 use billing_core::Bill;
 use billing_core::ledger::ROW_CLOSED;
@@ -25,6 +26,9 @@ use crate::stop::StopSignal;
 const HOLD_FOR: Duration = Duration::from_secs(15 * 60);
 /// The ledger refuses to correct a leased invoice. For this time no worker claims it.
 const CORRECT_WITHIN: Duration = Duration::from_secs(1);
+
+/// How long an invoice waits after its row could not be compared with the ledger.
+const UNCHECKED_FOR: Duration = Duration::from_secs(60);
 
 /// Whom the gate charges. `None`: the run sends nothing to the provider.
 type Choice = Option<PayerChoice>;
@@ -63,9 +67,10 @@ impl ChargeCheck for RowCheck {
                     _ = lease.lost() => return None,
                 }
             };
-            let withheld = |why| PayerChoice::Withheld(format!("its row cannot be checked: {why}"));
-            let choice = self.decide(row, bill, lease).await;
-            choice.unwrap_or_else(|error| Some(withheld(error)))
+            match self.decide(row, bill, lease).await {
+                Ok(choice) => choice,
+                Err(error) => self.unchecked(lease, &error).await,
+            }
         })
     }
 }
@@ -112,7 +117,7 @@ impl RowCheck {
             RowStep::Report(_) | RowStep::Cancel => {}
         }
         if attempt.is_none() {
-            self.postpone(lease, "its row has changed", CORRECT_WITHIN)
+            self.try_later(lease, "its row has changed", CORRECT_WITHIN)
                 .await?;
         }
         // If the ledger refuses, the next lease holder finds the same difference.
@@ -134,7 +139,7 @@ impl RowCheck {
             Err(error) => {
                 tracing::warn!(invoice = row.id, %error, "the charge waits for the database");
                 let why = "its row is locked or out of reach";
-                self.postpone(lease, why, FAILED_PAUSE).await
+                self.try_later(lease, why, FAILED_PAUSE).await
             }
         }
     }
@@ -165,6 +170,34 @@ impl RowCheck {
             Some(_) => Ok(Some(PayerChoice::Withheld(why))),
             None => self.postpone(lease, &why, HOLD_FOR).await,
         }
+    }
+
+    /// Keeps the invoice from being charged, because the check of its row has failed.
+    async fn unchecked(&self, lease: &LeaseGuard, error: &anyhow::Error) -> Choice {
+        let why = format!("its row cannot be checked: {error}");
+        if lease.open_attempt().is_some() {
+            return Some(PayerChoice::Withheld(why));
+        }
+        let invoice = lease.invoice_id();
+        tracing::warn!(invoice, %why, "cannot be charged yet");
+        let postponed = self.try_later(lease, "its row cannot be checked", UNCHECKED_FOR);
+        if let Err(error) = postponed.await {
+            tracing::debug!(invoice, %error, "not postponed");
+        }
+        None
+    }
+
+    /// Postpones as `postpone` does, for a passing problem that needs no person.
+    async fn try_later(&self, lease: &LeaseGuard, why: &str, wait: Duration) -> Result<Choice> {
+        let step = Step::Postpone(v1::PostponeInvoiceRequest {
+            invoice_id: lease.invoice_id().to_owned(),
+            token: lease.token().0,
+            reason: why.to_owned(),
+            retry_in_ms: u64::try_from(wait.as_millis())?,
+        });
+        let request = v1::ReportUnpaidRequest::new(step, v1::UnpaidCause::Temporary);
+        self.source.client.report_unpaid(request).await?;
+        Ok(None)
     }
 
     /// Keeps workers from claiming the invoice for `wait`. Returns that nothing is sent.
