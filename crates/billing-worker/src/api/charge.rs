@@ -7,7 +7,7 @@ use billing_core::{AuditEvent, InvoiceId, InvoiceStatus, MethodId};
 use billing_env::within;
 use billing_explain::facts::{InvoiceFacts, OrderFacts};
 use billing_explain::text::customer_name;
-use billing_gate::{ChargeOutcome, LedgerPort};
+use billing_gate::{ChargeOutcome, LedgerPort, UNKNOWN_CUSTOMER};
 
 use super::call::{RunningCall, due_invoice};
 use super::charge_call::{ChargeCall, Charged, Debt};
@@ -259,7 +259,20 @@ impl RunningCall {
                 | Rejection::ChargesNotAllowed
                 | Rejection::ClocksDisagree { .. }),
             ) => Err(refusal.into()),
+            ChargeOutcome::Declined { code, .. } if code.as_str() == UNKNOWN_CUSTOMER => {
+                self.check_debt_is_kept(id, &due.customer_id).await
+            }
             _ => Ok(()),
         }
+    }
+
+    /// Fails if the ledger has taken the debt back, and with it the refusal of its customer. A read
+    /// of the customer would not repeat that refusal, because Stripe still shows a deleted one.
+    async fn check_debt_is_kept(&self, id: &InvoiceId, customer: &str) -> Result<(), ApiError> {
+        if self.read(id).await?.bill.is_some() {
+            return Ok(());
+        }
+        let why = format!("the provider knows no customer {customer}");
+        Err(ApiError::new(Reason::NoPaymentMethod, why))
     }
 }
