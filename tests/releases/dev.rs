@@ -1,7 +1,7 @@
 //! This version continues from the folder of a released `billingctl dev` that was killed.
 //! `api.tar.xz` has that folder, its backup, a shop's database, and what the release answered.
 
-use std::{fs, path::Path, process::Command};
+use std::{collections::BTreeSet, fs, path::Path, process::Command};
 
 use anyhow::{Context, Result, ensure};
 use billing_source::Database;
@@ -60,9 +60,11 @@ async fn check_answers(files: &Path, api: &str) -> Result<()> {
         add_json(&mut released, &path, "", &answer, Compare::Values);
         add_json(&mut today, &path, "", &get(&path).await?, Compare::Values);
     }
+    let events = get("/v1/events?limit=1000").await?;
+    check_first_paid(&events)?;
     for (facts, page) in [
         (&mut released, read_json(&files.join("events.json"))?),
-        (&mut today, get("/v1/events?limit=1000").await?),
+        (&mut today, events),
     ] {
         for (number, event) in (1..).zip(page["events"].as_array().context("no events")?) {
             add_json(
@@ -75,6 +77,19 @@ async fn check_answers(files: &Path, api: &str) -> Result<()> {
         }
     }
     today.check_includes(&released)
+}
+
+/// Fails unless each invoice's oldest `paid` event is marked as the first, and no other one is.
+fn check_first_paid(page: &Value) -> Result<()> {
+    let mut paid = BTreeSet::new();
+    for event in page["events"].as_array().context("no events")? {
+        if event["kind"] == "paid" {
+            let is_first = paid.insert(event["invoice_id"].as_str());
+            ensure!(event["first"] == is_first, "{event}");
+        }
+    }
+    ensure!(!paid.is_empty(), "the release has paid no invoice");
+    Ok(())
 }
 
 /// Rewrites the paths in the worker's state file, as if the release had run in `folder`.

@@ -3,7 +3,9 @@
 mod access;
 mod charges;
 mod debts;
+mod events;
 mod fields;
+mod mail;
 mod manual;
 mod pay_now;
 mod returns;

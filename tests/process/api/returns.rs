@@ -244,6 +244,45 @@ async fn a_late_win_brings_back_a_payment_that_was_all_lost() -> Result<()> {
 }
 
 #[tokio::test]
+async fn only_one_paid_event_of_a_debt_is_the_first() -> Result<()> {
+    let mut shop = Shop::start().await?;
+    shop.type_transfer("t-1", 8000).await?;
+    shop.undo_newest().await?;
+    shop.type_transfer("t-2", 8000).await?;
+    shop.strike("t-2").await?;
+    shop.test.cluster.client.retry_invoice(ID, "").await?;
+    let [_, second] = shop.pay_twice().await?;
+    shop.refund(&second, 8000).await?;
+    shop.deliver().await?;
+    let events = shop.test.all_events(1000).await?;
+    let paid = events.iter().filter(|event| event["kind"] == "paid");
+    let marks: Vec<_> = paid.map(|event| event["first"].clone()).collect();
+    assert_eq!(marks, [true, false, false, false]);
+
+    shop.test.cluster.kill(1)?;
+    shop.test.cluster.start_node(1)?;
+    shop.test.add_worker(&[]).await?;
+    assert_eq!(shop.test.all_events(1).await?, events);
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_open_dispute_is_an_event_with_its_amount_and_needs_a_person() -> Result<()> {
+    let shop = Shop::start().await?;
+    let payment = shop.pay(CARD).await?;
+    let opened = "status=needs_response&amount=3000";
+    let dispute = shop.bank(&payment, opened).await?;
+    shop.deliver().await?;
+    let entry = json!({"amount_minor": 3000, "currency": "EUR"});
+    let expected = [
+        json!({"kind": "dispute_opened", "reference": dispute, "customer": "cus_42", "entry": entry}),
+        json!({"kind": "person_needed", "reason": "open_dispute", "amount_minor": 8000}),
+    ];
+    events::assert_events(&shop.test.all_events(1000).await?[3..], &expected);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_win_outlasts_a_slower_report_of_the_loss() -> Result<()> {
     let shop = Shop::start().await?;
     let payment = shop.pay(CARD).await?;

@@ -1,13 +1,16 @@
 //! Turns the audit log into events for applications. A cursor names a record and its hash, so the
-//! worker notices if a restore has replaced the history. The doc comments of the three types are
-//! text of the OpenAPI file.
+//! worker notices if a restore has replaced the history. The doc comments of the public types are
+//! text of the OpenAPI file. `event_details.rs` fills the fields that need other records.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
+use std::slice;
+use std::time::Duration;
 
 use billing_client::{Failure, Rejection, v1};
 use billing_core::{AuditEvent, AuditRecord, EntryKind, FencingToken, Finality, Reference};
 use billing_gate::{RefusalKind, refusal_kind};
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 
 use super::call::RunningCall;
@@ -15,6 +18,11 @@ use super::error::{ApiError, Reason};
 
 /// A page ends after this many audit records, most of which are no events.
 const RECORDS_MAX: u64 = 10_000;
+/// The most histories that one call reads at the same time.
+const HISTORIES_AT_ONCE: usize = 16;
+/// A page ends early after this time, so that long or archived histories cannot make every repeat
+/// of a call time out.
+const HISTORIES_WITHIN: Duration = Duration::from_secs(5);
 const CURSOR_HASH_BYTES: usize = 8;
 
 /// What has happened to an invoice.
@@ -40,9 +48,11 @@ pub enum EventKind {
     DisputeWon,
     Undone,
     EntryCorrected,
+    PersonNeeded,
 }
 
-/// A change of an invoice.
+/// A change of an invoice. `current` is as of this reading. All other fields are as of the event,
+/// and are the same at every reading while the audit log has the invoice's `created`.
 #[derive(Debug, serde::Serialize)]
 #[cfg_attr(feature = "program", derive(utoipa::ToSchema))]
 pub struct Event {
@@ -54,6 +64,50 @@ pub struct Event {
     pub at: String,
     /// The id of the entry or the dispute, or the code of the decline.
     pub reference: Option<String>,
+    /// As the debt names it. Null, like `amount_minor` and `currency`, if no debt is stated.
+    pub customer: Option<String>,
+    /// The invoice's total as it was last stated, also after a part payment.
+    pub amount_minor: Option<u64>,
+    pub currency: Option<String>,
+    /// The amount of the entry or the dispute that the event records or corrects.
+    pub entry: Option<EntryAmount>,
+    /// With `declined`: the code of the decline. With `failed`: the code of the decline or
+    /// rejection that has caused it, if any. With `person_needed`: why, such as `no_method`.
+    pub reason: Option<String>,
+    /// With `declined`: the number of the attempt.
+    pub attempt: Option<u32>,
+    /// With `declined`: when a worker tries again. Null: this decline has scheduled no attempt.
+    #[cfg_attr(feature = "program", schema(format = DateTime))]
+    pub next_attempt_at: Option<String>,
+    /// With `paid`: whether the debt has no earlier `paid` event. Null: the audit log no longer
+    /// reaches back far enough to tell.
+    pub first: Option<bool>,
+    /// Null: the id has no debt now.
+    pub current: Option<CurrentInvoice>,
+}
+
+/// The amount of an entry or a dispute. Its currency can differ from the invoice's.
+#[derive(Debug, PartialEq, Eq, serde::Serialize)]
+#[cfg_attr(feature = "program", derive(utoipa::ToSchema))]
+pub struct EntryAmount {
+    pub amount_minor: u64,
+    /// Null: the entry has come before its debt, and has named no currency.
+    pub currency: Option<String>,
+}
+
+/// An event's invoice at the time of the reading, which may be long after the event.
+#[derive(Clone, Debug, serde::Serialize)]
+#[cfg_attr(feature = "program", derive(utoipa::ToSchema))]
+pub struct CurrentInvoice {
+    pub customer: String,
+    pub currency: String,
+    /// What the customer still owes.
+    pub due_minor: i64,
+    /// Payments and transfers, less what banks took back.
+    pub paid_minor: i64,
+    /// When a worker tries it. Null: no attempt is scheduled, or the cluster is not upgraded yet.
+    #[cfg_attr(feature = "program", schema(format = DateTime))]
+    pub next_attempt_at: Option<String>,
 }
 
 /// Events in the order in which they happened.
@@ -79,8 +133,16 @@ impl RunningCall {
     /// is empty. `limit` is 1 or more. Fails if the audit log no longer has the cursor's record.
     ///
     /// Reads at most `RECORDS_MAX` audit records, so a page can be empty although more events
-    /// follow.
+    /// follow. A page also ends early if the histories of its invoices are slow to read.
     pub async fn events(self, after: String, limit: usize) -> Result<Events, ApiError> {
+        let mut page = self.read_page(after, limit).await?;
+        self.add_histories(&mut page).await?;
+        self.add_current(&mut page.events).await?;
+        Ok(page)
+    }
+
+    /// Returns the page without `current`, and without the fields that need a history.
+    async fn read_page(&self, after: String, limit: usize) -> Result<Events, ApiError> {
         let from = match after.split_once('-') {
             None if after.is_empty() => Some(0),
             Some((index, _)) => index.parse().ok().filter(|index| *index > 0),
@@ -114,6 +176,91 @@ impl RunningCall {
         }
         Ok(page)
     }
+
+    /// Completes the events from the histories of their invoices, with one read for each invoice.
+    /// After `HISTORIES_WITHIN`, ends the page before the first event that still lacks its history.
+    async fn add_histories(&self, page: &mut Events) -> Result<(), ApiError> {
+        let began = self.clock().monotonic();
+        let reads = stream::iter(by_invoice(&page.events)).map(|(id, positions)| {
+            let client = self.client().clone();
+            async move { (positions, client.get_invoice_history(&id, false).await) }
+        });
+        let mut reads = pin!(reads.buffered(HISTORIES_AT_ONCE));
+        let mut is_late = false;
+        while let Some((positions, history)) = reads.next().await {
+            if is_late {
+                // The events before this position are complete, and there is at least one.
+                page.events.truncate(positions[0]);
+                page.cursor = page.events[positions[0] - 1].cursor.clone();
+                page.has_more = true;
+                break;
+            }
+            let sent = history.map_err(|failure| match failure {
+                Failure::Rejected(Rejection::NotFound { .. }) => history_changed(),
+                failure => failure.into(),
+            })?;
+            let history: Vec<_> = sent.iter().map(decode).collect::<Result<_, _>>()?;
+            let cursors: BTreeMap<_, _> = sent.iter().map(cursor).zip(0..).collect();
+            for position in positions {
+                let event = &mut page.events[position];
+                let own = cursors.get(&event.cursor).ok_or_else(history_changed)?;
+                event.add_details(&history, *own);
+            }
+            is_late = self.clock().monotonic().since(began) >= HISTORIES_WITHIN;
+        }
+        Ok(())
+    }
+
+    /// Sets `current` of each event.
+    async fn add_current(&self, events: &mut [Event]) -> Result<(), ApiError> {
+        let ids: BTreeSet<_> = events.iter().map(|event| &*event.invoice_id).collect();
+        let ids: Vec<_> = ids.into_iter().collect();
+        let read = self.client().get_balances(&ids, false).await?;
+        let invoices: BTreeMap<_, _> = read.into_iter().flatten().filter_map(current).collect();
+        for event in events {
+            event.current = invoices.get(&event.invoice_id).cloned();
+        }
+        Ok(())
+    }
+}
+
+/// Returns each invoice whose history is needed, with the positions of its events, in the order of
+/// their first ones. A `created` event needs none, so a large file of invoices is quick to follow.
+fn by_invoice(events: &[Event]) -> Vec<(String, Vec<usize>)> {
+    let mut invoices: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+    for (position, event) in events.iter().enumerate() {
+        if event.kind != EventKind::Created {
+            let positions = invoices.entry(event.invoice_id.clone()).or_default();
+            positions.push(position);
+        }
+    }
+    let mut invoices: Vec<_> = invoices.into_iter().collect();
+    invoices.sort_by_key(|(_, positions)| positions[0]);
+    invoices
+}
+
+/// The error for a history that lacks a record of the page. A restore or the removal of old records
+/// has come between the two reads.
+fn history_changed() -> ApiError {
+    ApiError::new(Reason::Unavailable, "the audit log has changed meanwhile")
+}
+
+/// Returns the invoice's id and its present state, or `None` if it has no debt.
+fn current(read: v1::InvoiceBalance) -> Option<(String, CurrentInvoice)> {
+    let debt = read.invoice?.invoice.filter(|debt| debt.amount_minor > 0)?;
+    let balance = read.balance?;
+    let next_attempt_at = read
+        .collection
+        .and_then(|collection| collection.next_attempt_at)
+        .map(|at| time(at.seconds.unsigned_abs().saturating_mul(1_000)));
+    let invoice = CurrentInvoice {
+        customer: debt.customer_id,
+        currency: debt.currency,
+        due_minor: balance.due_minor,
+        paid_minor: balance.paid_minor,
+        next_attempt_at,
+    };
+    Some((debt.invoice_id, invoice))
 }
 
 /// Returns the cursor of a record: its index and the start of its hash.
@@ -122,13 +269,17 @@ fn cursor(record: &v1::AuditRecord) -> String {
     format!("{}-{}", record.index, hex::encode(hash))
 }
 
-/// Returns the event of an audit record, or `None` if the record is no event for applications.
-fn event(sent: &v1::AuditRecord) -> Result<Option<Event>, ApiError> {
-    // An unreadable record is an error, because skipping it could hide an event for good.
-    let record = AuditRecord::from_canonical(&sent.canonical, [0; 32]).map_err(|_| {
+/// An unreadable record is an error, because skipping it could hide an event for good.
+fn decode(sent: &v1::AuditRecord) -> Result<AuditRecord, ApiError> {
+    AuditRecord::from_canonical(&sent.canonical, [0; 32]).map_err(|_| {
         let why = "the cluster has records of a newer release: upgrade this worker";
         ApiError::new(Reason::Unavailable, why)
-    })?;
+    })
+}
+
+/// Returns the event of an audit record, or `None` if the record is no event for applications.
+fn event(sent: &v1::AuditRecord) -> Result<Option<Event>, ApiError> {
+    let record = decode(sent)?;
     let is_by_bank = |code| refusal_kind(code, true) == RefusalKind::Bank;
     let (kind, reference) = match &record.what {
         AuditEvent::Submitted { .. } => (EventKind::Created, None),
@@ -176,13 +327,27 @@ fn event(sent: &v1::AuditRecord) -> Result<Option<Event>, ApiError> {
         AuditEvent::PutInReview { .. } => (EventKind::Review, None),
         AuditEvent::InvoiceCancelled { .. } => (EventKind::Cancelled, None),
         AuditEvent::Requeued { .. } => (EventKind::Reopened, None),
+        AuditEvent::PersonNeeded { .. } => (EventKind::PersonNeeded, None),
         _ => return Ok(None),
     };
-    Ok(Some(Event {
+    let mut event = Event {
         cursor: cursor(sent),
         kind,
         invoice_id: sent.invoice_id.clone(),
         at: time(record.wall.0),
         reference: reference.map(str::to_owned),
-    }))
+        customer: None,
+        amount_minor: None,
+        currency: None,
+        entry: None,
+        reason: None,
+        attempt: None,
+        next_attempt_at: None,
+        first: None,
+        current: None,
+    };
+    if kind == EventKind::Created {
+        event.add_details(slice::from_ref(&record), 0);
+    }
+    Ok(Some(event))
 }

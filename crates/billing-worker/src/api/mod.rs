@@ -13,6 +13,7 @@ mod charge_state;
 mod checks;
 mod debt;
 mod error;
+mod event_details;
 mod events;
 mod exact;
 mod next_step;
@@ -21,6 +22,6 @@ mod queue;
 
 pub use charge_call::{ChargeCall, Charged, Debt, Mandate};
 pub use error::{ApiError, CallerAdvice, Reason};
-pub use events::{Event, EventKind, Events, time};
+pub use events::{CurrentInvoice, EntryAmount, Event, EventKind, Events, time};
 pub(crate) use queue::CallQueue;
 pub use queue::{Api, CALLS_MAX};
