@@ -80,10 +80,52 @@ tests:
       - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
         eval_time: 61m
         exp_samples:
-          - { labels: '{alertname="BillingdInvoicesInReview", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdInvoicesNeedPerson", ledger="ill"}', value: 1 }
           - { labels: '{alertname="BillingdInvoicesInDoubt", ledger="ill"}', value: 1 }
           - { labels: '{alertname="BillingdChargesNotAllowed", ledger="ill"}', value: 1 }
           - { labels: '{alertname="BillingdChargesPaused", ledger="ill"}', value: 1 }
+
+  - name: each lasting reason to need a person alerts once, and a worker's restart does not
+    interval: 1m
+    input_series:
+      - series: billingd_applied_index{ledger="ill", instance="1"}
+        values: 50+0x90
+      - series: billingd_invoices_needing_person{ledger="ill", instance="1", reason="no_method"}
+        values: 2+0x90
+      - series: billingd_invoices_needing_person{ledger="ill", instance="1", reason="open_dispute"}
+        values: 1+0x90
+      - series: billingd_invoices_needing_person{ledger="ill", instance="1", reason="charges_paused"}
+        values: 9+0x90
+      # The ledger's other metrics show the same dispute and the same pause.
+      - series: billingd_invoices{ledger="ill", instance="1", status="REVIEW"}
+        values: 1+0x90
+      - series: billingd_invoice_oldest_age_seconds{ledger="ill", instance="1", status="PENDING"}
+        values: 60+60x90
+      - series: billingd_charges_allowed{ledger="ill", instance="1"}
+        values: 0+0x90
+      - series: billingd_provider_paused{ledger="ill", instance="1", provider="*"}
+        values: 1+0x90
+      - series: billingd_applied_index{ledger="ok", instance="1"}
+        values: 900+0x90
+      - series: billingd_invoices_needing_person{ledger="ok", instance="1", reason="no_worker"}
+        values: 0+0x59 500+0x10 0+0x20
+      - series: billingd_applied_index{ledger="ok", instance="2"}
+        values: 800+0x90
+      - series: billingd_invoices_needing_person{ledger="ok", instance="2", reason="failed"}
+        values: 1+0x90
+    promql_expr_test:
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 14m
+        exp_samples: []
+      - expr: count by (alertname, ledger, reason, severity) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples:
+          - labels: '{alertname="BillingdInvoicesNeedPerson", ledger="ill", reason="no_method", severity="warning"}'
+            value: 1
+          - labels: '{alertname="BillingdInvoicesNeedPerson", ledger="ill", reason="open_dispute", severity="warning"}'
+            value: 1
+          - labels: '{alertname="BillingdInvoicesNeedPerson", ledger="ill", reason="charges_paused", severity="warning"}'
+            value: 1
 
   - name: a long run is stalled only without progress
     interval: 1m
@@ -344,6 +386,22 @@ tests:
           - { labels: '{alertname="BillingdProviderFailing", ledger="ill"}', value: 1 }
           - { labels: '{alertname="BillingdProviderLimitsRate", ledger="ill"}', value: 1 }
           - { labels: '{alertname="BillingdWebhooksRefused", ledger="ill"}', value: 1 }
+
+  - name: the provider rejects the only payer of a quiet hour, and no engineer is woken
+    interval: 1m
+    input_series:
+      - series: billingd_gate_requests_total{ledger="ok", instance="w", answer="ok"}
+        values: 0+1x60
+      - series: billingd_gate_requests_total{ledger="ok", instance="w", answer="rejected"}
+        values: 0+2x60
+      - series: billingd_api_calls_total{ledger="ok", route="charge", result="refused"}
+        values: 0+1x60
+      - series: billingd_api_calls_total{ledger="ok", route="charge", result="unavailable"}
+        values: 0+0x60
+    promql_expr_test:
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: []
 
   - name: a worker is down or refused, or its API fails
     interval: 1m

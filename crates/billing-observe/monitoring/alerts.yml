@@ -8,6 +8,15 @@ groups:
       - record: ledger_instance:billingd_applied_index:top
         expr: topk by (ledger) (1, billingd_applied_index)
 
+      # A cluster names no reasons until its upgrade to 0.5 is finished. Its reviews count meanwhile.
+      - record: ledger_reason:billingd_invoices_needing_person:max
+        expr: |
+          max by (ledger, reason) (billingd_invoices_needing_person
+            and on (ledger, instance) ledger_instance:billingd_applied_index:top)
+          or on (ledger) label_replace(max by (ledger) (billingd_invoices{status="REVIEW"}
+            and on (ledger, instance) ledger_instance:billingd_applied_index:top),
+            "reason", "question", "", "")
+
       - alert: BillingdUnexpectedPayment
         expr: |
           max by (ledger) (billingd_charge_alarms_total)
@@ -29,15 +38,13 @@ groups:
             This is a bug in billingd. Run `billingctl cluster pause-charges --reason TEXT`. The log
             of each node names the invoice, in a line with "self-check".
 
-      - alert: BillingdInvoicesInReview
-        expr: |
-          max by (ledger) (billingd_invoices{status="REVIEW"}
-            and on (ledger, instance) ledger_instance:billingd_applied_index:top) > 0
+      - alert: BillingdInvoicesNeedPerson
+        expr: ledger_reason:billingd_invoices_needing_person:max > 0
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "Invoices that wait for an operator: {{ $value }}."
-          description: "`billingctl charge list --review` shows the next command for each."
+          summary: "Invoices that need a person, for the reason {{ $labels.reason }}: {{ $value }}."
+          description: "`billingctl invoice list --needs-person` shows the next step for each."
 
       - alert: BillingdInvoicesInDoubt
         expr: |
@@ -51,12 +58,15 @@ groups:
             Check that a worker runs and reaches the provider. `billingctl charge list --in-doubt`
             lists the invoices. Do not charge them by hand.
 
+      # The next three rules are silent while BillingdInvoicesNeedPerson reports the same cause.
       - alert: BillingdRunStalled
         expr: |
           max by (ledger) (billingd_invoice_oldest_age_seconds{status="PENDING"}
             and on (ledger, instance) ledger_instance:billingd_applied_index:top) > 0
           unless on (ledger)
             changes(billingd_invoices{status=~"PAID|FAILED|WAITING"}[15m]) > 0
+          unless on (ledger) ledger_reason:billingd_invoices_needing_person:max{
+            reason=~"no_worker|other_account|charges_paused"} > 0
         for: 30m
         labels: { severity: warning }
         annotations:
@@ -69,6 +79,8 @@ groups:
         expr: |
           max by (ledger) (billingd_charges_allowed
             and on (ledger, instance) ledger_instance:billingd_applied_index:top) == 0
+          unless on (ledger)
+            ledger_reason:billingd_invoices_needing_person:max{reason="charges_paused"} > 0
         for: 30m
         labels: { severity: warning }
         annotations:
@@ -81,6 +93,8 @@ groups:
         expr: |
           max by (ledger, provider) (billingd_provider_paused
             and on (ledger, instance) ledger_instance:billingd_applied_index:top) == 1
+          unless on (ledger)
+            ledger_reason:billingd_invoices_needing_person:max{reason="charges_paused"} > 0
         for: 1h
         labels: { severity: warning }
         annotations:
@@ -325,9 +339,11 @@ groups:
             reconcile --source` lists the differences.
 
       - alert: BillingdProviderFailing
+        # `rejected` is no failure: one deleted customer or removed card can cause every request of
+        # a quiet hour. A refusal of the whole account raises BillingdAccountRefused.
         expr: |
           sum by (ledger) (rate(billingd_gate_requests_total{
-            answer=~"unclear|no_response|not_connected|key_refused|rejected"}[5m]))
+            answer=~"unclear|no_response|not_connected|key_refused"}[5m]))
           / sum by (ledger) (rate(billingd_gate_requests_total[5m])) > 0.1
         for: 10m
         labels: { severity: critical }

@@ -269,6 +269,8 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
     for query in [
         "count(billingd_invoices{status='PAID'} == 21) == 3",
         "count(billingd_invoices{status='FAILED'} == 1) == 3",
+        "count(billingd_invoices_needing_person{reason='failed'} == 1) == 3",
+        "ALERTS{alertname='BillingdInvoicesNeedPerson', ledger='local', reason='failed'}",
         "count(0 < billingd_invoice_oldest_age_seconds{status='FAILED'} < 600) == 3",
         "count(billingd_member_lag_entries{ledger='local'} == 0) == 3",
         "count(billingd_fsync_duration_seconds_sum > 0) == 4",
@@ -312,8 +314,8 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
     for query in [
         "ALERTS{alertname='BillingdUnexpectedPayment', alertstate='firing', ledger='local'}",
         "absent(ALERTS{alertstate='firing', ledger='secure'})",
-        &(panel("In review", "local")? + "== 1"),
-        &(panel("In review", "secure")? + "== 0"),
+        &(panel("Need a person", "local")? + "== 2"),
+        &(panel("Need a person", "secure")? + "== 0"),
     ] {
         prometheus.expect(query).await?;
     }
@@ -334,7 +336,7 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
         .expect("ALERTS{alertname='BillingdUnavailable', ledger='local'}")
         .await?;
     prometheus
-        .expect(&(panel("In review", "local")? + "== 1"))
+        .expect(&(panel("Need a person", "local")? + "== 2"))
         .await
 }
 

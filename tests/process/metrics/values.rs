@@ -6,6 +6,8 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Result, ensure};
 use billing_client::{AcquireOptions, AttemptOutcome, SessionOptions, Terms};
 use billing_testkit::harness::{TIMEOUT, free_ports, invoice, invoices};
+use billing_testkit::http::Request;
+use serde_json::json;
 
 use super::http::{get, value, wait_for_answer, wait_for_value};
 use crate::common::TestBed;
@@ -81,6 +83,70 @@ async fn ages_count_from_the_due_date_the_lease_and_the_attempt() -> Result<()> 
     assert_eq!(value(node, &age("IN_DOUBT")).await?, 0.0);
     attempt.settle(AttemptOutcome::charged("second")?).await?;
     check_age(node, "REVIEW", &begun).await
+}
+
+#[tokio::test]
+async fn unfinished_invoices_are_counted_by_case_and_reason() -> Result<()> {
+    let test = TestBed::with_http(1, &[]).await?;
+    let cluster = &test.cluster;
+    let node = &cluster.http_address(1);
+    let case = |case: &str| format!("invoices_unfinished{{case=\"{case}\"}}");
+    let reason = |reason: &str| format!("invoices_needing_person{{reason=\"{reason}\"}}");
+    let mut later = invoice("later", "ana", 100);
+    later.due_at = Some((SystemTime::now() + HOUR).into());
+    cluster.submit(invoices(2).chain([later])).await?;
+    for (series, expected) in [
+        (case("not_due"), 1.0),
+        (case("scheduled"), 0.0),
+        (case("needs_person"), 2.0),
+        (reason("no_worker"), 2.0),
+        (reason("charges_paused"), 0.0),
+    ] {
+        assert_eq!(value(node, &series).await?, expected, "{series}");
+    }
+    cluster.client.pause_charges(true, "test").await?;
+    assert_eq!(value(node, &reason("charges_paused")).await?, 2.0);
+    assert_eq!(value(node, &reason("no_worker")).await?, 0.0);
+    Ok(())
+}
+
+/// The critical alerts of `alerts.yml` read these series.
+#[tokio::test]
+async fn the_refusal_of_a_payer_counts_as_no_failure_of_provider_account_or_api() -> Result<()> {
+    let test = TestBed::with_http(1, &[]).await?;
+    for customer in ["cus_ana", "cus_deleted"] {
+        let form = format!("id={customer}");
+        test.provider.call("POST /_config/customers", &form).await?;
+    }
+    let delete = "DELETE /v1/customers/cus_deleted";
+    test.provider.call(delete, "").await?;
+    let ports = free_ports(2)?;
+    let [http, api] = [0, 1].map(|nth| format!("127.0.0.1:{}", ports[nth]));
+    let flags = ["--http-listen", &http, "--api-listen", &api];
+    let _worker = test.start_worker("w", &flags)?;
+    wait_for_answer(&http, "/readyz", "200 ok").await?;
+    let payers = [
+        ("cus_ana", None),
+        ("cus_ana", Some("pm_sandbox_detached")),
+        ("cus_ana", Some("pm_unknown")),
+        ("cus_deleted", None),
+        ("cus_deleted", Some("pm_card_visa")),
+        ("cus_unknown", None),
+        ("cus_unknown", Some("pm_card_visa")),
+    ];
+    for (nth, (customer, method)) in payers.into_iter().enumerate() {
+        let body = json!({"amount_minor": 100, "currency": "EUR", "customer": customer, "payment_method": method});
+        let request = Request::new(&format!("POST /v1/invoices/inv-{nth}/charge")).json(&body);
+        let response = request.send(&api).await?;
+        ensure!(response.status == 400, "{body}: {response}");
+    }
+    let answers = |kind| format!("gate_requests_total{{answer=\"{kind}\"}}");
+    assert!(value(&http, &answers("rejected")).await? > 0.0);
+    for kind in ["unclear", "no_response", "not_connected", "key_refused"] {
+        assert_eq!(value(&http, &answers(kind)).await?, 0.0, "{kind}");
+    }
+    assert_eq!(value(&http, "worker_account_errors_total").await?, 0.0);
+    Ok(())
 }
 
 #[tokio::test]

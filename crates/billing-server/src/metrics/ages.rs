@@ -1,17 +1,12 @@
 //! Finds the age of the oldest invoice of each status. Reads the ledger a page at a time, so an
 //! apply waits for one page at most.
 
-use std::time::Duration;
-
 use billing_core::limits::PAGE_MAX;
 use billing_core::{InvoiceStatus, Ledger, WallTime};
 use billing_env::MonoTime;
 
+use super::REUSE_PER_PAGE;
 use crate::node::{CallError, Consistency, Node};
-
-/// A search is reused for this long per full page: 100 s for a million invoices. So a long search
-/// reads ten pages a second on average, however often Prometheus scrapes.
-const REUSE_PER_PAGE: Duration = Duration::from_millis(100);
 
 /// The last search of each status.
 #[derive(Default)]
@@ -83,6 +78,8 @@ async fn search(node: &Node, status: InvoiceStatus) -> Result<Search, CallError>
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]

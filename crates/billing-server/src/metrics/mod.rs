@@ -2,10 +2,12 @@
 //! bounded set of values. docs/operate/monitor.md lists the metrics.
 
 mod ages;
+mod collection;
 mod ledger;
 mod node;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -24,12 +26,18 @@ use tonic::{Code, Status};
 use crate::node::{CallError, Consistency, Node};
 use crate::server::{Readiness, Serving};
 use ages::OldestInvoices;
+use collection::CollectionCounts;
+
+/// A search is reused for this long per full page: 100 s for a million invoices. So a long search
+/// reads ten pages a second on average, however often Prometheus scrapes.
+const REUSE_PER_PAGE: Duration = Duration::from_millis(100);
 
 struct NodeMetrics {
     node: Node,
     api: ClientApi,
     readiness: watch::Receiver<Readiness>,
     oldest: Mutex<OldestInvoices>,
+    collection: Mutex<CollectionCounts>,
     started_unix_ms: u64,
 }
 
@@ -40,6 +48,7 @@ pub(crate) fn router(serving: &Serving) -> Router {
         api: serving.api(),
         readiness: serving.readiness(),
         oldest: Mutex::default(),
+        collection: Mutex::default(),
         started_unix_ms: serving.node().own_wall().0,
     };
     Router::new().route("/metrics", get(answer).with_state(Arc::new(metrics)))
@@ -77,6 +86,8 @@ impl NodeMetrics {
             "status",
             ages,
         );
+        let mut collection = self.collection.lock().await;
+        collection.add_to(&mut scrape, &self.node).await?;
         Ok(scrape)
     }
 }
