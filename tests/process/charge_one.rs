@@ -111,7 +111,28 @@ async fn the_last_line_has_the_money_that_was_charged_declined_and_held_back() -
     run.expect_exit(0, &["charged=3 declined=1"]).await?;
     let sums = "charged 1,050.00 EUR + 500 JPY (3 payments); declined 20.00 EUR (1 invoice); \
         held back 700 JPY (1 invoice); for the reason, run: billingctl invoice explain unlisted";
-    assert_eq!(run.printed().lines().last(), Some(sums));
+    let people = "2 invoices need a person (charge failed: 1, no payment method: 1); \
+        to list them, run: billingctl invoice list --needs-person";
+    let line = format!("{sums}; {people}");
+    assert_eq!(run.printed().lines().last(), Some(line.as_str()));
+    test.cluster.stop().await
+}
+
+#[tokio::test]
+async fn the_last_line_counts_the_due_invoices_that_no_worker_is_left_for() -> Result<()> {
+    let mut test = TestBed::start(&[]).await?;
+    let invoices = ["inv-1", "inv-2"].map(|id| invoice(id, "ana", 8_000));
+    test.cluster.submit(invoices).await?;
+    let sums = "charged 80.00 EUR (1 payment)";
+    let left = format!(
+        "{sums}; 1 invoice needs a person (charging is not running: 1); \
+         to list them, run: billingctl invoice list --needs-person"
+    );
+    for line in [left.as_str(), sums] {
+        let mut one = worker(&test, "charge-one")?;
+        one.expect_exit(0, &[]).await?;
+        assert_eq!(one.printed().lines().last(), Some(line));
+    }
     test.cluster.stop().await
 }
 

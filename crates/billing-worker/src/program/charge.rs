@@ -4,9 +4,13 @@
 //! With `calls_only`, a worker charges only for calls of the HTTP API, and claims no due invoice.
 
 use std::io::{IsTerminal, Write};
+use std::time::Duration;
 
 use anyhow::Result;
-use billing_env::Env;
+use billing_client::v1;
+use billing_core::money::grouped;
+use billing_env::{Env, within};
+use billing_explain::collection::{needs, reason_label};
 use billing_explain::text::quoted;
 use billing_observe::HttpServer;
 use tokio::task::JoinSet;
@@ -21,6 +25,10 @@ use crate::run::Ending;
 use crate::stop::Stopper;
 use crate::tally::Totals;
 use crate::worker::{Handle, Worker};
+
+/// How long the last line waits for the cluster's count of the invoices that need a person.
+const REPORT_WITHIN: Duration = Duration::from_secs(3);
+const LIST_COMMAND: &str = "billingctl invoice list --needs-person";
 
 /// Runs a worker with its HTTP ports until it ends or gets a signal. Shows its progress, reports to
 /// systemd, and prints its totals. Returns the exit code.
@@ -37,7 +45,7 @@ pub async fn run(args: &Args) -> Result<u8> {
         systemd::ready();
     }
     let code = work(worker, api.into_iter().chain(http).collect()).await?;
-    print_sums(&handle);
+    print_last_line(&handle).await;
     Ok(code)
 }
 
@@ -66,19 +74,49 @@ pub async fn work(worker: Worker, servers: Vec<HttpServer>) -> Result<u8> {
     if lacks_payers && handle.sums.first_held_back().is_some() {
         eprintln!("billing-worker: a live worker sends no test card: {PAYERS_ADVICE}");
     }
-    let ending = ending.inspect_err(|_| print_sums(&handle))?;
-    Ok(explain(ending, &totals))
+    if ending.is_err() {
+        print_last_line(&handle).await;
+    }
+    Ok(explain(ending?, &totals))
 }
 
-/// Prints the run's last line, with its sums of money. It goes to stderr, because programs read the
-/// counters from the last line of stdout.
-pub fn print_sums(worker: &Handle) {
+/// Prints the run's last line, with its sums of money and the invoices that need a person. It goes
+/// to stderr, because programs read the counters from the last line of stdout.
+pub async fn print_last_line(worker: &Handle) {
     let mut line = worker.sums.to_string();
     if let Some(invoice) = worker.sums.first_held_back() {
         let invoice = quoted(invoice.as_str());
         line += &format!("; for the reason, run: billingctl invoice explain {invoice}");
     }
+    let clock = &*worker.client.env().clock;
+    let people = match within(clock, REPORT_WITHIN, worker.client.collection_report(false)).await {
+        // A cluster before release 5 has no report.
+        Some(Ok(report)) => report.as_ref().and_then(describe_needs),
+        Some(Err(_)) | None => Some("the cluster has not said which invoices need a person".into()),
+    };
+    if let Some(people) = people {
+        line += &format!("; {people}; to list them, run: {LIST_COMMAND}");
+    }
     eprintln!("{line}");
+}
+
+/// Counts the ledger's invoices that need a person, by reason. Returns `None` if there is none.
+///
+/// The run's session has ended. So unless another worker runs, the due invoices that it has left
+/// need a person too, as `billingctl` shows from now on.
+fn describe_needs(report: &v1::GetCollectionReportResponse) -> Option<String> {
+    let invoices = match needs(report).map(|group| group.count).sum::<u64>() {
+        0 => return None,
+        1 => "1 invoice needs".to_owned(),
+        count => format!("{} invoices need", grouped(count)),
+    };
+    let reasons: Vec<_> = needs(report)
+        .map(|group| {
+            let label = reason_label(group.reason()).to_lowercase();
+            format!("{label}: {}", grouped(group.count))
+        })
+        .collect();
+    Some(format!("{invoices} a person ({})", reasons.join(", ")))
 }
 
 /// Says why the run has ended with work left. Returns the exit code.

@@ -10,7 +10,7 @@ use billing_explain::text::{clean, customer_name, quoted};
 use jiff::tz::TimeZone;
 
 use super::args::Args;
-use super::charge::{print_sums, work};
+use super::charge::{print_last_line, work};
 use super::{DONE, REFUSED_OR_UNFINISHED};
 use crate::sums::{SumKind, TriedCharge};
 use crate::worker::{Handle, Worker};
@@ -63,7 +63,7 @@ impl ChargeOneArgs {
             }
             (None, None) => false,
         };
-        print_sums(&handle);
+        print_last_line(&handle).await;
         Ok(if code == DONE && is_unpaid {
             REFUSED_OR_UNFINISHED
         } else {
