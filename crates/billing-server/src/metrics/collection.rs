@@ -1,5 +1,5 @@
-//! Counts the unfinished invoices by case, and by their reason to need a person. Reads a copy of the
-//! ledger, so no apply waits for it.
+//! Counts the unfinished invoices by case, and by their reason to need a person. Reads a copy of
+//! the ledger, so no apply waits for it.
 
 use std::time::Duration;
 
@@ -68,8 +68,8 @@ impl Count {
         wanted.map(|group| group.count).sum()
     }
 
-    /// Returns how long the count is reused. Finished invoices add no time, because the ledger keeps
-    /// a bounded number of them in memory.
+    /// Returns how long the count is reused. Finished invoices add no time, because the ledger
+    /// keeps a bounded number of them in memory.
     fn reuse_time(&self) -> Duration {
         let pages = self.sum(|_| true) / PAGE_MAX as u64;
         REUSE_PER_PAGE * u32::try_from(pages).unwrap_or(u32::MAX)

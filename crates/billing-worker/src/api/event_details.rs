@@ -15,8 +15,8 @@ struct StatedDebt<'a> {
 }
 
 impl Event {
-    /// Fills the fields that are as of the event. `history` has the invoice's records, oldest first,
-    /// and the event's record is at the position `own`.
+    /// Fills the fields that are as of the event. `history` has the invoice's records, oldest
+    /// first, and the event's record is at the position `own`.
     pub(super) fn add_details(&mut self, history: &[AuditRecord], own: usize) {
         let record = &history[own];
         if let Some(debt) = stated_debt(&history[..=own]) {
