@@ -5,6 +5,7 @@
 use crate::command::SubmitInvoice;
 use crate::ids::{FencingToken, WallTime};
 use crate::ledger::Ledger;
+use crate::ledger::legacy::Addition;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase, Submission};
@@ -57,6 +58,10 @@ impl Ledger {
             .map(|submission| (submission.due_at, submission.sequence));
         if known.is_none() {
             self.scalars.sequence_last += 1;
+            // The time for which workers have left the invoice alone counts from here.
+            if self.has(Addition::Collection) {
+                changed.next_try = changed.next_try.max(self.scalars.now);
+            }
         }
         let (due_at, sequence) =
             known.unwrap_or((self.wall_earliest(), self.scalars.sequence_last));

@@ -70,6 +70,12 @@ impl Ledger {
         if invoice.lease.is_some() || attempt.is_some() || invoice.awaits_other_payment() {
             return running_case(invoice, wall);
         }
+        // A worker may keep its session and claim nothing, or give the invoice back without a word.
+        let ignored_ms = (invoice.chargeable_from().ms_until(self.scalars.now))
+            .min(submission.due_at.ms_until(wall));
+        if ignored_ms >= STALLED_AFTER_MS {
+            return Collection::NeedsPerson(PersonReason::NoWorker);
+        }
         let at = self.wall_earliest().plus(wait_ms);
         Collection::Scheduled { at }
     }
