@@ -281,24 +281,16 @@ fn a_transfer_makes_the_ledger_forget_a_refused_amount_and_no_other_refusal() {
 
 #[test]
 fn a_worker_that_leaves_a_due_invoice_alone_for_a_day_counts_as_missing() {
-    let keep_alives: String = (1..=24)
-        .map(|hour| {
-            format!(
-                "{}min ana keeps alive => session for 3600000 ms\n",
-                2_880 + hour * 59
-            )
-        })
-        .collect();
-    check(&format!(
-        "from release 5
-         2d  ana opens a session for 1h            => session for 3600000 ms
+    check(
+        "
+        from release 5
+         2d  ana opens a session for 60s           => session for 60000 ms
          2d  ana claims 1 as 1 at psp              => claimed []
          2d  op submits inv due 0s                 => submitted
-         2d  case of inv                           => tried at 172800s
-        {keep_alives}
-    4296min  case of inv                           => tried at 257760s
-         3d  ana keeps alive                       => session for 3600000 ms
+        71h  ana keeps alive                       => session for 60000 ms
+        71h  case of inv                           => tried at 255600s
+         3d  ana keeps alive                       => session for 60000 ms
          3d  case of inv                           => no_worker
-    "
-    ));
+    ",
+    );
 }
