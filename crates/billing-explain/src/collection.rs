@@ -13,7 +13,7 @@ use crate::advice::advice_for;
 use crate::audience::Audience;
 use crate::decline::{self, Remedy};
 use crate::facts::InvoiceFacts;
-use crate::schedule::next_charge;
+use crate::schedule::next_charge_sentence;
 use crate::text::{money, quoted};
 
 /// What people read about one reason, whichever invoice has it.
@@ -99,8 +99,8 @@ fn words(reason: PersonReason) -> Words {
             label: "Other account",
             sentence: "The charge needs a provider account or mode that billingd is not using now.",
             for_clerk: "Ask your operator to start charging with that account.",
-            for_operator: "start a worker with the key of the account and mode that the invoice \
-                           needs",
+            for_operator: "start a worker with the --account that the invoice needs, and that \
+                           account's key in the invoice's mode",
         },
         PersonReason::Held => Words {
             label: "Held back",
@@ -202,7 +202,7 @@ pub fn needs(
 
 /// Whether the reason is about money that has moved. Charges of the rest may then go on. Every
 /// other reason keeps the invoice from being charged.
-pub fn concerns_payment(reason: PersonReason) -> bool {
+fn concerns_payment(reason: PersonReason) -> bool {
     matches!(
         reason,
         PersonReason::Question | PersonReason::OpenDispute | PersonReason::RepeatDiffers
@@ -215,21 +215,19 @@ impl InvoiceFacts {
     pub fn case(&self) -> CollectionCase {
         match (&self.message().collection, self.api_status()) {
             (Some(collection), _) => collection.case(),
-            (None, InvoiceStatus::Review | InvoiceStatus::Failed) => CollectionCase::NeedsPerson,
-            (None, InvoiceStatus::Pending) if self.awaits_call() => {
-                CollectionCase::AwaitsApplication
-            }
+            (None, _) if self.person_reason().is_some() => CollectionCase::NeedsPerson,
             (None, InvoiceStatus::Pending) => CollectionCase::Scheduled,
             (None, _) => CollectionCase::Unspecified,
         }
     }
 
     /// Returns why the invoice needs a person, or None in the other cases. Before release 5, only
-    /// REVIEW and FAILED have a reason. `Unspecified` is the reason of a newer release.
+    /// a next step and FAILED give a reason. `Unspecified` is the reason of a newer release.
     pub fn person_reason(&self) -> Option<PersonReason> {
         match (&self.message().collection, self.api_status()) {
             (Some(_), _) => self.message().person_reason(),
-            (None, InvoiceStatus::Review) => Some(PersonReason::Question),
+            (None, InvoiceStatus::Cancelled) => None,
+            (None, _) if self.step().is_some() => Some(PersonReason::Question),
             (None, InvoiceStatus::Failed) if self.lost_a_payment() => {
                 Some(PersonReason::MoneyReturned)
             }
@@ -242,6 +240,18 @@ impl InvoiceFacts {
     pub fn obstacle(&self) -> Option<PersonReason> {
         let reason = self.person_reason();
         reason.filter(|reason| !concerns_payment(*reason))
+    }
+
+    /// Whether people may be told a time for the next attempt. They may not if a person or an
+    /// application must act first.
+    pub fn is_on_schedule(&self) -> bool {
+        self.obstacle().is_none() && (self.open_attempt.is_some() || !self.awaits_call())
+    }
+
+    /// Whether workers try the invoice by themselves once its customer has another payment method.
+    pub fn awaits_new_method(&self) -> bool {
+        let collection = self.message().collection.as_ref();
+        collection.is_some_and(|collection| !collection.tried_methods.is_empty())
     }
 
     /// Returns why the last lease holder has left the invoice unpaid. `Unspecified`: not known.
@@ -275,26 +285,21 @@ pub fn case_sentence(
     now_ms: u64,
     zone: &TimeZone,
 ) -> Option<String> {
-    let next = if state.awaits_call() || state.case() == CollectionCase::AwaitsApplication {
-        "No charge follows until the application asks for the charge.".to_owned()
-    } else if state.closing_object {
-        let when = next_charge(state, now_ms, zone);
-        format!("After that, the next charge follows {when}.")
-    } else {
-        format!(
-            "The next charge follows {}.",
-            next_charge(state, now_ms, zone)
-        )
-    };
+    let next_charge = || next_charge_sentence(state, now_ms, zone);
     Some(match state.case() {
-        CollectionCase::NotDue => format!("{next} It is not due yet."),
+        CollectionCase::NotDue => format!("It is not due yet. {}", next_charge()),
         CollectionCase::Running => {
             "A payment is running. Do not ask the customer to pay again.".to_owned()
         }
-        CollectionCase::Scheduled | CollectionCase::AwaitsApplication => next,
+        CollectionCase::Scheduled | CollectionCase::AwaitsApplication => next_charge(),
         CollectionCase::NeedsPerson => {
             let sentence = reason_sentence(audience, state.person_reason()?);
-            format!("It needs a person. {sentence}")
+            let restart = if state.awaits_new_method() {
+                " billingd tries again by itself once the customer has another payment method."
+            } else {
+                ""
+            };
+            format!("It needs a person. {sentence}{restart}")
         }
         _ => return None,
     })
@@ -378,6 +383,10 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
         retry.clone()
     };
     Some(match reason {
+        PersonReason::OpenDispute if state.step().is_some() => format!(
+            "answer the dispute at the provider before its deadline; {}",
+            advice_for(state)
+        ),
         _ if concerns_payment(reason) && state.step().is_some() => advice_for(state),
         PersonReason::OpenDispute | PersonReason::RepeatDiffers => return None,
         _ if !state.is_submitted() => format!(
@@ -435,8 +444,9 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
             let needed = ordered.or(state.newest_account().filter(|_| state.object.is_some()))?;
             let mode = if needed.live { "live" } else { "test" };
             format!(
-                "start a worker with the {mode} key of {} account {}",
-                needed.provider, needed.account
+                "start a worker with --account {}, and the {mode} key that this account has at {}",
+                quoted(needed.account.as_str()),
+                needed.provider
             )
         }
         PersonReason::Held if state.api_status() == InvoiceStatus::Failed => {

@@ -13,6 +13,7 @@ use prost_types::Timestamp;
 use crate::{
     attempt::{account, attempt_lines, lease_lines, mode},
     balance::{csv_remarks, entry_amount, entry_date, entry_remarks, kind_name},
+    collection::{case_name, reason_label},
     decline::last_decline,
     facts::{ActionFacts, EntryFacts, InvoiceFacts},
     invoice::{due, payments, terms},
@@ -135,6 +136,39 @@ impl From<v1::NextStep> for Json {
     }
 }
 
+impl From<&v1::Collection> for Json {
+    fn from(collection: &v1::Collection) -> Json {
+        object! {
+            case: case_value(collection), reason: reason_value(collection),
+            next_attempt_at: collection.next_attempt_at.as_ref().map(time),
+            cause: name_if_set(collection.cause, v1::UnpaidCause::as_str_name, "UNPAID_CAUSE_"),
+            cause_since: collection.cause_since.as_ref().map(time),
+        }
+    }
+}
+
+/// `NEEDS_PERSON`. None: the invoice is finished.
+fn case_value(collection: &v1::Collection) -> Option<String> {
+    let name = v1::CollectionCase::as_str_name;
+    name_if_set(collection.case, name, "COLLECTION_CASE_")
+}
+
+/// `NO_METHOD`. None: the invoice needs no person.
+fn reason_value(collection: &v1::Collection) -> Option<String> {
+    let name = v1::PersonReason::as_str_name;
+    name_if_set(collection.reason, name, "PERSON_REASON_")
+}
+
+/// The CSV columns of the invoice's case, with their names. Both are empty before release 5.
+fn collection_cells(state: &InvoiceFacts) -> [(&'static str, String); 2] {
+    let collection = state.message().collection.as_ref();
+    [
+        ("case", collection.and_then(case_value)),
+        ("person_reason", collection.and_then(reason_value)),
+    ]
+    .map(|(name, cell)| (name, cell.unwrap_or_default()))
+}
+
 impl From<InvoiceFacts> for Json {
     fn from(state: InvoiceFacts) -> Json {
         let balance = balance_json(&state, state.payment_date());
@@ -151,6 +185,7 @@ fn balance_json(state: &InvoiceFacts, payment_date: Option<Timestamp>) -> Json {
         owner: owner(state), revision: state.revision, awaits_debt: state.awaits_debt(),
         next_step: step_message(state),
         payment_day: state.payment_day().map(|day| day.to_string()), journal: journal_json(state),
+        collection: state.message().collection.as_ref(),
     }
 }
 
@@ -244,6 +279,8 @@ impl InvoiceRow {
         "entries",
         "customer_name",
         "payment_day",
+        "case",
+        "person_reason",
     ];
 
     /// The columns of [`InvoiceRow::sheet`].
@@ -263,6 +300,7 @@ impl InvoiceRow {
         "reference",
         "reason",
         "payment_day",
+        "needs_person",
     ];
 
     /// Makes a row whose `paid_at` is not looked up yet.
@@ -296,6 +334,7 @@ impl InvoiceRow {
         cells.extend(balance_cells(state, self.payment_date()).map(|(_, cell)| cell));
         cells.push(customer_name(state.customer_id()));
         cells.push(payment_day(state));
+        cells.extend(collection_cells(state).map(|(_, cell)| cell));
         cells
     }
 
@@ -331,6 +370,7 @@ impl InvoiceRow {
                 reason => with_customer_names(reason),
             },
             payment_day(state),
+            state.person_reason().map_or("", reason_label).to_owned(),
         ]
     }
 
@@ -392,11 +432,18 @@ pub fn lines(
     let mut lines = vec![
         ("invoice", state.invoice_id().to_owned()),
         ("status", status(state.invoice_message().status)),
-        ("next attempt", next_attempt(state, now_ms, zone)),
+    ];
+    if reader == Reader::Person {
+        lines.push(("case", case_name(state)));
+    }
+    if reader == Reader::Program || state.is_on_schedule() {
+        lines.push(("next attempt", next_attempt(state, now_ms, zone)));
+    }
+    lines.extend([
         ("reason", reason),
         ("note", state.note.clone()),
         ("next", next),
-    ];
+    ]);
     if let Some(invoice) = &state.invoice_message().invoice {
         lines.extend(customer_lines(state, reader));
         lines.push(("due", due(invoice)));
@@ -442,6 +489,7 @@ pub fn lines(
     if reader == Reader::Program {
         lines.push(("customer name", customer_name(state.customer_id())));
         lines.push(("payment day", payment_day(state)));
+        lines.extend(collection_cells(state));
     }
     lines
 }

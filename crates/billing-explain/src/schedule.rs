@@ -1,6 +1,7 @@
 //! The key of an invoice's newest charge attempt, and the time of its next one.
 
 use billing_core::{AttemptNumber, IdempotencyKey, InvoiceId, InvoiceStatus, LedgerId};
+use billing_proto::v1::CollectionCase;
 
 use crate::facts::InvoiceFacts;
 use crate::text::{local, span};
@@ -39,6 +40,22 @@ pub(crate) fn next_charge(state: &InvoiceFacts, now_ms: u64, zone: &jiff::tz::Ti
     match next_attempt_in_ms(state, now_ms) {
         None | Some(0) => "as soon as possible".to_owned(),
         Some(_) => next_attempt(state, now_ms, zone),
+    }
+}
+
+/// Says when the next charge of an idle invoice follows, or that its application decides that.
+pub(crate) fn next_charge_sentence(
+    state: &InvoiceFacts,
+    now_ms: u64,
+    zone: &jiff::tz::TimeZone,
+) -> String {
+    let when = next_charge(state, now_ms, zone);
+    if state.awaits_call() || state.case() == CollectionCase::AwaitsApplication {
+        "No charge follows until the application asks for the charge.".to_owned()
+    } else if state.closing_object {
+        format!("After that, the next charge follows {when}.")
+    } else {
+        format!("The next charge follows {when}.")
     }
 }
 

@@ -11,12 +11,13 @@ use jiff::tz::TimeZone;
 
 use crate::advice::advice_for;
 use crate::audience::Audience;
+use crate::collection::{case_sentence, invoice_step};
 use crate::decline::{self, Remedy, last_decline};
 use crate::facts::InvoiceFacts;
 use crate::invoice::{due, is_by_bank};
 use crate::journal::{dispute_sentence, grace_sentence, refund_reason, rule_change_clause};
-use crate::schedule::{next_attempt, next_attempt_in_ms};
-use crate::text::{customer_name, local, local_stamp, money, span};
+use crate::schedule::{next_charge, next_charge_sentence};
+use crate::text::{customer_name, local, local_stamp, money, quoted, span};
 
 /// The gate's code for an attempt that waits for the customer to complete 3-D Secure.
 const AWAITS_CUSTOMER: &str = "awaits_customer";
@@ -572,51 +573,78 @@ pub fn open_at_provider(state: &InvoiceFacts) -> Option<String> {
     })
 }
 
-/// What happens next, or what an operator can do. `remedy` ends the sentence for an invoice that
-/// is FAILED or CANCELLED: it names a command or a button.
-pub fn next_step(state: &InvoiceFacts, now_ms: u64, zone: &TimeZone, remedy: &str) -> String {
-    let when = match next_attempt_in_ms(state, now_ms) {
-        Some(0) => "as soon as possible".to_owned(),
-        _ => next_attempt(state, now_ms, zone),
-    };
-    let hint = match (last_decline(state), state.object_id()) {
-        _ if state.closing_object || state.lost_a_payment() => "",
-        (Some(AWAITS_CUSTOMER), object) if !object.is_empty() => {
-            "The customer has begun 3-D Secure and can still complete it. "
+/// Says what happens next to the invoice, and what a person must do.
+pub fn next_step(audience: Audience, state: &InvoiceFacts, now_ms: u64, zone: &TimeZone) -> String {
+    let sentences = [
+        open_at_provider(state),
+        grace_sentence(state, now_ms, zone),
+        decline_hint(state).map(str::to_owned),
+        outlook(audience, state, now_ms, zone),
+        need(audience, state, now_ms, zone),
+    ];
+    let sentences: Vec<_> = sentences.into_iter().flatten().collect();
+    sentences.join(" ")
+}
+
+/// Says what the customer can do after the newest decline. An invoice that needs a person has that
+/// in its step.
+fn decline_hint(state: &InvoiceFacts) -> Option<&'static str> {
+    let is_idle = matches!(
+        state.api_status(),
+        InvoiceStatus::Pending | InvoiceStatus::Failed
+    );
+    if !is_idle || state.closing_object || state.lost_a_payment() {
+        return None;
+    }
+    match (last_decline(state), decline::remedy(state)) {
+        (Some(AWAITS_CUSTOMER), _) if state.object.is_some() => {
+            Some("The customer has begun 3-D Secure and can still complete it.")
         }
-        (Some(AWAITS_CUSTOMER), _) => "The customer has abandoned 3-D Secure. ",
-        _ => match decline::remedy(state) {
-            Some(Remedy::PayNow) => {
-                "Ask the customer to pay on your site or by transfer. A retry of this card fails \
-                 again. "
-            }
-            Some(Remedy::OtherMethod) => "Ask the customer for another payment method. ",
-            Some(Remedy::Retry) | None => "",
-        },
+        (Some(AWAITS_CUSTOMER), _) => Some("The customer has abandoned 3-D Secure."),
+        _ if state.person_reason().is_some() => None,
+        (_, Some(Remedy::PayNow)) => Some(
+            "Ask the customer to pay on your site or by transfer. A retry of this card fails again.",
+        ),
+        (_, Some(Remedy::OtherMethod)) => Some("Ask the customer for another payment method."),
+        (_, Some(Remedy::Retry) | None) => None,
+    }
+}
+
+/// Says what billingd does next by itself. None: a person must act first, or [`open_at_provider`]
+/// says it.
+fn outlook(
+    audience: Audience,
+    state: &InvoiceFacts,
+    now_ms: u64,
+    zone: &TimeZone,
+) -> Option<String> {
+    let reopen = match audience {
+        Audience::Clerk => "an operator can reopen it.".to_owned(),
+        Audience::Operator => format!(
+            "billingctl invoice requeue {} --reason TEXT",
+            quoted(state.invoice_id())
+        ),
     };
-    let for_operator = || format!("For the operator: {}", advice_for(state));
-    let step = match state.api_status() {
-        InvoiceStatus::Review => for_operator(),
+    Some(match state.api_status() {
         InvoiceStatus::Cancelled if state.awaits_debt() => {
             "It stays cancelled when its invoice arrives.".into()
         }
-        InvoiceStatus::Waiting | InvoiceStatus::Paid if state.named_step.is_some() => {
-            for_operator()
+        _ if state.obstacle().is_some() || state.is_withdrawn() => return None,
+        InvoiceStatus::Review => return None,
+        InvoiceStatus::Waiting | InvoiceStatus::Paid if state.named_step.is_some() => return None,
+        InvoiceStatus::Pending | InvoiceStatus::Failed if state.person_reason().is_none() => {
+            case_sentence(audience, state, now_ms, zone)?
         }
-        _ if state.is_withdrawn() => return open_at_provider(state).unwrap_or_default(),
-        InvoiceStatus::Pending if state.awaits_call() => {
-            format!("{hint}No charge follows until the application asks for the charge.")
-        }
-        InvoiceStatus::Pending if state.closing_object => {
-            format!("After that, the next charge follows {when}.")
-        }
-        InvoiceStatus::Pending => format!("{hint}The next charge follows {when}."),
+        InvoiceStatus::Pending if !state.is_submitted() => return None,
+        InvoiceStatus::Pending => next_charge_sentence(state, now_ms, zone),
+        InvoiceStatus::Failed => "No charge follows.".into(),
         InvoiceStatus::Processing | InvoiceStatus::Charging => {
             "The invoice is being worked on. Look again in a minute.".into()
         }
-        InvoiceStatus::InDoubt => {
-            format!("billingd asks the provider {when}. Do not ask the customer to pay again.")
-        }
+        InvoiceStatus::InDoubt => format!(
+            "billingd asks the provider {}. Do not ask the customer to pay again.",
+            next_charge(state, now_ms, zone)
+        ),
         InvoiceStatus::Waiting if state.has_payment_form() => {
             "If no payment comes, billingd closes the form, and the earlier status returns.".into()
         }
@@ -625,32 +653,29 @@ pub fn next_step(state: &InvoiceFacts, now_ms: u64, zone: &TimeZone, remedy: &st
                 .into()
         }
         InvoiceStatus::Paid => "billingd does not charge the customer again.".into(),
-        InvoiceStatus::Failed if state.sums().disputed > 0 => format!(
-            "No charge follows. Ask the customer why the money went back. To charge {} again: {remedy}",
-            state.amount_text(state.open_minor())
+        InvoiceStatus::Cancelled if state.source.is_some() => format!(
+            "No charge follows. If it is open in your database and should be charged: {reopen}"
         ),
-        InvoiceStatus::Failed if state.lost_a_payment() => format!(
-            "No charge follows. The customer may have been refunded. If the amount is still owed: {remedy}"
-        ),
-        InvoiceStatus::Failed if decline::remedy(state) == Some(Remedy::PayNow) => {
-            format!("{hint}No charge follows.")
-        }
-        InvoiceStatus::Failed => {
-            format!("{hint}No charge follows. When the cause is corrected: {remedy}")
-        }
-        InvoiceStatus::Cancelled if state.source.is_some() => {
-            format!(
-                "No charge follows. If it is open in your database and should be charged: {remedy}"
-            )
-        }
-        InvoiceStatus::Cancelled => format!("No charge follows. To charge it after all: {remedy}"),
+        InvoiceStatus::Cancelled => format!("No charge follows. To charge it after all: {reopen}"),
         InvoiceStatus::Unspecified => "Use the billingctl of the cluster's version.".into(),
+    })
+}
+
+/// Says why the invoice needs a person, and what that person does. None: it needs none.
+fn need(audience: Audience, state: &InvoiceFacts, now_ms: u64, zone: &TimeZone) -> Option<String> {
+    let Some(step) = invoice_step(audience, state) else {
+        // A PAID invoice from before the upgrade can have a gap, and has no case.
+        let has_step = state.named_step.is_some() && state.api_status() != InvoiceStatus::Cancelled;
+        return has_step.then(|| format!("For the operator: {}", advice_for(state)));
     };
-    let sentences = [
-        open_at_provider(state),
-        grace_sentence(state, now_ms, zone),
-        Some(step),
-    ];
-    let sentences: Vec<_> = sentences.into_iter().flatten().collect();
-    sentences.join(" ")
+    let step = match audience {
+        Audience::Clerk => step,
+        Audience::Operator => format!("For the operator: {step}"),
+    };
+    // `status_sentence` gives the question of a review.
+    if state.api_status() == InvoiceStatus::Review {
+        return Some(step);
+    }
+    let case = case_sentence(audience, state, now_ms, zone)?;
+    Some(format!("{case} {step}"))
 }

@@ -16,9 +16,9 @@ use billing_proto::v1::preview_change_request::Change;
 use billing_proto::v1::{
     self, InvoiceStatus, balance_service_client::BalanceServiceClient,
     charge_service_client::ChargeServiceClient, cluster_service_client::ClusterServiceClient,
-    debt_service_client::DebtServiceClient, invoice_service_client::InvoiceServiceClient,
-    journal_service_client::JournalServiceClient, lease_service_client::LeaseServiceClient,
-    report_service_client::ReportServiceClient,
+    collection_service_client::CollectionServiceClient, debt_service_client::DebtServiceClient,
+    invoice_service_client::InvoiceServiceClient, journal_service_client::JournalServiceClient,
+    lease_service_client::LeaseServiceClient, report_service_client::ReportServiceClient,
 };
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response, header::AUTHORIZATION};
@@ -78,6 +78,10 @@ impl Api {
         BalanceServiceClient::new(self.clone())
     }
 
+    pub fn collections(&self) -> CollectionServiceClient<Api> {
+        CollectionServiceClient::new(self.clone())
+    }
+
     pub fn debts(&self) -> DebtServiceClient<Api> {
         DebtServiceClient::new(self.clone())
     }
@@ -99,16 +103,10 @@ impl Api {
         ledger.map(tonic::Response::into_inner).unwrap_or_default()
     }
 
-    /// The sums, the largest declined invoices and the money of the last `days` days, from
-    /// the node's own copy.
-    pub async fn report(
-        &self,
-        declined_max: u32,
-        days: u32,
-    ) -> Result<v1::GetReportResponse, Status> {
+    /// The sums and the money of the last `days` days, from the node's own copy.
+    pub async fn report(&self, days: u32) -> Result<v1::GetReportResponse, Status> {
         let mut request = v1::GetReportRequest::default();
         request.stale_ok = true;
-        request.declined_max = declined_max;
         request.days = days;
         Ok(self.reports().get_report(request).await?.into_inner())
     }

@@ -9,6 +9,7 @@ mod download;
 mod error;
 mod form;
 mod guard;
+mod needs;
 mod offers;
 mod perform;
 mod period;
@@ -64,6 +65,7 @@ struct Site {
     options: Options,
     sign_ins: Mutex<sign_ins::SignIns>,
     history: Mutex<progress::History>,
+    last_report: needs::LastReport,
     /// An action holds it from its last read of the invoice until the ledger has answered. The
     /// listener's limit on connections bounds the actions that wait.
     action_lock: Arc<tokio::sync::Mutex<()>>,
@@ -95,6 +97,7 @@ pub fn router(
         options,
         sign_ins: Mutex::default(),
         history: Mutex::default(),
+        last_report: needs::LastReport::default(),
         action_lock: Arc::default(),
     });
     tokio::spawn(progress::keep_sampling(Arc::downgrade(&site)));

@@ -4,7 +4,7 @@
 use billing_explain::decline::{self, Remedy};
 use billing_explain::facts::InvoiceFacts;
 use billing_proto::Failure;
-use billing_proto::v1::InvoiceStatus;
+use billing_proto::v1::{InvoiceStatus, PersonReason, UnpaidCause};
 
 use crate::actions::{Action, next_actions};
 use crate::error::ActionError;
@@ -40,11 +40,7 @@ impl Offers {
             .into_iter()
             .filter(|action| !answers.contains(action));
         let actions: Vec<_> = answers.iter().copied().chain(rest).collect();
-        let needs_new_method = state.open_attempt.is_none()
-            && matches!(
-                decline::remedy(state),
-                Some(Remedy::OtherMethod | Remedy::PayNow)
-            );
+        let needs_new_method = needs_new_method(state);
         for action in actions {
             // `views::changes` has a button for each earlier action.
             if matches!(action, Action::Correct | Action::Undo)
@@ -67,6 +63,34 @@ impl Offers {
     }
 }
 
+/// Whether a retry can work only once the customer has another payment method.
+fn needs_new_method(state: &InvoiceFacts) -> bool {
+    let is_declined = matches!(
+        decline::remedy(state),
+        Some(Remedy::OtherMethod | Remedy::PayNow)
+    );
+    let is_missing = matches!(
+        state.obstacle(),
+        Some(PersonReason::NoMethod | PersonReason::MethodBlocked)
+    );
+    state.open_attempt.is_none() && (is_declined || is_missing)
+}
+
+/// Whether the reason for which the invoice needs a person would stop this retry too.
+fn meets_obstacle(retry: Action, state: &InvoiceFacts) -> bool {
+    match state.obstacle() {
+        Some(PersonReason::NoMethod | PersonReason::MethodBlocked) => {
+            retry != Action::RetryWithDefault && state.named_method().is_some()
+        }
+        // Only the application can name another customer.
+        Some(PersonReason::UnknownCustomer) => state.order.is_some(),
+        Some(PersonReason::Failed) => state.unpaid_cause() == UnpaidCause::AmountRefused,
+        // Workers keep trying by themselves, and a retry would end the wait for another payment.
+        Some(PersonReason::Stalled) => true,
+        _ => false,
+    }
+}
+
 /// Whether the action cannot help now, although the ledger may accept it.
 fn is_futile(action: Action, state: &InvoiceFacts) -> bool {
     let attempt = state.open_attempt.as_ref();
@@ -75,7 +99,9 @@ fn is_futile(action: Action, state: &InvoiceFacts) -> bool {
     match action {
         // The bank asks for 3-D Secure again, and only the customer can complete it.
         Action::Retry if decline::remedy(state) == Some(Remedy::PayNow) => true,
-        _ if action.is_retry() => is_waiting || state.awaits_call(),
+        _ if action.is_retry() => {
+            is_waiting || state.awaits_call() || meets_obstacle(action, state)
+        }
         Action::Charged => is_waiting,
         Action::NotCharged => is_waiting || attempt.is_some_and(|open| open.look_up_in_ms > 0),
         _ => false,

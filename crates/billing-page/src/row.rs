@@ -2,6 +2,7 @@
 //! search finds each value of a list.
 
 use billing_explain::audience::Audience;
+use billing_explain::collection::reason_label;
 use billing_explain::decline::{self, Remedy};
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::invoice::due;
@@ -27,6 +28,8 @@ pub struct Row<'a> {
     pub paid: String,
     /// `Due 2026-12-01`
     pub due: String,
+    /// The label of the reason for which the invoice needs a person.
+    pub need: &'static str,
     /// Why the invoice has its status.
     pub reason: String,
     /// The payments that count, and the provider's object that can still be paid.
@@ -64,6 +67,7 @@ impl<'a> Row<'a> {
             status,
             paid: labelled_day(paid_label, &paid_at.unwrap_or_default()),
             due: labelled_day("Due", &due_at.unwrap_or_default()),
+            need: state.person_reason().map_or("", reason_label),
             reason: clean(&short(&why(state), REASON_CHARS_LISTED)),
             payments,
         }
@@ -86,9 +90,6 @@ fn why(state: &InvoiceFacts) -> String {
         // `reason` may belong to an earlier attempt.
         InvoiceStatus::InDoubt => "The charge has no clear outcome yet.".into(),
         InvoiceStatus::Waiting => waits_for(state).into(),
-        InvoiceStatus::Paid | InvoiceStatus::Cancelled if !state.open_disputes().is_empty() => {
-            "A dispute is open.".into()
-        }
         InvoiceStatus::Paid if sums.gap > 0 => {
             format!("A restore has lost entries of {}.", text(sums.gap))
         }
@@ -166,6 +167,7 @@ impl Search {
             status,
             row.paid,
             row.due,
+            row.need.to_owned(),
             row.reason,
         ];
         self.words.iter().all(|word| {

@@ -2,35 +2,42 @@
 
 use billing_core::WallTime;
 use billing_core::limits::PAGE_MAX;
+use billing_explain::collection::reason_of_key;
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::text::{TimeArg, customer_id};
 use billing_proto::convert::timestamp;
-use billing_proto::v1::{self, EntryKind, InvoiceStatus, ReportGroup};
+use billing_proto::v1::{self, EntryKind, InvoiceStatus, PersonReason, ReportGroup};
 use jiff::{civil::Date, tz::TimeZone};
 use tonic::Status;
 
 use crate::{api::Api, row::Search, visit::Visit};
 
 /// The fields of a query that select invoices.
-pub const FIELDS: [&str; 9] = [
+pub const FIELDS: [&str; 10] = [
     "status",
     "customer",
     "reference",
     "group",
     "currency",
     "q",
+    "needs",
     "date",
     "from",
     "to",
 ];
 
+/// The value of the field `needs` that stands for every reason.
+pub const ANY_REASON: &str = "any";
+
 /// A search by words or dates makes this many calls for one page, and continues on the next.
 const SCAN_CALLS_MAX: usize = 100;
 
-/// Either a group and a currency, or any of `status`, `customer_id` and `reference`. The node
-/// selects by those, and the web UI by the others. Empty and `Unspecified` mean all.
+/// Either `needs`, or a group and a currency, or any of `status`, `customer_id` and `reference`.
+/// The node selects by those, and the web UI by the others. Empty and `Unspecified` mean all.
 #[derive(Clone, Default)]
 pub struct Selection {
+    /// Only invoices that need a person for this reason.
+    pub needs: Option<PersonReason>,
     pub status: InvoiceStatus,
     pub customer_id: String,
     pub reference: String,
@@ -129,20 +136,36 @@ impl Period {
 }
 
 impl Selection {
-    /// Reads the selection from the URL's query. Refuses an unknown status or group, and a
-    /// malformed date.
+    /// Reads the selection from the URL's query. Refuses an unknown status, group or reason,
+    /// and a malformed date.
     pub fn parse(visit: &Visit<'_>) -> Result<Selection, Status> {
-        let [status, customer, reference, group, currency, text, ..] =
-            FIELDS.map(|name| visit.query.get(name));
+        let [
+            status,
+            customer,
+            reference,
+            group,
+            currency,
+            text,
+            needs,
+            ..,
+        ] = FIELDS.map(|name| visit.query.get(name));
         let unknown = |what, key| Status::invalid_argument(format!("there is no {what} {key}"));
         let mut selection = Selection {
-            customer_id: customer_id(customer).map_or(customer.to_owned(), |id| id.to_string()),
-            reference: reference.to_owned(),
-            currency: currency.to_owned(),
             search: Search::new(text, &visit.zone),
             period: Period::parse(visit)?,
             ..Selection::default()
         };
+        if !needs.is_empty() {
+            selection.needs = Some(match needs {
+                ANY_REASON => PersonReason::Unspecified,
+                key => reason_of_key(key).ok_or_else(|| unknown("reason", key))?,
+            });
+            return Ok(selection);
+        }
+        selection.customer_id =
+            customer_id(customer).map_or(customer.to_owned(), |id| id.to_string());
+        selection.reference = reference.to_owned();
+        selection.currency = currency.to_owned();
         if !status.is_empty() {
             selection.status = InvoiceStatus::from_str_name(&format!("INVOICE_STATUS_{status}"))
                 .ok_or_else(|| unknown("status", status))?;
@@ -185,7 +208,8 @@ impl Selection {
         page_token: &str,
         stale_ok: bool,
     ) -> Result<Page, Status> {
-        if !self.filters() {
+        // The node has no index of the invoices that need a person, so its pages can be empty.
+        if !self.filters() && self.needs.is_none() {
             let (invoices, next) = self.list(api, page_size, page_token, stale_ok).await?;
             if invoices.iter().all(|state| self.matches(state)) {
                 return Ok((invoices, next));
@@ -224,7 +248,14 @@ impl Selection {
         stale_ok: bool,
     ) -> Result<Page, Status> {
         let page_token = page_token.to_owned();
-        let page = if self.group == ReportGroup::Unspecified {
+        let page = if let Some(reason) = self.needs {
+            let mut request = v1::ListCollectionRequest::default();
+            request.set_reason(reason);
+            request.page_size = page_size;
+            request.page_token = page_token;
+            request.stale_ok = stale_ok;
+            api.collections().list_collection(request).await?
+        } else if self.group == ReportGroup::Unspecified {
             let mut request = v1::ListBalancesRequest::default();
             request.reference.clone_from(&self.reference);
             request.list = Some(v1::ListInvoicesRequest {

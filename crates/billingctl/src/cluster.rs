@@ -7,7 +7,11 @@ use billing_env::{Env, within};
 use billing_explain::facts::InvoiceFacts;
 use billing_proto::{Failure, v1};
 use billing_tls::HandshakeError;
-use futures::{Stream, StreamExt, TryStreamExt, future::join_all, stream::FuturesUnordered};
+use futures::{
+    Stream, StreamExt, TryStreamExt,
+    future::join_all,
+    stream::{self, FuturesUnordered},
+};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
@@ -293,6 +297,31 @@ pub fn invoices(
     let mut request = v1::ListBalancesRequest::default();
     request.list = Some(list);
     client.balances(request).map_ok(InvoiceFacts::from)
+}
+
+/// The invoices that need a person for this reason, or with `Unspecified` for any, in order of id.
+/// Fails until the cluster is upgraded.
+pub fn invoices_needing_person(
+    client: &Client,
+    reason: v1::PersonReason,
+    page_size: u32,
+    stale_ok: bool,
+) -> impl Stream<Item = Result<InvoiceFacts, Failure>> + use<> {
+    let mut first = v1::ListCollectionRequest::default();
+    first.set_reason(reason);
+    first.page_size = page_size;
+    first.stale_ok = stale_ok;
+    let pages = stream::try_unfold((client.clone(), Some(first)), async |(client, next)| {
+        let Some(mut request) = next else {
+            return Ok::<_, Failure>(None);
+        };
+        let page = client.list_collection(request.clone()).await?;
+        request.page_token = page.next_page_token;
+        let next = (!request.page_token.is_empty()).then_some(request);
+        let invoices = stream::iter(page.invoices).map(|invoice| Ok(invoice.into()));
+        Ok(Some((invoices, (client, next))))
+    });
+    pages.try_flatten()
 }
 
 #[cfg(test)]

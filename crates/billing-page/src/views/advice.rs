@@ -1,11 +1,12 @@
 //! What a clerk does next about an invoice, in words and as buttons. `billing-explain` has the same
 //! steps as commands.
 
+use billing_explain::audience::Audience;
 use billing_explain::facts::{InvoiceFacts, StepFacts};
 use billing_explain::journal::debit_warning;
 use billing_explain::story;
 use billing_explain::text::{clean, span};
-use billing_proto::v1::{ActionKind, InvoiceStatus, NextStepKind};
+use billing_proto::v1::{ActionKind, NextStepKind};
 use maud::{Markup, html};
 
 use super::buttons::{button, form_url, primary_button, undo_url};
@@ -16,16 +17,12 @@ use crate::visit::{Visit, invoice_url};
 /// Renders what happens next or what to do. Also renders the buttons of the `offers`, except the
 /// technical ones.
 pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Markup {
-    let remedy = match state.api_status() {
-        InvoiceStatus::Failed => "an operator can retry it.",
-        _ => "an operator can reopen it.",
-    };
     let text = match state.step() {
         Some(step) => {
             let open = story::open_at_provider(state).unwrap_or_default();
             format!("{open} {}", step_in_words(state, &step))
         }
-        None => story::next_step(state, visit.now_ms, &visit.zone, remedy),
+        None => story::next_step(Audience::Clerk, state, visit.now_ms, &visit.zone),
     };
     let step = state.step().unwrap_or_default();
     let other_invoice = step.other_invoice_id();

@@ -1,13 +1,14 @@
-//! Lists of invoices by status, customer, payment, words or dates, and the invoices behind a sum.
+//! Lists of invoices by status, customer, payment, words or dates, the invoices behind a sum, and
+//! the invoices that need a person.
 
 use axum::response::Response;
 use billing_explain::text::{clean, customer_name, grouped};
-use billing_proto::v1::{InvoiceStatus, ReportGroup};
+use billing_proto::v1::{InvoiceStatus, PersonReason, ReportGroup};
 use maud::{Markup, html};
 use tonic::Status;
 
 use super::parts::{PAGE_ROWS, STATUSES, empty, pager};
-use super::{customer, layout, table::invoice_table};
+use super::{customer, layout, needs, table::invoice_table};
 use crate::progress::count_in;
 use crate::selection::{FIELDS, Selection};
 use crate::visit::{Visit, url};
@@ -20,6 +21,9 @@ const DATE_FIELDS: [&str; 3] = ["date", "from", "to"];
 pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     use InvoiceStatus::{Cancelled, Paid, Pending, Unspecified};
     let selection = Selection::parse(visit)?;
+    if let Some(reason) = selection.needs {
+        return show_needs(visit, &selection, reason).await;
+    }
     let customer = &selection.customer_id;
     let reference = &selection.reference;
     let text = visit.query.get("q");
@@ -50,10 +54,6 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
             }
         }
     };
-    let download = url(
-        "/invoices.csv",
-        &FIELDS.map(|field| (field, visit.query.get(field))),
-    );
     let customers = customer::beginning_with(visit, text).await;
     let totals = if customer.is_empty() {
         html! {}
@@ -62,7 +62,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     };
     let rows = rows(visit, &selection).await?;
     let content = html! {
-        div.heading { h1 { (title) } a.button href=(download) download { "Download CSV" } }
+        (heading(visit, &title))
         (customers)
         @if !is_group {
             nav.tabs aria-label="Status" {
@@ -84,6 +84,33 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     } else {
         layout::live(visit, &title, content)
     })
+}
+
+/// Renders the invoices that need a person for `reason`, or with `Unspecified` for any.
+async fn show_needs(
+    visit: &Visit<'_>,
+    selection: &Selection,
+    reason: PersonReason,
+) -> Result<Response, Status> {
+    let rows = rows(visit, selection).await?;
+    let groups = crate::needs::read(visit).await?;
+    let content = html! {
+        (heading(visit, needs::TITLE))
+        (needs::tabs(&groups, reason))
+        (date_filter(visit))
+        div.card { (rows) }
+    };
+    Ok(layout::still(visit, needs::TITLE, content))
+}
+
+fn heading(visit: &Visit<'_>, title: &str) -> Markup {
+    let fields = FIELDS.map(|field| (field, visit.query.get(field)));
+    html! {
+        div.heading {
+            h1 { (title) }
+            a.button href=(url("/invoices.csv", &fields)) download { "Download CSV" }
+        }
+    }
 }
 
 fn date_filter(visit: &Visit<'_>) -> Markup {
@@ -137,6 +164,8 @@ async fn rows(visit: &Visit<'_>, selection: &Selection) -> Result<Markup, Status
                     "Type a part of an id, a name or a reference, or a whole amount or date."))
             } @else if selection.period.is_some() {
                 (empty("No invoice in this period.", "Choose other dates above."))
+            } @else if selection.needs.is_some() {
+                (empty("No invoice is on this list.", ""))
             } @else if selection.status != InvoiceStatus::Unspecified {
                 (empty("No invoice has this status.", "Choose another status above."))
             } @else if FIELDS.iter().all(|name| visit.query.get(name).is_empty()) {

@@ -15,6 +15,7 @@ pub mod layout;
 pub mod list;
 mod money;
 pub mod movements;
+mod needs;
 pub mod overview;
 mod parts;
 mod refusal;

@@ -22,16 +22,16 @@ const COLUMNS: [ReportGroup; 5] = [
 ];
 
 /// The invoices of one group in one currency.
-pub struct Sum<'a> {
+struct Sum<'a> {
     group: ReportGroup,
     currency: &'a str,
-    pub count: u64,
+    count: u64,
     minor: u64,
 }
 
 impl<'a> Sum<'a> {
     /// `None`: the sum is zero.
-    pub fn of(report: &'a CurrencyReport, group: ReportGroup) -> Option<Sum<'a>> {
+    fn of(report: &'a CurrencyReport, group: ReportGroup) -> Option<Sum<'a>> {
         let total = report.totals.iter().find(|total| total.group() == group)?;
         (total.amount_minor != 0).then_some(Sum {
             group,

@@ -1,49 +1,38 @@
-//! The first view: the sums, the invoices in trouble, the money by day and by age, and the progress
-//! of the charge run. Its lists are short, so that it fits two screens.
-
-use std::cmp::Reverse;
+//! The first view: the sums, the invoices that need a person or are in doubt, the money by day and
+//! by age, and the progress of the charge run. Its lists are short, so that it fits two screens.
 
 use axum::response::Response;
 use billing_core::limits::ALL_PROVIDERS;
-use billing_explain::facts::InvoiceFacts;
 use billing_explain::text::grouped;
-use billing_proto::v1::{GetReportResponse, InvoiceStatus, ReportGroup};
+use billing_proto::v1::InvoiceStatus;
 use maud::{Markup, html};
-use tonic::Status;
+use tonic::{Code, Status};
 
-use super::money::{self, Sum};
 use super::parts::status_url;
-use super::{buttons::button, layout, run, table::short_table, trends};
+use super::{buttons::button, layout, money, needs, run, table::short_table, trends};
 use crate::actions::Action;
-use crate::selection::{Selection, group_key};
-use crate::words::{group_name, status_key, status_name};
+use crate::selection::Selection;
+use crate::words::{status_key, status_name};
 use crate::{api::count, visit::Visit};
 
-const ROWS_SHOWN: usize = 4;
-/// The FAILED invoices among which the overview picks the largest. The report adds the largest
-/// declined invoices of each currency.
-const FAILED_READ: usize = 100;
+const ROWS_SHOWN: u32 = 4;
 
 /// Renders `/`.
 pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
-    let report = visit.api.report(ROWS_SHOWN as u32, trends::DAYS).await;
+    let report = visit.api.report(trends::DAYS).await;
     let report = report.map(money::main_currency_first);
-    let reviews = first_invoices(visit, InvoiceStatus::Review, ROWS_SHOWN).await?;
-    let failed = first_invoices(visit, InvoiceStatus::Failed, FAILED_READ).await?;
-    let doubts = first_invoices(visit, InvoiceStatus::InDoubt, ROWS_SHOWN).await?;
+    let doubt = "billingd asks the provider again. Do not charge these by hand.";
+    let doubts = status_card(visit, InvoiceStatus::InDoubt, doubt).await?;
+    let needs = match crate::needs::read(visit).await {
+        Err(status) if status.code() == Code::Unimplemented => before_upgrade(visit).await?,
+        groups => needs::card(&groups),
+    };
     let paused = visit
         .node
         .paused_providers
         .iter()
         .any(|name| name == ALL_PROVIDERS);
     let run = run::card(visit, paused).await?;
-    let trouble = html! {
-        (status_card(visit, InvoiceStatus::Review, &reviews,
-            "billingd does not charge these until you decide."))
-        @if let Ok(report) = &report { (failed_card(visit, report, failed)) }
-        (status_card(visit, InvoiceStatus::InDoubt, &doubts,
-            "billingd asks the provider again. Do not charge these by hand."))
-    };
     let content = html! {
         div.heading {
             h1 { "Overview" }
@@ -51,10 +40,8 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         }
         div.overview {
             (money::sums(visit, &report))
-            @if trouble.0.is_empty() && report.is_ok() {
-                p #no-work .card { "No invoice is in review, failed, retrying or in doubt." }
-            }
-            (trouble)
+            (needs)
+            (doubts)
             @if let Ok(report) = &report { (trends::cards(visit, &report.currencies)) }
             (run)
         }
@@ -62,27 +49,33 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     Ok(layout::live(visit, "Overview", content))
 }
 
-/// From the node's own copy of the ledger.
-async fn first_invoices(
+/// A cluster before release 5 does not say which invoices need a person. Two statuses always do.
+async fn before_upgrade(visit: &Visit<'_>) -> Result<Markup, Status> {
+    let advice = "billingd does not charge these until you decide.";
+    let reviews = status_card(visit, InvoiceStatus::Review, advice).await?;
+    let failed = status_card(visit, InvoiceStatus::Failed, advice).await?;
+    Ok(html! {
+        p #before-upgrade .card {
+            "Until the upgrade is finished, this page shows only some of the invoices that need a \
+             person. Look through the pending invoices too."
+        }
+        (reviews) (failed)
+    })
+}
+
+/// Renders the first invoices with this status, from the node's own copy of the ledger.
+async fn status_card(
     visit: &Visit<'_>,
     status: InvoiceStatus,
-    count: usize,
-) -> Result<Vec<InvoiceFacts>, Status> {
+    advice: &str,
+) -> Result<Markup, Status> {
     let selection = Selection {
         status,
         ..Selection::default()
     };
-    Ok(selection.read(&visit.api, count as u32, "", true).await?.0)
-}
-
-fn status_card(
-    visit: &Visit<'_>,
-    status: InvoiceStatus,
-    invoices: &[InvoiceFacts],
-    advice: &str,
-) -> Markup {
+    let (invoices, _) = selection.read(&visit.api, ROWS_SHOWN, "", true).await?;
     let total = grouped(count(&visit.node, status));
-    html! {
+    Ok(html! {
         @if !invoices.is_empty() {
             section.card id=(status_key(status)) {
                 div.heading {
@@ -90,53 +83,8 @@ fn status_card(
                     p.note { (advice) }
                     a href=(status_url(status)) { "Show all (" (total) ")" }
                 }
-                (short_table(visit, invoices))
-            }
-        }
-    }
-}
-
-/// Renders the FAILED invoices, which need a person, before the invoices that wait for a retry.
-/// Amounts of two currencies cannot be compared, so each currency has its own order.
-fn failed_card(visit: &Visit<'_>, report: &GetReportResponse, failed: Vec<InvoiceFacts>) -> Markup {
-    let group = ReportGroup::Declined;
-    let currencies = &report.currencies;
-    let largest = currencies
-        .iter()
-        .flat_map(|currency| currency.largest_declined.iter().cloned())
-        .map(InvoiceFacts::from);
-    let mut invoices: Vec<_> = largest
-        .chain(failed)
-        .filter(|state| state.open_minor() > 0)
-        .collect();
-    invoices.sort_by_cached_key(|state| {
-        let currency = state.currency_code();
-        (
-            state.api_status() != InvoiceStatus::Failed,
-            currencies.iter().position(|one| one.currency == currency),
-            Reverse(state.open_minor()),
-            state.invoice_id().to_owned(),
-        )
-    });
-    invoices.dedup_by(|one, other| one.id == other.id);
-    invoices.truncate(ROWS_SHOWN);
-    let sums = currencies.iter().filter_map(|one| Sum::of(one, group));
-    let total: u64 = sums.map(|sum| sum.count).sum();
-    let failed_count = count(&visit.node, InvoiceStatus::Failed);
-    html! {
-        @if !invoices.is_empty() {
-            section.card id=(group_key(group)) {
-                div.heading {
-                    h2 { (group_name(group)) " " span.count { (grouped(total)) } }
-                    p.note { "billingd retries a pending invoice, but not a failed one." }
-                    @if failed_count > 0 {
-                        a href=(status_url(InvoiceStatus::Failed)) {
-                            "Show failed (" (grouped(failed_count)) ")"
-                        }
-                    }
-                }
                 (short_table(visit, &invoices))
             }
         }
-    }
+    })
 }

@@ -27,6 +27,7 @@ pub fn invoice_table(visit: &Visit<'_>, invoices: &[InvoiceFacts]) -> Markup {
                             }
                         }
                         td {
+                            @if !row.need.is_empty() { strong.need { (row.need) } }
                             @if !row.reason.is_empty() { span.reason { (row.reason) } }
                             @for payment in &row.payments {
                                 span.payment { (payment_link(state, payment)) }
@@ -116,7 +117,8 @@ fn next_try(state: &InvoiceFacts, now_ms: u64) -> Markup {
         InvoiceStatus::InDoubt => "Next check in ",
         _ => "Next try in ",
     };
-    let waits = state.next_attempt_in_ms > 0 || state.open_attempt.is_some();
+    let waits =
+        state.is_on_schedule() && (state.next_attempt_in_ms > 0 || state.open_attempt.is_some());
     html! {
         @if state.closing_object { small.next { "The open payment is not cancelled yet" } }
         @if let Some(ms @ 1..) = next_attempt_in_ms(state, now_ms).filter(|_| waits) {

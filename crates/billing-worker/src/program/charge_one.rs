@@ -4,9 +4,10 @@ use anyhow::{Context, Result};
 use billing_client::{Failure, Rejection};
 use billing_core::{InvoiceId, InvoiceStatus};
 use billing_env::Env;
+use billing_explain::audience::Audience;
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::story;
-use billing_explain::text::{clean, customer_name, quoted};
+use billing_explain::text::{clean, customer_name};
 use jiff::tz::TimeZone;
 
 use super::args::Args;
@@ -128,9 +129,13 @@ async fn report_invoice(
     }
     if invoice.is_submitted() {
         let now_ms = worker.client.env().clock.wall_ms();
-        let remedy = format!("see billingctl invoice explain {}", quoted(id.as_str()));
         let zone = TimeZone::system();
-        sentences.push(story::next_step(&invoice, now_ms, &zone, &remedy));
+        sentences.push(story::next_step(
+            Audience::Operator,
+            &invoice,
+            now_ms,
+            &zone,
+        ));
     }
     eprintln!("{}", clean(&sentences.join(" ")));
     Ok(is_paid)

@@ -4,14 +4,14 @@ use std::{path::PathBuf, time::Duration};
 
 use billing_core::Money;
 use billing_explain::facts::ActionId;
-use billing_proto::v1::InvoiceStatus;
+use billing_proto::v1::{InvoiceStatus, PersonReason};
 use billing_sheets::TimeArg;
 use clap::builder::{NonEmptyStringValueParser, TypedValueParser};
 
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::movements::{self, Movements};
-use super::selection::{Filter, PaymentFilter, Selection};
+use super::selection::{FILTERS, Filter, PaymentFilter, Selection, person_reason};
 use super::shared::{Limit, Read, Reason, Zone, customer, span};
 
 const RETRY_USAGE: &str = "\
@@ -32,6 +32,7 @@ const REQUEUE_USAGE: &str =
 
 const LIST_EXAMPLES: &str = "\
 Examples:
+  billingctl invoice list --needs-person                 # what waits for you
   billingctl invoice list --unpaid --since 2026-12-01    # who has not paid
   billingctl invoice list --payment-since today --time-zone local \\
       -o csv > paid.csv
@@ -277,6 +278,9 @@ pub struct Submit {
 
 #[derive(Debug, Args)]
 pub struct List {
+    /// Only invoices that need a person: for any reason, or for this one.
+    #[arg(long, value_name = "REASON", value_parser = person_reason(), ignore_case = true, help_heading = FILTERS)]
+    pub needs_person: Option<Option<PersonReason>>,
     #[command(flatten)]
     pub filter: Filter,
     #[command(flatten)]

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use billing_proto::v1::InvoiceStatus;
+use billing_explain::collection::reason_of_key;
+use billing_proto::v1::{InvoiceStatus, PersonReason};
 use billing_sheets::TimeArg;
 use clap::Args;
 use clap::builder::{
@@ -11,7 +12,7 @@ use clap::builder::{
 
 use super::shared::{Zone, customer};
 
-const FILTERS: &str = "Filters";
+pub const FILTERS: &str = "Filters";
 
 // An invoice must match every flag that is given.
 #[derive(Debug, Args)]
@@ -96,6 +97,13 @@ impl Selection {
     pub fn single(&self) -> Option<String> {
         self.invoice_id.clone().filter(|_| !self.dry_run)
     }
+}
+
+/// Reads a reason by its name, such as `no_method`.
+pub fn person_reason() -> impl TypedValueParser<Value = PersonReason> {
+    let names = billing_core::PersonReason::ALL.map(billing_core::PersonReason::as_str);
+    PossibleValuesParser::new(names)
+        .try_map(|name| reason_of_key(&name.to_ascii_lowercase()).ok_or("there is no such reason"))
 }
 
 /// Reads a status by its name, such as `IN_DOUBT`.

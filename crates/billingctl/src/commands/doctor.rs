@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use billing_core::Money;
 use billing_env::{Env, within};
+use billing_explain::collection;
 use billing_proto::v1::{self, InvoiceStatus};
 use futures::{
     StreamExt, TryStreamExt,
@@ -16,7 +17,7 @@ use crate::{
     args::{Doctor, Format},
     cluster::{self, Cluster},
     doctor::{
-        Certificate, Check, Expiries, FailedInvoices, Level, NAMED_MAX, ObjectsToClose, Reviews,
+        Certificate, Check, Expiries, Level, NAMED_MAX, Needs, NeedsRead, ObjectsToClose, Reviews,
         TestPayments, damage_check, examine, go_live, summary, table, unmatched_money,
     },
     failure::{Exit, Problem, io_message, one_line},
@@ -37,13 +38,10 @@ pub async fn run(mut context: Context<'_, '_>, args: &Doctor) -> Result<Exit, Pr
     if survey.best().is_none() {
         return Err(context.cluster.no_node_answers().await);
     }
-    let (reviews, failed_invoices) = tokio::join!(
-        reviews(context.cluster, &survey),
-        failed_invoices(context.cluster, &survey)
-    );
-    let mut checks = examine(&survey, &reviews, &failed_invoices);
     let cluster = context.cluster;
     let stale_ok = survey.leader().is_none();
+    let (reviews, needs) = tokio::join!(reviews(cluster, &survey), needs(cluster, stale_ok));
+    let mut checks = examine(&survey, &reviews, &needs);
     let (test_payments, objects) = tokio::join!(
         test_payments(cluster, stale_ok),
         objects_to_close(cluster, stale_ok, context.env.clock.wall_ms())
@@ -165,21 +163,23 @@ async fn reviews(cluster: &Cluster, survey: &Survey) -> Reviews {
     invoices.take(PAGE_ROWS as usize).try_collect().await
 }
 
-async fn failed_invoices(cluster: &Cluster, survey: &Survey) -> FailedInvoices {
-    let mut failed = FailedInvoices::default();
-    let mut invoices = invoices(cluster, survey, InvoiceStatus::Failed)
-        .await
-        .enumerate();
-    while failed.unread.is_none()
-        && let Some(read) = invoices.next().await
-    {
-        match read {
-            (READ_MAX, _) => failed.unread = Some(format!("more than {READ_MAX}")),
-            (_, Ok(invoice)) => failed.add(&invoice),
-            (_, Err(why)) => failed.unread = Some(why),
-        }
-    }
-    failed
+/// Reads the report's groups that need a person, and the invoices that they name.
+async fn needs(cluster: &Cluster, stale_ok: bool) -> NeedsRead {
+    let read = async {
+        let client = cluster.client().await?;
+        let Some(report) = client.collection_report(stale_ok).await? else {
+            return Ok(None);
+        };
+        let groups: Vec<_> = collection::needs(&report).cloned().collect();
+        let ids: Vec<_> = (groups.iter())
+            .flat_map(|group| &group.oldest_invoice_ids)
+            .map(String::as_str)
+            .collect();
+        let examples = client.get_balances(&ids, stale_ok).await?;
+        let examples = examples.into_iter().flatten().map(Into::into).collect();
+        Ok::<_, Problem>(Some(Needs { groups, examples }))
+    };
+    read.await.map_err(Problem::what)
 }
 
 async fn test_payments(cluster: &Cluster, stale_ok: bool) -> TestPayments {

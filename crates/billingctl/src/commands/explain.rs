@@ -52,7 +52,10 @@ pub async fn run(
             printer.card(Card {
                 lines: Vec::new(),
                 name: invoice_id.clone(),
-                json: object! { invoice_id, status, summary, events, next, balance, journal: journal_json(&state) },
+                json: object! {
+                    invoice_id, status, summary, events, next, balance,
+                    journal: journal_json(&state), collection: state.message().collection.as_ref(),
+                },
             })?;
         }
     }

@@ -4,7 +4,7 @@ use std::{future::ready, ops::Range};
 
 use billing_client::Client;
 use billing_proto::convert::timestamp;
-use billing_proto::v1::{self, InvoiceStatus};
+use billing_proto::v1::{self, InvoiceStatus, PersonReason};
 use billing_sheets::TimeArg;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use jiff::{Zoned, civil::Date};
@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     args::{Filter, Format, List},
-    cluster::invoices,
+    cluster::{invoices, invoices_needing_person},
     failure::{Exit, Problem},
     invoices::wire_time,
     output::{InvoiceFacts, InvoiceRow, invoice::last_decline},
@@ -26,6 +26,7 @@ use crate::{
 /// filter or the output needs that.
 pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Problem> {
     let List {
+        needs_person,
         mut filter,
         payment,
         zone,
@@ -60,7 +61,11 @@ pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Probl
     let dates = reads_log.then(|| PaymentDates::new(client.clone(), read.stale, needs_paid_at));
     let drops_rows = drops_rows || payment.awaiting || payment.gaps;
     let batch_rows = page_size(if drops_rows { 0 } else { limit });
-    let batches = matching(&client, &filter, &now, batch_rows, read.stale)?
+    let found = match needs_person {
+        None => matching(&client, &filter, &now, batch_rows, read.stale)?.left_stream(),
+        Some(reason) => needing_person(&client, reason, &filter, &now, read.stale)?.right_stream(),
+    };
+    let batches = found
         .try_filter(|state| ready(!payment.awaiting || state.awaits_debt()))
         .try_filter(|state| ready(!payment.gaps || state.sums().gap > 0))
         .map_ok(|state| InvoiceRow::new(state, clock.wall_ms()))
@@ -115,41 +120,51 @@ pub fn matching<'f>(
     rows_wanted: u32,
     stale_ok: bool,
 ) -> Result<impl Stream<Item = Result<InvoiceFacts, Problem>> + use<'f>, Problem> {
-    let Filter {
-        status,
-        unpaid,
-        customer,
-        declined,
-        due_since,
-        due_before,
-    } = filter;
-    let due = Period::new(*due_since, *due_before, now)?;
-    let drops_rows = status.len() > 1 || *unpaid || declined.is_some() || due.is_bounded();
+    let due = Period::new(filter.due_since, filter.due_before, now)?;
+    let drops_rows =
+        filter.status.len() > 1 || filter.unpaid || filter.declined.is_some() || due.is_bounded();
     let invoices = invoices(
         client,
         v1::ListInvoicesRequest {
-            status: match status[..] {
+            status: match filter.status[..] {
                 [only] => only.into(),
                 _ => InvoiceStatus::Unspecified.into(),
             },
-            customer_id: customer.clone().unwrap_or_default(),
+            customer_id: filter.customer.clone().unwrap_or_default(),
             page_size: if drops_rows { PAGE_ROWS } else { rows_wanted },
             page_token: String::new(),
             stale_ok,
         },
     );
+    Ok(invoices
+        .err_into()
+        .try_filter(move |state| ready(passes(filter, &due, state))))
+}
+
+/// The invoices that match and need a person, in order of id. With None, for any reason.
+fn needing_person<'f>(
+    client: &Client,
+    reason: Option<PersonReason>,
+    filter: &'f Filter,
+    now: &Zoned,
+    stale_ok: bool,
+) -> Result<impl Stream<Item = Result<InvoiceFacts, Problem>> + use<'f>, Problem> {
+    let due = Period::new(filter.due_since, filter.due_before, now)?;
+    let invoices = invoices_needing_person(client, reason.unwrap_or_default(), PAGE_ROWS, stale_ok);
     Ok(invoices.err_into().try_filter(move |state| {
-        let settled = matches!(
-            state.api_status(),
-            InvoiceStatus::Paid | InvoiceStatus::Cancelled
-        );
-        ready(
-            (status.is_empty() || status.contains(&state.api_status()))
-                && !(*unpaid && settled)
-                && (declined.is_none() || declined.as_deref() == last_decline(state))
-                && due.contains(state.bill.as_ref().map(|bill| timestamp(bill.due_at))),
-        )
+        let customer = filter.customer.as_deref();
+        ready(customer.is_none_or(|id| id == state.customer_id()) && passes(filter, &due, state))
     }))
+}
+
+/// Whether the invoice passes each part of the filter but the customer. `due` has its due dates.
+fn passes(filter: &Filter, due: &Period, state: &InvoiceFacts) -> bool {
+    let status = state.api_status();
+    let is_settled = matches!(status, InvoiceStatus::Paid | InvoiceStatus::Cancelled);
+    (filter.status.is_empty() || filter.status.contains(&status))
+        && !(filter.unpaid && is_settled)
+        && (filter.declined.is_none() || filter.declined.as_deref() == last_decline(state))
+        && due.contains(state.bill.as_ref().map(|bill| timestamp(bill.due_at)))
 }
 
 /// A range of unix milliseconds.

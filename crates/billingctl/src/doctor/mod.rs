@@ -4,9 +4,9 @@ mod balances;
 mod certificates;
 mod check;
 mod damage;
-mod failed;
 pub mod go_live;
 mod ledger;
+mod needs;
 mod nodes;
 mod reviews;
 
@@ -16,15 +16,17 @@ pub use balances::{NAMED_MAX, ObjectsToClose, TestPayments, unmatched_money};
 pub use certificates::{Certificate, Expiries};
 pub use check::{Check, Level, summary, table};
 pub use damage::damage_check;
-pub use failed::FailedInvoices;
+pub use needs::{Needs, NeedsRead};
 pub use reviews::Reviews;
 
-/// Runs the checks of the nodes, of the ledger, and of the FAILED invoices. At least one node must
-/// have answered the survey.
-pub fn examine(survey: &Survey, reviews: &Reviews, failed: &FailedInvoices) -> Vec<Check> {
+/// Runs the checks of the nodes, of the ledger, and of the invoices that need a person. At least one
+/// node must have answered the survey.
+pub fn examine(survey: &Survey, reviews: &Reviews, needs: &NeedsRead) -> Vec<Check> {
     let mut checks = nodes::checks(survey);
     checks.extend(ledger::checks(survey, reviews));
-    checks.extend(reviews::step_checks(reviews));
-    checks.push(failed.check());
+    checks.extend(reviews::changed_sums(reviews));
+    if let Some(best) = survey.best() {
+        checks.extend(needs::checks(&best.status, needs));
+    }
     checks
 }

@@ -16,36 +16,44 @@ const NAMED_MAX: usize = 3;
 /// The first invoices in REVIEW, or in one line why they could not be read.
 pub type Reviews = Result<Vec<InvoiceFacts>, String>;
 
-/// The steps that get a warning of their own instead of an alarm, each with the name and the words
-/// of its check.
-const OWN_CHECKS: [(NextStepKind, &str, &str); 2] = [
-    (
-        NextStepKind::AwaitDispute,
-        "disputes",
-        "an overpayment that an open dispute may take",
-    ),
-    (
-        NextStepKind::AcceptNewRules,
-        "sums",
-        "sums that an upgrade has changed",
-    ),
-];
-
-/// Warns of the invoices that wait for a bank's decision, and of the invoices whose sums an upgrade
-/// has changed. Says nothing if there are none.
-pub fn step_checks(reviews: &Reviews) -> impl Iterator<Item = Check> {
-    OWN_CHECKS.into_iter().filter_map(|(kind, check, why)| {
-        let invoices = reviews.iter().flatten();
-        let invoices: Vec<_> = invoices
-            .filter(|invoice| invoice.names_step(kind))
-            .collect();
-        (!invoices.is_empty()).then(|| waiting(check, Level::Warn, &invoices, why))
-    })
+/// Whether a check of this file gives the invoice's step. An open dispute, and a question about a
+/// row, a job or a payer, are no alarm: `needs.rs` warns of them.
+pub fn has_check(invoice: &InvoiceFacts) -> bool {
+    use NextStepKind::{
+        AcceptNewRules, CheckDispute, ConfirmOrStrike, ExplainRefund, KeepOrRefund, ListPayment,
+        RecordLostEntries, Refund, ResolveAttempt, SplitPayment, StateDebt, TakeShare,
+    };
+    let step = invoice.step().unwrap_or_default();
+    invoice.api_status() == InvoiceStatus::Review
+        && matches!(
+            step.kind,
+            AcceptNewRules
+                | CheckDispute
+                | ConfirmOrStrike
+                | ExplainRefund
+                | KeepOrRefund
+                | ListPayment
+                | RecordLostEntries
+                | Refund
+                | ResolveAttempt
+                | SplitPayment
+                | StateDebt
+                | TakeShare
+        )
 }
 
-/// Returns two checks of the invoices in REVIEW that [`step_checks`] leaves out. `alarms` fails if
-/// one has a payment, or waits because of an entry. `review` warns of the others. Both warn if the
-/// invoices could not be read.
+/// Warns of the invoices whose sums an upgrade has changed. Says nothing if there are none.
+pub fn changed_sums(reviews: &Reviews) -> Option<Check> {
+    let invoices: Vec<_> = (reviews.iter().flatten())
+        .filter(|invoice| invoice.names_step(NextStepKind::AcceptNewRules))
+        .collect();
+    let why = "sums that an upgrade has changed";
+    (!invoices.is_empty()).then(|| waiting("sums", Level::Warn, &invoices, why))
+}
+
+/// Returns two checks of the other invoices that pass [`has_check`]. `alarms` fails if one has a
+/// payment, or waits because of an entry. `review` warns of the others. Both warn if the invoices
+/// could not be read.
 pub fn checks(status: &GetStatusResponse, reviews: &Reviews) -> [Check; 2] {
     let invoices = match reviews {
         Ok(invoices) => invoices,
@@ -61,14 +69,9 @@ pub fn checks(status: &GetStatusResponse, reviews: &Reviews) -> [Check; 2] {
             ];
         }
     };
-    let has_own_check = |invoice: &InvoiceFacts| {
-        OWN_CHECKS
-            .iter()
-            .any(|(kind, ..)| invoice.names_step(*kind))
-    };
     let (paid, unanswered): (Vec<_>, Vec<_>) = invoices
         .iter()
-        .filter(|invoice| !has_own_check(invoice))
+        .filter(|invoice| has_check(invoice) && !invoice.names_step(NextStepKind::AcceptNewRules))
         .partition(|invoice| {
             !invoice.payments.is_empty() || invoice.step().is_some_and(|step| step.entry.is_some())
         });
@@ -159,22 +162,18 @@ mod tests {
     }
 
     #[test]
-    fn a_dispute_and_an_upgrade_are_no_alarms_and_get_no_refund_advice() {
-        for (kind, advice) in [
-            (NextStepKind::AwaitDispute, "inv-1: refund nothing until"),
-            (
-                NextStepKind::AcceptNewRules,
-                "invoice answer inv-1 --new-sums",
-            ),
+    fn a_dispute_an_upgrade_and_a_newer_question_are_no_alarms() {
+        for (kind, has_changed_sums) in [
+            (NextStepKind::AwaitDispute, false),
+            (NextStepKind::AcceptNewRules, true),
+            (NextStepKind::Unspecified, false),
         ] {
             let mut message = charged_twice("inv-1").into_message();
             message.next_step = Some(v1::NextStep::new(kind, "du_1", 8_000));
             let reviews = Ok(vec![message.into()]);
             let [alarms, review] = checks(&status(1), &reviews);
             assert_eq!((alarms.level, review.level), (Level::Ok, Level::Ok));
-            let own = step_checks(&reviews).next().expect("a check of its own");
-            assert_eq!(own.level, Level::Warn);
-            assert!(own.next.contains(advice), "{}", own.next);
+            assert_eq!(changed_sums(&reviews).is_some(), has_changed_sums);
         }
     }
 

@@ -5,6 +5,8 @@ pub use billing_explain::decline::last_decline;
 pub use billing_explain::invoice::{id, payments};
 use billing_explain::{
     attempt::{account, attempt_state},
+    audience::Audience,
+    collection::invoice_step,
     fields::{self, Reader, amount, balance_cells, customer_lines},
     invoice::terms,
     story::open_at_provider,
@@ -106,12 +108,16 @@ pub fn invoice(
     zone: &jiff::tz::TimeZone,
     format: Format,
 ) -> Card {
-    let next = match state.step() {
-        Some(_) => advice_for(&state),
-        None => open_at_provider(&state).unwrap_or_default(),
+    let reader = reader(format);
+    // A program may take the CSV column `next` for a sign of a question.
+    let step = invoice_step(Audience::Operator, &state).filter(|_| reader == Reader::Person);
+    let next = match (step, state.step()) {
+        (Some(step), _) => step,
+        (None, Some(_)) => advice_for(&state),
+        (None, None) => open_at_provider(&state).unwrap_or_default(),
     };
     Card {
-        lines: fields::lines(&state, now_ms, zone, next, reader(format)),
+        lines: fields::lines(&state, now_ms, zone, next, reader),
         name: state.invoice_id().to_owned(),
         json: state.into(),
     }

@@ -1,7 +1,8 @@
 //! The table of `invoice list`. Its CSV and JSON are in [`billing_explain::fields`].
 
 use billing_explain::{
-    decline::last_decline, fields::InvoiceRow, invoice::due, schedule::next_attempt_in_ms,
+    collection::case_name, decline::last_decline, fields::InvoiceRow, invoice::due,
+    schedule::next_attempt_in_ms,
 };
 
 use super::{
@@ -24,6 +25,7 @@ impl Row for InvoiceRow {
         "DUE",
         "PAID",
         "LAST DECLINE",
+        "CASE",
         "NEXT ATTEMPT",
         "HOLDER",
         "REASON",
@@ -48,7 +50,9 @@ impl Row for InvoiceRow {
                 (None, at) => at.map(|at| date(&time(&at))).unwrap_or_default(),
             },
             last_decline(state).unwrap_or_default().to_owned(),
+            case_name(state),
             match next_attempt_in_ms(state, self.now_ms) {
+                _ if !state.is_on_schedule() => String::new(),
                 Some(0) => "now".to_owned(),
                 _ => date(&self.next_attempt_at().unwrap_or_default()),
             },

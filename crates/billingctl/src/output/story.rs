@@ -1,9 +1,9 @@
 //! `invoice explain`: the story of an invoice as rows, and the command that an operator runs next.
 
+use billing_explain::audience::Audience;
 use billing_explain::journal::action_name;
 use billing_explain::story::{self, Event};
 pub use billing_explain::story::{events, summary};
-use billing_proto::v1::InvoiceStatus;
 use jiff::tz::TimeZone;
 
 use super::{
@@ -40,10 +40,5 @@ pub fn undoable(state: &InvoiceFacts) -> Option<String> {
 
 /// What happens next, or what an operator can do.
 pub fn next_step(state: &InvoiceFacts, now_ms: u64, zone: &TimeZone) -> String {
-    let id = quoted(state.invoice_id());
-    let command = match state.api_status() {
-        InvoiceStatus::Failed => format!("billingctl invoice retry {id}"),
-        _ => format!("billingctl invoice requeue {id} --reason TEXT"),
-    };
-    story::next_step(state, now_ms, zone, &command)
+    story::next_step(Audience::Operator, state, now_ms, zone)
 }

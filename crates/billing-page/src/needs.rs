@@ -1,0 +1,57 @@
+//! Reads which invoices need a person. The node's report scans every invoice in memory, and each
+//! open overview refreshes every two seconds. So all viewers share the last report.
+
+use std::time::Duration;
+
+use billing_env::MonoTime;
+use billing_explain::collection::needs;
+use billing_proto::v1::{self, CollectionGroup};
+use tokio::sync::Mutex;
+use tonic::Status;
+
+use crate::visit::Visit;
+
+/// A slow report serves for this many times as long as it took, less [`ALWAYS_FRESH`]. So reports
+/// take about 5 % of one core in a large ledger.
+const REUSE_FACTOR: u32 = 20;
+/// With this, a report that has taken under 50 ms never serves after a change of the ledger.
+const ALWAYS_FRESH: Duration = Duration::from_secs(1);
+
+/// The newest report. A viewer holds the lock while the node makes the next.
+#[derive(Default)]
+pub struct LastReport(Mutex<Option<Kept>>);
+
+struct Kept {
+    report: v1::GetCollectionReportResponse,
+    serves_until: MonoTime,
+}
+
+/// Returns one group for each reason that any invoice has, by the node's own copy of the ledger.
+/// Fails with UNIMPLEMENTED until the cluster is upgraded.
+///
+/// A kept report passes no check of roles, so the caller must have listed invoices in the viewer's
+/// name.
+pub async fn read(visit: &Visit<'_>) -> Result<Vec<CollectionGroup>, Status> {
+    let clock = &visit.site.env.clock;
+    let mut last = visit.site.last_report.0.lock().await;
+    let began = clock.monotonic();
+    // The cases change only with a log entry, even as time passes.
+    let serves = |kept: &&Kept| {
+        kept.report.applied_index >= visit.node.applied_index || began < kept.serves_until
+    };
+    if let Some(kept) = last.as_ref().filter(serves) {
+        return Ok(needs(&kept.report).cloned().collect());
+    }
+    let mut request = v1::GetCollectionReportRequest::default();
+    request.stale_ok = true;
+    let response = visit.api.collections().get_collection_report(request).await;
+    let report = response?.into_inner();
+    let groups = needs(&report).cloned().collect();
+    let now = clock.monotonic();
+    let serves_until = now + (now.since(began) * REUSE_FACTOR).saturating_sub(ALWAYS_FRESH);
+    *last = Some(Kept {
+        report,
+        serves_until,
+    });
+    Ok(groups)
+}
