@@ -144,6 +144,7 @@ transcript_tests! {
     tables_fit_a_narrow_terminal: "narrow",
     a_node_without_balances_is_still_understood: "older-node" { older: true },
     undos_and_answers_match_their_transcript: "journal" { journals: true },
+    invoices_that_need_a_person_match_their_transcript: "needs" { needs: true },
     a_forged_audit_record_is_found: "audit-forged" { forged_record: Some(4) },
     doctor_reports_every_problem_of_the_transcript: "doctor-ill" {
         unhealthy: true,

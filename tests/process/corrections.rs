@@ -78,10 +78,7 @@ async fn strike_a_second_payment(cluster: &Cluster, worker: &Worker) -> Result<(
     billingctl(cluster, "charge list --review", 0, &["twice-1", refund]).await?;
     billingctl(cluster, strike, 0, &["PAID"]).await?;
     let doctor = cluster.billingctl(&["doctor"]).await?;
-    ensure!(
-        doctor.stdout.contains("alarms   no payment waits"),
-        "{doctor:?}"
-    );
+    ensure!(doctor.stdout.contains("no payment waits"), "{doctor:?}");
     Ok(())
 }
 

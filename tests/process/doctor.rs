@@ -5,7 +5,7 @@ use std::{fs, os::unix::fs::FileExt, path::PathBuf};
 use anyhow::Result;
 use billing_testkit::harness::{Cluster, TIMEOUT, invoices, wait_until};
 
-use crate::common::{TestBed, back_up, restore, start_cluster};
+use crate::common::{TestBed, back_up, billingctl, restore, start_cluster};
 
 /// Waits until `doctor` prints `line`, however wide its columns are.
 async fn check(cluster: &Cluster, line: &str) -> Result<()> {
@@ -44,7 +44,7 @@ async fn a_restored_cluster_says_that_it_grants_no_lease_yet() -> Result<()> {
 }
 
 #[tokio::test]
-async fn an_invoice_that_failed_before_a_bank_saw_it_is_named() -> Result<()> {
+async fn failed_invoices_are_named_with_their_own_step() -> Result<()> {
     let mut test = TestBed::start(&[]).await?;
     let cluster = &test.cluster;
     let mut bills: Vec<_> = invoices(3).collect();
@@ -53,16 +53,14 @@ async fn an_invoice_that_failed_before_a_bank_saw_it_is_named() -> Result<()> {
     let stolen = ["--payment-method", "pm_card_visa_chargeDeclinedStolenCard"];
     test.charge_all(&stolen, &["declined=2", "rejected=1"])
         .await?;
-    check(
-        cluster,
-        "WARN failed 1 invoice FAILED without a bank's decline: inv-1 (amount_",
-    )
-    .await?;
+    check(cluster, "WARN failed 3 invoices, 1,000,000,020.02 EUR open").await?;
+    let amount = ["the provider refuses this amount or currency"];
+    billingctl(cluster, "invoice get inv-1", 0, &amount).await?;
     cluster
         .client
         .cancel_invoice("inv-1", "wrong amount")
         .await?;
-    check(cluster, "ok failed 2 FAILED after a decline").await?;
+    check(cluster, "WARN failed 2 invoices, 20.02 EUR open").await?;
 
     // The earlier decline does not hide a refund.
     let client = &cluster.client;
@@ -70,7 +68,8 @@ async fn an_invoice_that_failed_before_a_bank_saw_it_is_named() -> Result<()> {
     client
         .strike_payment("inv-2", "transfer", "refunded")
         .await?;
-    check(cluster, "inv-2 (its payment was struck)").await?;
+    check(cluster, "WARN money_returned 1 invoice, 10.02 EUR open").await?;
+    check(cluster, "inv-2: the customer may have been refunded").await?;
     test.cluster.stop().await
 }
 

@@ -27,6 +27,7 @@ mod manual;
 mod membership;
 mod metrics;
 mod month;
+mod needs;
 mod node_setup;
 mod package;
 mod page;

@@ -54,9 +54,10 @@ fn words(reason: PersonReason) -> Words {
         PersonReason::MoneyReturned => Words {
             label: "Money returned",
             sentence: "A payment has gone back or was voided, and no charge follows by itself.",
-            for_clerk: "Ask the customer why the money went back. Retry only if it is still owed.",
+            for_clerk: "Ask the customer why the money went back. Retry only if it is still owed, \
+                        and the customer agrees.",
             for_operator: "find out why the money went back; retry the invoice only if it is \
-                           still owed, and otherwise cancel it",
+                           still owed and the customer agrees, and cancel it if nothing is owed",
         },
         PersonReason::Failed => Words {
             label: "Charge failed",
@@ -245,7 +246,9 @@ impl InvoiceFacts {
     /// Whether people may be told a time for the next attempt. They may not if a person or an
     /// application must act first.
     pub fn is_on_schedule(&self) -> bool {
-        self.obstacle().is_none() && (self.open_attempt.is_some() || !self.awaits_call())
+        let awaits_application = self.case() == CollectionCase::AwaitsApplication
+            || (self.awaits_call() && self.open_attempt.is_none());
+        self.obstacle().is_none() && !awaits_application
     }
 
     /// Whether workers try the invoice by themselves once its customer has another payment method.
@@ -367,7 +370,7 @@ fn clerk_step(state: &InvoiceFacts, reason: PersonReason) -> Option<&'static str
 fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
     let id = quoted(state.invoice_id());
     let retry = format!("billingctl invoice retry {id}");
-    let record = format!("billingctl invoice paid {id} --reference TEXT");
+    let record = format!("billingctl invoice paid {id} --reference TEXT --amount AMOUNT");
     // A row that stays open would contradict a cancellation.
     let give_up = if state.source.is_some() && !state.row_closed {
         "close its row".to_owned()

@@ -1,6 +1,8 @@
 //! Tells the merchant why an invoice is unpaid, and what can still pay it. The provider's own
 //! message for a decline is written for the cardholder.
 
+use billing_proto::v1::UnpaidCause;
+
 use crate::facts::InvoiceFacts;
 use crate::invoice::is_by_bank;
 
@@ -61,7 +63,11 @@ fn bank_decline(state: &InvoiceFacts) -> Option<&str> {
 /// Returns what can pay the invoice after its newest decline. None: that was no bank's decline, or
 /// a payment was struck or disputed.
 pub fn remedy(state: &InvoiceFacts) -> Option<Remedy> {
-    bank_decline(state).map(|code| meaning(code).1)
+    bank_decline(state).map(|code| match state.unpaid_cause() {
+        UnpaidCause::MethodCondemned => Remedy::OtherMethod,
+        UnpaidCause::AuthenticationNeeded => Remedy::PayNow,
+        _ => meaning(code).1,
+    })
 }
 
 /// Returns the newest decline as a sentence with its code: `The card has expired (expired_card).`

@@ -111,6 +111,9 @@ impl Node {
         if self.script.journals {
             journal::add_journal(id, &mut read);
         }
+        if self.script.needs {
+            collection::add_collection(id, &mut read);
+        }
         read
     }
 }

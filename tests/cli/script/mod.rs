@@ -5,6 +5,7 @@
 
 mod balances;
 mod cluster;
+mod collection;
 mod invoices;
 mod journal;
 mod leases;
@@ -71,6 +72,8 @@ pub struct Script {
     pub older: bool,
     /// The nodes keep journals, and the caller may strike and resolve only by the older calls.
     pub journals: bool,
+    /// The nodes say which invoices need a person.
+    pub needs: bool,
     /// Each node says in so many of its first status answers that it is not ready.
     pub not_ready_answers: u64,
 }
@@ -102,6 +105,9 @@ impl Script {
             }
             if self.journals {
                 journal::answer(&mut answers);
+            }
+            if self.needs {
+                collection::answer(&mut answers);
             }
             server.add_node(address, answers);
         }

@@ -28,9 +28,12 @@ test("the overview fits two screens, has the money on the first, and shows no ze
   const lines = await page.$$eval("#money strong", (all) => all.map((s) => s.getClientRects().length));
   assert.deepEqual(lines, Array(5 * 5 + 1).fill(1));
   assert(await page.$eval("#money", (card) => card.scrollWidth <= card.clientWidth));
-  // The invoices that wait for a retry are larger.
-  const failed = ["failed_EUR", "chargeback", "secure", "voided"];
-  assert.deepEqual(await ids(page.locator("#DECLINED")), failed);
+  const reasons = await page.$$eval("#needs li", (all) => all.map((line) => line.dataset.key));
+  assert.deepEqual(reasons, ["question", "money_returned", "failed", "held", "no_worker"]);
+  await checkAccessible(page);
+  await follow(page, "Money returned 2");
+  assert.deepEqual(await ids(page), ["chargeback", "voided"]);
+  await sees(page, "Retry only if it is still owed");
   await checkAccessible(page);
 });
 
@@ -45,7 +48,7 @@ test("an id that is only leased is in no list and no count", async (t) => {
 
 test("the search finds an invoice by each value of its row", async (t) => {
   const page = await open(t, "/invoices");
-  const values = "th a, td a, .number, .number small, .badge, .day, .reason, .payment";
+  const values = "th a, td a, .number, .number small, .badge, .day, .need, .reason, .payment";
   const shown = await page.$$eval("tbody tr", (rows, values) => {
     const texts = (row) => [...row.querySelectorAll(values)].map((cell) => cell.innerText);
     return rows.flatMap((row) => texts(row).map((text) => [text, row.dataset.key]));
@@ -70,7 +73,7 @@ test("each invoice's page has a clerk's words, and one name and count", async (t
   const statuses = await page.locator("tbody .badge").allTextContents();
   const listed = await ids(page);
   assert.equal(new Set(statuses).size, 8, "all but Processing");
-  for (const path of ["/invoices", "/"]) {
+  for (const path of ["/invoices", "/", "/invoices?needs=no_worker"]) {
     await page.goto(path);
     assert.doesNotMatch(await page.innerText("body"), TECHNICAL, path);
     assert.doesNotMatch(await page.innerText("body"), ENCODED, path);

@@ -23,12 +23,12 @@ test("the overview has the money and then the work, and each count is that of it
   const page = await open(t, "/");
   const headings = await page.locator("h2").allTextContents();
   const below = ["Collected by day", "Unpaid by age", "Charge run"];
-  assert.deepEqual(headings, ["Money", "Review 12", "Failed or retrying 2", ...below]);
+  assert.deepEqual(headings, ["Money", "Needs a person 14", ...below]);
   await checkAccessible(page);
   const links = await page.$$eval("main a[href^='/invoices?']:not(.invoices a)", (all) =>
     all.map((link) => [link.href, Number(link.textContent.match(/\d+/g).pop())]),
   );
-  assert.equal(links.length, 6);
+  assert.equal(links.length, 7);
   for (const [href, count] of links) {
     await page.goto(href);
     assert.equal((await ids(page)).length, count, href);
@@ -166,7 +166,7 @@ test("a decline is told to the clerk, with a step that can work", async (t) => {
   await sees(page, "Ask the customer to pay on your site");
   assert.deepEqual(await offered(page), ["Record a transfer"]);
   await checkAccessible(page);
-  for (const path of ["/invoice?id=secure", "/invoice?id=INV-2026-2001", "/"]) {
+  for (const path of ["/invoice?id=secure", "/invoice?id=INV-2026-2001", "/invoices?needs=failed"]) {
     await page.goto(path);
     assert.doesNotMatch(await page.innerText("main"), /your card/i, path);
   }

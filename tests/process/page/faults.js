@@ -26,7 +26,7 @@ test("a run is complete when only retries, a later invoice and a lock are left",
 test("an earlier decline does not hide a refund", async (t) => {
   billingctl("invoice paid inv-2 --reference transfer");
   billingctl("charge strike inv-2 --reference transfer --evidence refunded");
-  const page = await open(t, "/");
+  const page = await open(t, "/invoices?needs=money_returned");
   await sees(page.getByRole("row", { name: "inv-2" }), "may have been refunded");
 });
 

@@ -310,8 +310,7 @@ fn running_debit() -> Result<AttemptOutcome> {
     Ok(AttemptOutcome::Pending { expected_by })
 }
 
-/// Adds an invoice to each sum of this currency. The invoice that waits for its retry is larger
-/// than the failed one.
+/// Adds an invoice to each sum of this currency.
 async fn add_common_cases(cluster: &Cluster, worker: &Worker, currency: &str) -> Result<()> {
     let id = |kind: &str| format!("{kind}_{currency}");
     let bills = [

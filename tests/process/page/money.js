@@ -26,7 +26,10 @@ async function download(page) {
 
 test("each sum counts part payments, and links to its invoices", async (t) => {
   const page = await open(t, "/");
-  assert.deepEqual(await ids(page.locator("#DECLINED")), ["large", "small"]);
+  // The declined invoices wait for their retry. The others are due, and no worker runs.
+  assert.deepEqual(await page.locator("#needs .label").allTextContents(), [
+    "Charging is not running 1,103",
+  ]);
   await checkAccessible(page);
   for (const [group, sum, listed] of [
     ["COLLECTED", "433.33 EUR", ["large", "paid"]],

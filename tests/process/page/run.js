@@ -24,7 +24,7 @@ test("markup stays text, and every view is accessible and fits a phone", async (
   billingctl("invoice submit odd.csv");
   billingctl("invoice cancel", ODD_ID, "--reason", "<i>late</i>\u202e");
   const page = await open(t, "/", { timezoneId: "Asia/Tokyo" });
-  await sees(page, "until you decide");
+  await sees(page, "answer its question");
   await sees(page, /Read at .* (JST|\+09)/);
   await sees(page, "The charge has no clear outcome yet");
   await checkAccessible(page);

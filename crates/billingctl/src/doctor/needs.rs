@@ -85,7 +85,7 @@ impl Needs {
         }
         let named = group.oldest_invoice_ids.iter().take(NAMED_MAX).cloned();
         let said = format!(
-            "{} ({}): {}",
+            "{} ({}). {}",
             parts.join(", "),
             listed(named, group.count),
             reason_sentence(Audience::Operator, reason)

@@ -112,7 +112,11 @@ pub fn invoice(
     // A program may take the CSV column `next` for a sign of a question.
     let step = invoice_step(Audience::Operator, &state).filter(|_| reader == Reader::Person);
     let next = match (step, state.step()) {
-        (Some(step), _) => step,
+        (Some(step), Some(_)) => step,
+        (Some(step), None) => match open_at_provider(&state) {
+            Some(open) => format!("{open} For the operator: {step}"),
+            None => step,
+        },
         (None, Some(_)) => advice_for(&state),
         (None, None) => open_at_provider(&state).unwrap_or_default(),
     };
