@@ -61,8 +61,7 @@ pub fn card(groups: &Result<Vec<CollectionGroup>, Status>) -> Markup {
 fn line(group: &CollectionGroup, has_step: bool) -> Markup {
     let reason = group.reason();
     let due = due_text(group);
-    let since = group.oldest_due_at.as_ref().filter(|_| !due.is_empty());
-    let since = since.map(|at| date(&time(at)));
+    let since = group.oldest_due_at.as_ref().map(|at| date(&time(at)));
     let day = since.as_deref().and_then(|at| at.split(' ').next());
     html! {
         li data-key=(reason_key(reason)) {
@@ -70,7 +69,7 @@ fn line(group: &CollectionGroup, has_step: bool) -> Markup {
                 (reason_label(reason)) " " span.count { (grouped(group.count)) }
             }
             span.due title=(due) { (due) }
-            span.since.soft { @if let Some(day) = day { "since " (day) } }
+            span.since.soft title="The oldest due date" { @if let Some(day) = day { "Due " (day) } }
             span.oldest {
                 @for id in group.oldest_invoice_ids.iter().take(INVOICES_SHOWN) {
                     a href=(invoice_url(id)) { (id) }
