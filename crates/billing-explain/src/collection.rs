@@ -510,3 +510,22 @@ fn awaits_other_payment(state: &InvoiceFacts) -> bool {
     state.unpaid_cause() == UnpaidCause::OtherPaymentRunning
         || state.stop_reason == Some(StopReason::PaymentRunning)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::audience::is_technical;
+
+    #[test]
+    fn each_reason_has_words_of_its_own_that_a_clerk_understands() {
+        for reason in LedgerReason::ALL.map(PersonReason::from) {
+            let label = reason_label(reason);
+            assert_ne!(label, reason_label(PersonReason::Unspecified));
+            assert_eq!(reason_of_key(reason_key(reason)), Some(reason));
+            let sentence = reason_sentence(Audience::Clerk, reason);
+            for text in [label, sentence, reason_step(Audience::Clerk, reason)] {
+                assert!(!is_technical(text), "{text}");
+            }
+        }
+    }
+}
