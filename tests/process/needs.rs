@@ -1,5 +1,5 @@
-//! Invoices that need a person. The report, the web UI, `invoice list` and `doctor` must agree about
-//! them, and each step must lead to payment.
+//! Invoices that need a person. The report, the web UI, `invoice list` and `doctor` must agree
+//! about them, and each step must lead to payment.
 
 use std::collections::BTreeMap;
 

@@ -401,8 +401,8 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
              {open}: {charge_again}; if they pay another way: {record}; to give it up: {give_up}"
         ),
         PersonReason::MoneyReturned => format!(
-            "the customer may have been refunded; only if {open} are still owed: {charge_again}; if \
-             not: {give_up}"
+            "the customer may have been refunded; only if {open} are still owed: {charge_again}; \
+             if not: {give_up}"
         ),
         PersonReason::Failed => match (state.unpaid_cause(), decline::remedy(state)) {
             (UnpaidCause::AmountRefused, _) => format!(

@@ -603,7 +603,8 @@ fn decline_hint(state: &InvoiceFacts) -> Option<&'static str> {
         (Some(AWAITS_CUSTOMER), _) => Some("The customer has abandoned 3-D Secure."),
         _ if state.person_reason().is_some() => None,
         (_, Some(Remedy::PayNow)) => Some(
-            "Ask the customer to pay on your site or by transfer. A retry of this card fails again.",
+            "Ask the customer to pay on your site or by transfer. A retry of this card fails \
+             again.",
         ),
         (_, Some(Remedy::OtherMethod)) => Some("Ask the customer for another payment method."),
         (_, Some(Remedy::Retry) | None) => None,

@@ -40,7 +40,8 @@ pub fn card(groups: &Result<Vec<CollectionGroup>, Status>) -> Markup {
     html! {
         @match groups {
             Err(status) => section #needs-unknown .card {
-                (empty("It is not known which invoices need a person.", &sentence(status.message())))
+                (empty("It is not known which invoices need a person.",
+                    &sentence(status.message())))
             },
             Ok(groups) if groups.is_empty() => p #no-work .card { "Nothing needs a person." },
             Ok(groups) => section #needs .card {

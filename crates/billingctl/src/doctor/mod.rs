@@ -19,8 +19,8 @@ pub use damage::damage_check;
 pub use needs::{Needs, NeedsRead};
 pub use reviews::Reviews;
 
-/// Runs the checks of the nodes, of the ledger, and of the invoices that need a person. At least one
-/// node must have answered the survey.
+/// Runs the checks of the nodes, of the ledger, and of the invoices that need a person. At least
+/// one node must have answered the survey.
 pub fn examine(survey: &Survey, reviews: &Reviews, needs: &NeedsRead) -> Vec<Check> {
     let mut checks = nodes::checks(survey);
     checks.extend(ledger::checks(survey, reviews));
