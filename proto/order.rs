@@ -94,6 +94,7 @@ impl From<&OrderView> for v1::Order {
             requested: order.requested,
             declines: declines.collect(),
             account: Some((&order.account).into()),
+            is_default: order.is_default,
         }
     }
 }

@@ -679,9 +679,9 @@ fn worker() -> Result<String> {
 [Charge with Stripe](../operate/charge.md) shows how to use it.
 
 A setting with a key can also stand in the TOML file that `--config` names. Flags win over the
-environment, and the environment wins over the file. In the file, numbers stand without quotes,
-`endpoints` is a list of strings, and all other values are strings. Relative paths start at the
-file's folder. [Settings in a file](../operate/charge.md#settings-in-a-file) has an example.
+environment, and the environment wins over the file. In the file, numbers, `true` and `false` stand
+without quotes, `endpoints` is a list of strings, and all other values are strings. Relative paths
+start at the file's folder. [Settings in a file](../operate/charge.md#settings-in-a-file) has an example.
 
 The provider's key and the webhooks' secret are never a flag or a key. They come from a file of
 their own, or from `BILLING_PROVIDER_KEY` and `BILLING_WEBHOOK_SECRET`.

@@ -176,6 +176,25 @@ async fn ledger_and_sandbox_both_remember_a_charge_after_a_restart() -> Result<(
 }
 
 #[tokio::test]
+async fn only_the_worker_of_a_new_folder_retries_with_a_new_method() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let billingctl = binary("billingctl")?;
+    for is_new in [true, false] {
+        let running = Dev::start(folder.path(), dev(&billingctl, "")).await?;
+        let worker = running.pid("worker")?.as_raw_nonzero();
+        let flags = fs::read_to_string(format!("/proc/{worker}/cmdline"))?;
+        assert_eq!(flags.contains("--retry-new-method"), is_new);
+        let file = running.data.join("dev.json");
+        running.stop().await?;
+        // The folder of an earlier release lacks the field.
+        let mut setup: serde_json::Map<String, Value> = serde_json::from_slice(&fs::read(&file)?)?;
+        setup.remove("retry_new_method");
+        fs::write(&file, serde_json::to_vec(&setup)?)?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn killed_processes_start_again_and_none_outlives_a_killed_billingctl() -> Result<()> {
     if !require_command("curl", &["--version"]) {
         return Ok(());

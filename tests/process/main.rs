@@ -27,6 +27,7 @@ mod manual;
 mod membership;
 mod metrics;
 mod month;
+mod new_methods;
 mod node_setup;
 mod package;
 mod page;

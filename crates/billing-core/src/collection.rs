@@ -152,6 +152,15 @@ pub enum UnpaidCause {
 }
 
 impl UnpaidCause {
+    /// Whether the customer's bank was asked, and has declined the payment method.
+    #[must_use]
+    pub(crate) fn is_bank_decline(self) -> bool {
+        matches!(
+            self,
+            Self::Declined | Self::LackOfFunds | Self::AuthenticationNeeded | Self::MethodCondemned
+        )
+    }
+
     /// Whether another payment method may succeed where this one has not.
     #[must_use]
     pub fn concerns_method(self) -> bool {
@@ -185,7 +194,7 @@ pub struct Unpaid {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TriedMethods {
     pub methods: Vec<MethodId>,
-    /// The time of the newest decline.
+    /// The time of a bank's newest decline, or of the first refusal of the newest method.
     pub declined_at: WallTime,
 }
 

@@ -78,6 +78,8 @@ pub struct OrderView {
     pub account: ProviderAccount,
     /// For the unresolved attempt, or else the next one. None: the customer's default.
     pub method: Option<MethodId>,
+    /// The request has named no method, or an operator has chosen the customer's default since.
+    pub is_default: bool,
     pub caller_retries: bool,
     pub details: Option<PaymentDetails>,
     /// A request waits for its attempt to begin or to end.

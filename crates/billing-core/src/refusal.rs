@@ -39,6 +39,7 @@ const NOT_BY_BANK: &[&str] = &[
     "invalid_request",
     "live_mode_test_card",
     "livemode_",
+    "method_blocked",
     "missing",
     "parameter_",
     "payment_intent_incompatible_",

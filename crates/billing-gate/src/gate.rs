@@ -8,6 +8,7 @@
 //!   `keys.rs` charges with idempotency keys alone.
 //! - `payment_search.rs` searches for earlier payments of the invoice, and `earlier.rs` acts on
 //!   them. `invoice_matching.rs` decides which invoice such a payment is for.
+//! - `blocked_methods.rs` stops a payment method that one of those payments has condemned.
 //! - `exchange.rs` sends every request.
 //! - `settle.rs` reports the outcome to the ledger, and `unpaid.rs` the cause if it is no payment.
 //!
@@ -24,6 +25,7 @@
 //! and limits. An attempt is *taken over* if another lease holder may have used its key.
 
 mod account_list;
+mod blocked_methods;
 mod closing;
 mod customer;
 mod earlier;
@@ -33,6 +35,8 @@ mod exchange;
 mod invoice_matching;
 mod keys;
 mod lists;
+mod method_history;
+mod new_methods;
 mod objects;
 mod orders;
 mod payment_search;
@@ -62,6 +66,8 @@ pub use self::customer::{PaymentForm, is_customer_attempt};
 pub use self::earlier::PayerPayments;
 pub use self::orders::NoDefaultMethod;
 
+use self::blocked_methods::ChosenMethod;
+use self::orders::ChargeOrder;
 use self::unpaid::Postponement;
 use crate::config::{GateConfig, GateError, LookSettings, terms};
 use crate::http::Connections;
@@ -74,7 +80,7 @@ use crate::payers::{Payer, PayerChoice, Payers};
 use crate::port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort};
 use crate::profile::Api;
 use crate::provider::{
-    self, CallContext, ChargeDetails, ChargeParams, Provider, ProviderAnswer, Refusal, SafeCall,
+    self, CallContext, ChargeParams, Provider, ProviderAnswer, Refusal, SafeCall,
 };
 use crate::webhooks::WebhookSender;
 
@@ -109,6 +115,8 @@ pub struct Gate {
     searches: shared_search::SharedSearches,
     terms: Terms,
     refusals: refusals::RecentRefusals,
+    /// None: the gate's worker retries no invoice with a new payment method.
+    new_methods: Option<new_methods::NewMethods>,
 }
 
 /// Why [`Gate::check_provider`] has failed.
@@ -180,7 +188,8 @@ struct ChargeJob<'a, L> {
     params: &'a ChargeParams,
     /// The provider's id of the customer, if the payer has one.
     customer: Option<&'a str>,
-
+    /// None: the job sends no payment method.
+    method: Option<ChosenMethod<'a>>,
     attempt: &'a Attempt,
     /// The end of the send window. The gate sends no charge from this time on.
     send_until: BootTime,
@@ -201,7 +210,7 @@ impl<'a, L> ChargeJob<'a, L> {
             bill,
             params,
             customer: None,
-
+            method: None,
             attempt,
             send_until: BootTime::default(),
         }
@@ -273,6 +282,7 @@ impl Gate {
             searches: shared_search::SharedSearches::default(),
             account_lists: account_list::AccountLists::default(),
             refusals: refusals::RecentRefusals::default(),
+            new_methods: None,
             search_settings: looks,
             env,
             config,
@@ -334,7 +344,8 @@ impl Gate {
         self.payer(customer).is_some()
     }
 
-    fn payer(&self, customer: &CustomerId) -> Option<Payer> {
+    /// Returns the customer's entry in the gate's [`Payers`]. Does not ask the provider.
+    pub fn payer(&self, customer: &CustomerId) -> Option<Payer> {
         self.payers.read().of(customer)
     }
 
@@ -399,7 +410,7 @@ impl Gate {
     }
 
     /// Runs one charge from the first check to the report. All public ways to charge end here.
-    /// `order` has the details of the application's charge request, if the invoice has one.
+    /// `order` is the application's charge request, if the invoice has one.
     async fn charge_as<L: LedgerPort, H: HeldLease>(
         &self,
         ledger: &L,
@@ -407,7 +418,7 @@ impl Gate {
         bill: &Bill,
         open_attempt: Option<&Attempt>,
         payer: Result<Payer, Postponement>,
-        order: Option<&ChargeDetails>,
+        order: Option<&ChargeOrder>,
     ) -> ChargeOutcome {
         let terms_with = |fingerprint| Terms {
             fingerprint: match order {
@@ -471,8 +482,8 @@ impl Gate {
                     .await;
             }
         };
-        if let Some(details) = order {
-            details.add_to(&mut params);
+        if let Some(order) = order {
+            order.details.add_to(&mut params);
         }
         let terms = terms_with(params.fingerprint());
         let begun = match (self.begin(ledger, lease, bill, &terms).await, open_attempt) {
@@ -492,6 +503,11 @@ impl Gate {
             bill,
             params: &params,
             customer: payer.provider_customer.as_deref(),
+            method: Some(ChosenMethod {
+                payer: &payer,
+                is_named_by_call: order.is_some_and(|order| order.is_named_by_call),
+                chosen_at: self.env.clock.boottime(),
+            }),
             attempt: &begun.attempt,
             send_until: begun.send_until,
         };
@@ -549,8 +565,7 @@ impl Gate {
         };
         if payer.uses_default_method() {
             match self.default_method(bill, &payer).await {
-                // The field may hold a mandate after the empty method, so keep its text.
-                Ok(method) => payer.payment_method.insert_str(0, &method),
+                Ok(method) => payer = payer.or_default_method(&method),
                 Err(not_now) => return not_now,
             }
         }

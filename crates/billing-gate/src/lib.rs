@@ -65,7 +65,7 @@ pub use id_list::listed_ids;
 #[doc(hidden)]
 pub use local_ledger::LocalLedger;
 pub use metrics::{GateMetrics, KindCounts};
-pub use obstacle::is_obstacle;
+pub use obstacle::{METHOD_BLOCKED, is_obstacle};
 pub use outcome::ChargeOutcome;
 /// The name of [`ChargeOutcome`] before version 0.5.
 pub use outcome::ChargeOutcome as Outcome;

@@ -4,6 +4,10 @@ use std::time::Duration;
 
 use billing_core::{RefusalKind, UnpaidCause, refusal_kind};
 
+/// The code of an attempt in which the gate has not sent the payment method, because of a lost
+/// dispute or an earlier decline that condemns it.
+pub const METHOD_BLOCKED: &str = "method_blocked";
+
 /// Why a request was not sent or not carried out, and when to try again.
 #[derive(Debug)]
 pub(crate) struct Obstacle {
@@ -31,6 +35,8 @@ pub(crate) enum ObstacleKind {
     KeyUsed,
     /// A customer attempt has ended before its payment object was recorded.
     NotPrepared,
+    /// The payment method has a lost dispute, or a decline that condemns it.
+    MethodBlocked,
 }
 
 impl ObstacleKind {
@@ -47,6 +53,7 @@ impl ObstacleKind {
             Self::AwaitsCustomer => "awaits_customer",
             Self::KeyUsed => "key_used",
             Self::NotPrepared => "not_prepared",
+            Self::MethodBlocked => METHOD_BLOCKED,
         }
     }
 
@@ -56,6 +63,7 @@ impl ObstacleKind {
             Self::KeyRefused => UnpaidCause::AccountRefused,
             Self::OtherPaymentRunning => UnpaidCause::OtherPaymentRunning,
             Self::OtherPaymentUnrecorded => UnpaidCause::Held,
+            Self::MethodBlocked => UnpaidCause::MethodBlocked,
             Self::AwaitsCustomer => UnpaidCause::AuthenticationNeeded,
             Self::NotConnected
             | Self::RateLimited

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::CustomerId;
+use billing_core::{CustomerId, MethodId};
 
 const MANDATE_PREFIX: &str = "mandate_";
 
@@ -37,17 +37,50 @@ impl Payer {
 
     /// Splits `payment_method` into the id of the method and that of its mandate.
     pub(crate) fn method_and_mandate(&self) -> (&str, Option<&str>) {
-        match self.payment_method.split_once([' ', '+']) {
-            Some((method, mandate)) if mandate.starts_with(MANDATE_PREFIX) => {
-                (method, Some(mandate))
-            }
-            Some(_) | None => (&self.payment_method, None),
-        }
+        split_mandate(&self.payment_method)
     }
 
     /// Whether the payer names no method, so that the gate must read the customer's default one.
-    pub(crate) fn uses_default_method(&self) -> bool {
+    pub fn uses_default_method(&self) -> bool {
         self.method_and_mandate().0.is_empty()
+    }
+
+    /// Returns the payer with the customer's default method, unless it names a method. Keeps its
+    /// mandate.
+    #[must_use]
+    pub fn or_default_method(mut self, default: &str) -> Payer {
+        if self.uses_default_method() {
+            self.payment_method.insert_str(0, default);
+        }
+        self
+    }
+
+    /// Returns the method with its mandate as the ledger stores it, such as `pm_1+mandate_2`. None:
+    /// the payer names no method, or its text is no id.
+    pub(crate) fn method_id(&self) -> Option<MethodId> {
+        match self.method_and_mandate() {
+            ("", _) => None,
+            (method, None) => MethodId::new(method).ok(),
+            (method, Some(mandate)) => MethodId::new(&format!("{method}+{mandate}")).ok(),
+        }
+    }
+
+    /// Returns the method as the ledger stores it, unless it is among the `tried` methods of an
+    /// invoice. Another mandate makes a method new, and leaving the mandate out does not.
+    pub fn untried_method(&self, tried: &[String]) -> Option<MethodId> {
+        let (method, mandate) = self.method_and_mandate();
+        let is_same = |(other, other_mandate): (&str, Option<&str>)| {
+            other == method && (mandate.is_none() || other_mandate == mandate)
+        };
+        let is_tried = tried.iter().any(|text| is_same(split_mandate(text)));
+        self.method_id().filter(|_| !is_tried)
+    }
+}
+
+fn split_mandate(text: &str) -> (&str, Option<&str>) {
+    match text.split_once([' ', '+']) {
+        Some((method, mandate)) if mandate.starts_with(MANDATE_PREFIX) => (method, Some(mandate)),
+        Some(_) | None => (text, None),
     }
 }
 

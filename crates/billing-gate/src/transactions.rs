@@ -164,6 +164,8 @@ pub struct ProviderReturn {
     /// In ISO 4217's minor unit.
     pub amount_minor: u64,
     pub state: ReturnState,
+    /// The bank has returned a debit only because the account lacked funds.
+    pub(crate) lacked_funds: bool,
 }
 
 impl ProviderReturn {
@@ -182,6 +184,7 @@ impl ProviderReturn {
             created,
             amount_minor,
             state,
+            lacked_funds: false,
         }
     }
 

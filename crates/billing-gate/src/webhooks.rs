@@ -11,6 +11,10 @@ pub trait WebhookFormat: Send + Sync {
     /// Returns the provider's name and the header with its signature.
     fn sender(&self) -> WebhookSender;
 
+    /// Returns the provider's id of the customer whose default payment method may have changed,
+    /// if a verified body tells of that.
+    fn updated_customer(&self, body: &[u8]) -> Option<String>;
+
     /// Checks that one of the secrets has signed `body` near `now_s` (Unix seconds).
     fn verify(
         &self,

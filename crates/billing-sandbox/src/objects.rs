@@ -139,6 +139,8 @@ pub struct Intent {
     pub currency: String,
     pub customer: Option<String>,
     pub method: Option<String>,
+    /// The mandate of the newest confirmation.
+    pub mandate: Option<String>,
     pub details: Details,
     pub allows_redirects: bool,
     pub manual_capture: bool,
@@ -242,6 +244,7 @@ pub struct Charge {
     pub intent: Option<String>,
     pub method: String,
     pub method_kind: Option<&'static str>,
+    pub mandate: Option<String>,
     pub details: Details,
     pub status: ChargeStatus,
     pub failure: Option<Decline>,
@@ -274,11 +277,19 @@ impl Charge {
             "customer": self.customer, "payment_intent": self.intent, "payment_method": self.method,
             "description": self.details.description, "metadata": self.details.metadata, "status": status.as_str(),
             "receipt_email": self.details.receipt_email, "statement_descriptor_suffix": self.details.statement_suffix,
-            "payment_method_details": { "type": self.method_kind },
+            "payment_method_details": self.method_details(),
             "failure_code": self.failure.map(|decline| decline.code),
             "failure_message": self.failure.map(|decline| decline.message),
             "outcome": self.outcome(), "disputed": self.disputed,
         })
+    }
+
+    fn method_details(&self) -> Value {
+        let mut details = json!({ "type": self.method_kind });
+        if let (Some(kind), Some(mandate)) = (self.method_kind, &self.mandate) {
+            details[kind] = json!({ "mandate": mandate });
+        }
+        details
     }
 
     fn outcome(&self) -> Value {

@@ -264,9 +264,10 @@ pub fn receive_transfer(context: &mut Context<'_>, id: &str, mut params: Params)
 pub fn return_charge(context: &mut Context<'_>, id: &str, mut params: Params) -> ApiResult {
     let status = params.take("status");
     let amount = params.take_integer("amount")?;
+    let reason = params.take("reason");
     params.finish()?;
     let status = status.as_deref().unwrap_or("lost");
-    context.provider.return_charge(id, status, amount)
+    context.provider.return_charge(id, status, amount, reason)
 }
 
 /// Lets a refund fail at the customer's bank.

@@ -1,7 +1,9 @@
 //! Lets a run ask the source of its invoices, a table in the user's database, before each charge.
 
+use std::collections::BTreeMap;
+
 use billing_client::LeaseGuard;
-use billing_core::Bill;
+use billing_core::{Bill, InvoiceId};
 use billing_gate::PayerChoice;
 use futures::future::BoxFuture;
 
@@ -19,4 +21,11 @@ pub trait ChargeCheck: Send + Sync {
         bill: &'a Bill,
         lease: &'a LeaseGuard,
     ) -> BoxFuture<'a, Option<PayerChoice>>;
+
+    /// Returns whom the gate would charge now for each bill, and changes nothing. Leaves out a bill
+    /// that the source does not ask for.
+    fn payers<'a>(
+        &'a self,
+        bills: &'a [&'a Bill],
+    ) -> BoxFuture<'a, anyhow::Result<BTreeMap<InvoiceId, PayerChoice>>>;
 }

@@ -19,6 +19,7 @@ mod check;
 mod closer;
 #[cfg(feature = "full")]
 mod identity;
+mod new_methods;
 #[cfg(feature = "full")]
 pub mod payers;
 #[cfg(feature = "program")]

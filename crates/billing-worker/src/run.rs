@@ -6,6 +6,7 @@
 mod chosen;
 
 use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,6 +24,7 @@ use tracing::Instrument;
 use crate::admission::{self, Barred};
 use crate::charger::{Charger, Handled, end_lease};
 use crate::closer::Closer;
+use crate::new_methods::NewMethodWatch;
 use crate::stop::StopSignal;
 use crate::tally::{RunPhase, Tally};
 
@@ -94,6 +96,8 @@ pub struct Run {
     /// The only invoice that the run may charge. `None`: any.
     only_invoice: Option<InvoiceId>,
     closer: Closer,
+    /// `None`: the run restarts no declined invoice.
+    new_methods: Option<NewMethodWatch>,
     /// Charges of earlier calls of `run` that count towards `limit`.
     attempted: AtomicU64,
 }
@@ -177,6 +181,7 @@ impl Run {
         let ttl = options.session_ttl;
         Run {
             closer: Closer::new(charger.client.clone(), charger.gate.clone(), holder, ttl),
+            new_methods: None,
             attempted: AtomicU64::new(0),
             charger,
             tally,
@@ -193,6 +198,24 @@ impl Run {
         Run {
             only_invoice,
             ..self
+        }
+    }
+
+    /// Lets the run restart the declined invoices whose customers have a new payment method.
+    /// `has_payers`: the gate knows each customer's own method.
+    #[must_use]
+    pub fn retrying_new_methods(self, has_payers: bool) -> Run {
+        let watch = NewMethodWatch::new(self.charger.clone(), has_payers, self.options.until_empty);
+        Run {
+            new_methods: Some(watch),
+            ..self
+        }
+    }
+
+    async fn watch_new_methods(&self) -> Infallible {
+        match &self.new_methods {
+            Some(watch) => Box::pin(watch.run()).await,
+            None => std::future::pending().await,
         }
     }
 
@@ -251,6 +274,7 @@ impl Run {
                 biased;
                 end = self.work_under(&session, &mut work, &mut stop) => end,
                 never = self.closer.run() => match never {},
+                never = self.watch_new_methods() => match never {},
                 never = self.tally.account.watch(&self.charger.gate, clock) => match never {},
             };
             // Dropping a guard releases its lease. Charges that have begun continue.
@@ -680,6 +704,9 @@ impl Run {
             let has_attempt = due_soon && self.any_invoice(v1::InvoiceStatus::InDoubt).await?;
             let refusal = Ending::Refused(Barred::TestOnLiveLedger.to_string());
             return Ok((!has_attempt).then_some(refusal));
+        }
+        if !self.new_methods.iter().all(NewMethodWatch::is_done) {
+            return Ok(None);
         }
         if set_aside > 0 {
             // Does not wait for other workers' leases: they may be set aside, too, and then each

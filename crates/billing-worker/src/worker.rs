@@ -47,6 +47,9 @@ pub struct Config {
     pub calls_only: bool,
     /// Charge only this invoice, and then end. `None`: any due invoice.
     pub only_invoice: Option<InvoiceId>,
+    /// Try a declined invoice again when its row, the payers or the provider's default names
+    /// another payment method.
+    pub retry_new_method: bool,
 }
 
 impl Config {
@@ -64,6 +67,7 @@ impl Config {
             ledger_id: None,
             calls_only: false,
             only_invoice: None,
+            retry_new_method: false,
         }
     }
 }
@@ -129,6 +133,7 @@ pub struct Worker {
     ledger_id: Option<LedgerId>,
     calls_only: bool,
     only_invoice: Option<InvoiceId>,
+    retry_new_method: bool,
 }
 
 impl Worker {
@@ -142,7 +147,11 @@ impl Worker {
         if lacks_payers {
             config.gate.payers = Payers::Listed(BTreeMap::new());
         }
-        let gate = Arc::new(Gate::with_looks(env.clone(), config.gate, config.looks)?);
+        let mut gate = Gate::with_looks(env.clone(), config.gate, config.looks)?;
+        if config.retry_new_method {
+            gate = gate.retrying_new_methods();
+        }
+        let gate = Arc::new(gate);
         let client = config.cluster.env(env).build()?;
         ensure!(
             config.run.concurrency > 0,
@@ -179,6 +188,7 @@ impl Worker {
             ledger_id: config.ledger_id,
             calls_only: config.calls_only,
             only_invoice: config.only_invoice,
+            retry_new_method: config.retry_new_method,
         })
     }
 
@@ -307,8 +317,12 @@ impl OpenWorker {
             };
             server.spawn(calls.serve(charger.clone(), tally.clone(), options.clone(), until));
         }
-        let run = Run::new(charger, tally, options, worker.ledger_id, worker.calls_only)
+        let claims_invoices = !worker.calls_only && worker.only_invoice.is_none();
+        let mut run = Run::new(charger, tally, options, worker.ledger_id, worker.calls_only)
             .only(worker.only_invoice);
+        if worker.retry_new_method && claims_invoices {
+            run = run.retrying_new_methods(worker.has_payers);
+        }
         let ending = match self.source {
             Some(source) => source.run(run, shutdown).await,
             None => run.run(shutdown).await.map_err(Into::into),

@@ -165,6 +165,23 @@ fn a_new_method_restarts_a_declined_invoice_once_and_for_30_days() {
 }
 
 #[test]
+fn another_look_at_a_blocked_or_removed_method_does_not_renew_the_30_days() {
+    check(
+        "
+        from release 5
+         0s  ana starts inv with token 1 for 60s                   => L.1.inv within 3600000 ms
+         0s  ana settles inv/1 with token 1 declined poor sole waits 1d because funds replacing pm_1 => PENDING
+        20d  ana acquires inv for 60s                              => token 2
+        20d  ana postpones inv with token 2 until 1d because block replacing pm_1 => PENDING
+        25d  ana acquires inv for 60s                              => token 3
+        25d  ana postpones inv with token 3 until 9d because no-method replacing pm_1 => PENDING
+        31d  ana tries pm_2 on inv                                 => PENDING
+        31d  case of inv                                           => no_method
+    ",
+    );
+}
+
+#[test]
 fn a_new_method_restarts_nothing_after_a_strike_a_named_method_or_an_unmarked_decline() {
     check(
         "

@@ -313,7 +313,7 @@ impl Gate {
     ) -> Result<(), String> {
         let declined = self.not_charged(attempt, refusal, Finality::None);
         let step = settle_step(&attempt.key, FencingToken::NONE, declined);
-        let report = self.unpaid_report(step, refusal.cause);
+        let report = self.unpaid_report(step, refusal.cause, refusal.method.clone());
         match ledger.report_unpaid(report).await {
             // Rejected: another gate has ended the attempt, or the cluster is not upgraded yet.
             Ok(_) | Err(Failure::Rejected(_)) => Ok(()),

@@ -98,6 +98,7 @@ impl Gate {
             bill,
             params: &params,
             customer,
+            method: None,
             attempt: &begun.attempt,
             send_until: begun.send_until,
         };

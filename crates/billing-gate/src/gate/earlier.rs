@@ -128,7 +128,7 @@ impl Gate {
 
     /// Returns the customer whose payments the gate must check before this charge. None: the check
     /// is off, or the payer has no customer at the provider, as with a test card.
-    fn customer_to_check<'a, L>(&self, job: &ChargeJob<'a, L>) -> Option<&'a str> {
+    pub(super) fn customer_to_check<'a, L>(&self, job: &ChargeJob<'a, L>) -> Option<&'a str> {
         job.customer
             .filter(|_| self.checks_earlier_payments() && rule!(EarlierPaymentsChecked))
     }
@@ -443,7 +443,7 @@ impl Gate {
 
     /// Returns the finding for a charge that the gate puts off. `obstacle` has the reason and the
     /// wait.
-    fn held_back<L>(&self, job: &ChargeJob<'_, L>, obstacle: Obstacle) -> Finding {
+    pub(super) fn held_back<L>(&self, job: &ChargeJob<'_, L>, obstacle: Obstacle) -> Finding {
         Finding::NotHandled(obstacle, self.finality_held_back(job))
     }
 

@@ -354,6 +354,7 @@ impl Gate {
         let Some(charge) = self.find_named_charge(payment).await? else {
             return Ok(None);
         };
+        self.note_dispute(&charge);
         self.with_returns(charge).await.map(Some)
     }
 

@@ -60,6 +60,7 @@ impl EventRecorder {
         };
         let now_s = self.gate.env.clock.wall_ms() / 1_000;
         format.verify(&self.secrets, signature, body, now_s)?;
+        self.gate.note_updated_customer(format, body);
         let Event {
             id,
             kind,

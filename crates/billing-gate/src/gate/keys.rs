@@ -41,6 +41,9 @@ impl Gate {
         if let Err(finding) = self.check_no_other_payment(job, None).await {
             return finding;
         }
+        if let Err(finding) = self.check_method(job, None).await {
+            return finding;
+        }
         if let Err(finding) = self.check_still_due(job, None).await {
             return finding;
         }

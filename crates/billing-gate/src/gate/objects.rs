@@ -73,6 +73,7 @@ impl Gate {
                 return Err(Finding::Confirmable(refused));
             }
             self.check_no_other_payment(job, Some(&object)).await?;
+            self.check_method(job, refused.as_ref()).await?;
             self.check_still_due(job, None).await?;
         }
         Ok((object, refused))
@@ -139,8 +140,12 @@ impl Gate {
         // try would then leave a cancelled object.
         if job.attempt.key.number != AttemptNumber::FIRST {
             self.check_no_other_payment(job, None).await?;
+            self.check_method(job, None).await?;
         }
-        let (object, checked) = self.create_and_check(job, self.create(job)).await?;
+        let (object, mut checked) = self.create_and_check(job, self.create(job)).await?;
+        if checked.is_ok() {
+            checked = self.check_method(job, None).await;
+        }
         if let Err(finding) = checked {
             self.cancel_unused(&object, job.context()).await;
             return Err(finding);

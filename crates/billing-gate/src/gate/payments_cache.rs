@@ -8,6 +8,8 @@ use billing_core::{Bill, ObjectId};
 use billing_env::BootTime;
 use parking_lot::Mutex;
 
+use super::lists::PAGE_SIZES;
+use super::method_history::{MethodHistories, MethodHistory};
 use crate::provider::{Payment, PaymentState};
 
 /// Each listing overlaps the one before, because the provider may list two payments of the same
@@ -40,6 +42,12 @@ struct CustomerPayments {
     by_invoice: BTreeMap<String, BTreeMap<ObjectId, Payment>>,
     /// The keys of `by_invoice` with a payment of another program.
     paid_outside: BTreeSet<String>,
+    methods: MethodHistories,
+    /// When the newest listing began.
+    listed_at: BootTime,
+    /// One listing has filled a page. Until then a listing from the start costs no further request,
+    /// and shows the newest disputes of old payments.
+    is_long: bool,
 }
 
 impl CustomerPayments {
@@ -79,7 +87,7 @@ impl PaymentsCache {
         let Some(cached) = entries
             .customers
             .get(customer)
-            .filter(|cached| cached.complete_from <= wanted)
+            .filter(|cached| cached.is_long && cached.complete_from <= wanted)
         else {
             return wanted;
         };
@@ -118,10 +126,18 @@ impl PaymentsCache {
                 kept_until: now + KEPT_FOR,
                 by_invoice: BTreeMap::new(),
                 paid_outside: BTreeSet::new(),
+                methods: MethodHistories::default(),
+                listed_at: now,
+                is_long: false,
             }
         });
         cached.complete_from = cached.complete_from.min(from);
+        cached.listed_at = cached.listed_at.max(now);
+        cached.is_long |= listed.len() >= PAGE_SIZES[0] as usize;
         for payment in listed {
+            if cached.methods.add(&payment) {
+                *count += 1;
+            }
             cached.newest = cached.newest.max(payment.created);
             let second = payment.second_invoice.as_ref().map(ToString::to_string);
             let first = Some(payment.invoice.clone()).filter(|text| !text.is_empty());
@@ -149,6 +165,21 @@ impl PaymentsCache {
             .get(customer)
             .filter(|cached| cached.complete_from <= wanted)?;
         Some(cached.of_bill(bill).into_iter().cloned().collect())
+    }
+
+    /// Returns what the customer's payments show about one payment method. None: the cache has no
+    /// listing that began at `since` or later.
+    pub fn history(&self, customer: &str, method: &str, since: BootTime) -> Option<MethodHistory> {
+        let entries = self.0.lock();
+        let cached = entries.customers.get(customer)?;
+        (cached.listed_at >= since).then(|| cached.methods.of(method))
+    }
+
+    /// Makes the next listing of the customer's payments begin at the start.
+    pub fn list_anew(&self, customer: &str) {
+        if let Some(cached) = self.0.lock().customers.get_mut(customer) {
+            cached.is_long = false;
+        }
     }
 }
 

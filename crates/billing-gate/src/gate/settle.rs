@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use billing_core::limits::DEBIT_REPEATS_MAX;
 use billing_core::{
-    AttemptNumber, AttemptOutcome, Charged, Finality, IdempotencyKey, InvoiceStatus, NotCharged,
-    ObjectId, Rejection, Retry, RetryWaits, UNKNOWN_CUSTOMER, UnpaidCause, WallTime, rule,
+    AttemptNumber, AttemptOutcome, Charged, Finality, IdempotencyKey, InvoiceStatus, MethodId,
+    NotCharged, ObjectId, Rejection, Retry, RetryWaits, UNKNOWN_CUSTOMER, UnpaidCause, WallTime,
+    rule,
 };
 use billing_proto::{Failure, convert};
 
@@ -30,8 +31,8 @@ const CHARGED_TRIES_MAX: u32 = 12;
 /// What the gate tells the ledger about an attempt.
 enum LedgerReport<'a> {
     Outcome(AttemptOutcome),
-    /// A decline or an obstacle, with its type.
-    Unpaid(AttemptOutcome, UnpaidCause),
+    /// A decline or an obstacle, with its type, and its payment method if the provider names one.
+    Unpaid(AttemptOutcome, UnpaidCause, Option<MethodId>),
     /// The attempt's payment, with the provider's record of it if the gate has read that.
     Payment(&'a Charged, Option<&'a FoundPayment>),
 }
@@ -182,10 +183,15 @@ impl Gate {
                     finality,
                     retry: Retry::Uncounted(waits::bounded(obstacle.retry_in)),
                 }));
-                let report = LedgerReport::Unpaid(settlement, obstacle.kind.cause());
+                let report = LedgerReport::Unpaid(settlement, obstacle.kind.cause(), None);
                 let why = obstacle.why;
+                let outcome = if obstacle.kind == ObstacleKind::MethodBlocked {
+                    ChargeOutcome::Postponed { why }
+                } else {
+                    ChargeOutcome::NotHandled { why, key_refused }
+                };
                 self.send_report(job, report, |status| {
-                    paid_by_other(status).unwrap_or(ChargeOutcome::NotHandled { why, key_refused })
+                    paid_by_other(status).unwrap_or(outcome)
                 })
                 .await
             }
@@ -262,7 +268,8 @@ impl Gate {
             refusal.message
         };
         let code = refusal.code;
-        self.send_report(job, LedgerReport::Unpaid(settlement, cause), |status| {
+        let report = LedgerReport::Unpaid(settlement, cause, refusal.method);
+        self.send_report(job, report, |status| {
             if account_refused {
                 ChargeOutcome::NotHandled {
                     why: format!(
@@ -440,9 +447,10 @@ impl Gate {
                         .settle(&job.bill.invoice, token, key, outcome.clone())
                         .await
                 }
-                LedgerReport::Unpaid(ref outcome, cause) => {
+                LedgerReport::Unpaid(ref outcome, cause, ref declined) => {
                     let step = settle_step(key, token, outcome.clone());
-                    let unpaid = self.unpaid_report(step, cause);
+                    let sent = job.method.and_then(|chosen| chosen.payer.method_id());
+                    let unpaid = self.unpaid_report(step, cause, sent.or(declined.clone()));
                     job.ledger.report_unpaid(unpaid).await
                 }
                 LedgerReport::Payment(charged, found) => {

@@ -126,7 +126,7 @@ impl Gate {
         &self,
         charge: &ProviderCharge,
     ) -> Result<Vec<ProviderReturn>, BooksError> {
-        Ok(charge.own_returns(self.read_returns(ReturnKind::Refund, charge).await?))
+        Ok(charge.own_returns(self.read_returns(ReturnKind::Refund, &charge.id).await?))
     }
 
     /// Returns the disputes of a charge. Always asks the provider.
@@ -134,26 +134,25 @@ impl Gate {
         &self,
         charge: &ProviderCharge,
     ) -> Result<Vec<ProviderReturn>, BooksError> {
-        self.read_returns(ReturnKind::Dispute, charge).await
+        self.read_returns(ReturnKind::Dispute, &charge.id).await
     }
 
     /// Returns the charge's refunds or disputes, the oldest first. Fails if they fill more than one
     /// page, which is more than the ledger can record for an invoice.
-    async fn read_returns(
+    pub(super) async fn read_returns(
         &self,
         kind: ReturnKind,
-        charge: &ProviderCharge,
+        charge: &ObjectId,
     ) -> Result<Vec<ProviderReturn>, BooksError> {
         let query = PageQuery {
             list: TransactionList::Returns(kind),
-            charge: Some(charge.id.clone()),
+            charge: Some(charge.clone()),
             ..PageQuery::FIRST
         };
         let mut page = self.read_page(TransactionsQuery::Page(query)).await?;
         if page.more_after.is_some() {
             return Err(unavailable(&format!(
-                "{} has too many refunds or disputes",
-                charge.id
+                "{charge} has too many refunds or disputes"
             )));
         }
         page.returns.reverse();

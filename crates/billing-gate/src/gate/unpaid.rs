@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use billing_core::{
-    AttemptOutcome, Bill, FencingToken, IdempotencyKey, PostponeInvoice, ReportUnpaid,
+    AttemptOutcome, Bill, FencingToken, IdempotencyKey, MethodId, PostponeInvoice, ReportUnpaid,
     SettleCharge, UnpaidCause, UnpaidStep,
 };
 use billing_proto::Failure;
@@ -49,12 +49,17 @@ pub(super) fn settle_step(
 
 impl Gate {
     /// Builds the ledger's command for a step with a cause. Every decline and every postponement of
-    /// the gate passes through here.
-    pub(super) fn unpaid_report(&self, step: UnpaidStep, cause: UnpaidCause) -> ReportUnpaid {
+    /// the gate passes through here. `method` is the payment method that has not paid.
+    pub(super) fn unpaid_report(
+        &self,
+        step: UnpaidStep,
+        cause: UnpaidCause,
+        method: Option<MethodId>,
+    ) -> ReportUnpaid {
         ReportUnpaid {
             step,
             cause,
-            replaceable_method: None,
+            replaceable_method: self.replaceable(method),
         }
     }
 
@@ -76,7 +81,8 @@ impl Gate {
             reason,
             retry_in: waits::bounded(wait),
         });
-        match ledger.report_unpaid(self.unpaid_report(step, cause)).await {
+        let report = self.unpaid_report(step, cause, None);
+        match ledger.report_unpaid(report).await {
             Ok(_) => ChargeOutcome::Postponed { why },
             Err(Failure::Rejected(rejection)) => {
                 tracing::debug!(invoice = %bill.invoice, %rejection, "not postponed");

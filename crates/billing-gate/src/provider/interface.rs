@@ -10,12 +10,13 @@ use std::fmt;
 use std::time::Duration;
 
 use billing_core::{
-    Bill, Charged, DeclineCode, Detail, IdempotencyKey, InvoiceId, ObjectId, UnpaidCause,
+    Bill, Charged, DeclineCode, Detail, IdempotencyKey, InvoiceId, MethodId, ObjectId, UnpaidCause,
 };
 use http::StatusCode;
 use http::header::{HeaderMap, HeaderValue};
 
 use self::ProviderCall::{Money, Safe};
+use super::method_use::MethodUse;
 use super::params::ChargeParams;
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::pace::SEARCH;
@@ -41,6 +42,12 @@ pub trait Provider: Send + Sync {
     /// gate still looks up its open attempt.
     fn missing_setting(&self, _bill: &Bill) -> Option<String> {
         None
+    }
+
+    /// Whether this text names a test method, of which the provider creates a new one for each
+    /// charge. No earlier payment has used such a method.
+    fn is_test_method(&self, _method: &str) -> bool {
+        false
     }
 
     /// Builds the HTTP request of a call. None: this provider has no such call.
@@ -340,6 +347,9 @@ pub struct Refusal {
     pub wait_min: Duration,
     /// None: the gate or a profile's JSON API has refused.
     pub error: Option<Box<ProviderError>>,
+    /// The customer's saved method that was declined, with its mandate. Only the look-up of an
+    /// object shows it.
+    pub method: Option<MethodId>,
 }
 
 /// A refusal in the provider's own words.
@@ -440,6 +450,7 @@ impl Refusal {
             retry,
             wait_min: Duration::ZERO,
             error: None,
+            method: None,
         }
     }
 }
@@ -509,6 +520,8 @@ pub struct Payment {
     /// The requested amount, in ISO 4217's minor unit. 0: unreadable.
     pub amount_minor: u64,
     pub state: PaymentState,
+    /// Its newest charge. None: it has none, or the answer does not show it.
+    pub method_use: Option<MethodUse>,
 }
 
 /// Whether a listed payment has moved money, or still may.

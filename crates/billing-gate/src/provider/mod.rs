@@ -4,6 +4,7 @@
 mod causes;
 mod interface;
 mod keyed_http;
+mod method_use;
 mod params;
 mod stripe;
 
@@ -15,6 +16,7 @@ pub use interface::{
     ProviderCall, ProviderError, ProviderRead, ReadQuery, Refusal, ResponseHints, RetryAdvice,
     SafeCall,
 };
+pub use method_use::{MethodUse, UseResult};
 pub use params::{ChargeKind, ChargeParams};
 pub use stripe::{
     BadDetail, BadSecrets, ChargeDetails, MetadataKey, amount_from_stripe, test_mode,

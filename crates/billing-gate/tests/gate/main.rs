@@ -3,6 +3,7 @@
 //! each invoice was charged.
 
 mod balances;
+mod blocked;
 mod causes;
 mod chaos;
 mod charges;

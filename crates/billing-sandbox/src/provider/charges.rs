@@ -70,6 +70,7 @@ impl Provider {
             intent: None,
             method_kind: self.methods.get(&method).map(|method| method.traits.kind),
             method,
+            mandate: None,
             details: new.details,
             status,
             failure,

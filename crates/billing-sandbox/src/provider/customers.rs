@@ -42,7 +42,7 @@ impl Provider {
         };
         self.customers.insert(id.clone(), customer);
         let created = match method {
-            None => self.update_customer(&id, change),
+            None => self.change_customer(&id, change),
             Some((name, fresh_id)) => self.attach(&name, &id, fresh_id).and_then(|method| {
                 if is_source {
                     change.default_source = method["id"].as_str().map(str::to_owned);
@@ -51,7 +51,7 @@ impl Provider {
                 if change.default_method.as_ref() == Some(&name) {
                     change.default_method = method["id"].as_str().map(str::to_owned);
                 }
-                self.update_customer(&id, change)
+                self.change_customer(&id, change)
             }),
         };
         if created.is_err() {
@@ -64,8 +64,24 @@ impl Provider {
         created
     }
 
-    /// Applies the changes. Refuses a default payment method that is not attached to this customer.
+    /// Applies the changes as `change_customer` does. Another default payment method has an event.
     pub fn update_customer(&mut self, id: &str, change: CustomerChange) -> ApiResult {
+        let defaults = |customer: &Customer| {
+            [
+                customer.default_method.clone(),
+                customer.default_source.clone(),
+            ]
+        };
+        let before = self.customers.get(id).map(defaults);
+        let updated = self.change_customer(id, change)?;
+        if self.customers.get(id).map(defaults) != before {
+            self.default_changes.push(id.to_owned());
+        }
+        Ok(updated)
+    }
+
+    /// Applies the changes. Refuses a default payment method that is not attached to this customer.
+    fn change_customer(&mut self, id: &str, change: CustomerChange) -> ApiResult {
         let Some(customer) = self.customers.get_mut(id) else {
             return Err(missing_customer(id, StatusCode::NOT_FOUND));
         };

@@ -79,6 +79,12 @@ impl Provider {
             };
             report(kind, &format!("{} {}", dispute.id, dispute.status), &object);
         }
+        for (number, id) in self.default_changes.iter().enumerate() {
+            if let Some(customer) = self.customers.get(id) {
+                let cause = format!("{id} {number}");
+                report("customer.updated", &cause, &|| customer.to_json());
+            }
+        }
         events
     }
 }

@@ -80,6 +80,8 @@ pub struct Provider {
     processing_for: Duration,
     customers: HashMap<String, Customer>,
     deleted_customers: HashSet<String>,
+    /// The customer of each update that has changed a default payment method, the oldest first.
+    default_changes: Vec<String>,
     methods: HashMap<String, Method>,
     intents: Vec<Intent>,
     intent_index: Index,
@@ -212,6 +214,7 @@ impl Provider {
             currency: new.currency,
             customer: new.customer,
             method,
+            mandate: None,
             details: new.details,
             allows_redirects: new.allows_redirects,
             manual_capture: new.manual_capture,
@@ -491,6 +494,7 @@ impl Provider {
             traits.behaviour
         };
         self.intents[position].last_error = None;
+        self.intents[position].mandate.clone_from(&confirm.mandate);
         match behaviour {
             MethodBehaviour::Succeeds => self.succeed(position, charge_id),
             MethodBehaviour::Declines(decline) => {
@@ -582,6 +586,7 @@ impl Provider {
             intent: Some(intent.id.clone()),
             method: intent.method.clone().unwrap_or_default(),
             method_kind: self.traits_of(position).map(|traits| traits.kind),
+            mandate: intent.mandate.clone(),
             details: intent.details.clone(),
             status,
             failure: decline.copied(),

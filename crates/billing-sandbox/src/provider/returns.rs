@@ -115,8 +115,14 @@ impl Provider {
     /// Opens or updates a dispute of a successful charge or PaymentIntent, and gives it `status`.
     /// With `amount`, it opens a new dispute. Without, it updates the payment's last dispute, or
     /// opens one for the whole amount if there is none. As at Stripe, a bank debit that the bank
-    /// takes back is a `lost` dispute.
-    pub fn return_charge(&mut self, payment: &str, status: &str, amount: Option<u64>) -> ApiResult {
+    /// takes back is a `lost` dispute. `reason` replaces the usual reason of a new dispute.
+    pub fn return_charge(
+        &mut self,
+        payment: &str,
+        status: &str,
+        amount: Option<u64>,
+        reason: Option<String>,
+    ) -> ApiResult {
         let status = DISPUTE_STATUSES
             .into_iter()
             .find(|known| *known == status)
@@ -133,16 +139,17 @@ impl Provider {
             (Some(last), None) => *last,
             _ => {
                 let number = "x".repeat(earlier.len());
+                let usual_reason = match charge.method_kind {
+                    Some("card" | "paypal") => "general",
+                    _ => "debit_not_authorized",
+                };
                 let dispute = Return {
                     id: charge.id.replacen("ch_", "du_", 1) + &number,
                     charge: position,
                     status: "under_review",
                     created: self.now.unix_s,
                     amount: part_of(charge.amount.saturating_sub(charge.lost), amount)?,
-                    reason: Some(String::from(match charge.method_kind {
-                        Some("card") => "general",
-                        _ => "insufficient_funds",
-                    })),
+                    reason: Some(reason.unwrap_or_else(|| usual_reason.to_owned())),
                     metadata: Metadata::new(),
                 };
                 self.disputes.add(dispute, &charge.id)

@@ -4,7 +4,7 @@
 use billing_client::v1;
 use billing_core::{InvoiceStatus, MethodId, Owner, rule};
 use billing_explain::facts::{DeclineFacts, InvoiceFacts};
-use billing_gate::{RefusalKind, UNKNOWN_CUSTOMER, refusal_kind};
+use billing_gate::{METHOD_BLOCKED, RefusalKind, UNKNOWN_CUSTOMER, refusal_kind};
 
 use super::charge_call::{Debt, split_mandate};
 use super::checks::{
@@ -209,6 +209,8 @@ fn step_after_attempts(
     };
     if NEEDS_AUTHENTICATION.contains(&code) {
         Err(error.advise(CallerAdvice::PayNow))
+    } else if code == METHOD_BLOCKED {
+        Err(error.advise(CallerAdvice::UseOtherMethod))
     } else {
         Err(error)
     }

@@ -64,6 +64,11 @@ pub struct Args {
     /// Charge only for calls of the HTTP API. Due invoices and scheduled retries wait.
     #[arg(long, conflicts_with_all = ["until_empty", "limit"])]
     calls_only: bool,
+    /// Try a declined invoice again when its row, the payers file or the customer's default at the
+    /// provider names another payment method, for 30 days after the decline. Covers only the
+    /// declines of workers with this setting, so give it to all.
+    #[arg(long, env = "BILLING_WORKER_RETRY_NEW_METHOD")]
+    retry_new_method: bool,
     /// With --until-empty: wait for invoices that become due within this time, and as long for a
     /// cluster or a provider that does not answer.
     #[arg(long, env = "BILLING_WORKER_PATIENCE", default_value = "10m", value_name = "TIME", value_parser = humantime::parse_duration)]
@@ -275,6 +280,7 @@ impl Args {
             ledger_id: self.ledger_id.clone(),
             calls_only: self.calls_only,
             only_invoice: None,
+            retry_new_method: self.retry_new_method,
         })
     }
 

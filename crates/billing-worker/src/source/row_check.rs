@@ -2,6 +2,7 @@
 //! the plan says so, and only while it can write results. Otherwise it postpones the invoice, and
 //! reports a changed row to the ledger. `plan/mod.rs` explains *fence*, *report* and *question*.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,10 +10,10 @@ use std::time::Duration;
 use anyhow::Result;
 use billing_client::v1::report_unpaid_request::Step;
 use billing_client::{LeaseGuard, v1};
-use billing_core::Bill;
 use billing_core::ledger::ROW_CLOSED;
+use billing_core::{Bill, InvoiceId};
 use billing_gate::{Payer, PayerChoice, RowPayers};
-use billing_source::{Error, Row};
+use billing_source::{Error, Row, RowState};
 use futures::future::BoxFuture;
 
 use super::plan::{RowQuestion, RowStep};
@@ -73,6 +74,28 @@ impl ChargeCheck for RowCheck {
             }
         })
     }
+
+    fn payers<'a>(
+        &'a self,
+        bills: &'a [&'a Bill],
+    ) -> BoxFuture<'a, Result<BTreeMap<InvoiceId, PayerChoice>>> {
+        Box::pin(async move {
+            let ids: Vec<_> = bills.iter().map(|bill| bill.invoice.as_str()).collect();
+            let rows = self.source.database.rows(&ids).await?;
+            let rows: BTreeMap<_, _> = rows.iter().map(|row| (row.id.as_str(), row)).collect();
+            let payers = bills.iter().filter_map(|bill| {
+                let row = rows.get(bill.invoice.as_str())?;
+                asks_for(row, bill).then(|| (bill.invoice.clone(), self.payer(row, bill)))
+            });
+            Ok(payers.collect())
+        })
+    }
+}
+
+/// Whether the row is open and due, and has the bill's customer.
+fn asks_for(row: &Row, bill: &Bill) -> bool {
+    let is_open = row.owed && !row.due_later && row.state != RowState::Paid && row.hold.is_none();
+    is_open && row.debt.iter().any(|debt| debt.customer == bill.customer)
 }
 
 impl RowCheck {

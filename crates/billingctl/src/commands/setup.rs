@@ -235,6 +235,7 @@ impl Plan {
             "# All variables: /usr/share/doc/billingd/docs/reference/worker.md\n\
              {settings}\
              BILLING_WORKER_LEDGER_ID={ledger}\n\
+             BILLING_WORKER_RETRY_NEW_METHOD=true\n\
              {api}\
              BILLING_WORKER_API_TOKEN_HASHES={WORKER_ETC}/api-test-tokens\n"
         );

@@ -82,8 +82,11 @@ impl Invoice {
             || row.is_some_and(|row| row.closed_by.is_some() || row.closing.is_some())
     }
 
-    /// Notes a method that has not paid. A decline without one ends the wait for a new method,
-    /// because its sender does not try any.
+    /// Notes a method that has not paid. A bank's decline without one ends the wait for a new
+    /// method, because its sender does not try any.
+    ///
+    /// The wait begins again with a bank's decline or with another method, and not when a gate
+    /// finds once more that the same method is blocked or removed.
     pub(super) fn note_tried_method(
         &mut self,
         cause: UnpaidCause,
@@ -93,17 +96,24 @@ impl Invoice {
         if !cause.concerns_method() {
             return;
         }
-        let earlier = self.extension.tried_methods.take();
         let Some(method) = method else {
+            if cause.is_bank_decline() {
+                self.extension.tried_methods = None;
+            }
             return;
         };
-        let mut methods = earlier.map_or_else(Vec::new, |tried| tried.methods);
-        if !methods.contains(method) && methods.len() < TRIED_METHODS_MAX {
-            methods.push(method.clone());
+        let tried = self.extension.tried_methods.get_or_insert_with(|| {
+            Box::new(TriedMethods {
+                methods: Vec::new(),
+                declined_at: wall,
+            })
+        });
+        let is_new = !tried.methods.contains(method);
+        if is_new && tried.methods.len() < TRIED_METHODS_MAX {
+            tried.methods.push(method.clone());
         }
-        self.extension.tried_methods = Some(Box::new(TriedMethods {
-            methods,
-            declined_at: wall,
-        }));
+        if is_new || cause.is_bank_decline() {
+            tried.declined_at = wall;
+        }
     }
 }

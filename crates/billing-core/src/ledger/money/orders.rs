@@ -414,6 +414,7 @@ impl Ledger {
         Some(OrderView {
             account: order.account.clone(),
             method: (requested || !order.is_default).then(|| order.method.clone()),
+            is_default: order.is_default,
             caller_retries: order.caller_retries,
             details: order.details.clone(),
             requested,

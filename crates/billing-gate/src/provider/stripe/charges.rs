@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::{Bill, IdempotencyKey};
+use billing_core::{Bill, IdempotencyKey, UnpaidCause};
 use form_urlencoded::Serializer;
 use http::StatusCode;
 use serde::Deserialize;
@@ -18,6 +18,7 @@ use crate::payers::Payer;
 use crate::provider::interface::{
     Payment, PaymentState, ProviderAnswer, ProviderCall, Refusal, SafeCall,
 };
+use crate::provider::method_use::{MethodUse, UseResult};
 use crate::provider::params::ChargeParams;
 
 #[derive(Deserialize)]
@@ -40,6 +41,13 @@ pub(super) struct RawCharge {
     outcome: Option<RawOutcome>,
     #[serde(default)]
     payment_method_details: serde_json::Value,
+    #[serde(default)]
+    payment_method: serde_json::Value,
+    /// Stands for `payment_method` in older API versions.
+    #[serde(default)]
+    source: serde_json::Value,
+    #[serde(default)]
+    disputed: bool,
 }
 
 #[derive(Clone, Default, Deserialize)]
@@ -122,6 +130,39 @@ impl RawCharge {
         Some(error.declined_with(outcome.reason.as_ref().or(error.code.as_ref())?))
     }
 
+    /// Returns the id of the mandate under which the charge was made.
+    pub fn mandate(&self) -> Option<String> {
+        let details = &self.payment_method_details;
+        id_of(&details[details["type"].as_str()?]["mandate"])
+    }
+
+    /// Returns what the charge shows about its payment method. None: it names no method.
+    ///
+    /// `error` is the last error of its PaymentIntent, which may have a more exact code.
+    pub fn method_use(&self, error: Option<&RawError>) -> Option<MethodUse> {
+        let result = match self.status.as_str() {
+            "succeeded" if self.disputed => UseResult::Disputed,
+            "succeeded" => UseResult::Succeeded,
+            "failed" => error
+                .filter(|error| error.charge == self.id)
+                .and_then(RawError::declined)
+                .into_iter()
+                .chain(self.decline())
+                .find(|refusal| refusal.cause == UnpaidCause::MethodCondemned)
+                .map_or(UseResult::Declined, |refusal| {
+                    UseResult::Condemned(refusal.code)
+                }),
+            _ => UseResult::Pending,
+        };
+        Some(MethodUse {
+            charge: object_id(&self.id).ok()?,
+            method: id_of(&self.payment_method).or_else(|| id_of(&self.source))?,
+            mandate: self.mandate(),
+            created: self.created,
+            result,
+        })
+    }
+
     /// Converts a listed charge as `payment` does if it has no PaymentIntent. Any other charge
     /// becomes an ended payment without an invoice, because its PaymentIntent is listed too.
     pub fn direct_payment(&self, keys: &InvoiceKeys) -> Result<Payment, String> {
@@ -129,7 +170,10 @@ impl RawCharge {
             return self.payment(keys);
         }
         let unnamed = keys.names(&BTreeMap::new(), None);
-        unnamed.payment(&self.id, self.created, None, PaymentState::Ended)
+        Ok(Payment {
+            method_use: self.method_use(None),
+            ..unnamed.payment(&self.id, self.created, None, PaymentState::Ended)?
+        })
     }
 
     /// Converts a listed charge into a `Payment`. One that names no invoice counts as ended. Fails
@@ -145,7 +189,10 @@ impl RawCharge {
             Err(why) => return Err(why),
         };
         let amount = from_stripe(self.amount, &self.currency.to_uppercase());
-        names.payment(&self.id, self.created, amount, state)
+        Ok(Payment {
+            method_use: self.method_use(None),
+            ..names.payment(&self.id, self.created, amount, state)?
+        })
     }
 }
 

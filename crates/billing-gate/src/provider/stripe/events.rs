@@ -24,6 +24,10 @@ impl WebhookFormat for InvoiceKeys {
         }
     }
 
+    fn updated_customer(&self, body: &[u8]) -> Option<String> {
+        super::customer_events::updated_customer(body)
+    }
+
     fn verify(
         &self,
         secrets: &WebhookSecrets,

@@ -4,13 +4,13 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::{Bill, ObjectId};
+use billing_core::{Bill, MethodId, ObjectId};
 use form_urlencoded::Serializer;
 use http::StatusCode;
 use serde::Deserialize;
 
 use super::amount::from_stripe;
-use super::api::{charged, interpret_refusal, object_id};
+use super::api::{charged, id_of, interpret_refusal, object_id};
 use super::charges::RawCharge;
 use super::declines::{RawEnvelope, RawError};
 use super::metadata::InvoiceKeys;
@@ -100,17 +100,35 @@ impl RawIntent {
         remaining.is_none_or(|remaining| remaining < self.amount)
     }
 
+    /// Returns the newest charge, if the request has expanded it.
+    fn charge(&self) -> Option<RawCharge> {
+        RawCharge::deserialize(&self.latest_charge).ok()
+    }
+
     fn failed_charge(&self) -> Option<RawCharge> {
-        RawCharge::deserialize(&self.latest_charge)
-            .ok()
-            .filter(RawCharge::has_failed)
+        self.charge().filter(RawCharge::has_failed)
+    }
+
+    /// Returns the method that the error names, with the mandate of its charge. None for a method
+    /// without a customer: Stripe has made it from a token, so no payer has its id.
+    fn declined_method(&self, error: &RawError) -> Option<MethodId> {
+        let method = &error.payment_method;
+        let payer = Payer {
+            provider_customer: Some(id_of(&method["customer"])?),
+            payment_method: id_of(method)?,
+        };
+        let mandate = self.failed_charge().and_then(|charge| charge.mandate());
+        payer.with_mandate(&mandate.unwrap_or_default()).method_id()
     }
 
     /// Returns the decline of the last confirmation. Any update of a PaymentIntent clears its
     /// error, so this falls back on its charge, which keeps the reason.
     fn decline(&self) -> Option<Refusal> {
         match &self.last_payment_error {
-            Some(error) => error.declined(),
+            Some(error) => Some(Refusal {
+                method: self.declined_method(error),
+                ..error.declined()?
+            }),
             None => self
                 .failed_charge()?
                 .decline()
@@ -144,7 +162,11 @@ impl RawIntent {
             other => return Err(format!("{} has the unknown status {other}", self.id)),
         };
         let amount = from_stripe(self.amount, &self.currency.to_uppercase());
-        names.payment(&self.id, self.created, amount, state)
+        let error = self.last_payment_error.as_ref();
+        Ok(Payment {
+            method_use: self.charge().and_then(|charge| charge.method_use(error)),
+            ..names.payment(&self.id, self.created, amount, state)?
+        })
     }
 }
 

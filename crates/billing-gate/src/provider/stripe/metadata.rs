@@ -118,6 +118,7 @@ impl PaymentMetadata {
             by_billingd: self.key.is_some(),
             amount_minor: amount_minor.unwrap_or(0),
             state,
+            method_use: None,
         })
     }
 }

@@ -13,6 +13,7 @@
 mod amount;
 mod api;
 mod charges;
+mod customer_events;
 mod declines;
 mod details;
 mod events;
@@ -55,6 +56,8 @@ const CHARGES: &str = "/v1/charges";
 /// The most charges that a look-up of one key reads: Stripe's largest page. More make the answer
 /// unclear, so that an operator reviews the invoice.
 const FOUND_MAX: u32 = 100;
+/// Beginnings of the names of test methods, and of tokens. See docs.stripe.com/testing.
+const TEST_METHODS: [&str; 3] = ["pm_card_", "pm_usBankAccount", "tok_"];
 
 /// The provider for `api = "payment_intents"` and for `api = "charges"`.
 pub struct Stripe {
@@ -77,6 +80,10 @@ impl Provider for Stripe {
         } else {
             charges::params(bill, payer, amount)
         })
+    }
+
+    fn is_test_method(&self, method: &str) -> bool {
+        TEST_METHODS.iter().any(|start| method.starts_with(start))
     }
 
     fn request(&self, call: ProviderCall<'_>, context: CallContext<'_>) -> Option<HttpRequest> {
@@ -114,6 +121,10 @@ impl Provider for Stripe {
                 get(search_path(CHARGES, &[KEY_IN_METADATA], &key, FOUND_MAX))
             }
             Safe(SafeCall::Ping) => get(format!("{list}?limit=1")),
+            // The charges show whether a payment method of the customer is blocked.
+            Safe(SafeCall::ListPayments(query)) if has_intents && !query.customer.is_empty() => {
+                get(payments_path(list, query) + "&expand[]=data.latest_charge")
+            }
             Safe(SafeCall::ListPayments(query)) => get(payments_path(list, query)),
             Safe(SafeCall::FindPayments(invoices, limit)) => {
                 get(self.keys.search_path(list, invoices, limit))

@@ -99,6 +99,7 @@ struct RawReturn {
     balance_transactions: Vec<RawBalanceTransaction>,
     amount: u64,
     status: String,
+    reason: Option<String>,
 }
 
 /// Builds the GET request of a query. None: the query names a payment by a text that is no id at
@@ -285,6 +286,7 @@ fn returned(raw: &RawReturn, kind: ReturnKind) -> Result<Option<ProviderReturn>,
         created: raw.created,
         amount_minor,
         state,
+        lacked_funds: raw.reason.as_deref() == Some("insufficient_funds"),
     }))
 }
 

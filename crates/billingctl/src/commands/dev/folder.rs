@@ -35,6 +35,9 @@ pub struct Setup {
     /// The first start fills the ledger with the sample. Releases up to 0.4 have no such field.
     #[serde(default)]
     pub sample: bool,
+    /// The worker runs with `--retry-new-method`. Releases up to 0.4 have no such field.
+    #[serde(default)]
+    pub retry_new_method: bool,
     /// False: no start has got as far as to print its addresses.
     pub bootstrapped: bool,
 }
@@ -154,6 +157,7 @@ impl Setup {
             ports,
             provider_url: args.provider_url.clone(),
             sample: args.sample,
+            retry_new_method: true,
             bootstrapped: false,
         };
         Ok((setup, reserved))
@@ -263,6 +267,7 @@ fn read_setup(args: &Dev, path: &Path) -> Result<Setup, Problem> {
                 ports: Ports::nodes_only(NODES_WITHOUT_SETUP_FILE),
                 provider_url: None,
                 sample: false,
+                retry_new_method: false,
                 bootstrapped: true,
             })
         } else {

@@ -150,6 +150,9 @@ impl Programs {
         if let Some(webhooks) = webhooks {
             webhooks.pass_to(&mut command, "--webhook-listen");
         }
+        if folder.setup.retry_new_method {
+            command.arg("--retry-new-method");
+        }
         if let Some(key) = &self.metadata_key {
             command.arg(format!("--invoice-metadata-key={key}"));
         }
