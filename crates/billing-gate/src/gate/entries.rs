@@ -109,6 +109,7 @@ impl Gate {
         let Some(mut charge) = self.find_named_charge(payment).await.map_err(try_later)? else {
             return Ok(Receipt::Ignored("the provider shows no such payment"));
         };
+        self.note_dispute(&charge);
         charge.choose_invoice(ledger).await?;
         let Some(mut target) = target_of(ledger, &charge).await? else {
             return Ok(IgnoreReason::NotOurs.receipt());
@@ -354,7 +355,6 @@ impl Gate {
         let Some(charge) = self.find_named_charge(payment).await? else {
             return Ok(None);
         };
-        self.note_dispute(&charge);
         self.with_returns(charge).await.map(Some)
     }
 
