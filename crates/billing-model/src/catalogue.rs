@@ -23,6 +23,7 @@ pub const BASE: SearchConfig = SearchConfig {
     sole_send: true,
     objects: false,
     creates_forgotten: false,
+    server_errors: false,
     late_sends: false,
     restarts: true,
     second_gates: true,
@@ -73,6 +74,21 @@ const OBJECT_RESTORE: SearchConfig = SearchConfig {
 const ONE_GATE_RESTORE: SearchConfig = SearchConfig {
     second_gates: false,
     ..OBJECT_RESTORE
+};
+
+/// The rules about time are in force here, so only a decline or the two proofs end an attempt early.
+const OBJECT_500: SearchConfig = SearchConfig {
+    name: "object/500",
+    what: "the provider stores a 500, and may confirm at any later time; the attempt ends without an object, or with a cancelled one",
+    keys: KeyRetention::Unreliable,
+    objects: true,
+    creates_forgotten: true,
+    server_errors: true,
+    late_sends: true,
+    workers: 2,
+    abandoned_max: 2,
+    standstill: false,
+    ..BASE
 };
 
 const STICKY: SearchConfig = SearchConfig {
@@ -218,6 +234,8 @@ const fn smaller(config: SearchConfig) -> SearchConfig {
 /// Searches that take more than a few seconds. `cargo test` skips them, `make model` runs them.
 pub const SLOW: &[&str] = &[
     "object",
+    "object/500",
+    "object/500-restore",
     "object/restore",
     "object/restore-three-workers",
     "object/restore-leftovers",
@@ -306,6 +324,34 @@ pub const SEARCHES: &[SearchConfig] = &[
         "object/decline-any-token",
         "a decline is accepted with a stale token",
         without(with_two_workers(OBJECT), Rule::DeclineNeedsToken),
+    ),
+    OBJECT_500,
+    safe(
+        "object/500-one-gate",
+        "the same with one gate for each lease, one abandoned request, and no operators",
+        SearchConfig {
+            abandoned_max: 1,
+            ..smaller(OBJECT_500)
+        },
+    ),
+    safe(
+        "object/500-restore",
+        "a stored 500 and a restore; requests arrive by not_after + in_flight_max",
+        SearchConfig {
+            server_errors: true,
+            standstill: false,
+            ..ONE_GATE_RESTORE
+        },
+    ),
+    double(
+        "object/500-not-cancelled",
+        "after a 500, an object that is still unpaid is replaced without its cancellation",
+        without(OBJECT_500, Rule::ReplacedAfterCancel),
+    ),
+    double(
+        "object/500-unrecorded",
+        "a gate confirms an object that the ledger has not recorded",
+        without(OBJECT_500, Rule::OnlyRecordedConfirmed),
     ),
     STICKY,
     safe(

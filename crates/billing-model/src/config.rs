@@ -64,6 +64,11 @@ pub enum Rule {
     FirstObjectWins,
     /// The object belongs to the invoice: the next attempt confirms the same object.
     ObjectOfInvoice,
+    /// A gate confirms only the object that the ledger has recorded.
+    OnlyRecordedConfirmed,
+    /// After a server error, the recorded object is replaced only once the provider has cancelled
+    /// it.
+    ReplacedAfterCancel,
     /// RequeueInvoice is refused while an attempt is open or closing.
     RequeueNotWhileOpen,
     /// An operator's "not charged" is refused before `not_after` + `in_flight_max`.
@@ -180,6 +185,9 @@ pub struct SearchConfig {
     pub objects: bool,
     /// The provider may forget which object a create key made, and make another one.
     pub creates_forgotten: bool,
+    /// The provider may answer a creation or a confirmation with status 500, and repeats that for
+    /// its key. It may still carry the confirmation out. Gates end such an attempt early.
+    pub server_errors: bool,
     /// A request may arrive at any later moment, even after `in_flight_max`.
     pub late_sends: bool,
     /// Gates may restart under their lease and forget which requests they sent.

@@ -114,6 +114,9 @@ impl InvoiceModel {
                 format!("{who} {verb} {}{stale}{window}", self.key_name(is.opening))
             }
             WorkerStep::Create => format!("{who} creates object {}", letter(is.object)),
+            WorkerStep::CreateFails => {
+                format!("the provider answers {who}'s creation with 500")
+            }
             WorkerStep::Attach if was.object == is.object && before.ledger.object != was.object => {
                 format!("{who} attaches object {}{stale}", letter(was.object))
             }
@@ -138,6 +141,20 @@ impl InvoiceModel {
             }
             WorkerStep::GiveUp => {
                 format!("{who} gives up waiting; its request is still on the way")
+            }
+            WorkerStep::ConfirmFails => {
+                let key = self.key_name(was.opening);
+                format!("the provider answers {who}'s {key} with 500, and may still carry it out")
+            }
+            WorkerStep::ReportNoObject => {
+                let verdict = verdict("another gate has recorded one");
+                format!("{who} reports that it has no object; {verdict}")
+            }
+            WorkerStep::ReportUnanswered => {
+                format!(
+                    "{who} gives object {} up; the attempt is over",
+                    letter(was.object)
+                )
             }
             WorkerStep::Answer(approves) => {
                 let key = self.key_name(was.opening);
@@ -175,7 +192,8 @@ impl InvoiceModel {
         match (before.memory[self.key_of(opening)], object) {
             (KeyMemory::Yes(_), _) => "charged, as before",
             (KeyMemory::No(_), _) => "a decline, as before",
-            (KeyMemory::Nothing, _) if after.charges > before.charges => "CHARGED",
+            (_, _) if after.charges > before.charges => "CHARGED",
+            (KeyMemory::Error(_), _) => "no charge, and the stored 500",
             (KeyMemory::Nothing, Some(Object::Succeeded)) => "charged already",
             (KeyMemory::Nothing, Some(Object::Cancelled | Object::Absent)) => "an error",
             (KeyMemory::Nothing, Some(Object::Confirmable) | None) if approves => "nothing",

@@ -51,13 +51,12 @@ impl Worker {
 
 impl InvoiceModel {
     /// Creates an object under the attempt's create key. The provider returns the same object as
-    /// long as it remembers that key. Possible only for a worker that has begun, has no object yet,
-    /// and may send.
+    /// long as it remembers that key. Not possible while it has a server error stored under it.
     pub fn create(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let who = state.workers[worker];
-        let ready = self.config.objects && who.activity == Activity::Begun && who.object == NONE;
-        only_if(ready && self.may_send(state, &who))?;
+        only_if(self.may_create(state, &who))?;
         let key = self.key_of(who.opening);
+        only_if(state.creates_failed & (1 << key) == 0)?;
         if state.creates[key] == NONE {
             let free = state
                 .objects
@@ -72,12 +71,23 @@ impl InvoiceModel {
         Some(())
     }
 
+    /// Whether the worker has begun, has no object yet, and may send.
+    pub fn may_create(&self, state: &ProtocolState, who: &Worker) -> bool {
+        self.config.objects
+            && who.activity == Activity::Begun
+            && who.object == NONE
+            && self.may_send(state, who)
+    }
+
     /// Sends the charge, or sends it again, if `may_send` allows that. The worker then waits. The
     /// request may arrive late if the search allows late requests, or if `not_after` has passed.
     pub fn send(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
         let who = state.workers[worker];
-        let ready = matches!(who.activity, Activity::Begun | Activity::Doubt)
-            && (!self.config.objects || who.object != NONE);
+        let ready = match who.activity {
+            Activity::Begun | Activity::Doubt => !self.config.objects || who.object != NONE,
+            Activity::Created => !self.config.has(Rule::OnlyRecordedConfirmed),
+            _ => false,
+        };
         only_if(ready && self.may_send(state, &who))?;
         let late = self.config.late_sends || state.stages[usize::from(who.opening)] != stage::OPEN;
         let who = &mut state.workers[worker];

@@ -245,6 +245,49 @@ impl InvoiceModel {
         Some(())
     }
 
+    /// Returns the attempt that the lease holder may give up. The gate does that after a server
+    /// error or a lost answer, and the search allows it at any moment.
+    fn attempt_to_give_up(&self, state: &ProtocolState, who: &Worker) -> Option<usize> {
+        let is_free = matches!(who.activity, Activity::Begun | Activity::Doubt);
+        only_if(self.config.server_errors && is_free && who.current)?;
+        self.attempt_to_settle(state, who, Rule::DeclineNeedsToken)
+    }
+
+    /// Reports that the worker has got no object, and ends the lease. The attempt ends unless
+    /// another gate has recorded an object meanwhile.
+    pub fn report_no_object(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
+        let who = state.workers[worker];
+        let number = self.attempt_to_give_up(state, &who)?;
+        only_if(who.object == NONE)?;
+        let ledger = &state.ledger;
+        if ledger.standing_object().is_none() && ledger.attempts[number] == Attempt::Open {
+            state.attempt_dead(number);
+        }
+        state.end_lease();
+        state.workers[worker] = Worker::default();
+        Some(())
+    }
+
+    /// Ends the attempt and the lease, after the provider has cancelled the worker's object. The
+    /// ledger learns of the cancellation in a later step. Without the rule, an unpaid object is
+    /// enough, and the ledger drops it.
+    pub fn report_unanswered(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
+        let who = state.workers[worker];
+        let number = self.attempt_to_give_up(state, &who)?;
+        only_if(who.object != NONE && state.ledger.standing_object().is_some())?;
+        match state.objects[usize::from(who.object)] {
+            Object::Cancelled => {}
+            Object::Confirmable if !self.config.has(Rule::ReplacedAfterCancel) => {
+                state.ledger.object = NONE;
+            }
+            Object::Absent | Object::Confirmable | Object::Succeeded => return None,
+        }
+        state.attempt_dead(number);
+        state.end_lease();
+        state.workers[worker] = Worker::default();
+        Some(())
+    }
+
     /// Records a real charge under `key` once, settles its attempt and ends the lease. The ledger
     /// accepts this from any reporter (gate, look-up, webhook, operator) at any time.
     ///

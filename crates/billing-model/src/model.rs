@@ -27,11 +27,17 @@ pub enum WorkerStep {
     AcquireOldToken(usize),
     Begin,
     Create,
+    /// The provider answers the worker's create request with status 500.
+    CreateFails,
     Attach,
     SendRequest,
     GiveUp,
     /// The provider answers the worker's request. `true`: the bank approves, if it is asked.
     Answer(bool),
+    /// The provider answers the worker's confirmation with status 500.
+    ConfirmFails,
+    ReportNoObject,
+    ReportUnanswered,
     Decline,
     LookUp,
     ReportNothing,
@@ -94,10 +100,14 @@ impl InvoiceModel {
                 WorkerStep::AcquireOldToken(other) => self.acquire(state, worker, Some(other)),
                 WorkerStep::Begin => self.begin(state, worker),
                 WorkerStep::Create => self.create(state, worker),
+                WorkerStep::CreateFails => self.create_fails(state, worker),
                 WorkerStep::Attach => self.attach(state, worker),
                 WorkerStep::SendRequest => self.send(state, worker),
                 WorkerStep::GiveUp => self.give_up(state, worker),
                 WorkerStep::Answer(approves) => self.answer(state, worker, approves),
+                WorkerStep::ConfirmFails => self.confirm_fails(state, worker),
+                WorkerStep::ReportNoObject => self.report_no_object(state, worker),
+                WorkerStep::ReportUnanswered => self.report_unanswered(state, worker),
                 WorkerStep::Decline => self.decline(state, worker),
                 WorkerStep::LookUp => self.look_up(state, worker),
                 WorkerStep::ReportNothing => self.report_nothing(state, worker),
@@ -148,11 +158,13 @@ impl Model for InvoiceModel {
                     }
                 }
                 Activity::Waiting => {
-                    steps.extend([Answer(true), Answer(false), GiveUp, Restart].map(by_worker))
+                    steps.extend([Answer(true), Answer(false), GiveUp, Restart].map(by_worker));
+                    steps.push(by_worker(ConfirmFails));
                 }
                 _ => {
                     steps.extend([Begin, Create, Attach, SendRequest, Decline].map(by_worker));
                     steps.extend([LookUp, ReportNothing, Restart, Dies].map(by_worker));
+                    steps.extend([CreateFails, ReportNoObject, ReportUnanswered].map(by_worker));
                 }
             }
         }

@@ -52,7 +52,9 @@ impl InvoiceModel {
         match who.activity {
             Activity::Idle => true,
             Activity::Leased => config.has(Rule::BeginNeedsToken),
-            Activity::Created => config.has(Rule::AttachNeedsToken),
+            Activity::Created => {
+                config.has(Rule::AttachNeedsToken) && config.has(Rule::OnlyRecordedConfirmed)
+            }
             Activity::HeardNo => config.has(Rule::DeclineNeedsToken),
             Activity::SawNothing => config.has(Rule::LookUpNeedsToken),
             Activity::Waiting => false,
@@ -100,6 +102,7 @@ impl InvoiceModel {
             }
             state.memory[key] = KeyMemory::Nothing;
             state.creates[key] = NONE;
+            state.creates_failed &= !(1 << key);
         }
         for object in 0..OBJECTS {
             let unpaid = matches!(
@@ -144,7 +147,10 @@ impl InvoiceModel {
                 .any(|number| ledger.openings[number] == opening)
         };
         let remembered = self.config.keys == KeyRetention::UntilDrained
-            && state.memory.iter().any(|memory| matches!(memory, KeyMemory::Yes(first) | KeyMemory::No(first) if *first == opening));
+            && state
+                .memory
+                .iter()
+                .any(|memory| memory.first_opening() == Some(opening));
         live(&state.ledger)
             || state.backup.as_ref().is_some_and(live)
             || remembered

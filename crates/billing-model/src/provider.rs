@@ -32,12 +32,14 @@ impl InvoiceModel {
         let asked = match state.memory[key] {
             KeyMemory::Yes(_) => Some(ProviderAnswer::Yes),
             KeyMemory::No(_) => Some(ProviderAnswer::No),
-            KeyMemory::Nothing if send.object == NONE => None,
-            KeyMemory::Nothing => match state.objects[usize::from(send.object)] {
-                Object::Succeeded => Some(ProviderAnswer::Yes),
-                Object::Cancelled | Object::Absent => Some(ProviderAnswer::Unclear),
-                Object::Confirmable => None,
-            },
+            KeyMemory::Nothing | KeyMemory::Error(_) if send.object == NONE => None,
+            KeyMemory::Nothing | KeyMemory::Error(_) => {
+                match state.objects[usize::from(send.object)] {
+                    Object::Succeeded => Some(ProviderAnswer::Yes),
+                    Object::Cancelled | Object::Absent => Some(ProviderAnswer::Unclear),
+                    Object::Confirmable => None,
+                }
+            }
         };
         if let Some(answered) = asked {
             return approves.then_some(answered);
@@ -54,7 +56,8 @@ impl InvoiceModel {
         } else {
             (KeyMemory::No(send.opening), ProviderAnswer::No)
         };
-        if config.keys != KeyRetention::Ignored && (approves || config.sticky) {
+        let is_stored = config.keys != KeyRetention::Ignored && (approves || config.sticky);
+        if is_stored && state.memory[key] == KeyMemory::Nothing {
             state.memory[key] = memory;
         }
         Some(answered)
@@ -65,7 +68,10 @@ impl InvoiceModel {
     /// charge. After a decline it may report that, and after an unclear error it is in doubt.
     pub fn answer(&self, state: &mut ProtocolState, worker: usize, approves: bool) -> Option<()> {
         let request = state.workers[worker].request()?;
-        let answered = self.carry_out(state, request, approves)?;
+        let answered = match state.memory[self.key_of(request.opening)] {
+            KeyMemory::Error(_) => approves.then_some(ProviderAnswer::Unclear)?,
+            _ => self.carry_out(state, request, approves)?,
+        };
         let who = &mut state.workers[worker];
         who.late = false;
         match answered {
@@ -73,6 +79,27 @@ impl InvoiceModel {
             ProviderAnswer::No => who.activity = Activity::HeardNo,
             ProviderAnswer::Unclear => who.activity = Activity::Doubt,
         }
+        Some(())
+    }
+
+    /// The provider answers the worker's request with status 500, and stores that under its key.
+    /// The request counts as abandoned, so the provider may carry it out at once, later or never.
+    pub fn confirm_fails(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
+        let request = state.workers[worker].request()?;
+        let memory = &mut state.memory[self.key_of(request.opening)];
+        only_if(self.config.server_errors && *memory == KeyMemory::Nothing)?;
+        *memory = KeyMemory::Error(request.opening);
+        self.give_up(state, worker)
+    }
+
+    /// The provider answers the worker's create request with status 500, and stores that under its
+    /// key. If it has created an object, no gate learns its id.
+    pub fn create_fails(&self, state: &mut ProtocolState, worker: usize) -> Option<()> {
+        let who = state.workers[worker];
+        only_if(self.config.server_errors && self.may_create(state, &who))?;
+        let key = self.key_of(who.opening);
+        only_if(state.creates[key] == NONE)?;
+        state.creates_failed |= 1 << key;
         Some(())
     }
 
@@ -90,9 +117,7 @@ impl InvoiceModel {
     /// The provider forgets a key, as early as the search's assumptions allow.
     pub fn key_forgotten(&self, state: &mut ProtocolState, key: u8) -> Option<()> {
         let at = usize::from(key);
-        let (KeyMemory::Yes(first) | KeyMemory::No(first)) = state.memory[at] else {
-            return None;
-        };
+        let first = state.memory[at].first_opening()?;
         let may = match self.config.keys {
             KeyRetention::Ignored | KeyRetention::Forever => false,
             KeyRetention::UntilDrained => state.stages[usize::from(first)] == stage::DRAINED,
@@ -103,12 +128,13 @@ impl InvoiceModel {
         Some(())
     }
 
-    /// The provider forgets which object it created under this key, so a repeated request creates
-    /// another one.
+    /// The provider forgets its answer to the create request under this key, so a repeated request
+    /// creates another object.
     pub fn create_forgotten(&self, state: &mut ProtocolState, key: u8) -> Option<()> {
         let at = usize::from(key);
-        only_if(self.config.creates_forgotten && state.creates[at] != NONE)?;
+        only_if(self.config.creates_forgotten)?;
         state.creates[at] = NONE;
+        state.creates_failed &= !(1 << at);
         Some(())
     }
 

@@ -191,6 +191,18 @@ pub enum KeyMemory {
     /// Charged. Holds the opening that used the key first.
     Yes(u8),
     No(u8),
+    /// Status 500, whether or not the request is carried out.
+    Error(u8),
+}
+
+impl KeyMemory {
+    /// The opening whose request got the stored answer.
+    pub fn first_opening(self) -> Option<u8> {
+        match self {
+            Self::Nothing => None,
+            Self::Yes(first) | Self::No(first) | Self::Error(first) => Some(first),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -206,6 +218,8 @@ pub struct ProtocolState {
     pub memory: [KeyMemory; OPENINGS],
     /// By key: the object that a create request made.
     pub creates: [u8; OPENINGS],
+    /// The keys under which a create request gets a stored status 500, as bits.
+    pub creates_failed: u8,
     pub objects: [Object; OBJECTS],
     /// The keys under which the customer was charged, as bits.
     pub charged: u8,
@@ -238,6 +252,7 @@ impl Default for ProtocolState {
             abandoned: [SentRequest::GONE; ABANDONED_MAX],
             memory: [KeyMemory::Nothing; OPENINGS],
             creates: [NONE; OPENINGS],
+            creates_failed: 0,
             objects: [Object::Absent; OBJECTS],
             charged: 0,
             charges: 0,
@@ -269,7 +284,7 @@ impl Hash for ProtocolState {
             same.abandoned,
         )
             .hash(hasher);
-        (same.memory, same.creates, same.objects).hash(hasher);
+        (same.memory, same.creates, same.creates_failed, same.objects).hash(hasher);
         (same.charged, same.charges, same.operator_saw_nothing_for).hash(hasher);
     }
 }

@@ -160,6 +160,15 @@ fn objects() {
 }
 
 #[test]
+fn server_errors() {
+    check(SearchConfig {
+        creates_forgotten: false,
+        restarts: false,
+        ..small("object/500-one-gate", 1, 1)
+    });
+}
+
+#[test]
 fn a_missing_rule() {
     for name in [
         "sticky/look-up-any-token",
