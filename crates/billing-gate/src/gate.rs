@@ -5,7 +5,8 @@
 //! The parts, in the order of a charge:
 //!
 //! - `objects.rs` charges through single-use payment objects, such as Stripe's PaymentIntents.
-//!   `keys.rs` charges with idempotency keys alone.
+//!   `keys.rs` charges with idempotency keys alone. `unanswered.rs` ends an attempt whose
+//!   confirmation has got a server error.
 //! - `payment_search.rs` searches for earlier payments of the invoice, and `earlier.rs` acts on
 //!   them. `invoice_matching.rs` decides which invoice such a payment is for.
 //! - `exchange.rs` sends every request.
@@ -42,6 +43,7 @@ mod returns;
 mod settle;
 mod shared_search;
 mod transactions;
+mod unanswered;
 mod unpaid;
 mod waits;
 
@@ -63,6 +65,7 @@ pub use self::earlier::PayerPayments;
 pub use self::orders::NoDefaultMethod;
 
 use self::unpaid::Postponement;
+use self::waits::WAIT_MIN;
 use crate::config::{GateConfig, GateError, LookSettings, terms};
 use crate::http::Connections;
 use crate::https_proxy::HttpsProxy;
@@ -165,6 +168,8 @@ enum Finding {
     NothingFound,
     /// The attempt's object is cancelled and can never be paid.
     Cancelled(ObjectId),
+    /// The same, and the inner finding ends the attempt: its decline, or the lack of an answer.
+    AfterCancellation(ObjectId, Box<Finding>),
     /// The outcome is unknown for this reason, so the attempt stays in doubt.
     Unclear(String),
     /// The lease may be lost, so the gate reports nothing.
@@ -456,7 +461,10 @@ impl Gate {
             }
             (Chargeable::Blocked(obstacle), None) => {
                 let key_refused = obstacle.key_refused();
-                let postponement = Postponement::new(obstacle.kind.cause(), obstacle.why);
+                let mut postponement = Postponement::new(obstacle.kind.cause(), obstacle.why);
+                if postponement.cause == UnpaidCause::Temporary {
+                    postponement.wait = self.outage_wait(ledger, bill, WAIT_MIN).await;
+                }
                 return match self.postpone(ledger, lease, bill, postponement).await {
                     ChargeOutcome::Postponed { why } => {
                         ChargeOutcome::NotHandled { why, key_refused }
@@ -598,8 +606,9 @@ impl Gate {
                 (refusal.cause, why)
             }
             ProviderAnswer::Unclear(why) => {
-                let postponement = Postponement::new(UnpaidCause::Temporary, why);
-                return Err(Chargeable::NotYet(postponement));
+                let why = format!("cannot read the default payment method: {why}");
+                let obstacle = Obstacle::brief(ObstacleKind::CheckFailed, &why);
+                return Err(Chargeable::Blocked(obstacle));
             }
             other => {
                 let why =
@@ -725,6 +734,10 @@ impl Gate {
             (_, true) => self.continue_withdrawn(&job).await,
             (true, false) => match self.look_up_recorded(attempt, job.context()).await {
                 Finding::Confirmable(_) if !decline_counts => Finding::NothingFound,
+                Finding::Cancelled(object) if !attempt.closing => {
+                    let confirmed = unanswered::Confirmed::Unknown;
+                    self.end_cancelled(&job, object, &confirmed, why).await
+                }
                 finding => finding,
             },
             (false, false) => self.look_up_key(attempt, job.context()).await,

@@ -20,13 +20,17 @@ pub(crate) enum ObstacleKind {
     KeyRefused,
     /// Another payment of the invoice may still succeed.
     OtherPaymentRunning,
-    /// The gate could not check for other payments, or could not read the amount due.
+    /// The gate could not read other payments, the default payment method or the amount due.
     CheckFailed,
     /// Another payment of the invoice has succeeded, and only an operator can record it.
     OtherPaymentUnrecorded,
     AmountChanged,
     /// The customer has not completed 3-D Secure yet.
     AwaitsCustomer,
+    /// The creation of the attempt's payment object has got no usable answer.
+    NotCreated,
+    /// The attempt's confirmation has got no usable answer, and its object is cancelled.
+    Unanswered,
     /// The provider knows the attempt's idempotency key with other parameters.
     KeyUsed,
     /// A customer attempt has ended before its payment object was recorded.
@@ -34,7 +38,8 @@ pub(crate) enum ObstacleKind {
 }
 
 impl ObstacleKind {
-    /// Returns the code that the ledger stores with the attempt. `refusal_kind` must know it.
+    /// Returns the code that the ledger stores with the attempt. `refusal_kind` must know it, also
+    /// that of earlier releases: their workers take an unknown code for a rejection.
     pub fn code(self) -> &'static str {
         match self {
             Self::NotConnected => "not_connected",
@@ -43,6 +48,8 @@ impl ObstacleKind {
             Self::OtherPaymentRunning | Self::CheckFailed | Self::OtherPaymentUnrecorded => {
                 "earlier_payments"
             }
+            Self::NotCreated => Self::NotPrepared.code(),
+            Self::Unanswered => Self::KeyUsed.code(),
             Self::AmountChanged => "amount_changed",
             Self::AwaitsCustomer => "awaits_customer",
             Self::KeyUsed => "key_used",
@@ -61,9 +68,19 @@ impl ObstacleKind {
             | Self::RateLimited
             | Self::CheckFailed
             | Self::AmountChanged
+            | Self::NotCreated
+            | Self::Unanswered
             | Self::KeyUsed
             | Self::NotPrepared => UnpaidCause::Temporary,
         }
+    }
+
+    /// Whether the obstacle may be a single failed request, or an outage of hours.
+    pub fn may_be_outage(self) -> bool {
+        matches!(
+            self,
+            Self::CheckFailed | Self::NotCreated | Self::Unanswered
+        )
     }
 }
 

@@ -7,6 +7,7 @@ mod fields;
 mod manual;
 mod pay_now;
 mod returns;
+mod server_errors;
 mod stripe;
 
 use anyhow::{Context, Result, ensure};

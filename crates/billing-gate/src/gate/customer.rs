@@ -136,7 +136,6 @@ impl Gate {
             (Err(Finding::ChargedEarlier(other)), _) => {
                 return Err(self.cancel_for_other_payment(job, other).await);
             }
-            (Err(Finding::NothingFound), None) => return Err(without_object()),
             (Err(finding), _) => return Err(finding),
         };
         let query = ReadQuery::payment_intent(object.as_str());

@@ -432,7 +432,8 @@ impl Gate {
 
     /// Returns a finding that puts the charge off because a check has failed for this reason.
     pub(super) fn try_later<L>(&self, job: &ChargeJob<'_, L>, why: String) -> Finding {
-        self.put_off(job, ObstacleKind::CheckFailed, why)
+        let wait = waits::after_outage_max(job.attempt);
+        self.held_back(job, Obstacle::new(ObstacleKind::CheckFailed, why, wait))
     }
 
     /// Returns a finding that puts the charge off for this reason, without using up an attempt.

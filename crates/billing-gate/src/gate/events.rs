@@ -231,6 +231,7 @@ impl EventRecorder {
             | Finding::Charged(_)
             | Finding::ChargedEarlier(_)
             | Finding::Adopted(..)
+            | Finding::AfterCancellation(..)
             | Finding::AfterOtherPayment(..)
             | Finding::ChargedTwice { .. } => {
                 if !self.gate.settle(&job, finding).await.ended_the_lease() {
@@ -244,6 +245,9 @@ impl EventRecorder {
 
     /// Reports to the ledger that a payment object is cancelled. That needs no lease, because a
     /// cancellation is final.
+    ///
+    /// Leaves an attempt without an answer to its lease holder. That gate may have cancelled the
+    /// object itself, after an error that hid a decline or that must use up no retry.
     async fn cancelled(
         &self,
         payment: &ReportedPayment,
@@ -253,6 +257,13 @@ impl EventRecorder {
         let settlement = AttemptOutcome::Cancelled { object };
         let key = match (&invoice.open_attempt, &payment.key) {
             (Some(open), _) if open.provider_object == payment.id.as_str() => {
+                let is_unanswered = matches!(
+                    invoice.status(),
+                    InvoiceStatus::Charging | InvoiceStatus::InDoubt
+                );
+                if is_unanswered && !open.withdrawn && !is_customer_attempt(open) {
+                    return Ok(Receipt::Ignored("a worker ends the attempt"));
+                }
                 let kept = self
                     .gate
                     .keep_decline(&self.client, &payment.invoice, &payment.id);

@@ -33,6 +33,8 @@ pub(super) struct ProviderReply {
     pub replayed: bool,
     /// The provider says that the same request would get the same answer.
     pub should_not_retry: bool,
+    /// The provider still works on an earlier request with this key, whose answer is to come.
+    pub key_in_use: bool,
 }
 
 /// Why the provider did not carry out a request.
@@ -187,6 +189,7 @@ impl Gate {
             answer,
             replayed: hints.replayed,
             should_not_retry: hints.should_not_retry,
+            key_in_use: response.status == StatusCode::CONFLICT,
         })
     }
 
@@ -292,5 +295,6 @@ fn unclear(why: String) -> ProviderReply {
         answer: ProviderAnswer::Unclear(why),
         replayed: false,
         should_not_retry: false,
+        key_in_use: false,
     }
 }

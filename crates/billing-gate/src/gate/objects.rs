@@ -9,33 +9,54 @@ use billing_core::{AttemptNumber, Charged, Finality, ObjectId, Rejection, rule};
 use billing_proto::Failure;
 
 use super::exchange::NotCarriedOut;
-use super::{ChargeJob, Finding, Gate, LEDGER_TRIES_MAX, SENDS_MAX, ledger_back_off};
+use super::unanswered::Confirmed;
+use super::{ChargeJob, Finding, Gate, LEDGER_TRIES_MAX, SENDS_MAX, ledger_back_off, waits};
 use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::port::{Attempt, LedgerPort};
 use crate::provider::{CallContext, MoneyCall, ProviderAnswer, Refusal, RetryAdvice, SafeCall};
 
 const KEY_USED: &str = "the attempt's key was used for another request, as after a restore";
+const TOO_LATE: &str = "the attempt's send window is over";
+const FOUND_CANCELLED: &str = "the next attempt creates another payment";
 
 impl Gate {
     /// Carries out the job's attempt: prepares its object and confirms it. Returns the finding to
     /// report.
     pub(super) async fn charge_by_object(&self, job: &ChargeJob<'_, impl LedgerPort>) -> Finding {
-        let (object, refused) = match self.prepare_object(job).await {
-            Ok(prepared) => prepared,
-            Err(Finding::ChargedEarlier(other)) => {
-                return self.cancel_for_other_payment(job, other).await;
+        match (self.prepare_object(job).await, &job.attempt.object) {
+            (Ok((object, last)), _) => self.confirm(job, &object, last).await,
+            (Err(Finding::ChargedEarlier(other)), _) => {
+                self.cancel_for_other_payment(job, other).await
             }
-            Err(finding) => return finding,
-        };
-        self.confirm(job, &object, refused).await
+            (Err(Finding::Confirmable(last)), Some(object)) => {
+                self.end_too_late(job, object, last).await
+            }
+            (Err(finding), _) => finding,
+        }
+    }
+
+    /// Ends an attempt whose send window has closed before this job has sent a confirmation. `last`
+    /// is the decline that the object has shown.
+    async fn end_too_late(
+        &self,
+        job: &ChargeJob<'_, impl LedgerPort>,
+        object: &ObjectId,
+        last: Option<Refusal>,
+    ) -> Finding {
+        if self.config.profile.cancel {
+            let confirmed = Confirmed::before_send(job);
+            self.give_up(job, object, &confirmed, TOO_LATE).await
+        } else {
+            Finding::Confirmable(last.filter(|_| job.attempt.taken_over))
+        }
     }
 
     /// Creates the attempt's object and records it in the ledger, or looks up the recorded one.
     /// Checks for other payments of the invoice, and that the amount is still due. Cancels a
     /// recorded object that belongs to another customer than the payer.
     ///
-    /// Returns the object to confirm, and its decline if another gate has confirmed it in this
-    /// attempt. The error is the finding to report instead.
+    /// Returns the object to confirm, and its last decline. The error is the finding to report
+    /// instead.
     pub(super) async fn prepare_object(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
@@ -61,11 +82,19 @@ impl Gate {
                 .cancel_for_former_customer(job, &object, customer.as_deref())
                 .await);
         }
-        let refused = match finding_of_object(answer) {
-            // In an attempt that was not taken over, the decline belongs to an earlier attempt.
-            Finding::Confirmable(last) => last.filter(|_| job.attempt.taken_over),
+        let last = match finding_of_object(answer) {
+            Finding::Confirmable(last) => last,
+            // A customer attempt has no confirmation, and uses up no retry in any case.
+            Finding::Cancelled(object) if !job.params.confirm.is_empty() => {
+                let confirmed = Confirmed::before_send(job);
+                return Err(self
+                    .end_cancelled(job, object, &confirmed, FOUND_CANCELLED)
+                    .await);
+            }
             finding => return Err(finding),
         };
+        // In an attempt that was not taken over, the decline belongs to an earlier attempt.
+        let refused = last.clone().filter(|_| job.attempt.taken_over);
         // For a new object, `create_and_attach` has just searched for other payments. For one that
         // was recorded before, that search may be days old.
         if job.attempt.object.is_some() {
@@ -75,7 +104,7 @@ impl Gate {
             self.check_no_other_payment(job, Some(&object)).await?;
             self.check_still_due(job, None).await?;
         }
-        Ok((object, refused))
+        Ok((object, last))
     }
 
     /// Cancels an object that belongs to the payer's former customer at the provider, so that the
@@ -152,9 +181,14 @@ impl Gate {
     }
 
     /// Creates an object under the attempt's key. Repeats the request after an unclear answer.
+    ///
+    /// Without an object, the error is a finding that ends the attempt: only a recorded object is
+    /// ever confirmed, and the ledger checks that none is recorded. The next attempt cancels an
+    /// object that the provider has created nevertheless.
     async fn create(&self, job: &ChargeJob<'_, impl LedgerPort>) -> Result<ObjectId, Finding> {
         let mut params = job.params.clone();
         let mut why = String::new();
+        let mut key_in_use = false;
         for sends in 0..SENDS_MAX {
             self.pause_between_sends(sends).await;
             let creating = ChargeJob {
@@ -167,12 +201,15 @@ impl Gate {
             {
                 Ok(reply) => reply,
                 Err(NotCarriedOut::LeaseLost) => return Err(Finding::LeaseLost),
-                Err(NotCarriedOut::TooLate) => return Err(Finding::NothingFound),
+                Err(NotCarriedOut::TooLate) => {
+                    return Err(not_created(job, TOO_LATE));
+                }
                 // Only a recorded object is ever confirmed, and none is recorded.
                 Err(NotCarriedOut::Obstacle(obstacle)) => {
                     return Err(Finding::NotHandled(obstacle, Finality::NoObject));
                 }
             };
+            key_in_use = reply.key_in_use;
             match reply.answer {
                 ProviderAnswer::Confirmable { object, .. }
                 | ProviderAnswer::AwaitsCustomer { object, .. }
@@ -200,9 +237,11 @@ impl Gate {
                 other => why = format!("unexpected answer {other:?}"),
             }
         }
-        Err(Finding::Unclear(format!(
-            "no payment object was created: {why}"
-        )))
+        if key_in_use {
+            let why = format!("the provider is still creating the payment: {why}");
+            return Err(Finding::Unclear(why));
+        }
+        Err(not_created(job, &why))
     }
 
     /// Records our object in the ledger, and returns the object that the ledger has. If that is
@@ -263,20 +302,21 @@ impl Gate {
 
     /// Confirms the object, which moves the money, and returns the finding to report. After an
     /// unclear answer, looks the object up and sends again with the same key, up to `SENDS_MAX`
-    /// sends.
+    /// sends. If none gets an answer, gives the attempt up.
     ///
-    /// `refused` is the decline of the last confirmation, if another gate made it in this attempt.
+    /// `last` is the decline that the object has shown before.
     async fn confirm(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
         object: &ObjectId,
-        refused: Option<Refusal>,
+        last: Option<Refusal>,
     ) -> Finding {
         let mut why = String::new();
+        let mut key_in_use = false;
         for sends in 0..SENDS_MAX {
             self.pause_between_sends(sends).await;
             if sends > 0 && !self.may_send_again(job).await {
-                break;
+                return Finding::Unclear(why);
             }
             let call = MoneyCall::ConfirmObject(object);
             let reply = match self.send_under_lease(job, call).await {
@@ -291,8 +331,7 @@ impl Gate {
                     };
                 }
                 Err(NotCarriedOut::LeaseLost) => return Finding::LeaseLost,
-                // This gate has sent nothing, so the look-up before is all that it can report.
-                Err(NotCarriedOut::TooLate) => return Finding::Confirmable(refused),
+                Err(NotCarriedOut::TooLate) => return self.end_too_late(job, object, last).await,
                 Err(NotCarriedOut::Obstacle(obstacle)) => {
                     // "Not charged" is certain only if no confirmation was sent before.
                     let finality = if sends == 0 && !job.attempt.taken_over {
@@ -303,6 +342,7 @@ impl Gate {
                     return Finding::NotHandled(obstacle, finality);
                 }
             };
+            key_in_use = reply.key_in_use;
             match reply.answer {
                 ProviderAnswer::Refused(refusal) if refusal.by_bank && !reply.replayed => {
                     return Finding::Refused(refusal, Finality::Object);
@@ -335,6 +375,10 @@ impl Gate {
                         {
                             break;
                         }
+                        Finding::Cancelled(object) => {
+                            let confirmed = Confirmed::after_send(job, last);
+                            return self.end_cancelled(job, object, &confirmed, &why).await;
+                        }
                         Finding::Confirmable(_) | Finding::Unclear(_) | Finding::NotHandled(..) => {
                         }
                         finding => return finding,
@@ -359,7 +403,11 @@ impl Gate {
                 },
             }
         }
-        Finding::Unclear(why)
+        if key_in_use || !self.config.profile.cancel {
+            return Finding::Unclear(why);
+        }
+        let confirmed = Confirmed::after_send(job, last);
+        self.give_up(job, object, &confirmed, &why).await
     }
 
     /// Looks the object up after the provider has repeated a stored answer. The first send with
@@ -448,6 +496,14 @@ impl Gate {
             answer => finding_of_object(answer),
         }
     }
+}
+
+/// Returns the finding for an attempt that has got no object, for this reason.
+fn not_created<L>(job: &ChargeJob<'_, L>, why: &str) -> Finding {
+    let why = format!("the payment could not be created: {why}");
+    let wait = waits::after_outage_max(job.attempt);
+    let obstacle = Obstacle::new(ObstacleKind::NotCreated, why, wait);
+    Finding::NotHandled(obstacle, Finality::NoObject)
 }
 
 fn finding_of_object(answer: ProviderAnswer) -> Finding {

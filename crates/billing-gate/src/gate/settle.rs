@@ -14,6 +14,7 @@ use billing_core::{
 use billing_proto::{Failure, convert};
 
 use super::entries::{FoundPayment, OwnPayment};
+use super::unanswered::report_cancellation;
 use super::unpaid::settle_step;
 use super::waits::{self, CUSTOMER_PRESENT_S};
 use super::{ChargeJob, Finding, Gate, LEDGER_TRIES_MAX, ledger_back_off};
@@ -51,6 +52,15 @@ impl Gate {
             finding => (None, finding),
         };
         let finding = match finding {
+            // The cancellation comes second. It would end the attempt by itself, without the gate's
+            // decline or wait.
+            Finding::AfterCancellation(object, finding) => {
+                let outcome = self.settle_finding(job, *finding, other).await;
+                if outcome.ended_the_lease() {
+                    report_cancellation(job, object).await;
+                }
+                return outcome;
+            }
             Finding::Unclear(_) if !rule!(SilenceIsNoDecline) => {
                 Finding::Refused(Refusal::silence(), self.finality(job, 1))
             }
@@ -147,6 +157,7 @@ impl Gate {
             // `settle` has replaced these.
             Finding::AwaitsCustomer(..)
             | Finding::AwaitsTransfer(..)
+            | Finding::AfterCancellation(..)
             | Finding::AfterOtherPayment(..) => {
                 self.settle_unclear(job, format!("unexpected finding: {finding:?}"))
                     .await
@@ -174,7 +185,11 @@ impl Gate {
             Finding::NotHandled(obstacle, Finality::None) if !obstacle.key_refused() => {
                 self.settle_unclear(job, obstacle.why).await
             }
-            Finding::NotHandled(obstacle, finality) => {
+            Finding::NotHandled(mut obstacle, finality) => {
+                if obstacle.kind.may_be_outage() {
+                    let wait = self.outage_wait(job.ledger, job.bill, obstacle.retry_in);
+                    obstacle.retry_in = wait.await;
+                }
                 let key_refused = obstacle.key_refused();
                 let settlement = AttemptOutcome::NotCharged(Box::new(NotCharged {
                     code: decline_code(obstacle.kind.code()),

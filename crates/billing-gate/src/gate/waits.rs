@@ -5,15 +5,19 @@
 use std::time::Duration;
 
 use billing_core::{
-    AuditEvent, AuditRecord, Bill, DeclineCode, ObjectId, RefusalKind, RetryInMs, refusal_kind,
+    AuditEvent, AuditRecord, Bill, DeclineCode, ObjectId, RefusalKind, RetryInMs, WallTime,
+    refusal_kind,
 };
 use billing_env::doubled;
+use billing_proto::{convert, v1};
 
 use super::{ChargeJob, Gate};
 use crate::port::{Attempt, LedgerPort};
 use crate::provider::{ReadQuery, Refusal, RetryAdvice};
 
 pub(super) const WAIT_MIN: Duration = Duration::from_secs(60);
+/// The wait after the first request that the provider has failed.
+const OUTAGE_WAIT_MIN: Duration = Duration::from_secs(1);
 /// The longest wait between two look-ups. Allows 120 of them in 30 days.
 const WAIT_MAX: Duration = Duration::from_secs(6 * 3_600);
 /// The longest wait after an attempt that does not count. Allows 45 attempts in 30 days, and an
@@ -35,6 +39,16 @@ const PAYER_AWAITED: Duration = Duration::from_secs(14 * 86_400);
 /// `WAIT_MIN` and doubles with each attempt of the invoice, up to `ATTEMPT_WAIT_MAX`.
 pub(super) fn after_uncounted(attempt: &Attempt) -> Duration {
     doubled(WAIT_MIN, attempt.key.number.get() - 1, ATTEMPT_WAIT_MAX)
+}
+
+/// Returns the longest wait after an attempt that has ended because a request failed. It begins at
+/// `OUTAGE_WAIT_MIN` and doubles with each attempt of the invoice, up to `ATTEMPT_WAIT_MAX`.
+pub(super) fn after_outage_max(attempt: &Attempt) -> Duration {
+    doubled(
+        OUTAGE_WAIT_MIN,
+        attempt.key.number.get() - 1,
+        ATTEMPT_WAIT_MAX,
+    )
 }
 
 /// Clamps the wait to the range from one second to the longest that the ledger accepts.
@@ -89,6 +103,30 @@ impl Gate {
         // After a failed read, the next attempt decides.
         let history = job.ledger.history(&job.bill.invoice).await;
         history.is_ok_and(|history| refused_for(&history, &refusal.code) >= PAYER_AWAITED)
+    }
+
+    /// Returns the wait after a failed request: as long as passing problems have held the invoice up
+    /// without a break, between `OUTAGE_WAIT_MIN` and `max`. So the wait doubles during an outage.
+    /// Returns `max` if the ledger does not say how long that is.
+    pub(super) async fn outage_wait(
+        &self,
+        ledger: &impl LedgerPort,
+        bill: &Bill,
+        max: Duration,
+    ) -> Duration {
+        let read = ledger.balance(&bill.invoice).await;
+        let Some(collection) = read.ok().and_then(|read| read.collection) else {
+            return max;
+        };
+        let now = WallTime(self.env.clock.wall_ms());
+        let held_up_ms = collection
+            .cause_since
+            .filter(|_| collection.cause() == v1::UnpaidCause::Temporary)
+            .and_then(|since| convert::wall_time(&since, "cause_since").ok())
+            .map_or(0, |since| since.ms_until(now));
+        Duration::from_millis(held_up_ms)
+            .min(max)
+            .max(OUTAGE_WAIT_MIN)
     }
 
     /// Returns the wait for a customer without a default payment method at the provider: a quarter

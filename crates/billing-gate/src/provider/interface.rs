@@ -338,8 +338,22 @@ pub struct Refusal {
     pub retry: RetryAdvice,
     /// The card network fines an earlier retry.
     pub wait_min: Duration,
+    /// Only the look-up of an object shows it.
+    pub charge: Option<Box<FailedCharge>>,
     /// None: the gate or a profile's JSON API has refused.
     pub error: Option<Box<ProviderError>>,
+}
+
+/// The newest charge of an object, which has failed. It may be that of an earlier attempt.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FailedCharge {
+    pub id: String,
+    /// Unix seconds by the provider's clock.
+    pub created: u64,
+    /// The key of the attempt that has created the object.
+    pub object_key: Option<IdempotencyKey>,
+    /// It was made with another payment method than the call's charge has.
+    pub has_other_method: bool,
 }
 
 /// A refusal in the provider's own words.
@@ -438,6 +452,7 @@ impl Refusal {
             by_bank: false,
             cause: retry.cause(),
             retry,
+            charge: None,
             wait_min: Duration::ZERO,
             error: None,
         }

@@ -1,8 +1,7 @@
 //! Faults between BeginCharge and SettleCharge, at a provider with single-use objects. Each invoice
 //! is charged once at most, and the ledger ends with the true outcome.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use billing_core::InvoiceStatus;
@@ -24,17 +23,18 @@ async fn a_confirmation_without_a_clear_answer_is_looked_up() {
 }
 
 #[tokio::test]
-async fn a_creation_without_a_clear_answer_is_repeated_under_its_key() {
+async fn a_creation_without_a_clear_answer_is_repeated_under_its_key_and_then_given_up() {
     for faults in ["lose_reply_every=1", "garble_share=1"] {
         println!("{faults}");
-        let world = World::faulty(faults).await;
-        world.submit("inv-1");
-        world.check(&world.gate(VISA), "inv-1", "in doubt").await;
+        let world = World::with_invoice().await;
+        let customer = world.customer("").await;
+        world.faults(faults);
+        let gate = world.gate_of_customer(&customer, VISA);
+        world.check(&gate, "inv-1", "not handled").await;
         assert_eq!(world.total("payment_intents"), 1, "several sends, one key");
         world.faults("");
-        world.check_paid_once(&world.gate(VISA), "inv-1").await;
-        assert_eq!(world.total("payment_intents"), 1);
-        assert_eq!(world.attempts("inv-1"), 1);
+        world.check_paid_once(&gate, "inv-1").await;
+        assert_eq!(world.intents("status").await, ["canceled", "succeeded"]);
     }
 }
 
@@ -53,37 +53,12 @@ async fn a_payment_that_was_sent_is_not_taken_for_unsent_when_the_provider_then_
 }
 
 #[tokio::test]
-async fn a_stored_500_with_nothing_done_ends_by_a_look_up_in_time_and_the_next_key_charges() {
-    let world = World::with_invoice().await;
-    world.faults_at("before_send", "error_before_share=1");
-    let sends = Arc::new(AtomicU64::new(0));
-    for _ in 0..3 {
-        let sends = sends.clone();
-        world.places.once("after_send", async move {
-            sends.fetch_add(1, Ordering::SeqCst);
-        });
-    }
-    let gate = world.gate(VISA);
-    world.check(&gate, "inv-1", "in doubt").await;
-    let sends = sends.load(Ordering::SeqCst);
-    assert_eq!(sends, 1, "the provider says not to repeat the request");
-    world.faults("");
-    // The provider repeats the stored status 500 for this idempotency key.
-    world.check(&gate, "inv-1", "in doubt").await;
-    world.clock.advance(QUIET);
-    world.check(&gate, "inv-1", "nothing found: PENDING").await;
-    world.check_paid_once(&gate, "inv-1").await;
-    assert_eq!(world.attempts("inv-1"), 2);
-    assert_eq!(world.total("payment_intents"), 1);
-}
-
-#[tokio::test]
 async fn a_look_up_too_early_proves_nothing() {
     let world = World::with_invoice().await;
     // The send window ends before the gate sends. A look-up proves nothing yet, because
-    // `in_flight_max` has not passed since.
+    // `in_flight_max` has not passed since, and this provider cancels no objects.
     world.advance_at("before_send", Duration::from_secs(31 * 60));
-    let gate = world.gate(VISA);
+    let gate = world.gate_with(VISA, |config| config.profile.cancel = false);
     let held = world.lease("inv-1");
     world.charge(&gate, &held).await;
     world.assert_charged("inv-1", InvoiceStatus::InDoubt, 0);
@@ -204,7 +179,7 @@ async fn two_gates_with_one_token_and_two_objects_confirm_one() {
 async fn keys_forgotten_between_two_creations_leave_one_confirmed_object() {
     let world = World::faulty("lose_reply_every=1").await;
     world.submit("inv-1");
-    world.check(&world.gate(VISA), "inv-1", "in doubt").await;
+    world.check(&world.gate(VISA), "inv-1", "not handled").await;
     world.sandbox.sandbox_handle().forget_keys();
     world.faults("");
     world.check_paid_once(&world.gate(VISA), "inv-1").await;

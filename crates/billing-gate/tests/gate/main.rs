@@ -19,6 +19,7 @@ mod races;
 mod refusals;
 mod released;
 mod searches;
+mod server_errors;
 mod several;
 mod stripe_types;
 mod tls;

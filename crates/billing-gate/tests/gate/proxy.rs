@@ -17,6 +17,8 @@ use tokio::{net::TcpListener, sync::Notify};
 
 use crate::world::{World, everyone};
 
+pub type RequestFilter = Box<dyn Fn(&str, &str) -> bool + Send + Sync>;
+
 pub enum Script {
     Forward,
     /// Answers nothing before this many requests have arrived.
@@ -32,6 +34,9 @@ pub enum Script {
     StallSharedSearch,
     /// Answers each request of a race but the first with 429 and this code.
     RefuseRivals(&'static str),
+    /// Answers a request with 503, without passing it on, if this returns true for its method and
+    /// path.
+    Fail(RequestFilter),
 }
 
 pub struct Proxy {
@@ -133,6 +138,12 @@ impl Proxy {
                 }
                 _ => {}
             }
+        }
+        if let Script::Fail(fails) = &self.script
+            && fails(head.method.as_str(), head.uri.path())
+        {
+            let error = json!({ "error": { "type": "api_error" } });
+            return Ok(respond(503, error.to_string()));
         }
         if let Script::Reject(path, status, error) = &self.script
             && (head.method == "POST" || path.ends_with("/search") || path.ends_with("/disputes"))

@@ -13,6 +13,7 @@ use super::amount::from_stripe;
 use super::api::{charged, interpret_refusal, object_id};
 use super::charges::RawCharge;
 use super::declines::{RawEnvelope, RawError};
+use super::failed_charge::with_charge;
 use super::metadata::InvoiceKeys;
 use crate::http::HttpResponse;
 use crate::payers::Payer;
@@ -187,6 +188,7 @@ pub(super) fn interpret(
             raw.amount, raw.currency, charge.amount, charge.currency
         ));
     }
+    let with_charge = |refusal| with_charge(refusal, &raw.latest_charge, &raw.metadata, charge);
     Ok(match raw.status.as_str() {
         "succeeded" => {
             let currency = raw.currency.to_uppercase();
@@ -205,11 +207,11 @@ pub(super) fn interpret(
         "processing" | "requires_action" | "requires_capture" => ProviderAnswer::Processing(id),
         "requires_payment_method" | "requires_confirmation" => ProviderAnswer::Confirmable {
             object: id,
-            refused: raw.decline(),
+            refused: raw.decline().map(with_charge),
             customer: raw.customer.clone(),
         },
         "canceled" => match raw.failed_charge().and_then(|charge| charge.decline()) {
-            Some(refusal) => ProviderAnswer::CancelledAfterDecline(id, refusal),
+            Some(refusal) => ProviderAnswer::CancelledAfterDecline(id, with_charge(refusal)),
             None => ProviderAnswer::Cancelled(id),
         },
         other => return Err(format!("{id} has the unknown status {other}")),

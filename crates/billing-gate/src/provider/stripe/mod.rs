@@ -16,6 +16,7 @@ mod charges;
 mod declines;
 mod details;
 mod events;
+mod failed_charge;
 mod intents;
 mod key;
 mod metadata;
