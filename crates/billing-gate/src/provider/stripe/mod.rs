@@ -17,6 +17,7 @@ mod customer_events;
 mod declines;
 mod details;
 mod events;
+mod failed_charge;
 mod intents;
 mod key;
 mod metadata;
