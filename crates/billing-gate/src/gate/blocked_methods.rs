@@ -10,6 +10,7 @@ use billing_proto::{convert, v1};
 
 use super::lists::{NotListed, PaymentKind, first_page};
 use super::method_history::{MethodHistory, Suspect};
+use super::unanswered::{Confirmed, own_decline};
 use super::{ChargeJob, Finding, Gate, waits};
 use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::payers::Payer;
@@ -59,18 +60,18 @@ impl Gate {
     /// Fails if the job must not send its payment method, or if the gate cannot find that out. The
     /// error is the finding to report. Call it after `check_no_other_payment`, whose lists it reads.
     ///
-    /// `declined` is the decline on the object of an attempt that another gate may have confirmed.
-    /// It replaces the block, because it may be the attempt's outcome.
+    /// `last` is the decline that the attempt's object shows. It replaces the block if it may be
+    /// the outcome of another gate's confirmation in this attempt.
     pub(super) async fn check_method(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
-        declined: Option<&Refusal>,
+        last: Option<&Refusal>,
     ) -> Result<(), Finding> {
         let Some(why) = self.why_blocked(job).await? else {
             return Ok(());
         };
-        if let Some(refusal) = declined {
-            return Err(Finding::Refused(refusal.clone(), Finality::Object));
+        if let Some(refusal) = own_decline(job, &Confirmed::before_send(job), last.cloned()).await {
+            return Err(Finding::Refused(refusal, Finality::Object));
         }
         let wait = waits::after_uncounted(job.attempt);
         let obstacle = Obstacle::new(ObstacleKind::MethodBlocked, why, wait);

@@ -102,7 +102,7 @@ impl Gate {
                 return Err(Finding::Confirmable(refused));
             }
             self.check_no_other_payment(job, Some(&object)).await?;
-            self.check_method(job, refused.as_ref()).await?;
+            self.check_method(job, last.as_ref()).await?;
             self.check_still_due(job, None).await?;
         }
         Ok((object, last))

@@ -145,7 +145,7 @@ async fn was_pending(job: &ChargeJob<'_, impl LedgerPort>) -> Result<bool, Findi
 }
 
 /// Returns the object's `last` decline, unless it is known to be that of an earlier attempt.
-async fn own_decline(
+pub(super) async fn own_decline(
     job: &ChargeJob<'_, impl LedgerPort>,
     confirmed: &Confirmed,
     last: Option<Refusal>,
