@@ -1,5 +1,5 @@
-//! `--retry-new-method` and blocked payment methods, with real processes. A run with `--until-empty`
-//! looks for new methods before it ends, so its end shows that it has restarted nothing.
+//! `--retry-new-method` and blocked payment methods, with real processes. A run with
+//! `--until-empty` looks for new methods before it ends, so it can show that nothing restarts.
 
 use anyhow::{Context, Result};
 use billing_client::v1::InvoiceStatus::{self, Failed, Paid, Pending};

@@ -19,7 +19,7 @@ use tokio::sync::Mutex;
 use crate::admission::barred;
 use crate::charger::Charger;
 
-/// The pause between two rounds. A round reads default methods, and scans the ledger if that is due.
+/// The pause between two rounds. A round reads default methods, and may scan the ledger first.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 /// The shortest pause between two scans of the ledger and the rows.
 const SCAN_PAUSE_MIN: Duration = Duration::from_secs(2);
@@ -138,8 +138,8 @@ impl NewMethodWatch {
         self.read_defaults(&mut state.customers).await
     }
 
-    /// Reads the invoices that await a new method. Restarts an invoice if its row or the payers file
-    /// names one, and brings `customers` up to date with the invoices that follow a default method.
+    /// Reads the invoices that await a new method. Restarts an invoice if its row or the payers
+    /// file names one, and fills `customers` with the invoices that follow a default method.
     async fn scan(&self, customers: &mut BTreeMap<String, WatchedCustomer>) -> Result<()> {
         let client = &self.charger.client;
         if client.ledger(false).await?.release < JOURNAL {

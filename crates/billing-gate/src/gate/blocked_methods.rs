@@ -58,7 +58,7 @@ impl Condemnation {
 
 impl Gate {
     /// Fails if the job must not send its payment method, or if the gate cannot find that out. The
-    /// error is the finding to report. Call it after `check_no_other_payment`, whose lists it reads.
+    /// error is the finding to report. It reads the lists of `check_no_other_payment`.
     ///
     /// `last` is the decline that the attempt's object shows. It replaces the block if it may be
     /// the outcome of another gate's confirmation in this attempt.
