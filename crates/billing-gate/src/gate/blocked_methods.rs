@@ -4,7 +4,7 @@
 //!
 //! A *job* is one charge under a lease. A *finding* is what the gate has learned about its attempt.
 
-use billing_core::{AuditEvent, Finality};
+use billing_core::{AuditEvent, Finality, UnpaidCause};
 use billing_env::BootTime;
 use billing_proto::{convert, v1};
 
@@ -193,15 +193,30 @@ impl Gate {
         self.try_later(job, format!("cannot check the payment method: {why}"))
     }
 
-    /// Makes the next charge of a disputed payment's customer list all their payments. The cache of
-    /// a long list would otherwise hide the dispute for up to an hour.
+    /// Renews the lists of the charge's customer if the charge is disputed.
     pub(super) fn note_dispute(&self, charge: &NamedCharge) {
         if charge.was_disputed
             && let Some(customer) = charge.paid_by.at_provider()
         {
-            for cache in &self.payments {
-                cache.list_anew(customer);
-            }
+            self.renew_lists(customer);
+        }
+    }
+
+    /// Renews the lists of the job's customer if its decline condemns the method. A retry confirms
+    /// an old object, and a debit fails days after its creation.
+    pub(super) fn note_decline<L>(&self, job: &ChargeJob<'_, L>, refusal: &Refusal) {
+        if refusal.cause == UnpaidCause::MethodCondemned
+            && let Some(customer) = job.customer
+        {
+            self.renew_lists(customer);
+        }
+    }
+
+    /// Makes the customer's next charge list all their payments. The cache of a long list would
+    /// otherwise hide the change of an old payment for up to an hour.
+    fn renew_lists(&self, customer: &str) {
+        for cache in &self.payments {
+            cache.list_anew(customer);
         }
     }
 }

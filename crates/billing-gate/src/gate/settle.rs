@@ -269,6 +269,7 @@ impl Gate {
         if self.has_waited_for_payer(job, &refusal).await {
             refusal.retry = RetryAdvice::Stop;
         }
+        self.note_decline(job, &refusal);
         let settlement = self.not_charged(job.attempt, &refusal, finality);
         let account_refused = self.refusals.add(job, &refusal);
         let cause = if account_refused {

@@ -88,6 +88,14 @@ impl Shop {
         intent["id"].as_str().expect("an id").to_owned()
     }
 
+    /// Creates more payments of the customer than one page of a list holds.
+    async fn fill_a_page(&self) {
+        let form = format!("amount=1&currency=eur&customer={}", self.customer);
+        for _ in 0..110 {
+            self.world.create("/v1/payment_intents", &form).await;
+        }
+    }
+
     /// Opens or decides a dispute a day later.
     async fn dispute(&self, payment: &str, form: &str) {
         self.world.clock.advance(DAY);
@@ -263,10 +271,7 @@ async fn a_dispute_is_found_behind_a_page_of_payments_that_the_gate_has_cached()
     let world = &shop.world;
     shop.charge("jan", "charged: PAID").await;
     world.clock.advance(DAY);
-    let form = format!("amount=1&currency=eur&customer={}", shop.customer);
-    for _ in 0..110 {
-        world.create("/v1/payment_intents", &form).await;
-    }
+    shop.fill_a_page().await;
     let gate = shop.gate_without_charges();
     world.submit("feb");
     world.check_paid_once(&gate, "feb").await;
@@ -277,6 +282,21 @@ async fn a_dispute_is_found_behind_a_page_of_payments_that_the_gate_has_cached()
     recorded.expect("recorded");
     world.submit("mar");
     world.check(&gate, "mar", "postponed").await;
+}
+
+#[tokio::test]
+async fn a_gate_finds_its_own_decline_behind_a_page_of_payments_that_it_has_cached() {
+    let shop = Shop::new(STOLEN).await;
+    let world = &shop.world;
+    let gate = shop.gate_without_charges();
+    world.submit("jan");
+    world.dies_at("before_send", &gate, "jan").await;
+    world.clock.advance(Duration::from_secs(60));
+    shop.fill_a_page().await;
+    world.check(&gate, "jan", "declined: FAILED").await;
+    world.submit("feb");
+    world.check(&gate, "feb", "postponed").await;
+    assert_eq!(world.total("charges"), 1);
 }
 
 #[tokio::test]
