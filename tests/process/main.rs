@@ -28,6 +28,7 @@ mod membership;
 mod metrics;
 mod month;
 mod needs;
+mod new_methods;
 mod node_setup;
 mod package;
 mod page;

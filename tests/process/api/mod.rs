@@ -9,6 +9,7 @@ mod mail;
 mod manual;
 mod pay_now;
 mod returns;
+mod server_errors;
 mod stripe;
 
 use anyhow::{Context, Result, ensure};

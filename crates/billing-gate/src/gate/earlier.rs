@@ -128,7 +128,7 @@ impl Gate {
 
     /// Returns the customer whose payments the gate must check before this charge. None: the check
     /// is off, or the payer has no customer at the provider, as with a test card.
-    fn customer_to_check<'a, L>(&self, job: &ChargeJob<'a, L>) -> Option<&'a str> {
+    pub(super) fn customer_to_check<'a, L>(&self, job: &ChargeJob<'a, L>) -> Option<&'a str> {
         job.customer
             .filter(|_| self.checks_earlier_payments() && rule!(EarlierPaymentsChecked))
     }
@@ -432,7 +432,8 @@ impl Gate {
 
     /// Returns a finding that puts the charge off because a check has failed for this reason.
     pub(super) fn try_later<L>(&self, job: &ChargeJob<'_, L>, why: String) -> Finding {
-        self.put_off(job, ObstacleKind::CheckFailed, why)
+        let wait = waits::after_outage_max(job.attempt);
+        self.held_back(job, Obstacle::new(ObstacleKind::CheckFailed, why, wait))
     }
 
     /// Returns a finding that puts the charge off for this reason, without using up an attempt.
@@ -443,7 +444,7 @@ impl Gate {
 
     /// Returns the finding for a charge that the gate puts off. `obstacle` has the reason and the
     /// wait.
-    fn held_back<L>(&self, job: &ChargeJob<'_, L>, obstacle: Obstacle) -> Finding {
+    pub(super) fn held_back<L>(&self, job: &ChargeJob<'_, L>, obstacle: Obstacle) -> Finding {
         Finding::NotHandled(obstacle, self.finality_held_back(job))
     }
 
