@@ -359,6 +359,13 @@ fn clerk_step(state: &InvoiceFacts, reason: PersonReason) -> Option<&'static str
             "Have the application correct the invoice's customer, and ask for the charge again. \
              Or ask the customer for a transfer."
         }
+        PersonReason::ApplicationSilent => match decline::remedy(state)? {
+            Remedy::OtherMethod => {
+                "Get another payment method from the customer, and have the application charge it."
+            }
+            Remedy::PayNow => "Ask the customer to pay on your site. This card fails again.",
+            Remedy::Retry => return None,
+        },
         PersonReason::Held if state.api_status() == InvoiceStatus::Failed => {
             "Have the problem solved that the invoice names. Then retry."
         }
@@ -379,9 +386,12 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
     };
     let new_method = new_method_step(state, &retry);
     let open = state.amount_text(state.open_minor());
-    // Workers charge a table's invoice only while its row is open.
+    // Workers charge a table's invoice only while its row is open, and an application's only after
+    // a call.
     let charge_again = if state.source.is_some() {
         format!("see that its row is open, then: {retry}")
+    } else if state.awaits_call() {
+        format!("{retry}; then let the application make its charge call")
     } else {
         retry.clone()
     };
@@ -422,6 +432,13 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
             (_, None) => format!("when the cause is corrected: {retry}"),
         },
         PersonReason::NoMethod => new_method,
+        // A worker ignores a payers file with an error, and would then send the freed method.
+        PersonReason::MethodBlocked if state.order.is_none() => format!(
+            "a retry also frees the blocked method, so first replace it with another one in {}, \
+             or as the default at the provider if workers charge that; after a change of the \
+             payers file, wait until each worker logs `payers read again`; only then: {retry}",
+            payer_place(state)
+        ),
         PersonReason::MethodBlocked => format!(
             "a retry also frees the blocked method, so first ask the customer for another one; \
              {new_method}"
@@ -473,10 +490,22 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
             "start billing-worker; if a worker logs --calls-only, finish going live first"
                 .to_owned()
         }
-        PersonReason::ApplicationSilent => format!(
-            "let the application make its charge call; if the customer has paid another way: \
-             {record}; if nothing is owed: {give_up}"
-        ),
+        PersonReason::ApplicationSilent => {
+            let collect = match decline::remedy(state) {
+                Some(Remedy::OtherMethod) => {
+                    "ask the customer for another payment method, and let the application make \
+                     its charge call with that"
+                }
+                Some(Remedy::PayNow) => {
+                    "a call with this card fails again, so ask the customer to pay on your site"
+                }
+                Some(Remedy::Retry) | None => "let the application make its charge call",
+            };
+            format!(
+                "{collect}; if the customer has paid another way: {record}; if nothing is owed: \
+                 {give_up}"
+            )
+        }
         _ => return None,
     })
 }
@@ -491,9 +520,17 @@ fn new_method_step(state: &InvoiceFacts, retry: &str) -> String {
         );
     }
     let flag = state.named_method().map_or("", |_| " --default-method");
+    let by_default =
+        format!("make another method the customer's default at the provider, then: {retry}{flag}");
+    // If the caller does the retries, this reason means that the ledger takes no further call.
+    let order = state.message().order.as_ref();
+    let caller_retries = order.is_some_and(|order| order.caller_retries);
+    if caller_retries && state.person_reason() == Some(PersonReason::Failed) {
+        return by_default;
+    }
     format!(
-        "let the application repeat its charge call with another payment method, or set the \
-         customer's default at the provider, then: {retry}{flag}"
+        "either let the application repeat its charge call with another payment method, which \
+         needs no retry; or {by_default}"
     )
 }
 
@@ -516,6 +553,30 @@ mod tests {
     use super::*;
     use crate::audience::is_technical;
 
+    /// An application's invoice that needs a person for this reason.
+    fn needing(reason: PersonReason, status: InvoiceStatus) -> v1::InvoiceBalance {
+        let mut read = v1::InvoiceBalance::default();
+        read.set_owner(v1::Owner::Api);
+        let invoice = read.invoice.get_or_insert_default();
+        invoice.set_status(status);
+        invoice.invoice = Some(v1::Invoice {
+            invoice_id: "inv-1".to_owned(),
+            customer_id: "cus-1".to_owned(),
+            amount_minor: 8_000,
+            currency: "EUR".to_owned(),
+            due_at: Some(prost_types::Timestamp::default()),
+            ..Default::default()
+        });
+        let collection = read.collection.get_or_insert_default();
+        collection.set_case(CollectionCase::NeedsPerson);
+        collection.set_reason(reason);
+        read
+    }
+
+    fn step_of(read: v1::InvoiceBalance) -> String {
+        invoice_step(Audience::Operator, &read.into()).expect("a step")
+    }
+
     #[test]
     fn each_reason_has_words_of_its_own_that_a_clerk_understands() {
         for reason in LedgerReason::ALL.map(PersonReason::from) {
@@ -527,5 +588,26 @@ mod tests {
                 assert!(!is_technical(text), "{text}");
             }
         }
+    }
+
+    #[test]
+    fn a_job_is_advised_no_call_that_cannot_pay() {
+        let expired = |reason| {
+            let mut read = needing(reason, InvoiceStatus::Failed);
+            read.invoice.get_or_insert_default().note = "declined: expired_card".to_owned();
+            read.order.get_or_insert_default().caller_retries = true;
+            step_of(read)
+        };
+        let step = expired(PersonReason::Failed);
+        assert!(step.contains("invoice retry inv-1"), "{step}");
+        assert!(!step.contains("charge call"), "{step}");
+        let step = expired(PersonReason::ApplicationSilent);
+        assert!(step.contains("another payment method"), "{step}");
+    }
+
+    #[test]
+    fn returned_money_needs_a_call_if_the_application_has_made_none() {
+        let step = step_of(needing(PersonReason::MoneyReturned, InvoiceStatus::Failed));
+        assert!(step.contains("make its charge call"), "{step}");
     }
 }
