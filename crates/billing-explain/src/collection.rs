@@ -106,23 +106,25 @@ fn words(reason: PersonReason) -> Words {
         PersonReason::Held => Words {
             label: "Held back",
             sentence: "billingd holds the charge back until a problem is solved.",
-            for_clerk: "Have the problem solved that the invoice names. billingd then continues.",
+            for_clerk: "Have the problem solved that the invoice names. billingd then continues, \
+                        but a failed invoice needs a retry.",
             for_operator: "solve the problem that the invoice's reason names; workers then \
                            continue by themselves",
         },
         PersonReason::Stalled => Words {
             label: "Stalled",
-            sentence: "A passing problem or another payment has held the charge up for too long.",
+            sentence: "A problem or an unfinished payment has held the invoice up for too long.",
             for_clerk: "Ask your operator to find the cause. Do not ask the customer to pay again.",
             for_operator: "find the cause in the invoice's reason and the workers' logs, and \
                            remove it; do not charge the customer by hand",
         },
         PersonReason::NoWorker => Words {
             label: "Charging is not running",
-            sentence: "The payment is due, but the program that charges it is not running.",
-            for_clerk: "Ask your operator to start charging.",
+            sentence: "The payment is due, but the program that charges it is stopped or stuck.",
+            for_clerk: "Ask your operator to start or restart charging.",
             for_operator: "start billing-worker, with --source for the invoices of a table; if a \
-                           worker logs --calls-only, finish going live first",
+                           worker logs --calls-only, finish going live first; if one runs already, \
+                           read its log and restart it",
         },
         PersonReason::ChargesPaused => Words {
             label: "Charges paused",
@@ -472,10 +474,18 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
         PersonReason::Held if state.api_status() == InvoiceStatus::Failed => {
             format!("solve the problem that the invoice's reason names, then: {retry}")
         }
+        // A worker also holds the lease for each short look, so the lease may not be the cause.
         PersonReason::Stalled if state.is_leased => format!(
-            "one client has held its lease for a day; if that client hangs: billingctl lease \
-             force-release {id} --reason TEXT; do not charge the customer by hand"
+            "a client holds its lease, so look again in a minute; only if the same client still \
+             holds it and hangs: billingctl lease force-release {id} --reason TEXT; do not charge \
+             the customer by hand"
         ),
+        PersonReason::Stalled if state.open_attempt.is_some() => {
+            "its own payment has no outcome yet: see that a worker of its account runs, read that \
+             worker's log, and look at the provider why the payment has not ended; do not charge \
+             the customer by hand"
+                .to_owned()
+        }
         PersonReason::Stalled if awaits_other_payment(state) => {
             "look at the provider why the customer's other payment has not ended, and cancel it \
              there if it never will; do not charge the customer by hand"
@@ -483,11 +493,12 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
         }
         PersonReason::NoWorker if state.source.is_some() => format!(
             "start billing-worker with the --source file of {}; if a worker logs --calls-only, \
-             finish going live first",
+             finish going live first; if one runs already, read its log and restart it",
             state.source_id()
         ),
         PersonReason::NoWorker => {
-            "start billing-worker; if a worker logs --calls-only, finish going live first"
+            "start billing-worker; if a worker logs --calls-only, finish going live first; if one \
+             runs already, read its log and restart it"
                 .to_owned()
         }
         PersonReason::ApplicationSilent => {
@@ -609,5 +620,16 @@ mod tests {
     fn returned_money_needs_a_call_if_the_application_has_made_none() {
         let step = step_of(needing(PersonReason::MoneyReturned, InvoiceStatus::Failed));
         assert!(step.contains("make its charge call"), "{step}");
+    }
+
+    #[test]
+    fn a_stalled_payment_of_the_invoice_is_not_taken_for_another() {
+        let mut read = needing(PersonReason::Stalled, InvoiceStatus::InDoubt);
+        let invoice = read.invoice.get_or_insert_default();
+        invoice.open_attempt.get_or_insert_default().number = 1;
+        let collection = read.collection.get_or_insert_default();
+        collection.set_cause(UnpaidCause::OtherPaymentRunning);
+        let step = step_of(read);
+        assert!(step.starts_with("its own payment"), "{step}");
     }
 }
