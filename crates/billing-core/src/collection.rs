@@ -217,7 +217,7 @@ pub struct CollectionView {
     /// None: the invoice is finished, or its id is only leased.
     pub case: Option<Collection>,
     pub unpaid: Option<Unpaid>,
-    /// When an operator last asked for another attempt.
+    /// When an operator last retried it after a loss, or with a blocked or condemned method.
     pub retried_at: Option<WallTime>,
     /// Set while [`crate::RetryWithNewMethod`] can restart the invoice.
     pub tried_methods: Option<TriedMethods>,

@@ -130,7 +130,7 @@ extension! {
         unpaid: Unpaid = 20, since 5;
         /// Set if workers try a new payment method by themselves.
         tried_methods: Box<TriedMethods> = 21, since 5;
-        /// When an operator last asked for another attempt.
+        /// When an operator last retried it after a loss, or with a blocked or condemned method.
         retried_at: WallTime = 22, since 5;
         /// When its application last stated the debt or got an attempt.
         called_at: WallTime = 23, since 5;

@@ -1,6 +1,8 @@
 //! How a debt gets paid, or why it needs a person.
 
-use crate::check::check;
+use billing_core::Config;
+
+use crate::check::{Play, check};
 
 #[test]
 fn a_due_invoice_needs_a_worker_that_can_charge_it() {
@@ -310,4 +312,25 @@ fn a_worker_that_leaves_a_due_invoice_alone_for_a_day_counts_as_missing() {
          3d  case of inv                           => no_worker
     ",
     );
+}
+
+#[test]
+fn only_the_retry_of_an_invoice_that_shows_the_block_frees_its_method() {
+    let mut play = Play::new(Config::default(), 5, false);
+    play.bootstrap();
+    play.tell(
+        "
+         0s  op submits other                                      => submitted
+         0s  op submits inv                                        => submitted
+         0s  ana acquires other for 60s                            => token 1
+         0s  ana postpones other with token 1 until 1h because outage => PENDING
+         0s  ana acquires inv for 60s                              => token 2
+         0s  ana postpones inv with token 2 until 1h because block => PENDING
+         1s  op retries other                                      => PENDING
+         1s  op retries inv                                        => PENDING
+    ",
+    );
+    let retried_at = |id| play.view(id)?.collection?.retried_at;
+    assert_eq!(retried_at("other"), None);
+    assert!(retried_at("inv").is_some());
 }

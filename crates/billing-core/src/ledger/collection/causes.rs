@@ -142,12 +142,20 @@ impl Ledger {
         });
     }
 
+    /// An operator's retry frees a blocked method only if the invoice has shown the reason. A retry
+    /// of all invoices after a refused key must not send a stolen card.
     fn note_retry(&mut self, id: &InvoiceId) {
         let wall = self.wall_earliest();
         self.on_open_debt(id, |_, invoice| {
-            let extension = &mut invoice.change().extension;
-            extension.retried_at = Some(wall);
-            extension.unpaid = None;
+            let changed = invoice.change();
+            let cause = changed.extension.unpaid.take().map(|unpaid| unpaid.cause);
+            let is_about_method = matches!(
+                cause,
+                Some(UnpaidCause::MethodBlocked | UnpaidCause::MethodCondemned)
+            );
+            if is_about_method || changed.has_lost_money() {
+                changed.extension.retried_at = Some(wall);
+            }
         });
     }
 
