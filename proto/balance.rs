@@ -315,12 +315,21 @@ pub fn to_wire(view: InvoiceView, applied_index: u64) -> v1::InvoiceBalance {
             .map(Into::into),
         stop_reason: view.stop_reason.map_or(0, WireEnum::number),
         row_open_minor: view.row_open.map_or(0, |open| sum_to_wire(open.get())),
-        next_step: view.next_step.as_ref().map(Into::into),
+        next_step: next_step_to_wire(&view),
         journal: view.journal.as_ref().map(Into::into),
         collection: view.collection.as_ref().map(Into::into),
         former_payers: former_payers.map(Into::into).collect(),
         invoice: Some(invoice_to_wire(view, applied_index)),
     }
+}
+
+fn next_step_to_wire(view: &InvoiceView) -> Option<v1::NextStep> {
+    let mut step = v1::NextStep::from(view.next_step.as_ref()?);
+    if step.kind() == v1::NextStepKind::CheckRepeats {
+        let repeats = view.extension.repeats.as_ref()?.unchecked.as_ref()?;
+        step.metadata_keys = repeats.keys.iter().map(ToString::to_string).collect();
+    }
+    Some(step)
 }
 
 fn sum_to_wire(minor: u64) -> i64 {
@@ -379,6 +388,7 @@ status_responses! {
     RecordEntryResponse OpenCustomerAttemptResponse CancelDebtResponse HoldInvoiceResponse
     SplitPaymentResponse RetryWithDefaultMethodResponse ActResponse ReportOnPaymentResponse
     ReportUnpaidResponse RetryWithNewMethodResponse
+    ReportRepeatResponse
 }
 
 impl From<ObjectToClose> for v1::ObjectToClose {

@@ -117,6 +117,7 @@ wire_enums! {
     NextStepKind = v1::NextStepKind {
         ResolveAttempt Refund ConfirmOrStrike ListPayment CheckDispute RecordLostEntries StateDebt
         SplitPayment TakeShare KeepOrRefund ExplainRefund AwaitDispute AcceptNewRules
+        CheckRepeats
     }
     VoidReason = v1::VoidReason { Struck Undone Reversed }
     ActionKind = v1::ActionKind {

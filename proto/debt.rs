@@ -73,6 +73,7 @@ impl v1::NextStep {
             entry_id: entry_id.to_owned(),
             amount_minor,
             other_invoice_id: String::new(),
+            metadata_keys: Vec::new(),
         }
     }
 }
@@ -247,6 +248,7 @@ impl From<&InvoiceNextStep> for v1::NextStep {
             entry_id: text_or_empty(step.entry.as_ref()),
             amount_minor: step.amount.cast_signed(),
             other_invoice_id: text_or_empty(step.other_invoice.as_ref()),
+            metadata_keys: Vec::new(),
         }
     }
 }

@@ -110,6 +110,16 @@ impl v1::AcceptNewRulesAction {
     }
 }
 
+impl v1::AcceptRepeatsAction {
+    /// Creates the answer that an operator has checked this invoice's repeats with other metadata.
+    #[must_use]
+    pub fn new(invoice_id: &str) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+        }
+    }
+}
+
 impl v1::ReportOnPaymentRequest {
     /// Creates a report that is dated now. Set the id and the amount that this news needs.
     #[must_use]
@@ -186,6 +196,9 @@ impl TryFrom<act_request::Action> for Action {
                 was_gift: answer.was_gift,
             },
             Wire::AcceptNewRules(accept) => Action::AcceptNewRules {
+                invoice: InvoiceId::new(&accept.invoice_id)?,
+            },
+            Wire::AcceptRepeats(accept) => Action::AcceptRepeats {
                 invoice: InvoiceId::new(&accept.invoice_id)?,
             },
         })

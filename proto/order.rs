@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
+use billing_core::limits::REPEAT_KEYS_MAX;
 use billing_core::{
-    AttemptNumber, Command, InvoiceId, MethodId, OpenCustomerAttempt, OrderView, OutOfBounds,
-    PaymentDetails, RequestAmount, RequestCharge,
+    AttemptNumber, Command, InvoiceId, MetadataName, MethodId, OpenCustomerAttempt, OrderView, OutOfBounds,
+    PaymentDetails, Reference, ReportRepeat, RequestAmount, RequestCharge,
 };
 
 use crate::convert::{amount_from_wire, in_field, text_or_empty, value_or_none};
@@ -32,24 +33,50 @@ impl TryFrom<v1::RequestChargeRequest> for RequestCharge {
 }
 
 /// Uses the older `RequestCharge` if that holds all fields of the request, and otherwise
-/// `RequestAmount`.
+/// `RequestAmount` or `RequestLowerAmount`.
 impl TryFrom<v1::RequestChargeRequest> for Command {
     type Error = OutOfBounds;
     fn try_from(request: v1::RequestChargeRequest) -> Result<Command, OutOfBounds> {
         let only = request.only_amount_minor;
         let field = "only_amount_minor";
+        let lowers_debt = request.lowers_debt;
         let request = RequestCharge::try_from(request)?;
+        if lowers_debt && only != request.submit.amount.get().cast_signed() {
+            return Err(OutOfBounds::new(field, "the invoice's amount with lowers_debt"));
+        }
         if only == 0 {
             return Ok(Command::RequestCharge(Box::new(request)));
         }
         if !request.caller_retries {
             return Err(OutOfBounds::new(field, "0 without caller_retries"));
         }
+        if lowers_debt {
+            return Ok(Command::RequestLowerAmount(Box::new(request)));
+        }
         let amount = amount_from_wire(only).map_err(in_field(field))?;
         Ok(Command::RequestAmount(Box::new(RequestAmount {
             request,
             amount,
         })))
+    }
+}
+
+impl TryFrom<v1::ReportRepeatRequest> for ReportRepeat {
+    type Error = OutOfBounds;
+    fn try_from(request: v1::ReportRepeatRequest) -> Result<Self, OutOfBounds> {
+        if !(1..=REPEAT_KEYS_MAX).contains(&request.metadata_keys.len()) {
+            return Err(OutOfBounds::new("metadata_keys", "1..=16 keys"));
+        }
+        Ok(ReportRepeat {
+            invoice: InvoiceId::new(&request.invoice_id)?,
+            payment: Reference::new(&request.payment_id).map_err(in_field("payment_id"))?,
+            digest: request.digest,
+            keys: request
+                .metadata_keys
+                .iter()
+                .map(|key| MetadataName::new(key))
+                .collect::<Result<_, _>>()?,
+        })
     }
 }
 
@@ -94,6 +121,7 @@ impl From<&OrderView> for v1::Order {
             requested: order.requested,
             declines: declines.collect(),
             account: Some((&order.account).into()),
+            may_lower_debt: order.may_lower_debt,
         }
     }
 }

@@ -16,6 +16,7 @@ crate::unary::unary! {
         ListCollection(ListCollectionRequest) -> ListBalancesResponse,
         ReportUnpaid(ReportUnpaidRequest) -> ReportUnpaidResponse,
         RetryWithNewMethod(RetryWithNewMethodRequest) -> RetryWithNewMethodResponse,
+        ReportRepeat(ReportRepeatRequest) -> ReportRepeatResponse,
     }
 }
 
@@ -56,6 +57,12 @@ impl Client {
             Some(Step::Settle(settle)) => Ok(self.change(settle).await?.status()),
             _ => Err(out_of_bounds(OutOfBounds::new("step", "set"))),
         }
+    }
+
+    /// Records that a job's call gets a payment with other metadata than its own, so that the
+    /// invoice needs a person. Safe to repeat. Fails until the cluster is upgraded.
+    pub async fn report_repeat(&self, request: v1::ReportRepeatRequest) -> Result<(), Failure> {
+        self.change(request).await.map(drop)
     }
 
     /// Restarts a declined invoice if it awaits a new payment method and has not tried this one.

@@ -25,7 +25,7 @@ pub use facts::{NamesSessions, Sender, Work};
 pub use journal::{Act, Action, CorrectEntry, PaymentNews, ReportOnPayment, UndoAction};
 pub use orders::{
     CUSTOMER_FINGERPRINT, ORDER_FINGERPRINT_PREFIX, OpenCustomerAttempt, PaymentDetails,
-    RequestAmount, RequestCharge, UNKNOWN_CUSTOMER,
+    ReportRepeat, RequestAmount, RequestCharge, UNKNOWN_CUSTOMER,
 };
 
 /// One change to the ledger. docs/internals/ledger.md has the rules. The log stores a variant by
@@ -102,6 +102,10 @@ pub enum Command {
     /// Writes to the audit log which of these invoices have begun to need a person. The leader
     /// proposes it by itself.
     AnnounceNeeds(Vec<InvoiceId>),
+    /// Like [`Command::RequestAmount`] for the submitted amount. First lowers the debt to that
+    /// amount, if a job may. The sender has just searched for the invoice's payments.
+    RequestLowerAmount(Box<RequestCharge>),
+    ReportRepeat(Box<ReportRepeat>),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.
@@ -644,6 +648,10 @@ impl RetryWaits {
     #[must_use]
     pub fn after(&self, failed_before: u32) -> Option<RetryInMs> {
         self.0.get(usize::try_from(failed_before).ok()?).copied()
+    }
+
+    pub(crate) fn last(&self) -> Option<RetryInMs> {
+        self.0.last().copied()
     }
 }
 

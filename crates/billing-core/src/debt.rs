@@ -139,4 +139,6 @@ pub enum NextStepKind {
     AwaitDispute,
     /// Compare the sums from before an upgrade with today's, and accept today's.
     AcceptNewRules,
+    /// Find out whether the calls that got this payment with other metadata were for other debts.
+    CheckRepeats,
 }

@@ -19,7 +19,7 @@ use crate::entry::Row;
 use crate::ids::{AmountMinor, ClusterTime, ObjectId, RetryInMs, WallTime};
 use crate::journal::Fact;
 use crate::legacy_entry::{Decision, Entry, KeptPayment};
-use crate::order::{BeforeCustomer, EarlyAttempts, Order, SuspendedSchedule};
+use crate::order::{BeforeCustomer, EarlyAttempts, Order, RecentDeclines, Repeats, SuspendedSchedule};
 
 /// Declares a struct of optional fields. A line is `name: Type = tag, since release;`.
 macro_rules! extension {
@@ -113,8 +113,8 @@ extension! {
         former_payers: Vec<FormerPayer> = 13, since 4;
         /// The newest charge request is for exactly this amount.
         only_amount: AmountMinor = 14, since 4;
-        /// A charge request has created the debt, and no correction has followed. The ledger
-        /// removes such a debt if the provider does not know its customer.
+        /// A charge request has created or lowered the debt, and no statement has followed. A job
+        /// may lower such a debt, and the ledger removes it if the provider lacks its customer.
         stated_by_request: () = 15, since 4;
         /// The payments that the merchant has kept at a cancellation. Their disputes lower what the
         /// cancelled invoice owes.
@@ -136,6 +136,10 @@ extension! {
         called_at: WallTime = 23, since 5;
         /// The need for a person that the audit log has recorded last, unless that need has ended.
         announced: PersonReason = 24, since 5;
+        /// The declines that count towards the card networks' limits.
+        recent_declines: RecentDeclines = 40, since 5;
+        /// Set once a job's call has got a payment with other metadata than its own.
+        repeats: Box<Repeats> = 41, since 5;
         #[cfg(test)]
         test_text: String = 1_000_001, since 2;
         #[cfg(test)]

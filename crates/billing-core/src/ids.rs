@@ -213,6 +213,11 @@ text_id!(
     MethodId, "payment_method", TEXT_BYTES_MAX, is_word, "1..=128 printable ASCII characters without spaces"
 );
 
+text_id!(
+    /// A key of a payment's metadata, without its value.
+    MetadataName, "metadata_keys", METADATA_NAME_BYTES_MAX, is_readable, "1..=160 bytes of text without control characters"
+);
+
 impl InvoiceId {
     /// Returns the text in Unicode's composed form (NFC) with plain spaces, as [`InvoiceId::new`]
     /// requires. Mends nothing else, so `new` may still refuse the result. For an id that its

@@ -56,8 +56,29 @@ pub const PENDING_MS_MAX: u64 = 30 * DAY_MS;
 
 /// For the description, the receipt address and the metadata together.
 pub const DETAILS_BYTES_MAX: usize = 4_096;
-/// Failed attempts after which no request gets another one, until an operator requeues the invoice.
+/// Declines after which an invoice needs a person, even if its application goes on. Until release
+/// 5, no request gets another attempt then.
 pub const REQUEST_DECLINES_MAX: u32 = RETRY_WAITS_MAX as u32 + 1;
+/// The time over which the card networks count the declines of a card.
+pub const DECLINE_WINDOW_MS: u64 = 30 * DAY_MS;
+/// How many declines of one payment method an invoice's requests may cause in how many
+/// milliseconds. Mastercard allows 10 in a day. Visa allows 20 retries in 30 days, and Stripe may
+/// block a retry after the 15th. See
+/// support.stripe.com/questions/payment-blocked-due-to-excessive-retries.
+pub const METHOD_DECLINE_LIMITS: [(usize, u64); 2] = [
+    (10, DAY_MS),
+    (REQUEST_DECLINES_MAX as usize, DECLINE_WINDOW_MS),
+];
+/// Payment methods that may be declined within [`DECLINE_WINDOW_MS`]. A thief could test stolen
+/// cards on more.
+pub const DECLINED_METHODS_MAX: usize = REQUEST_DECLINES_MAX as usize;
+/// Repeats with other metadata that an invoice recognizes. The oldest one is forgotten, and would
+/// need a person again.
+pub const REPEATS_KEPT_MAX: usize = 64;
+/// Metadata keys that the ledger names for such repeats. It drops further ones.
+pub const REPEAT_KEYS_MAX: usize = 16;
+/// Stripe's metadata keys have up to 40 characters.
+pub const METADATA_NAME_BYTES_MAX: usize = 160;
 /// Declined attempts ahead of the schedule after which a request no longer skips a wait. One card
 /// then stays below ten declines a day, and seven scheduled retries remain.
 pub const EARLY_ATTEMPTS_MAX: u32 = 8;

@@ -1,10 +1,13 @@
 //! What the ledger keeps of an application's charge request, which the code calls an *order*, and
 //! of a payment by the customer. The rules are in `ledger/money/orders.rs`.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::command::{PaymentDetails, ProviderAccount};
 use crate::ids::*;
+use crate::limits::{DECLINE_WINDOW_MS, DECLINED_METHODS_MAX, METHOD_DECLINE_LIMITS};
 
 /// An application's charge request: the account and the payment method with which workers charge
 /// the invoice.
@@ -18,8 +21,8 @@ pub struct Order {
     pub is_default: bool,
     /// No worker retries by itself: an attempt that ends unpaid leaves the invoice FAILED.
     pub caller_retries: bool,
-    /// The details of the first request that got a provider object. Removed when the invoice is
-    /// PAID or CANCELLED.
+    /// The details of the newest request that got an attempt, or until release 5 of the request
+    /// whose provider object is recorded. Removed when the invoice is PAID or CANCELLED.
     pub details: Option<PaymentDetails>,
     pub stage: OrderStage,
     /// The methods whose last attempt did not charge, the newest last.
@@ -54,6 +57,68 @@ pub struct MethodDecline {
     pub retry_at: Option<ClusterTime>,
 }
 
+/// When the requested payment methods of an invoice were declined, the oldest decline first. It
+/// keeps an application's requests within the card networks' limits.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecentDeclines(Vec<(MethodId, ClusterTime)>);
+
+impl RecentDeclines {
+    /// Adds a decline, and forgets the declines that no limit counts any more.
+    pub(crate) fn add(&mut self, method: &MethodId, now: ClusterTime) {
+        self.0.retain(|(_, at)| at.plus(DECLINE_WINDOW_MS) > now);
+        self.0.push((method.clone(), now));
+    }
+
+    /// Returns the time from which the limits allow another attempt with this method.
+    pub(crate) fn allowed_from(&self, method: &MethodId) -> ClusterTime {
+        let end_of_limit = |&(declines, window_ms): &(usize, u64)| {
+            let (_, oldest) = self
+                .0
+                .iter()
+                .filter(|(declined, _)| declined == method)
+                .nth_back(declines - 1)?;
+            Some(oldest.plus(window_ms))
+        };
+        METHOD_DECLINE_LIMITS
+            .iter()
+            .filter_map(end_of_limit)
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// Whether a request may try this method now: it is within its own limits, and is not one
+    /// method too many.
+    pub(crate) fn allow(&self, method: &MethodId, now: ClusterTime) -> bool {
+        let others: BTreeSet<_> = self
+            .0
+            .iter()
+            .filter(|(other, at)| other != method && at.plus(DECLINE_WINDOW_MS) > now)
+            .map(|(other, _)| other)
+            .collect();
+        others.len() < DECLINED_METHODS_MAX && self.allowed_from(method) <= now
+    }
+}
+
+/// The calls of a job that have got a payment with other metadata than their own.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Repeats {
+    /// How many different ones there were.
+    pub(crate) count: u32,
+    /// The [`crate::ReportRepeat::digest`] of each, the newest last.
+    pub(crate) digests: Vec<u64>,
+    /// Set until an operator has checked them.
+    pub unchecked: Option<UncheckedRepeats>,
+}
+
+/// The [`Repeats`] that an operator must still compare with the application's books.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UncheckedRepeats {
+    /// The payment that the newest of them has got.
+    pub payment: Reference,
+    /// The metadata keys in which any of them differs from its payment.
+    pub keys: Vec<MetadataName>,
+}
+
 /// The attempts that an application has asked for before the schedule's wait was over.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EarlyAttempts {
@@ -85,6 +150,8 @@ pub struct OrderView {
     /// The declined payment methods, each with the milliseconds until a request may try it again.
     /// None: never.
     pub declines: Vec<(MethodDecline, Option<u64>)>,
+    /// [`crate::Command::RequestLowerAmount`] would lower the debt now.
+    pub may_lower_debt: bool,
 }
 
 /// How an invoice was being collected when money or a cancellation closed it. An undo returns to

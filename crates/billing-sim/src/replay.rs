@@ -314,6 +314,8 @@ impl Replay {
             | AuditEvent::EntryRecorded { .. }
             | AuditEvent::DisputeOpened { .. }
             | AuditEvent::RefundExplained { .. }
+            | AuditEvent::RepeatDiffered { .. }
+            | AuditEvent::RepeatsAccepted
             | AuditEvent::NewRulesAccepted
             | AuditEvent::PersonNeeded { .. }
             | AuditEvent::PaymentSplit { .. }

@@ -53,6 +53,10 @@ pub enum Action {
     AcceptNewRules {
         invoice: InvoiceId,
     },
+    /// Answers [`crate::NextStepKind::CheckRepeats`].
+    AcceptRepeats {
+        invoice: InvoiceId,
+    },
 }
 
 impl Action {
@@ -68,6 +72,7 @@ impl Action {
             Self::Correct(correct) => &correct.invoice,
             Self::Undo(undo) => &undo.invoice,
             Self::ExplainRefund { invoice, .. } | Self::AcceptNewRules { invoice } => invoice,
+            Self::AcceptRepeats { invoice } => invoice,
         }
     }
 }

@@ -44,6 +44,17 @@ pub struct RequestCharge {
     pub after_attempt: Option<AttemptNumber>,
 }
 
+/// A job's call gets a payment that has other metadata than the call. Safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportRepeat {
+    pub invoice: InvoiceId,
+    pub payment: Reference,
+    /// A hash of the payment's id and the call's metadata. The ledger only compares it.
+    pub digest: u64,
+    /// The keys whose values differ: 1 to [`crate::limits::REPEAT_KEYS_MAX`].
+    pub keys: Vec<MetadataName>,
+}
+
 /// Opens an attempt in which only the customer confirms the payment, or gives the open one more
 /// time. Needs no lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -251,4 +251,13 @@ command_table! {
         release: 5, work: New, calls: [],
         token: NONE, reads: (), sessions: (),
     }
+    // The method `RequestCharge` sends it.
+    RequestLowerAmount(request) {
+        release: 5, work: New, calls: [],
+        token: NONE, reads: request.submit.invoice, sessions: (),
+    }
+    ReportRepeat(report) {
+        release: 5, work: Ongoing, calls: ["ReportRepeat" => NamedGate],
+        token: NONE, reads: report.invoice, sessions: (),
+    }
 }

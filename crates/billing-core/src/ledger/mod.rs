@@ -432,6 +432,10 @@ impl Ledger {
             Command::RequestAmount(exact) => {
                 self.request_charge(&exact.request, Some(exact.amount))
             }
+            Command::RequestLowerAmount(request) => self.request_lower_amount(request),
+            Command::ReportRepeat(report) => {
+                self.on_invoice(&report.invoice, &**report, Self::report_repeat)
+            }
             Command::OpenCustomerAttempt(open) => {
                 self.on_invoice(&open.invoice, open, Self::open_customer_attempt)
             }

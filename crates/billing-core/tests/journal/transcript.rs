@@ -110,6 +110,7 @@ fn action(action: &Action) -> String {
             refund, was_gift, ..
         } => format!("explain {refund}, gift: {was_gift}"),
         Action::AcceptNewRules { .. } => "accept the new rules".to_owned(),
+        Action::AcceptRepeats { .. } => "accept the repeats".to_owned(),
     };
     format!("{what} on {}", action.invoice())
 }

@@ -23,6 +23,7 @@ impl CollectionService for Collections {
     command_calls! {
         report_unpaid(ReportUnpaidRequest);
         retry_with_new_method(RetryWithNewMethodRequest);
+        report_repeat(ReportRepeatRequest);
     }
 
     async fn get_collection_report(

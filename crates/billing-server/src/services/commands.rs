@@ -9,7 +9,7 @@ use billing_core::{
     ClaimInvoices, ClaimWork, CloseSession, Command, ForceRelease, ForgetObject, HoldInvoice,
     InvoiceStatus, KeepAlive, MarkInvoicePaid, OpenCustomerAttempt, OutOfBounds, PauseProvider,
     PostponeInvoice, RegisterSource, ReleaseLease, RenewLease, Reply, ReportOnPayment,
-    ReportUnpaid, RequeueInvoice, ResolveCharge, RetryInvoice, RetryWithNewMethod, SettleCharge,
+    ReportRepeat, ReportUnpaid, RequeueInvoice, ResolveCharge, RetryInvoice, RetryWithNewMethod, SettleCharge,
     SplitPayment, StrikePayment,
 };
 use billing_proto::{debt, request, v1};
@@ -194,6 +194,10 @@ ledger_requests! {
     RequestChargeRequest => RequestChargeResponse, |_| CLIENT,
         |request, _| Command::try_from(request),
         Reply::Submitted { unchanged } => v1::RequestChargeResponse::new(!unchanged);
+
+    ReportRepeatRequest => ReportRepeatResponse, |_| CLIENT,
+        |request, _| ReportRepeat::try_from(request).map(|report| Command::ReportRepeat(Box::new(report))),
+        Reply::Status { status } => status.into();
 
     OpenCustomerAttemptRequest => OpenCustomerAttemptResponse, |_| CLIENT,
         |request, _| OpenCustomerAttempt::try_from(request).map(Command::OpenCustomerAttempt),

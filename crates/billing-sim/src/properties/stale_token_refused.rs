@@ -65,6 +65,8 @@ impl Property for StaleTokenRefused {
             | AuditEvent::SourceRegistered { .. }
             | AuditEvent::DefaultMethodChosen
             | AuditEvent::DebtTakenBack
+            | AuditEvent::RepeatDiffered { .. }
+            | AuditEvent::RepeatsAccepted
             | AuditEvent::RowChanged { .. }
             | AuditEvent::AttemptOutdated
             | AuditEvent::ChargeRequested

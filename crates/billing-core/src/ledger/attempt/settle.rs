@@ -293,7 +293,7 @@ impl Ledger {
         invoice.change().notes_mut().reason = ended.reason.clone();
         let (retry_in, counted) = match &ended.retry {
             Retry::Never => (None, true),
-            Retry::After(waits) => (invoice.next_wait(waits), true),
+            Retry::After(waits) => (self.next_wait(invoice, waits), true),
             Retry::Uncounted(wait) => (Some(*wait), false),
         };
         let decline = counted.then(|| Decline {

@@ -106,6 +106,12 @@ impl Invoice {
     /// Returns why a person must look at the invoice in any status, even if it is PAID. A review
     /// comes first, unless it only waits for the dispute.
     pub(crate) fn open_matter(&self) -> Option<PersonReason> {
+        let repeats = self.unchecked_repeats();
+        self.money_matter()
+            .or(repeats.map(|_| PersonReason::RepeatDiffers))
+    }
+
+    fn money_matter(&self) -> Option<PersonReason> {
         if !self.has_journal() {
             return None;
         }

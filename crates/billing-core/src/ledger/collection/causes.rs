@@ -49,7 +49,9 @@ impl Ledger {
             Command::StateDebt(debt) if debt.owner == Owner::Api => {
                 self.note_call(&debt.submit.invoice);
             }
-            Command::RequestCharge(request) => self.note_call(&request.submit.invoice),
+            Command::RequestCharge(request) | Command::RequestLowerAmount(request) => {
+                self.note_call(&request.submit.invoice);
+            }
             Command::RequestAmount(exact) => self.note_call(&exact.request.submit.invoice),
             _ => {}
         }
@@ -166,6 +168,7 @@ impl Invoice {
         self.extension.tried_methods = None;
         self.extension.retried_at = None;
         self.extension.called_at = None;
+        self.extension.recent_declines = None;
     }
 }
 

@@ -38,10 +38,14 @@ pub(super) enum Addition {
     Collection,
     /// A gate cannot open an attempt with the terms of a customer attempt.
     CustomerAttempts,
+    /// The card networks' limits count recent declines, and no schedule ends a caller's retries.
+    DeclineWindows,
     /// A cancellation stores which payments the merchant keeps.
     KeptPayments,
     /// The decline of a withdrawn or pending attempt sets the retry schedule.
     LateDeclines,
+    /// After a decline, a job may lower the debt that its request has stated.
+    LowerRequests,
     /// Recording a payment also stores the owner of an invoice that an earlier release has created.
     StoredOwners,
 }
@@ -100,6 +104,7 @@ impl Ledger {
             Addition::Archive => 2,
             Addition::Collection => JOURNAL,
             Addition::ClosingObjects | Addition::CustomerAttempts => BALANCES,
+            Addition::DeclineWindows | Addition::LowerRequests => JOURNAL,
             Addition::KeptPayments | Addition::LateDeclines | Addition::StoredOwners => DEBTS,
         };
         self.release >= since

@@ -31,6 +31,10 @@ impl Ledger {
         }
         self.on_invoice_or_new(&debt.submit.invoice, debt, |ledger, invoice, debt| {
             let reply = ledger.apply_statement(invoice, debt)?;
+            // Even the same amount says that it is the whole debt, which no job may lower.
+            if invoice.extension.stated_by_request.is_some() && !invoice.is_settled() {
+                invoice.change().extension.stated_by_request = None;
+            }
             ledger.admit_early_entries(invoice);
             if invoice.has_journal() && invoice.stated().is_some_and(|stated| debt.replaces(stated))
             {

@@ -13,6 +13,7 @@ use crate::extension::InvoiceExtension;
 use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, FencingToken, Priority, RetryInMs};
 use crate::ledger::attempt::attempts::CLOSING_OBJECT_MS;
 use crate::ledger::attempt::invoices::check_same_bill;
+use crate::ledger::legacy::Addition;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase, Proof};
@@ -31,7 +32,8 @@ impl Ledger {
     /// invoice if it is new, and makes the application its owner. Replies "unchanged" if the
     /// request gets no attempt, and refuses what `takes_request` refuses.
     ///
-    /// With `only_amount`, the request gets an attempt only while exactly that amount is due.
+    /// With `only_amount`, the request gets an attempt only while exactly that amount is due. A
+    /// provider object with other details than the request's is cancelled before that attempt.
     pub(crate) fn request_charge(
         &mut self,
         request: &RequestCharge,
@@ -65,8 +67,82 @@ impl Ledger {
                 .early_attempts
                 .get_or_insert_default();
             early.is_pending = is_early && rule!(RequestsSpareSchedule);
+            ledger.drop_other_details(invoice, request);
             Ok(ledger.place_order(invoice, request))
         })
+    }
+
+    /// Forgets the details of an earlier request if this one has others, and marks their provider
+    /// object for cancellation. The payment then carries the details of the request that has paid.
+    ///
+    /// No gate edits the object, because a late confirmation could then pay with either details.
+    fn drop_other_details(&self, invoice: &mut InvoiceHandle, request: &RequestCharge) {
+        let order = invoice.change().extension.order.as_mut();
+        if order.and_then(|order| order.details.take()) != request.details {
+            self.close_object(invoice);
+        }
+    }
+
+    /// Lowers the debt to the request's amount if a job may, and then requests exactly that amount.
+    /// Otherwise the request is compared with the debt as any other.
+    ///
+    /// For example, 80 are declined, the application gives a credit of 30 in its own books, and its
+    /// job asks for 50. A late copy of the request for 80 is then refused.
+    pub(crate) fn request_lower_amount(
+        &mut self,
+        request: &RequestCharge,
+    ) -> Result<Reply, Rejection> {
+        let submit = &request.submit;
+        let id = &submit.invoice;
+        let is_lower = self
+            .invoice(id)
+            .filter(|invoice| self.job_may_lower_debt(invoice))
+            .and_then(|invoice| invoice.submission.as_ref())
+            .is_some_and(|known| {
+                known.customer == submit.customer
+                    && known.currency == submit.currency
+                    && known.amount > submit.amount
+            });
+        if !is_lower {
+            return self.request_charge(request, Some(submit.amount));
+        }
+        self.check_may_charge(id, &request.account)?;
+        self.on_invoice(id, request, |ledger, invoice, request| {
+            invoice.check_order_account(&request.account)?;
+            let lowered = StateDebt {
+                replaces_revision: invoice.stated().map_or(0, |stated| stated.revision),
+                ..request.statement()
+            };
+            let reply = ledger.apply_statement(invoice, &lowered)?;
+            invoice.change().extension.stated_by_request = Some(());
+            Ok(reply)
+        })?;
+        // The ledger has changed, so the command cannot be refused any more.
+        self.request_charge(request, Some(submit.amount))
+            .or(Ok(UNCHANGED))
+    }
+
+    /// Whether a job may lower the debt now. Only charge requests must have stated it, and the
+    /// newest must be a job's, which asks for an exact amount. An attempt must have been declined,
+    /// and none may be under way.
+    ///
+    /// No entry may count either. If a deposit has paid 30 of 80, a call for 50 asks for the rest.
+    /// Under a debt of 50, the deposit would count twice.
+    fn job_may_lower_debt(&self, invoice: &Invoice) -> bool {
+        let extension = &invoice.extension;
+        let is_idle = invoice.is_open()
+            && invoice.lease.is_none()
+            && invoice.unresolved_attempt().is_none()
+            && !invoice.is_requested();
+        let is_declined = |attempt: &Attempt| attempt.decline.is_some();
+        self.has(Addition::LowerRequests)
+            && extension.stated_by_request.is_some()
+            && extension.only_amount.is_some()
+            && is_idle
+            && invoice.attempts.iter().any(is_declined)
+            && invoice.entry_views().iter().all(|entry| entry.struck)
+            && !invoice.has_lost_money()
+            && self.check_no_running_payment(invoice).is_ok()
     }
 
     /// Whether the charge request gets a new attempt. It gets none if the invoice is PAID,
@@ -145,7 +221,13 @@ impl Ledger {
         if declines.any(stands) && rule!(RequestGetsRecordedDecline) {
             return Ok(false);
         }
-        if invoice.retries >= REQUEST_DECLINES_MAX {
+        let is_used_up = if self.has(Addition::DeclineWindows) {
+            let recent = invoice.extension.recent_declines.as_ref();
+            recent.is_some_and(|recent| !recent.allow(&request.method, now))
+        } else {
+            invoice.retries >= REQUEST_DECLINES_MAX
+        };
+        if is_used_up {
             let invoice = id.clone();
             return Err(Rejection::AttemptsUsedUp { invoice });
         }
@@ -364,8 +446,8 @@ impl Ledger {
     }
 
     /// Stores the decline of the unresolved attempt with the requested payment method, so that a
-    /// repeated request gets the decline and no new attempt. Does nothing if the attempt did not
-    /// use that method.
+    /// repeated request gets the decline and no new attempt. Its wait lasts until the card
+    /// networks' limits allow one. Does nothing if the attempt did not use that method.
     pub(crate) fn note_decline(
         &self,
         invoice: &mut InvoiceHandle,
@@ -380,15 +462,21 @@ impl Ledger {
         else {
             return;
         };
-        let Some(order) = invoice
-            .change()
-            .extension
+        let extension = &mut invoice.change().extension;
+        let Some(order) = extension
             .order
             .as_mut()
             .filter(|order| order.charges_its_method())
         else {
             return;
         };
+        let now = self.scalars.now;
+        let mut retry_at = retry_in.map(|wait| now.plus(wait.get()));
+        if counted && self.has(Addition::DeclineWindows) {
+            let recent = extension.recent_declines.get_or_insert_default();
+            recent.add(&order.method, now);
+            retry_at = retry_at.map(|at| at.max(recent.allowed_from(&order.method)));
+        }
         if order.declines.len() >= METHOD_DECLINES_MAX {
             let oldest = order.declines.iter().position(|decline| !decline.counted);
             order.declines.remove(oldest.unwrap_or(0));
@@ -399,8 +487,22 @@ impl Ledger {
             code: ended.code.clone(),
             reason: ended.reason.clone(),
             counted,
-            retry_at: retry_in.map(|wait| self.scalars.now.plus(wait.get())),
+            retry_at,
         });
+    }
+
+    /// Returns the wait after a decline of the unresolved attempt, or None if no attempt follows.
+    ///
+    /// The end of a schedule does not stop an application that retries by itself: the last wait
+    /// repeats, within the card networks' limits. The short schedule of a bank debit does stop it.
+    pub(crate) fn next_wait(&self, invoice: &Invoice, waits: &RetryWaits) -> Option<RetryInMs> {
+        let order = invoice.extension.order.as_deref();
+        let goes_on = order.is_some_and(|order| order.caller_retries)
+            && !is_for_debit(waits)
+            && self.has(Addition::DeclineWindows);
+        invoice
+            .scheduled_wait(waits)
+            .or(waits.last().filter(|_| goes_on))
     }
 
     /// Returns the invoice's charge request as clients see it, or None if it has none.
@@ -418,8 +520,14 @@ impl Ledger {
             details: order.details.clone(),
             requested,
             declines: order.declines.iter().map(with_wait).collect(),
+            may_lower_debt: self.job_may_lower_debt(invoice),
         })
     }
+}
+
+/// Whether the schedule is no longer than the banks allow for a returned debit.
+fn is_for_debit(waits: &RetryWaits) -> bool {
+    waits.after(DEBIT_REPEATS_MAX as u32).is_none()
 }
 
 impl RequestCharge {
@@ -435,17 +543,16 @@ impl RequestCharge {
 }
 
 impl Invoice {
-    /// Returns the wait after a decline of the unresolved attempt, or None if no attempt follows.
+    /// Returns the schedule's wait after a decline of the unresolved attempt, or None at its end.
     /// Attempts that an application requested ahead of the schedule use up no scheduled retry.
     ///
     /// For example, a card lacks 80, and its owner clicks "try again" seven times in a minute. Each
     /// click repeats the first wait, so all scheduled retries remain. Such attempts do count after
     /// 15 declines, which is the card networks' limit, and in a schedule of at most two waits, such
     /// as a bank debit's.
-    pub(crate) fn next_wait(&self, waits: &RetryWaits) -> Option<RetryInMs> {
+    fn scheduled_wait(&self, waits: &RetryWaits) -> Option<RetryInMs> {
         let early = self.extension.early_attempts.unwrap_or_default();
-        let is_limit = waits.after(DEBIT_REPEATS_MAX as u32).is_none()
-            || self.retries as usize >= RETRY_WAITS_MAX;
+        let is_limit = is_for_debit(waits) || self.retries as usize >= RETRY_WAITS_MAX;
         let spared = if is_limit {
             0
         } else {
@@ -456,7 +563,7 @@ impl Invoice {
 
     /// Counts an attempt that has ended without a charge towards the retry limit. `counted` is
     /// false for an attempt that uses up no retry, for example because no bank was asked. Also
-    /// notes if it was requested ahead of the schedule, for `next_wait`.
+    /// notes if it was requested ahead of the schedule, for `scheduled_wait`.
     pub(crate) fn count_failure(&mut self, counted: bool) {
         if counted {
             self.retries += 1;
@@ -475,6 +582,7 @@ impl Invoice {
         self.retries = 0;
         self.next_try = now;
         self.extension.early_attempts = None;
+        self.extension.recent_declines = None;
         if let Some(order) = &mut self.extension.order {
             order.declines.clear();
         }

@@ -62,6 +62,9 @@ impl Ledger {
             Action::AcceptNewRules { .. } => self.on_invoice(id, &(), |ledger, invoice, ()| {
                 ledger.accept_new_rules(invoice)
             }),
+            Action::AcceptRepeats { .. } => self.on_invoice(id, &(), |ledger, invoice, ()| {
+                ledger.accept_repeats(invoice)
+            }),
         }
     }
 

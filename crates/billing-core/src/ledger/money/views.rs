@@ -50,7 +50,10 @@ impl Invoice {
     /// Returns the number that an operator's form names: see [`crate::Act::version`].
     pub(super) fn version(&self) -> u32 {
         let revision = self.stated().map_or(0, |stated| stated.revision);
-        revision.saturating_add(self.journal().len() as u32)
+        let repeats = (self.extension.repeats.as_ref()).map_or(0, |repeats| repeats.count);
+        revision
+            .saturating_add(self.journal().len() as u32)
+            .saturating_add(repeats)
     }
 
     /// The amount of the unresolved attempt, or else of the next one. None: nothing is due.

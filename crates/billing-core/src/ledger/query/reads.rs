@@ -516,7 +516,7 @@ impl Ledger {
             awaits_debt: invoice.awaits_debt(),
             stop_reason: money.stop_reason,
             row_open: invoice.row_open(),
-            next_step: money.next_step,
+            next_step: money.next_step.or_else(|| invoice.step_about_repeats()),
             customer_wait_ms: invoice.has_customer_attempt().then(|| {
                 let until = invoice.waiting_until;
                 until.map_or(0, |until| self.scalars.now.ms_until(until))

@@ -10,7 +10,7 @@ use crate::command::{Finality, Resolution};
 use crate::entry::EntryKind;
 use crate::ids::{
     Actor, AmountMinor, ClusterTime, CustomerId, DeclineCode, Detail, Evidence, FencingToken,
-    HolderId, IdempotencyKey, InvoiceId, LedgerId, ObjectId, ProviderId, Reference, RetryInMs,
+    HolderId, IdempotencyKey, InvoiceId, LedgerId, MetadataName, ObjectId, ProviderId, Reference, RetryInMs,
     SessionId, SourceId, WallTime,
 };
 use crate::journal_view::ActionKind;
@@ -369,6 +369,13 @@ pub enum AuditEvent {
     PersonNeeded {
         reason: PersonReason,
     },
+    /// A job's call has got a payment whose metadata differs from the call's under these keys.
+    RepeatDiffered {
+        payment: Reference,
+        keys: Vec<MetadataName>,
+    },
+    /// An operator has compared such calls with the application's books.
+    RepeatsAccepted,
 }
 
 impl AuditEvent {
@@ -432,6 +439,8 @@ impl AuditEvent {
             | Self::RefundExplained { .. }
             | Self::NewRulesAccepted
             | Self::PersonNeeded { .. }
+            | Self::RepeatDiffered { .. }
+            | Self::RepeatsAccepted
             | Self::CustomerAttemptOpened => None,
         }
     }
@@ -498,6 +507,8 @@ impl AuditEvent {
             Self::RefundExplained { .. } => "refund explained",
             Self::NewRulesAccepted => "new rules accepted",
             Self::PersonNeeded { .. } => "needs a person",
+            Self::RepeatDiffered { .. } => "repeat differed",
+            Self::RepeatsAccepted => "repeats accepted",
         }
     }
 
@@ -633,6 +644,10 @@ impl AuditEvent {
             }
             Self::DisputeWon { id } => id.to_string(),
             Self::PersonNeeded { reason } => reason.as_str().to_owned(),
+            Self::RepeatDiffered { payment, keys } => {
+                let keys: Vec<_> = keys.iter().map(MetadataName::as_str).collect();
+                format!("{payment}: {}", keys.join(", "))
+            }
             Self::Undone {
                 action,
                 entry,
@@ -674,6 +689,7 @@ impl AuditEvent {
             | Self::DefaultMethodChosen
             | Self::DebtTakenBack
             | Self::NewRulesAccepted
+            | Self::RepeatsAccepted
             | Self::CustomerAttemptOpened => String::new(),
         }
     }
