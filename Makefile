@@ -14,7 +14,7 @@ TEST_RUNNER = $(if $(NEXTEST),nextest run,test)
 RUN_TESTS = $(CARGO) $(TEST_RUNNER) --locked --workspace --no-fail-fast
 SKIPPED := $(CURDIR)/target/skipped-tests
 # The Python files that `make check` checks.
-PYTHON_FILES := tests/stalls.py tests/releases/python_api.py proto/python crates/billing-bench/src/failover/callers.py
+PYTHON_FILES := tests/stalls.py tests/process/api/job.py tests/releases/python_api.py proto/python crates/billing-bench/src/failover/callers.py
 # The shell scripts that `make check` checks. Most have no extension, so their first line finds them.
 SHELL_SCRIPTS = $(shell grep -rlIE '^.!/.*[/ ](ba)?sh$$' .ci crates/*/packaging crates/*/*.sh tests --exclude='*.rs')
 RUFF := ruff --config line-length=100 --config 'cache-dir="target/ruff"'

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use billing_core::limits::REPEAT_KEYS_MAX;
 use billing_core::{
-    AttemptNumber, Command, InvoiceId, MetadataName, MethodId, OpenCustomerAttempt, OrderView, OutOfBounds,
-    PaymentDetails, Reference, ReportRepeat, RequestAmount, RequestCharge,
+    AttemptNumber, Command, InvoiceId, MetadataName, MethodId, OpenCustomerAttempt, OrderView,
+    OutOfBounds, PaymentDetails, Reference, ReportRepeat, RequestAmount, RequestCharge,
 };
 
 use crate::convert::{amount_from_wire, in_field, text_or_empty, value_or_none};
@@ -42,7 +42,10 @@ impl TryFrom<v1::RequestChargeRequest> for Command {
         let lowers_debt = request.lowers_debt;
         let request = RequestCharge::try_from(request)?;
         if lowers_debt && only != request.submit.amount.get().cast_signed() {
-            return Err(OutOfBounds::new(field, "the invoice's amount with lowers_debt"));
+            return Err(OutOfBounds::new(
+                field,
+                "the invoice's amount with lowers_debt",
+            ));
         }
         if only == 0 {
             return Ok(Command::RequestCharge(Box::new(request)));

@@ -19,7 +19,9 @@ use crate::entry::Row;
 use crate::ids::{AmountMinor, ClusterTime, ObjectId, RetryInMs, WallTime};
 use crate::journal::Fact;
 use crate::legacy_entry::{Decision, Entry, KeptPayment};
-use crate::order::{BeforeCustomer, EarlyAttempts, Order, RecentDeclines, Repeats, SuspendedSchedule};
+use crate::order::{
+    BeforeCustomer, EarlyAttempts, Order, RecentDeclines, Repeats, SuspendedSchedule,
+};
 
 /// Declares a struct of optional fields. A line is `name: Type = tag, since release;`.
 macro_rules! extension {

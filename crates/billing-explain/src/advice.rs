@@ -197,6 +197,11 @@ fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
                 sums.unwrap_or_default()
             )
         }
+        NextStepKind::CheckRepeats => format!(
+            "compare the application's books with {entry}; if a call was for another debt, such as \
+             a further instalment, that debt is unpaid, so charge it under an invoice id of its \
+             own; then: {answer} --repeats-checked"
+        ),
         _ => format!("use the billingctl of the cluster's version: billingctl invoice get {id}"),
     }
 }

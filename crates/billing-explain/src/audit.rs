@@ -177,6 +177,8 @@ fn describe(event: &AuditEvent, invoiced: Option<Currency>) -> String {
         | AuditEvent::NewRulesAccepted
         | AuditEvent::PersonNeeded { .. }
         | AuditEvent::DefaultMethodChosen
+        | AuditEvent::RepeatDiffered { .. }
+        | AuditEvent::RepeatsAccepted
         | AuditEvent::DebtTakenBack => event.detail(),
     }
 }

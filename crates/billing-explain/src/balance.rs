@@ -290,7 +290,7 @@ impl InvoiceFacts {
             kind,
             entry: entry.cloned(),
             amount: if kind == Refund { to_refund } else { 0 },
-            other_invoice: None,
+            ..StepFacts::default()
         }
     }
 }

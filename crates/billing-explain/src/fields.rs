@@ -130,7 +130,7 @@ impl From<v1::NextStep> for Json {
         object! {
             kind: enum_name(step.kind, v1::NextStepKind::as_str_name, "NEXT_STEP_KIND_"),
             entry_id: step.entry_id, amount_minor: step.amount_minor,
-            other_invoice_id: step.other_invoice_id,
+            other_invoice_id: step.other_invoice_id, metadata_keys: step.metadata_keys,
         }
     }
 }

@@ -355,6 +355,11 @@ fn sentence(
             "The provider knew no such customer, so the id was freed.".into()
         }
         AuditEvent::ChargeRequested => "An application asked for the charge.".into(),
+        AuditEvent::RepeatDiffered { payment, keys } => format!(
+            "A job's call got payment {payment}, although its metadata differed in {}.",
+            key_list(keys)
+        ),
+        AuditEvent::RepeatsAccepted => "An operator checked the calls with other metadata.".into(),
         AuditEvent::CustomerAttemptOpened => {
             "The customer got a payment form, so retries waited.".into()
         }
@@ -399,6 +404,7 @@ pub fn summary(state: &InvoiceFacts) -> Vec<String> {
     sentences.push(status_sentence(Audience::Operator, state));
     sentences.extend(refund_reason(state));
     sentences.extend(balance_sentences(state));
+    sentences.extend(repeats_sentence(state));
     let disputes = state.open_disputes().iter();
     sentences.extend(disputes.map(|dispute| dispute_sentence(state, dispute)));
     if state.receipts().any(|entry| entry.test) {
@@ -445,6 +451,26 @@ pub fn status_sentence(audience: Audience, state: &InvoiceFacts) -> String {
         InvoiceStatus::Cancelled => "It is cancelled.".into(),
         InvoiceStatus::Unspecified => "This version of billingctl does not know its status.".into(),
     }
+}
+
+/// Says in which metadata keys a job's calls differed from the payment that they got. None: the
+/// next step is another one.
+pub fn repeats_sentence(state: &InvoiceFacts) -> Option<String> {
+    let step = state.step()?;
+    (step.kind == NextStepKind::CheckRepeats).then(|| {
+        format!(
+            "A job's calls with other values of {} got payment {} as their answer, and collected \
+             nothing.",
+            key_list(&step.metadata_keys),
+            step.entry_id()
+        )
+    })
+}
+
+/// Lists metadata keys in quotes. They are an application's text, and must not read as advice.
+fn key_list(keys: &[impl std::fmt::Display]) -> String {
+    let keys: Vec<_> = keys.iter().map(|key| format!("\"{key}\"")).collect();
+    keys.join(", ")
 }
 
 /// Says why an invoice is WAITING. The status alone does not mean that money is on its way.
@@ -603,6 +629,7 @@ pub fn next_step(state: &InvoiceFacts, now_ms: u64, zone: &TimeZone, remedy: &st
         InvoiceStatus::Waiting | InvoiceStatus::Paid if state.named_step.is_some() => {
             for_operator()
         }
+        _ if state.names_step(NextStepKind::CheckRepeats) => for_operator(),
         _ if state.is_withdrawn() => return open_at_provider(state).unwrap_or_default(),
         InvoiceStatus::Pending if state.awaits_call() => {
             format!("{hint}No charge follows until the application asks for the charge.")

@@ -16,7 +16,7 @@
 //! - `entries.rs` records payments, refunds and disputes, and `events.rs` handles webhook events.
 //! - `closing.rs` cancels payments that must no longer succeed.
 //! - `orders.rs` carries out an application's charge requests, and `customer.rs` lets the customer
-//!   pay in a form.
+//!   pay in a form. `jobs.rs` serves an application that does its own retries.
 //! - `transactions.rs` lists the account's charges, refunds and disputes.
 //!
 //! A *bill* is an invoice with the amount that is due. A *payer* is a customer's id at the
@@ -31,6 +31,7 @@ mod entries;
 pub(crate) mod events;
 mod exchange;
 mod invoice_matching;
+mod jobs;
 mod keys;
 mod lists;
 mod objects;

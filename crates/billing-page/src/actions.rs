@@ -44,6 +44,8 @@ pub enum Action {
     ExplainRefund,
     /// Accepts the sums that an upgrade has given the invoice.
     AcceptNewRules,
+    /// Says that a job's calls with other metadata were compared with the books.
+    AcceptRepeats,
     /// Voids an entry. If a person has typed it, that is an undo.
     Strike,
     /// Gives a typed entry another amount or date.
@@ -54,7 +56,7 @@ pub enum Action {
 }
 
 impl Action {
-    pub const ALL: [Action; 26] = [
+    pub const ALL: [Action; 27] = [
         Action::Pause,
         Action::Resume,
         Action::Allow,
@@ -76,6 +78,7 @@ impl Action {
         Action::Refund,
         Action::ExplainRefund,
         Action::AcceptNewRules,
+        Action::AcceptRepeats,
         Action::Strike,
         Action::Correct,
         Action::Undo,
@@ -103,6 +106,7 @@ impl Action {
             Action::Refund => "refund",
             Action::ExplainRefund => "explain-refund",
             Action::AcceptNewRules => "accept-sums",
+            Action::AcceptRepeats => "accept-repeats",
             Action::Strike => "strike",
             Action::Correct => "correct",
             Action::Undo => "undo",
@@ -118,11 +122,11 @@ impl Action {
 
     /// Whether its call has a reason or evidence for the audit log.
     pub fn has_reason(self) -> bool {
-        use Action::{AcceptNewRules, Counted, ExplainRefund, Split, StateDebt};
+        use Action::{AcceptNewRules, AcceptRepeats, Counted, ExplainRefund, Split, StateDebt};
         !self.is_typed_entry()
             && !matches!(
                 self,
-                Counted | Split | StateDebt | ExplainRefund | AcceptNewRules
+                Counted | Split | StateDebt | ExplainRefund | AcceptNewRules | AcceptRepeats
             )
     }
 
@@ -223,6 +227,7 @@ impl Action {
                 may_split && divisible(state).next().is_some()
             }
             Action::StateDebt | Action::ExplainRefund | Action::AcceptNewRules => is_next,
+            Action::AcceptRepeats => is_next,
             Action::MarkPaid => owed,
             Action::Transfer => state.is_submitted() || state.awaits_debt(),
             // A table lowers the amount of its row instead.
@@ -321,6 +326,7 @@ pub fn next_actions(state: &InvoiceFacts) -> &'static [Action] {
         NextStepKind::KeepOrRefund => &[KeepPayment, Refund],
         NextStepKind::ExplainRefund => &[ExplainRefund],
         NextStepKind::AcceptNewRules => &[AcceptNewRules],
+        NextStepKind::CheckRepeats => &[Action::AcceptRepeats],
         _ => &[],
     }
 }

@@ -201,6 +201,10 @@ impl Request<'_> {
                 let accept = v1::AcceptNewRulesAction::new(&invoice_id);
                 on_money(state, Act::AcceptNewRules(accept), false)
             }
+            Action::AcceptRepeats => {
+                let accept = v1::AcceptRepeatsAction::new(&invoice_id);
+                on_money(state, Act::AcceptRepeats(accept), false)
+            }
             // `Act` always withdraws, which would leave a declined invoice IN_DOUBT.
             Action::Cancel if state.open_attempt.is_none() => {
                 let request = v1::CancelInvoiceRequest { invoice_id, reason };

@@ -8,14 +8,14 @@ const CREATE: &str = "POST /v1/payment_intents";
 const CHARGE: &str = "amount=4900&currency=eur&customer=cus_42&confirm=true&off_session=true&metadata[invoice_id]=inv-1";
 
 #[track_caller]
-fn assert_names(refusal: &Response, status: u16, words: &[&str]) {
+pub(super) fn assert_names(refusal: &Response, status: u16, words: &[&str]) {
     let message = refusal.is(status, json!({}))["error"]["message"].to_string();
     assert!(words.iter().all(|word| message.contains(word)), "{message}");
 }
 
 impl TestBed {
     /// A job's call, in euro cents.
-    async fn ask(&self, id: &str, amount: u64, more: &str) -> Result<Response> {
+    pub(super) async fn ask(&self, id: &str, amount: u64, more: &str) -> Result<Response> {
         let form = CHARGE
             .replace("4900", &amount.to_string())
             .replace("inv-1", id)
@@ -25,7 +25,7 @@ impl TestBed {
 }
 
 #[track_caller]
-fn assert_advises(refusal: &Response, step: &str, words: &[&str]) {
+pub(super) fn assert_advises(refusal: &Response, step: &str, words: &[&str]) {
     refusal.is(400, json!({"error": {"next_step": step}}));
     assert_names(refusal, 400, words);
     assert!(!refusal.body.contains("new id"), "{refusal}");
@@ -222,8 +222,9 @@ async fn a_job_gets_stripe_s_objects_and_errors() -> Result<()> {
     let secure = create(format!("{CHARGE}&payment_method={SECURE}")).await?;
     assert_names(&secure, 402, &["/pay-now"]);
 
-    let form = format!("{CHARGE}&payment_method=pm_card_visa&expand[0]=latest_charge");
-    let paid = json!({"status": "succeeded", "metadata": {"plan": "gold"}, "latest_charge": {"paid": true}});
+    let form =
+        format!("{CHARGE}&payment_method=pm_card_visa&metadata[plan]=iron&expand[0]=latest_charge");
+    let paid = json!({"status": "succeeded", "metadata": {"plan": "iron"}, "latest_charge": {"paid": true}});
     let id = create(form).await?.is(200, paid)["id"].clone();
     let again = create(format!("{CHARGE}&expand[0]=nonsense")).await?;
     assert_eq!(again.header("idempotent-replayed"), Some("true"));

@@ -237,8 +237,8 @@ async fn a_clerk_undoes_slips_and_sees_disputes() -> Result<()> {
     test.cluster.stop().await
 }
 
-/// Adds invoices of 80.00 EUR with open disputes, with a finished and a running debit, and with a
-/// refund of an overpayment.
+/// Adds invoices of 80.00 EUR with open disputes, with a finished and a running debit, with a
+/// refund of an overpayment, and with a job's repeat.
 async fn add_troubled_payments(cluster: &Cluster) -> Result<()> {
     let client = &cluster.client;
     let worker = Worker::start(cluster).await?;
@@ -268,6 +268,15 @@ async fn add_troubled_payments(cluster: &Cluster) -> Result<()> {
     let mut refund = v1::RecordEntryRequest::new("refunded", "re_1", EntryKind::Refund);
     refund.payment_id = "pi_refunded".into();
     client.record_entry(refund).await?;
+
+    cluster.submit([invoice("repeated", "rolf", 8_000)]).await?;
+    let charged = AttemptOutcome::charged("pi_repeated")?;
+    attempt(&worker, "repeated", HOUR_MS, &[charged]).await?;
+    let mut repeat = v1::ReportRepeatRequest::default();
+    repeat.invoice_id = "repeated".into();
+    repeat.payment_id = "pi_repeated".into();
+    repeat.metadata_keys = vec!["<i>part</i>".into()];
+    client.report_repeat(repeat).await?;
 
     cluster.submit([invoice("running", "rita", 8_000)]).await?;
     attempt(&worker, "running", HOUR_MS, &[running_debit()?]).await

@@ -282,3 +282,11 @@ test("a payment from before a cancellation is kept or refunded", async (t) => {
   await act(page, "closed", "Keep the payment", { reason: "owed then" });
   assert.deepEqual([get("closed").status, get("closed").balance.to_refund_minor], ["CANCELLED", 0]);
 });
+
+test("a clerk checks a job's calls with other metadata", async (t) => {
+  const page = await open(t, "/invoice?id=repeated");
+  assert.match(await page.innerText("main"), /other values of "<i>part<\/i>"/);
+  assert.deepEqual(await offered(page), ["Mark the calls as checked"]);
+  await act(page, "repeated", "Mark the calls as checked");
+  assert.deepEqual([get("repeated").status, get("repeated").next_step], ["PAID", null]);
+});

@@ -18,6 +18,7 @@ mod corrections;
 mod debts;
 mod disputes;
 mod invoices;
+mod jobs;
 mod leases;
 mod objects;
 mod operators;

@@ -235,6 +235,8 @@ pub struct StepFacts {
     pub amount: u64,
     /// For a split: the other invoice that the payment may pay.
     pub other_invoice: Option<InvoiceId>,
+    /// For a job's repeats: the metadata keys whose values differ from the payment's.
+    pub metadata_keys: Vec<String>,
 }
 
 /// An application's request to charge an invoice.

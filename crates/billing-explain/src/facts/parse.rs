@@ -86,6 +86,7 @@ impl From<&v1::NextStep> for StepFacts {
             entry: id_or_none(&step.entry_id),
             amount: minor(step.amount_minor),
             other_invoice: id_or_none(&step.other_invoice_id),
+            metadata_keys: step.metadata_keys.clone(),
         }
     }
 }

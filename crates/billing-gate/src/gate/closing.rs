@@ -311,7 +311,8 @@ impl Gate {
         attempt: &Attempt,
         refusal: &Refusal,
     ) -> Result<(), String> {
-        let declined = self.not_charged(attempt, refusal, Finality::None);
+        let schedule = self.retry_schedule(ledger, attempt, refusal).await;
+        let declined = self.not_charged(attempt, refusal, schedule, Finality::None);
         let step = settle_step(&attempt.key, FencingToken::NONE, declined);
         let report = self.unpaid_report(step, refusal.cause);
         match ledger.report_unpaid(report).await {

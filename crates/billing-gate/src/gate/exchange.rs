@@ -157,7 +157,10 @@ impl Gate {
             self.metrics.answers.count("rate_limited");
             clock.sleep(WINDOW).await;
         };
-        if let Some(obstacle) = self.turned_away(&response, &hints) {
+        // An application may ask for more than a restricted key can read. The key itself is good.
+        let is_forbidden_read = response.status == StatusCode::FORBIDDEN
+            && matches!(call, ProviderCall::Safe(SafeCall::Read(_)));
+        if !is_forbidden_read && let Some(obstacle) = self.turned_away(&response, &hints) {
             self.metrics.answers.count(obstacle.kind.code());
             self.refusals.log_message(response.status, &hints);
             return Err(E::from(obstacle));
@@ -220,9 +223,15 @@ impl Gate {
             // Nothing may wait between the check and the send. Only a simulation pauses here.
             self.env.pauses.reach("checked").await;
         }
-        // A read for an application may name another API version.
+        // A read for an application may name another API version, or an empty one for none.
         let own = std::mem::replace(&mut request.headers, self.headers.clone());
-        request.headers.extend(own);
+        for (name, value) in &own {
+            if value.is_empty() {
+                request.headers.remove(name);
+            } else {
+                request.headers.insert(name, value.clone());
+            }
+        }
         let response = connection
             .send(request, self.config.profile.request_timeout)
             .await;

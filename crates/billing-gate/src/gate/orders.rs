@@ -97,7 +97,7 @@ impl Gate {
 
     /// Sends a GET request to Stripe, and returns the answer without any client secret: with one, a
     /// browser could pay outside of a customer attempt. Sets every `client_secret` and
-    /// `next_action` to null. An error status, such as 404, is an answer too. The error says why
+    /// `next_action` to null. An error status, such as 403 or 404, is an answer too. The error says why
     /// there is no answer.
     pub async fn read(&self, query: &ReadQuery) -> Result<ProviderRead, String> {
         let mut read = self.read_with_secrets(query).await?;
@@ -128,8 +128,9 @@ fn remove_secrets(value: &mut Value) {
             for (name, field) in fields {
                 match name.as_str() {
                     "client_secret" => *field = Value::Null,
-                    // The address of the 3-D Secure page contains the secret.
-                    "next_action" => *field = Value::Null,
+                    // The address of the 3-D Secure page contains the secret. API versions before
+                    // 2019-02-11 have the second name.
+                    "next_action" | "next_source_action" => *field = Value::Null,
                     _ => remove_secrets(field),
                 }
             }

@@ -50,7 +50,7 @@ impl Gate {
 
     /// Whether the gate checks for earlier payments before a charge. The operator can switch that
     /// off, and some providers cannot list payments.
-    pub(super) fn checks_earlier_payments(&self) -> bool {
+    pub fn checks_earlier_payments(&self) -> bool {
         self.config.look_for_earlier_payments
             && self.provider_has(SafeCall::ListPayments(&first_page("", 0)))
     }

@@ -9,7 +9,8 @@ use std::time::Duration;
 use billing_core::limits::DEBIT_REPEATS_MAX;
 use billing_core::{
     AttemptNumber, AttemptOutcome, Charged, Finality, IdempotencyKey, InvoiceStatus, NotCharged,
-    ObjectId, Rejection, Retry, RetryWaits, UNKNOWN_CUSTOMER, UnpaidCause, WallTime, rule,
+    ObjectId, Rejection, Retry, RetryInMs, RetryWaits, UNKNOWN_CUSTOMER, UnpaidCause, WallTime,
+    rule,
 };
 use billing_proto::{Failure, convert};
 
@@ -248,7 +249,8 @@ impl Gate {
         if self.has_waited_for_payer(job, &refusal).await {
             refusal.retry = RetryAdvice::Stop;
         }
-        let settlement = self.not_charged(job.attempt, &refusal, finality);
+        let schedule = self.retry_schedule(job.ledger, job.attempt, &refusal).await;
+        let settlement = self.not_charged(job.attempt, &refusal, schedule, finality);
         let account_refused = self.refusals.add(job, &refusal);
         let cause = if account_refused {
             UnpaidCause::AccountRefused
@@ -287,10 +289,10 @@ impl Gate {
         &self,
         attempt: &Attempt,
         refusal: &Refusal,
+        schedule: Vec<RetryInMs>,
         finality: Finality,
     ) -> AttemptOutcome {
-        let schedule = self.config.profile.retries.after(refusal.code.as_str());
-        let waits = Vec::from(schedule)
+        let waits = schedule
             .into_iter()
             .map(|wait| wait.max(waits::bounded(refusal.wait_min)));
         let after = |waits| RetryWaits::new(waits).map_or(Retry::Never, Retry::After);

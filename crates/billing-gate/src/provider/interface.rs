@@ -172,7 +172,8 @@ impl ProviderCall<'_> {
 pub struct ReadQuery {
     /// With its query, escaped as in a URL.
     pub path: String,
-    /// The API version in which the reader wants the answer. None: that of the profile.
+    /// The API version in which the reader wants the answer. None: that of the profile. Empty: the
+    /// account's own version.
     pub version: Option<HeaderValue>,
 }
 
@@ -187,6 +188,24 @@ impl ReadQuery {
     /// Returns the query that reads the PaymentIntent with this id.
     pub fn payment_intent(id: &str) -> ReadQuery {
         ReadQuery::new(format!("/v1/payment_intents/{}", path_segment(id)))
+    }
+
+    /// Asks for the answer in this API version. Without one, Stripe answers in the account's own
+    /// version, as it does for a reader that names none.
+    #[must_use]
+    pub fn in_version(mut self, version: Option<HeaderValue>) -> ReadQuery {
+        self.version = Some(version.unwrap_or(HeaderValue::from_static("")));
+        self
+    }
+
+    /// Asks Stripe to replace the ids at these paths with their objects.
+    #[must_use]
+    pub fn expanding(mut self, paths: &[impl AsRef<str>]) -> ReadQuery {
+        for path in paths {
+            let separator = if self.path.contains('?') { '&' } else { '?' };
+            self.path += &format!("{separator}expand[]={}", path_segment(path.as_ref()));
+        }
+        self
     }
 }
 

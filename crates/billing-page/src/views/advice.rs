@@ -101,6 +101,11 @@ fn step_in_words(state: &InvoiceFacts, step: &StepFacts) -> String {
              returned overpayment is open again if that overpayment is gone.",
             state.amount_text(step.amount.cast_signed())
         ),
+        NextStepKind::CheckRepeats => format!(
+            "{} Compare that payment with your books. If a call was for another debt, such as a \
+             further instalment, that debt is unpaid and needs an invoice id of its own.",
+            story::repeats_sentence(state).unwrap_or_default()
+        ),
         NextStepKind::AcceptNewRules => {
             "Compare both sums with your books. Record an entry that is missing, and undo a wrong \
              one. Then accept the new sums. Until then nothing is charged."

@@ -110,6 +110,11 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
             "An upgrade counts this invoice's entries in another way. You confirm that the new \
              sums agree with your books. If they do not, first record or undo an entry.",
         ),
+        Action::AcceptRepeats => (
+            "Mark the calls as checked",
+            "You confirm that each call with other metadata was for this same debt, or that its \
+             own debt is collected under another invoice id. This moves no money.",
+        ),
         Action::Strike => (
             "Void an entry",
             "The entry no longer counts for this invoice. This moves no money. The amount of a \

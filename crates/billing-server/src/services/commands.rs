@@ -9,8 +9,8 @@ use billing_core::{
     ClaimInvoices, ClaimWork, CloseSession, Command, ForceRelease, ForgetObject, HoldInvoice,
     InvoiceStatus, KeepAlive, MarkInvoicePaid, OpenCustomerAttempt, OutOfBounds, PauseProvider,
     PostponeInvoice, RegisterSource, ReleaseLease, RenewLease, Reply, ReportOnPayment,
-    ReportRepeat, ReportUnpaid, RequeueInvoice, ResolveCharge, RetryInvoice, RetryWithNewMethod, SettleCharge,
-    SplitPayment, StrikePayment,
+    ReportRepeat, ReportUnpaid, RequeueInvoice, ResolveCharge, RetryInvoice, RetryWithNewMethod,
+    SettleCharge, SplitPayment, StrikePayment,
 };
 use billing_proto::{debt, request, v1};
 use futures::future::BoxFuture;

@@ -3,7 +3,9 @@
 //! and this file performs it.
 
 use billing_client::{Failure, Rejection, v1};
-use billing_core::{AuditEvent, InvoiceId, InvoiceStatus, MethodId};
+use billing_core::{
+    AttemptNumber, AuditEvent, IdempotencyKey, InvoiceId, InvoiceStatus, LedgerId, MethodId,
+};
 use billing_env::within;
 use billing_explain::facts::{InvoiceFacts, OrderFacts};
 use billing_explain::text::customer_name;
@@ -12,7 +14,7 @@ use billing_gate::{ChargeOutcome, LedgerPort};
 use super::call::{RunningCall, due_invoice};
 use super::charge_call::{ChargeCall, Charged, Debt};
 use super::charge_state::{ChargeAction, ChargeEvent, ChargeState};
-use super::error::{ApiError, Reason};
+use super::error::{ApiError, Reason, payment_returned};
 use super::exact;
 use crate::charger::{Handled, end_lease};
 
@@ -21,16 +23,25 @@ impl RunningCall {
     /// lacks it. Succeeds when the invoice is paid, now or before, or its bank debit is running.
     /// Fails after a decline, if the ledger has another debt, or if the call's time ends.
     ///
-    /// A call for an exact amount may first record the customer's deposits. It fails if the invoice
-    /// is paid, but by no payment of that amount.
+    /// A call for an exact amount first records what has become of the invoice's payments, and may
+    /// search for the customer's deposits. It fails if the invoice is paid, but by no payment of
+    /// that amount which the merchant still has.
     pub async fn charge(mut self, call: ChargeCall) -> Result<Charged, ApiError> {
         self.check_metadata_names_no_other_invoice(&call)?;
         let id = &call.debt.invoice;
         let mut invoice = self.read(id).await?;
-        if call.exact_amount && Box::pin(self.record_deposits(&invoice, &call.debt)).await? {
+        if call.exact_amount && Box::pin(self.refresh(id, &invoice)).await? {
+            invoice = self.read(id).await?;
+        }
+        let has_searched =
+            call.exact_amount && Box::pin(self.record_deposits(&invoice, &call.debt)).await?;
+        if has_searched {
             invoice = self.read(id).await?;
         }
         let mut state = ChargeState::new(&call, &invoice)?;
+        if has_searched {
+            state.note_search();
+        }
         let mut result = self.drive(&call, &mut state, &mut invoice).await;
         if result.is_ok() && call.exact_amount && invoice.status == Some(InvoiceStatus::Paid) {
             result = Box::pin(self.check_exact_payment(&call, &invoice)).await;
@@ -56,6 +67,23 @@ impl RunningCall {
                 Err(error.about(&invoice))
             }
         }
+    }
+
+    /// Records the refunds and disputes of a paid invoice, or the end of its running debit. Without
+    /// webhooks, the ledger may know neither. Returns whether the invoice may have changed.
+    async fn refresh(&self, id: &InvoiceId, invoice: &InvoiceFacts) -> Result<bool, ApiError> {
+        // After a restore, a payment may wait for the call that states its debt again.
+        if invoice.status != Some(InvoiceStatus::Paid) && !invoice.awaits_debt() {
+            return self.check_debit(invoice).await;
+        }
+        self.gate()
+            .refresh_payments(self.client(), id, invoice.message())
+            .await
+            .map_err(|why| {
+                let why = format!("cannot read whether the invoice's payment has gone back: {why}");
+                ApiError::new(Reason::Unavailable, why)
+            })?;
+        Ok(true)
     }
 
     /// Performs the actions of the state machine until the call has its answer. Leaves the last
@@ -96,11 +124,12 @@ impl RunningCall {
                 }
                 ChargeAction::Request(debt) => {
                     self.check_time()?;
-                    let method = state.progress().method.as_ref();
-                    self.request(call, &debt, method, invoice.ended_attempts())
-                        .await?
+                    self.request(call, &debt, state, invoice).await?
                 }
                 ChargeAction::AttemptGranted => {
+                    if invoice.object.is_some() {
+                        Box::pin(self.close_replaced_object(id)).await?;
+                    }
                     self.attempt(id).await?;
                     ChargeEvent::Attempted
                 }
@@ -198,15 +227,16 @@ impl RunningCall {
         Ok(call.with_mandate(method)?)
     }
 
-    /// Asks the ledger for an attempt, and returns its answer as an event. `ended_attempts` is the
-    /// newest attempt that had ended at the last read.
+    /// Asks the ledger for an attempt, and returns its answer as an event. `invoice` is the last
+    /// read.
     async fn request(
         &self,
         call: &ChargeCall,
         debt: &Debt,
-        method: Option<&MethodId>,
-        ended_attempts: u32,
+        state: &ChargeState,
+        invoice: &InvoiceFacts,
     ) -> Result<ChargeEvent, ApiError> {
+        let method = state.progress().method.as_ref();
         let mut request = v1::RequestChargeRequest::default();
         request.invoice = Some(debt.to_invoice());
         request.account = Some(self.gate().provider_account());
@@ -215,24 +245,53 @@ impl RunningCall {
         if call.exact_amount {
             request.only_amount_minor = call.debt.amount.get().cast_signed();
         }
+        request.lowers_debt = state.debt_to_lower(call, invoice).is_some();
         request.caller_retries = call.caller_retries;
         request.details = call.details.encode();
         request.after_attempt = call.after_attempt.map_or(0, |number| number.get());
         match self.client().request_charge(request).await {
             Ok(true) => Ok(ChargeEvent::RequestGranted {
-                after: ended_attempts,
+                after: invoice.ended_attempts(),
             }),
             Ok(false) => Ok(ChargeEvent::RequestGotNoAttempt),
             Err(Failure::Unknown(_) | Failure::Rejected(Rejection::SubmittedOtherwise { .. })) => {
                 Ok(ChargeEvent::RequestUnclear)
             }
+            Err(Failure::Rejected(Rejection::WrongStatus { .. })) => {
+                Err(payment_returned(&debt.invoice))
+            }
             Err(failure) => Err(failure.into()),
         }
     }
 
+    /// Cancels the invoice's object if the ledger has replaced it, as after a request with other
+    /// details or a lower amount. If that fails, the call waits until a worker has cancelled it.
+    ///
+    /// This must run without the lease: the gate spares an object that awaits a bank transfer only
+    /// while the invoice is PENDING or FAILED.
+    async fn close_replaced_object(&self, id: &InvoiceId) -> Result<(), ApiError> {
+        let invoice = self.read(id).await?;
+        if !invoice.closing_object {
+            return Ok(());
+        }
+        let key = IdempotencyKey {
+            ledger: LedgerId::new(&self.client().ledger(false).await?.ledger_id)?,
+            number: AttemptNumber::new(invoice.attempts.into())?,
+            invoice: id.clone(),
+        };
+        let mut object = v1::ObjectToClose::default();
+        object.provider_object = invoice.object_id().to_owned();
+        object.idempotency_key = key.to_string();
+        object.account = invoice.last_account.as_ref().map(v1::ProviderAccount::from);
+        let closed = self.gate().close_object(self.client(), &object).await;
+        tracing::debug!(invoice = %id, ?closed, "tried to cancel the replaced payment");
+        Ok(())
+    }
+
     /// Acquires the lease, and makes or continues the attempt of the invoice's order. Does nothing
-    /// if another worker has the invoice, or if the order needs no attempt any more. The caller
-    /// learns the result from the ledger. Fails if the ledger refuses all charges now.
+    /// if another worker has the invoice, if the order needs no attempt any more, or if an object
+    /// must be cancelled first. The caller learns the result from the ledger. Fails if the ledger
+    /// refuses all charges now.
     async fn attempt(&self, id: &InvoiceId) -> Result<(), ApiError> {
         let Some(lease) = self.lease(id).await? else {
             return Ok(());
@@ -241,8 +300,10 @@ impl RunningCall {
         // unnoticed. Another worker may also have ended the attempt since the last read.
         let invoice = self.read(id).await?;
         let is_wanted = |order: &OrderFacts| order.requested || lease.open_attempt().is_some();
-        let follows_order =
-            invoice.order.as_ref().is_some_and(is_wanted) && !invoice.customer_attempt;
+        let awaits_closing = invoice.closing_object && lease.open_attempt().is_none();
+        let follows_order = invoice.order.as_ref().is_some_and(is_wanted)
+            && !invoice.customer_attempt
+            && !awaits_closing;
         let Some(due) = due_invoice(&invoice).filter(|_| follows_order) else {
             return Ok(());
         };

@@ -70,7 +70,7 @@ pub struct ChargeCall {
     pub details: ChargeDetails,
     pub mandate: Option<Mandate>,
     /// `debt.amount` is the only amount that may be charged, and need not be the whole invoice.
-    /// Needs `caller_retries`.
+    /// After a decline, it may lower a debt that a call has stated. Needs `caller_retries`.
     pub exact_amount: bool,
     /// Only the caller retries after a decline. No worker does so by its schedule.
     pub caller_retries: bool,
@@ -135,7 +135,7 @@ pub struct Charged {
     pub invoice: v1::InvoiceBalance,
     /// The result is that of an earlier or concurrent call. False in at most one answer.
     pub replayed: bool,
-    /// The newest PaymentIntent that has paid the call's amount.
+    /// The newest PaymentIntent that has paid the call's amount, and has not all gone back.
     pub payment: Option<String>,
 }
 

@@ -32,6 +32,8 @@ pub struct ChargeState {
     phase: ChargePhase,
     /// The provider has confirmed that it knows the customer.
     has_read_customer: bool,
+    /// The call has searched the provider for the invoice's payments, and recorded them.
+    has_searched: bool,
     /// The ledger's release, if the last action has read it.
     release: Option<u32>,
     /// The call's requests that the ledger has granted, or whose result the call does not know.
@@ -81,6 +83,7 @@ pub enum ChargeAction {
     /// Asks the ledger for an attempt for this debt, unless the call's time is over.
     Request(Debt),
     /// Makes the attempt that the ledger has just granted, even if the call's time is over.
+    /// First cancels the recorded object, if the request has replaced it.
     AttemptGranted,
     /// Makes or continues the attempt of an order that was stored earlier, unless the call's time
     /// is over.
@@ -158,6 +161,7 @@ impl ChargeState {
             permits: ChargePermits::Nothing,
             phase: ChargePhase::Ready,
             has_read_customer: false,
+            has_searched: false,
             release: None,
             requests: 0,
             granted_after: None,
@@ -167,6 +171,18 @@ impl ChargeState {
                 got_no_attempt: false,
             },
         })
+    }
+
+    /// Notes that the call has searched for the invoice's payments, so that it may lower the debt.
+    pub fn note_search(&mut self) {
+        self.has_searched = true;
+    }
+
+    /// Returns the recorded debt, if the call's request would lower it.
+    ///
+    /// Without a search, a call for 50 on a debt of 80 may ask for the rest after a deposit of 30.
+    pub fn debt_to_lower(&self, call: &ChargeCall, invoice: &InvoiceFacts) -> Option<Debt> {
+        exact::debt_to_lower(invoice, &call.debt).filter(|_| self.has_searched)
     }
 
     pub fn progress(&self) -> &CallProgress {
@@ -195,7 +211,9 @@ impl ChargeState {
         } else {
             call.debt.clone()
         };
-        let step = next_step(invoice, &debt, account, &self.progress)?;
+        let higher = self.debt_to_lower(call, invoice);
+        let recorded = higher.as_ref().unwrap_or(&debt);
+        let step = next_step(invoice, recorded, account, &self.progress)?;
         let pause = ChargeAction::Pause {
             keeps_slot: keeps_slot(step, invoice.status, self.requests),
         };

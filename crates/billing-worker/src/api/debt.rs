@@ -116,7 +116,8 @@ impl RunningCall {
                 invoice.status,
                 Some(InvoiceStatus::Pending | InvoiceStatus::Failed)
             )
-            && invoice.owner == Some(Owner::Api);
+            && invoice.owner == Some(Owner::Api)
+            && self.gate().checks_earlier_payments();
         let Some(bill) = invoice.bill.as_ref().filter(|_| may_have_one) else {
             return Ok(false);
         };

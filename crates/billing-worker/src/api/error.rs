@@ -3,8 +3,9 @@
 use std::fmt;
 
 use billing_client::{Failure, Rejection, v1};
-use billing_core::OutOfBounds;
+use billing_core::{InvoiceId, OutOfBounds};
 use billing_explain::facts::InvoiceFacts;
+use billing_explain::text::quoted;
 use billing_gate::ProviderError;
 
 /// The kind of an [`ApiError`].
@@ -27,7 +28,8 @@ pub enum Reason {
     Cancelled,
     InReview,
     NotDue,
-    /// A payment of the invoice was disputed or struck. Only an operator starts another charge.
+    /// A payment of the invoice was disputed or struck, so only an operator starts another charge.
+    /// Or a job's payment was refunded in full.
     PaymentReturned,
     /// A bank debit or another payment is running.
     PaymentProcessing,
@@ -238,6 +240,18 @@ impl From<Rejection> for ApiError {
 /// The refusal of a call that a paid invoice does not allow.
 pub(super) fn already_paid() -> ApiError {
     ApiError::new(Reason::AlreadyPaid, "the invoice is paid")
+}
+
+/// The refusal of a charge after a bank has taken a payment back, or an operator has struck one.
+pub(super) fn payment_returned(id: &InvoiceId) -> ApiError {
+    let why = format!(
+        "a payment of the invoice was returned or struck, so no call charges it. The customer can \
+         pay through POST /v1/invoices/{{id}}/pay-now. An operator charges the same payment method \
+         again with `billingctl invoice retry {}`, or the customer's default by adding \
+         --default-method. Once the invoice is paid, this call gets the new payment",
+        quoted(id.as_str())
+    );
+    ApiError::new(Reason::PaymentReturned, why)
 }
 
 /// The refusal of a call while a payment of the invoice is running.

@@ -28,10 +28,16 @@ const MAY_BE_DEPOSIT: &str = "other payments cover this amount, so the invoice i
 const NEEDS_WHOLE_DEBT: &str = "this call does not say whether its amount is the whole invoice. \
     The debt is the invoice's amount before these entries";
 
+/// Says what a full refund means for the call. A refund never makes an invoice due again, so no
+/// retry can charge the old id beside the new one.
+const REFUNDED: &str = "the payment was refunded, and billingd does not charge a refunded invoice \
+    again. If the customer owes the amount once more, bill it as a new invoice";
+
 /// Returns the debt under which the call continues: the recorded one if entries explain why the
 /// call asks for another amount, and otherwise `asked`. Fails if the invoice has entries, and is in
 /// REVIEW, or is PENDING or FAILED with another amount due than the call's. Also fails if only
-/// payments or credits from outside wait for a debt that is not stated yet.
+/// payments or credits from outside wait for a debt that is not stated yet, or if the invoice is
+/// PAID and the call's amount was refunded.
 ///
 /// For example, an invoice of 80 has a deposit of 30. A call for 50 continues under the debt of 80,
 /// and a call for 80 is refused. If the call for 50 has stated the debt itself, 20 are due, so it
@@ -50,7 +56,18 @@ pub fn debt_for(invoice: &InvoiceFacts, asked: Debt) -> Result<Debt, ApiError> {
         return Ok(asked);
     };
     match invoice.status {
-        Some(InvoiceStatus::Paid) if payment_of(invoice, asked.amount).is_none() => Ok(asked),
+        Some(InvoiceStatus::Paid) if payment_of(invoice, asked.amount).is_none() => {
+            if is_refunded(invoice, asked.amount) {
+                Err(refusal(
+                    invoice,
+                    asked.amount,
+                    Reason::PaymentReturned,
+                    REFUNDED,
+                ))
+            } else {
+                Ok(asked)
+            }
+        }
         Some(InvoiceStatus::Pending | InvoiceStatus::Failed)
             if invoice.sums().due != asked.amount.get() =>
         {
@@ -66,6 +83,26 @@ pub fn debt_for(invoice: &InvoiceFacts, asked: Debt) -> Result<Debt, ApiError> {
             Ok(Debt { amount, ..asked })
         }
     }
+}
+
+/// Whether refunds have given at least this amount back, and the merchant lacks a part of the debt.
+/// The refund of a second payment too many leaves the debt covered.
+fn is_refunded(invoice: &InvoiceFacts, amount: AmountMinor) -> bool {
+    let sums = invoice.sums();
+    sums.refunded >= amount.get() && sums.paid.saturating_sub(sums.refunded) < sums.owed
+}
+
+/// Returns the recorded debt if the ledger would lower it to the call's amount.
+pub fn debt_to_lower(invoice: &InvoiceFacts, asked: &Debt) -> Option<Debt> {
+    let may_lower = invoice.message().order.as_ref()?.may_lower_debt;
+    let known = invoice.bill.as_ref()?;
+    let is_lower = known.customer == asked.customer
+        && known.currency == asked.currency
+        && known.amount > asked.amount;
+    (may_lower && is_lower).then(|| Debt {
+        amount: known.amount,
+        ..asked.clone()
+    })
 }
 
 /// Whether the invoice's history proves that its debt is the whole invoice, and not the rest after
@@ -130,8 +167,8 @@ fn describe_entries(invoice: &InvoiceFacts) -> String {
     described.join(", ")
 }
 
-/// Returns the newest PaymentIntent that has paid this amount. Another program's payment counts
-/// only if it is for the whole debt.
+/// Returns the newest PaymentIntent that has paid this amount, and has not all gone back. Another
+/// program's payment counts only if it is for the whole debt.
 ///
 /// For example, the shop's deposit of 30 on an invoice of 80 does not answer a job's call for 30.
 pub fn payment_of(invoice: &InvoiceFacts, amount: AmountMinor) -> Option<&EntryFacts> {
@@ -140,7 +177,7 @@ pub fn payment_of(invoice: &InvoiceFacts, amount: AmountMinor) -> Option<&EntryF
         .standing_entries()
         .filter(|entry| entry.own || entry.amount == debt.get())
         .filter(|entry| entry.kind == EntryKind::Payment && entry.id.as_str().starts_with("pi_"))
-        .rfind(|entry| entry.amount == amount.get())
+        .rfind(|entry| entry.amount == amount.get() && invoice.kept_minor(entry) > 0)
 }
 
 /// Whether billingd has made a payment for the invoice, even one that was disputed or struck since.

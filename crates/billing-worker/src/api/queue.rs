@@ -10,6 +10,7 @@ use billing_env::{Clock, within};
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::{PaymentForm, ProviderRead, ReadQuery, urgently};
 use futures::future::BoxFuture;
+use serde_json::Value;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 
@@ -17,6 +18,7 @@ use super::call::{ApiWorker, Deadline, RunningCall};
 use super::charge_call::{ChargeCall, Charged, Debt};
 use super::error::{ApiError, Reason};
 use super::events::Events;
+use super::job_reads::AnswerForm;
 use crate::charger::Charger;
 use crate::run::RunOptions;
 use crate::stop::Stopper;
@@ -170,12 +172,32 @@ impl Api {
 
     /// Forwards a read to the provider, within the worker's rate limit.
     pub async fn read_at_provider(&self, query: ReadQuery) -> Result<ProviderRead, ApiError> {
-        let read = |call: RunningCall| async move {
-            call.gate()
-                .read(&query)
-                .await
-                .map_err(|why| ApiError::new(Reason::Unavailable, why))
-        };
+        let read = |call: RunningCall| async move { call.forward(&query).await };
+        self.run(CallKind::Provider, read).await
+    }
+
+    /// Forwards a job's read, and answers in the job's form. Leaves out the expansions that Stripe
+    /// refuses. If the answer shows that a running debit has failed, frees its invoice.
+    pub async fn read_for_job(
+        &self,
+        query: ReadQuery,
+        form: AnswerForm,
+    ) -> Result<ProviderRead, ApiError> {
+        let read = |call: RunningCall| async move { call.read_for_job(query, &form).await };
+        self.run(CallKind::Provider, read).await
+    }
+
+    /// Returns the PaymentIntent that answers a job's `charge`, whose result was `charged`. Fails
+    /// unless Stripe shows it as succeeded or running, for the call's customer and amount. If it has
+    /// other metadata than the call, the invoice needs a person from then on.
+    pub async fn payment_for_job(
+        &self,
+        charge: ChargeCall,
+        charged: Charged,
+        form: AnswerForm,
+    ) -> Result<Value, ApiError> {
+        let read =
+            |call: RunningCall| async move { call.payment_for_job(&charge, charged, &form).await };
         self.run(CallKind::Provider, read).await
     }
 

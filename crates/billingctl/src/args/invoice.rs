@@ -229,7 +229,8 @@ pub enum Invoice {
     Correct(Correct),
     /// Answer a REVIEW that asks what a refund was for, or whether an upgrade's sums are right.
     ///
-    /// `invoice explain` shows the question. `invoice undo` takes the answer back.
+    /// Also ends the question about a job's calls with other metadata. `invoice explain` shows each
+    /// question. `invoice undo` takes the answer to a REVIEW back.
     #[command(group = clap::ArgGroup::new("word").required(true))]
     Answer(Answer),
     /// Cancel an invoice. It is not charged unless it is requeued. A part payment is kept.
@@ -477,6 +478,9 @@ pub struct Answer {
     /// Accept the sums that an upgrade has given the invoice. This starts no charge.
     #[arg(long, group = "word")]
     pub new_sums: bool,
+    /// You have compared a job's calls with other metadata with your books. This moves no money.
+    #[arg(long, group = "word")]
+    pub repeats_checked: bool,
 }
 
 // A credit note or a refund.

@@ -8,7 +8,7 @@ use billing_explain::{
     journal::{action_name, undo_warning},
 };
 use billing_proto::v1::{
-    AcceptNewRulesAction, ActRequest, ExplainRefundAction, act_request::Action,
+    AcceptNewRulesAction, AcceptRepeatsAction, ActRequest, ExplainRefundAction, act_request::Action,
 };
 
 use super::{
@@ -115,16 +115,18 @@ fn typed_entry<'a>(state: &'a InvoiceFacts, reference: &str) -> Result<&'a Entry
     Ok(entry)
 }
 
-/// Says what a refund was for, or accepts the sums that an upgrade has given the invoice.
+/// Says what a refund was for, accepts the sums that an upgrade has given the invoice, or ends the
+/// question about a job's repeats.
 pub async fn answer(mut context: Context<'_, '_>, answer: Answer) -> Result<Exit, Problem> {
     let id = &answer.invoice_id;
     let state = context.cluster.invoice(id).await?;
     require_journal(&state, "invoice answer")?;
-    // clap accepts exactly one of --gift, --overpayment and --new-sums.
+    // clap accepts exactly one of --gift, --overpayment, --new-sums and --repeats-checked.
     let action = match answer.gift.as_ref().or(answer.overpayment.as_ref()) {
         Some(refund) => {
             Action::ExplainRefund(ExplainRefundAction::new(id, refund, answer.gift.is_some()))
         }
+        None if answer.repeats_checked => Action::AcceptRepeats(AcceptRepeatsAction::new(id)),
         None => Action::AcceptNewRules(AcceptNewRulesAction::new(id)),
     };
     let client = context.cluster.client().await?;

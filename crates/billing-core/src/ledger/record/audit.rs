@@ -10,8 +10,8 @@ use crate::command::{Finality, Resolution};
 use crate::entry::EntryKind;
 use crate::ids::{
     Actor, AmountMinor, ClusterTime, CustomerId, DeclineCode, Detail, Evidence, FencingToken,
-    HolderId, IdempotencyKey, InvoiceId, LedgerId, MetadataName, ObjectId, ProviderId, Reference, RetryInMs,
-    SessionId, SourceId, WallTime,
+    HolderId, IdempotencyKey, InvoiceId, LedgerId, MetadataName, ObjectId, ProviderId, Reference,
+    RetryInMs, SessionId, SourceId, WallTime,
 };
 use crate::journal_view::ActionKind;
 use crate::money::Money;

@@ -5,7 +5,7 @@ use super::*;
 
 impl Play {
     /// Reads `undoes 3 on inv-7`, `amends T1 on inv-7 to 30 dated 5s`, `explains re_1 on inv-7 as
-    /// gift` and `accepts rules on inv-7`.
+    /// gift`, `accepts repeats on inv-7` and `accepts rules on inv-7`.
     pub(super) fn action(&self, words: &[&str]) -> Action {
         let id = after(words, "on").expect("on inv-7");
         let invoice = invoice(id);
@@ -31,6 +31,7 @@ impl Play {
                 refund: Reference::new(words[1]).unwrap(),
                 was_gift: words.contains(&"gift"),
             },
+            "accepts" if words[1] == "repeats" => Action::AcceptRepeats { invoice },
             _ => Action::AcceptNewRules { invoice },
         }
     }

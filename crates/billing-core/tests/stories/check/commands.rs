@@ -129,7 +129,7 @@ impl Play {
                     method: MethodId::new(after("by").unwrap()).unwrap(),
                     is_default: false,
                     caller_retries: has("alone"),
-                    details: PaymentDetails::new("description=tea").ok(),
+                    details: PaymentDetails::new(after("about").unwrap_or("description=tea")).ok(),
                     after_attempt: number("after")
                         .map(|number| AttemptNumber::new(number).unwrap()),
                 };
@@ -137,9 +137,20 @@ impl Play {
                     Some(amount) => {
                         Command::RequestAmount(Box::new(RequestAmount { request, amount }))
                     }
+                    None if has("lowering") => Command::RequestLowerAmount(Box::new(request)),
                     None => Command::RequestCharge(Box::new(request)),
                 }
             }
+            "repeats" => Command::ReportRepeat(Box::new(ReportRepeat {
+                invoice: invoice(second),
+                payment: Reference::new(after("getting").unwrap()).unwrap(),
+                digest: number("as").unwrap(),
+                keys: after("differing")
+                    .iter()
+                    .flat_map(|keys| keys.split('/'))
+                    .map(|key| MetadataName::new(key).unwrap())
+                    .collect(),
+            })),
             "offers" => Command::OpenCustomerAttempt(OpenCustomerAttempt {
                 invoice: invoice(second),
                 terms: Arc::new(terms(&[rest, &["print", "customer"]].concat())),

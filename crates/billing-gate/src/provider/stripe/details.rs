@@ -1,10 +1,11 @@
 //! The parameters that an application may add to a PaymentIntent. None of them changes who pays how
 //! much, or when.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use billing_core::limits::DETAILS_BYTES_MAX;
 use form_urlencoded::Serializer;
+use serde_json::Value;
 
 use super::metadata::{MetadataKey, OWN_CUSTOMER, OWN_KEYS};
 use crate::provider::params::ChargeParams;
@@ -102,6 +103,42 @@ impl ChargeDetails {
     pub fn metadata(&self, key: &MetadataKey) -> Option<&str> {
         let name = format!("metadata[{}]", key.as_str());
         self.0.get(&name).map(String::as_str)
+    }
+
+    /// Returns the metadata keys under which these details and a PaymentIntent or charge differ,
+    /// also by lacking one. The keys that only the gate has set make no difference.
+    pub fn differing_metadata(&self, payment: &Value) -> BTreeSet<String> {
+        let own: BTreeMap<_, _> = self.metadata_pairs().collect();
+        let metadata = &payment["metadata"];
+        let of_payment = metadata
+            .as_object()
+            .into_iter()
+            .flat_map(|pairs| pairs.keys().map(String::as_str))
+            .filter(|key| !OWN_KEYS.contains(key));
+        own.keys()
+            .copied()
+            .chain(of_payment)
+            .filter(|key| own.get(key).copied() != metadata[*key].as_str())
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// Returns a hash of the metadata together with the id of a payment.
+    pub fn metadata_digest(&self, payment: &str) -> u64 {
+        let form = Serializer::new(String::new())
+            .append_key_only(payment)
+            .extend_pairs(self.metadata_pairs())
+            .finish();
+        let mut first = [0; 8];
+        first.copy_from_slice(&blake3::hash(form.as_bytes()).as_bytes()[..8]);
+        u64::from_le_bytes(first)
+    }
+
+    fn metadata_pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().filter_map(|(name, value)| {
+            let key = name.strip_prefix("metadata[")?.strip_suffix(']')?;
+            Some((key, value.as_str()))
+        })
     }
 
     /// Returns the details as a URL-encoded form, which is how the ledger stores them.

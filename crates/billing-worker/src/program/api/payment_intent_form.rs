@@ -57,11 +57,11 @@ struct Form {
 }
 
 /// Parses the form into a call for an exact amount, which only the caller retries. Also returns the
-/// `expand` parameters as a URL query. `invoice_key` is the value of `--invoice-metadata-key`.
+/// paths of the `expand` parameters. `invoice_key` is the value of `--invoice-metadata-key`.
 pub fn charge_call(
     body: &[u8],
     invoice_key: Option<&MetadataKey>,
-) -> Result<(ChargeCall, String), Problem> {
+) -> Result<(ChargeCall, Vec<String>), Problem> {
     let mut form = Form {
         pairs: form_urlencoded::parse(body).into_owned().collect(),
         faults: Vec::new(),
@@ -240,27 +240,22 @@ impl Form {
         }
     }
 
-    /// Reads all remaining parameters. Returns the `expand` parameters as a URL query.
-    fn rest(&mut self, details: &mut ChargeDetails) -> String {
+    /// Reads all remaining parameters. Returns the paths of the `expand` parameters.
+    fn rest(&mut self, details: &mut ChargeDetails) -> Vec<String> {
         for (name, allowed) in DROPPED {
             self.take(name, |value| match allowed {
                 [] => Ok(()),
                 _ => one_of(value, allowed),
             });
         }
-        let mut expand = form_urlencoded::Serializer::new(String::new());
+        let mut expand = Vec::new();
         for (name, value) in std::mem::take(&mut self.pairs) {
             match name.split_once('[') {
-                Some(("expand", _)) => _ = expand.append_pair("expand[]", &value),
+                Some(("expand", _)) => expand.push(value),
                 _ => self.pass_on(details, &name, &value),
             }
         }
-        let query = expand.finish();
-        if query.is_empty() {
-            query
-        } else {
-            format!("?{query}")
-        }
+        expand
     }
 
     fn refusal(self) -> Problem {

@@ -5,19 +5,18 @@
 use std::time::Duration;
 
 use axum::extract::Request;
-use axum::http::{HeaderValue, Method, StatusCode};
+use axum::http::{HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use billing_core::Money;
-use billing_gate::{MetadataKey, ReadQuery, amount_from_stripe};
+use billing_gate::{MetadataKey, ReadQuery};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::bodies::{Invoice, Status, json};
+use super::bodies::json;
 use super::guard::{Caller, RouteRole};
 use super::payment_intent_form::{LEAVES_GUARANTEE, charge_call};
 use super::problem::{Problem, ProblemKind};
 use super::request_body::read_body;
-use crate::api::{Api, ApiError, CallerAdvice, Reason};
+use crate::api::{AnswerForm, Api, ApiError, CallerAdvice, Reason};
 
 /// The role for all of these requests. It is needed for reads too, because Stripe's objects have
 /// more personal data than the ledger.
@@ -70,17 +69,8 @@ pub async fn answer(
                 charge(api, invoice_key, request, version).await
             }
             (&Method::GET, path) if is_forwarded(path) => {
-                let path = request
-                    .uri()
-                    .path_and_query()
-                    .map_or(path, |with_query| with_query.as_str());
-                let mut query = ReadQuery::new(path.to_owned());
-                query.version = version;
-                let read = api
-                    .read_at_provider(query)
-                    .await
-                    .map_err(|error| Problem::of(error, api.now_ms()))?;
-                Ok(json(read.status, &read.body))
+                let uri = request.uri().clone();
+                forward(api, &uri, version).await
             }
             (method, path) => Err(unsupported(method, path)),
         }
@@ -126,6 +116,31 @@ fn is_forwarded(path: &str) -> bool {
     }
 }
 
+/// Forwards a read to Stripe, and answers in the caller's version of Stripe's API.
+async fn forward(api: &Api, uri: &Uri, version: Option<HeaderValue>) -> Result<Response, Problem> {
+    let mut form = AnswerForm {
+        version,
+        expand: Vec::new(),
+    };
+    let mut others = Vec::new();
+    for pair in uri.query().unwrap_or_default().split('&') {
+        match form_urlencoded::parse(pair.as_bytes()).next() {
+            Some((name, path)) if name.starts_with("expand[") => form.expand.push(path.into()),
+            Some(_) => others.push(pair),
+            None => {}
+        }
+    }
+    let mut path = uri.path().to_owned();
+    if !others.is_empty() {
+        path += &format!("?{}", others.join("&"));
+    }
+    let read = api
+        .read_for_job(ReadQuery::new(path), form)
+        .await
+        .map_err(|error| Problem::of(error, api.now_ms()))?;
+    Ok(json(read.status, &read.body))
+}
+
 /// Makes the charge call of a `POST /v1/payment_intents`, and answers with the PaymentIntent as
 /// Stripe shows it now.
 async fn charge(
@@ -136,79 +151,43 @@ async fn charge(
 ) -> Result<Response, Problem> {
     let form = read_body(request, "application/x-www-form-urlencoded").await?;
     let (call, expand) = charge_call(&form, invoice_key)?;
-    let asked = call.debt.amount.get();
-    let currency = call.debt.currency;
-    let charged = match api.charge(call).await {
+    let charged = match api.charge(call.clone()).await {
         Ok(charged) => charged,
         Err(error) => {
             let problem = Problem::of(error, api.now_ms());
-            let is_declined = problem.kind == ProblemKind::Call(Reason::Declined);
-            let object = problem
-                .invoice
-                .as_ref()
-                .filter(|_| is_declined)
-                .and_then(|invoice| invoice.payment_intent.clone());
-            let intent = read_intent(api, object, "", version).await;
+            let intent = declined_intent(api, &problem, version).await;
             return Ok(error_response(problem, intent));
         }
     };
-    let invoice = Invoice::new(charged.invoice, api.now_ms());
-    let (object, statuses) = match invoice.status {
-        Status::Paid => (charged.payment, &["succeeded"][..]),
-        _ => (
-            invoice.payment_intent,
-            &["processing", "requires_action", "succeeded"][..],
-        ),
-    };
-    let refuse = |reason, why: &str| Err(Problem::of(ApiError::new(reason, why), api.now_ms()));
-    // The caller may take every 200 for a success, and a debit may have failed since the gate last
-    // looked it up. So Stripe must confirm the status.
-    let intent = read_intent(api, object, &expand, version).await;
-    let Some(intent) =
-        intent.filter(|intent| statuses.iter().any(|status| intent["status"] == *status))
-    else {
-        let why = "Stripe does not show the payment as succeeded or processing now";
-        return refuse(Reason::Unresolved, why);
-    };
-    // Only a payment of the call's amount is a success. For example, a debit of the remaining 50 is
-    // running, and this call asks for all 80.
-    let id = &intent["id"];
-    let amount = intent["amount"].as_u64().unwrap_or(0);
-    let paid = amount_from_stripe(amount, currency.as_str());
-    if paid != Some(asked) {
-        let paid = paid.map_or("another amount".to_owned(), |minor| {
-            Money::new(minor, currency).to_string()
-        });
-        let why = format!("the invoice's payment {id} is for {paid}");
-        return refuse(Reason::PaymentProcessing, &why);
-    }
     let replayed = charged.replayed.then_some([(REPLAYED, "true")]);
+    let payment = api.payment_for_job(call, charged, AnswerForm { version, expand });
+    let too_late = |_| {
+        ApiError::new(
+            Reason::Unresolved,
+            "Stripe has not shown the payment in time",
+        )
+    };
+    let intent = timeout(READ_WITHIN, payment)
+        .await
+        .map_err(too_late)
+        .flatten()
+        .map_err(|error| Problem::of(error, api.now_ms()))?;
     Ok((replayed, json(StatusCode::OK, &intent)).into_response())
 }
 
-/// Reads the PaymentIntent in the caller's version of Stripe's API. Returns `None` without an id,
-/// or if Stripe does not return it in time.
-async fn read_intent(
+/// Reads the PaymentIntent of a decline in the caller's version of Stripe's API. Returns `None` for
+/// any other problem, or if Stripe does not return it in time.
+async fn declined_intent(
     api: &Api,
-    id: Option<String>,
-    expand: &str,
+    problem: &Problem,
     version: Option<HeaderValue>,
 ) -> Option<Value> {
-    let id = id?;
-    let read = |expand: &str| {
-        let mut query = ReadQuery::payment_intent(&id);
-        query.path += expand;
-        query.version.clone_from(&version);
-        api.read_at_provider(query)
-    };
-    let reads = async {
-        match read(expand).await {
-            // The money has moved, so a wrong `expand` must not look like a failed charge.
-            Ok(refused) if refused.status == StatusCode::BAD_REQUEST => read("").await,
-            other => other,
-        }
-    };
-    let found = timeout(READ_WITHIN, reads).await.ok()?.ok()?;
+    if problem.kind != ProblemKind::Call(Reason::Declined) {
+        return None;
+    }
+    let id = problem.invoice.as_ref()?.payment_intent.as_ref()?;
+    let read = api.read_at_provider(ReadQuery::payment_intent(id).in_version(version));
+    let found = timeout(READ_WITHIN, read).await.ok()?.ok()?;
     (found.status == StatusCode::OK).then_some(found.body)
 }
 

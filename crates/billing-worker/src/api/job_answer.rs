@@ -1,0 +1,137 @@
+//! Returns the PaymentIntent with which a job's charge call is answered. A job books every such
+//! answer as its money, so Stripe must show that the payment is the one for which the job has asked.
+
+use std::collections::BTreeSet;
+
+use billing_client::v1;
+use billing_core::limits::REPEAT_KEYS_MAX;
+use billing_core::{InvoiceStatus, Money};
+use billing_explain::facts::InvoiceFacts;
+use billing_gate::{ReadQuery, amount_from_stripe};
+use serde_json::Value;
+
+use super::call::RunningCall;
+use super::charge_call::{ChargeCall, Charged, Debt};
+use super::error::{ApiError, CallerAdvice, Reason};
+use super::job_reads::AnswerForm;
+
+/// The statuses of a payment that may still succeed. API versions before 2019-02-11 say
+/// `requires_source_action`.
+const RUNNING: [&str; 3] = ["processing", "requires_action", "requires_source_action"];
+/// Stripe's limit for a metadata key, in characters.
+const KEY_CHARS_MAX: usize = 40;
+
+impl RunningCall {
+    /// Reads the PaymentIntent of a charge call that has succeeded. Fails unless it has succeeded
+    /// or is running, for the call's customer and amount. If it has other metadata than the call,
+    /// the ledger records that first.
+    pub async fn payment_for_job(
+        &self,
+        call: &ChargeCall,
+        charged: Charged,
+        form: &AnswerForm,
+    ) -> Result<Value, ApiError> {
+        let invoice = InvoiceFacts::from(charged.invoice);
+        let is_paid = invoice.status == Some(InvoiceStatus::Paid);
+        let id = if is_paid {
+            charged.payment
+        } else {
+            invoice.object.as_ref().map(ToString::to_string)
+        };
+        let id = id.ok_or_else(not_shown)?;
+        let read = self.read_in_form(ReadQuery::payment_intent(&id), form);
+        let intent = read.await.map_err(|_| not_shown())?.body;
+        check_payment(&intent, &id, &call.debt, is_paid)?;
+        let keys = self.differing_keys(call, &intent, &id).await?;
+        if keys.is_empty() {
+            return Ok(intent);
+        }
+        if invoice.message().collection.is_none() {
+            tracing::warn!(invoice = %call.debt.invoice, ?keys, "a call with other metadata gets an earlier payment; the cluster records that after its upgrade");
+            return Ok(intent);
+        }
+        let mut report = v1::ReportRepeatRequest::default();
+        report.invoice_id = call.debt.invoice.to_string();
+        report.digest = call.details.metadata_digest(&id);
+        report.payment_id = id;
+        report.metadata_keys = keys
+            .iter()
+            .take(REPEAT_KEYS_MAX)
+            .map(|key| printable(key))
+            .collect();
+        self.client().report_repeat(report).await?;
+        Ok(intent)
+    }
+
+    /// Returns the metadata keys under which the call differs from the call that has paid.
+    ///
+    /// The merchant may have changed the PaymentIntent's metadata since. Its charge keeps the
+    /// earlier values, so a key counts only if it differs there too.
+    async fn differing_keys(
+        &self,
+        call: &ChargeCall,
+        intent: &Value,
+        id: &str,
+    ) -> Result<BTreeSet<String>, ApiError> {
+        let mut keys = call.details.differing_metadata(intent);
+        // The call has this key or `invoice_id`, and both name the invoice.
+        if let Some(key) = &self.gate().looks().invoice_key {
+            keys.remove(key.as_str());
+        }
+        if keys.is_empty() {
+            return Ok(keys);
+        }
+        let query = ReadQuery::payment_intent(id).expanding(&["latest_charge"]);
+        let charge = self.forward(&query).await?.body["latest_charge"].take();
+        if charge.is_object() {
+            let of_charge = call.details.differing_metadata(&charge);
+            keys.retain(|key| of_charge.contains(key));
+        }
+        Ok(keys)
+    }
+}
+
+/// Fails unless the PaymentIntent is the call's own: it has succeeded or is running, belongs to no
+/// other customer, and has the call's amount. `is_paid`: the ledger shows it as succeeded.
+fn check_payment(intent: &Value, id: &str, asked: &Debt, is_paid: bool) -> Result<(), ApiError> {
+    let status = intent["status"].as_str().unwrap_or_default();
+    if status != "succeeded" && (is_paid || !RUNNING.contains(&status)) {
+        return Err(not_shown());
+    }
+    // A guest's payment has no customer.
+    let customer = &intent["customer"];
+    let payer = customer.as_str().or(customer["id"].as_str());
+    if let Some(payer) = payer.filter(|payer| *payer != asked.customer.as_str()) {
+        let why = format!(
+            "the invoice's payment {id} is by {payer}, and this call is for {}. If that payment is \
+             meant for this invoice, book the invoice as paid. If it is for another debt with the \
+             same id, charge this debt under an id that only it has",
+            asked.customer
+        );
+        return Err(ApiError::new(Reason::AlreadyPaid, why).advise(CallerAdvice::AskOperator));
+    }
+    // For example, a debit of the remaining 50 is running, and this call asks for all 80.
+    let amount = intent["amount"].as_u64().unwrap_or(0);
+    let paid = amount_from_stripe(amount, asked.currency.as_str());
+    if paid != Some(asked.amount.get()) {
+        let paid = paid.map_or("another amount".to_owned(), |minor| {
+            Money::new(minor, asked.currency).to_string()
+        });
+        let why = format!("the invoice's payment \"{id}\" is for {paid}");
+        return Err(ApiError::new(Reason::PaymentProcessing, why));
+    }
+    Ok(())
+}
+
+fn not_shown() -> ApiError {
+    let why = "Stripe does not show the payment as succeeded or processing now";
+    ApiError::new(Reason::Unresolved, why)
+}
+
+/// Returns a metadata key within the ledger's bounds.
+fn printable(key: &str) -> String {
+    key.chars()
+        .take(KEY_CHARS_MAX)
+        .map(|letter| if letter.is_control() { '?' } else { letter })
+        .collect()
+}
