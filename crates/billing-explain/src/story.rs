@@ -357,7 +357,7 @@ fn sentence(
         AuditEvent::ChargeRequested => "An application asked for the charge.".into(),
         AuditEvent::RepeatDiffered { payment, keys } => format!(
             "A job's call got payment {payment}, although its metadata differed in {}.",
-            key_list(keys)
+            key_list(&keys)
         ),
         AuditEvent::RepeatsAccepted => "An operator checked the calls with other metadata.".into(),
         AuditEvent::CustomerAttemptOpened => {
