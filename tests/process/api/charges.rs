@@ -48,8 +48,8 @@ async fn the_details_reach_stripe_and_leave_the_ledger() -> Result<()> {
         json!({"code": "payment_rejected", "decline_code": "email_invalid"}),
     );
     assert!(rejected.body.contains("receipt_email") && rejected.body.contains("req_"));
-    let mut first = details.clone();
-    first["payment_method"] = POOR.into();
+    let first =
+        json!({"payment_method": POOR, "description": "first", "receipt_email": "zoe@example.org"});
     test.charge("inv-1", first).await?.is(402, json!({}));
     let order = async || anyhow::Ok(test.cluster.client.get_balance("inv-1", false).await?.order);
     assert!(
@@ -59,7 +59,7 @@ async fn the_details_reach_stripe_and_leave_the_ledger() -> Result<()> {
     );
 
     let paid = test
-        .charge("inv-1", json!({"description": "later"}))
+        .charge("inv-1", details.clone())
         .await?
         .is(200, json!({"status": "paid", "replayed": false}));
     assert!(has(&test.intent(&paid["payment"]).await?, &details));

@@ -182,7 +182,7 @@ async fn a_returned_payment_is_no_success_and_each_named_way_collects_the_debt()
             &words,
         );
         assert_eq!(test.need(id).await?, Some(PersonReason::MoneyReturned));
-        assert_eq!(test.books(id).await?.0, [8000]);
+        assert!(test.books(id).await?.0.is_empty(), "{id}");
     }
     test.operate("invoice retry same").await?;
     test.operate("invoice retry default --default-method")
@@ -205,7 +205,7 @@ async fn a_returned_payment_is_no_success_and_each_named_way_collects_the_debt()
         let paid = test.pay(id, 8000, MASTERCARD).await?;
         let recorded = test.call(&format!("GET /v1/invoices/{id}")).await?;
         recorded.is(200, json!({"payment": paid["id"]}));
-        assert_eq!(test.books(id).await?.0, [8000, 8000], "{id}");
+        assert_eq!(test.books(id).await?.0, [8000], "{id}");
     }
     Ok(())
 }
@@ -362,18 +362,6 @@ async fn a_payment_carries_the_details_of_the_call_that_paid() -> Result<()> {
         log.contains("closed=Ok(Cancelled)"),
         "the call has waited for the closer: {log}"
     );
-
-    test.charge(
-        "inv-2",
-        json!({"payment_method": POOR, "description": "first"}),
-    )
-    .await?
-    .is(402, json!({}));
-    let paid = test
-        .charge("inv-2", json!({"description": "second"}))
-        .await?;
-    let payment = &paid.is(200, json!({}))["payment"];
-    assert_eq!(test.intent(payment).await?["description"], "second");
     Ok(())
 }
 
