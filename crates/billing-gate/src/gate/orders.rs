@@ -97,8 +97,8 @@ impl Gate {
 
     /// Sends a GET request to Stripe, and returns the answer without any client secret: with one, a
     /// browser could pay outside of a customer attempt. Sets every `client_secret` and
-    /// `next_action` to null. An error status, such as 403 or 404, is an answer too. The error says why
-    /// there is no answer.
+    /// `next_action` to null. An error status, such as 403 or 404, is an answer too. The error
+    /// says why there is no answer.
     pub async fn read(&self, query: &ReadQuery) -> Result<ProviderRead, String> {
         let mut read = self.read_with_secrets(query).await?;
         remove_secrets(&mut read.body);

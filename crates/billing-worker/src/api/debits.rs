@@ -1,7 +1,7 @@
 //! Ends the wait for a bank debit as soon as a job's call or read shows that the debit is over. The
 //! job can then charge another payment method at once, also without webhooks.
 
-use billing_core::{InvoiceId, InvoiceStatus, ObjectId};
+use billing_core::{IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId};
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::{Attempt, ReadQuery, bill_of};
 use serde_json::Value;
@@ -44,14 +44,12 @@ impl RunningCall {
     /// PaymentIntent, a charge, or a list of them.
     pub async fn end_failed_debits(&self, answer: &Value) -> Result<(), ApiError> {
         let listed = answer["data"].as_array().into_iter().flatten();
-        let (objects, ids): (Vec<_>, Vec<_>) = listed
+        let (objects, invoices): (Vec<_>, Vec<_>) = listed
             .take(LISTED_MAX)
             .chain([answer])
             .filter_map(failed_payment)
             .unzip();
-        if ids.is_empty() {
-            return Ok(());
-        }
+        let ids: Vec<_> = invoices.iter().map(InvoiceId::as_str).collect();
         let known = self.client().get_balances(&ids, false).await?;
         for message in known.into_iter().flatten() {
             let invoice = InvoiceFacts::from(message);
@@ -122,11 +120,11 @@ fn has_failed(payment: &Value) -> bool {
     FAILED.iter().any(|status| payment["status"] == *status)
 }
 
-/// Returns the id of the PaymentIntent and that of the invoice, for a PaymentIntent or a charge
-/// that has failed.
-fn failed_payment(payment: &Value) -> Option<(&str, &str)> {
+/// Returns the id of the PaymentIntent and that of the invoice, for a PaymentIntent or a charge of
+/// billingd that has failed.
+fn failed_payment(payment: &Value) -> Option<(&str, InvoiceId)> {
     let intent = payment.get("payment_intent").unwrap_or(payment);
     let object = intent.as_str().or(intent["id"].as_str())?;
-    let invoice = payment["metadata"]["invoice_id"].as_str()?;
-    (has_failed(payment) && InvoiceId::new(invoice).is_ok()).then_some((object, invoice))
+    let key = IdempotencyKey::parse(payment["metadata"]["idempotency_key"].as_str()?).ok()?;
+    has_failed(payment).then_some((object, key.invoice))
 }

@@ -1,5 +1,5 @@
-//! Returns the PaymentIntent with which a job's charge call is answered. A job books every such
-//! answer as its money, so Stripe must show that the payment is the one for which the job has asked.
+//! Returns the PaymentIntent that answers a job's charge call. A job books every such answer as its
+//! money, so Stripe must show that it is the payment for which the job has asked.
 
 use std::collections::BTreeSet;
 
@@ -47,11 +47,15 @@ impl RunningCall {
             return Ok(intent);
         }
         if invoice.message().collection.is_none() {
-            tracing::warn!(invoice = %call.debt.invoice, ?keys, "a call with other metadata gets an earlier payment; the cluster records that after its upgrade");
+            tracing::warn!(
+                invoice = invoice.invoice_id(),
+                ?keys,
+                "a call with other metadata gets an earlier payment; the cluster records that after its upgrade"
+            );
             return Ok(intent);
         }
         let mut report = v1::ReportRepeatRequest::default();
-        report.invoice_id = call.debt.invoice.to_string();
+        report.invoice_id = invoice.invoice_id().to_owned();
         report.digest = call.details.metadata_digest(&id);
         report.payment_id = id;
         report.metadata_keys = keys

@@ -188,8 +188,8 @@ impl Api {
     }
 
     /// Returns the PaymentIntent that answers a job's `charge`, whose result was `charged`. Fails
-    /// unless Stripe shows it as succeeded or running, for the call's customer and amount. If it has
-    /// other metadata than the call, the invoice needs a person from then on.
+    /// unless Stripe shows it as succeeded or running, for the call's customer and amount. If it
+    /// has other metadata than the call, the invoice needs a person from then on.
     pub async fn payment_for_job(
         &self,
         charge: ChargeCall,
