@@ -5,6 +5,7 @@ mod charges;
 mod debts;
 mod events;
 mod fields;
+mod jobs;
 mod mail;
 mod manual;
 mod pay_now;

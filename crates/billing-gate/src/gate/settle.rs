@@ -9,8 +9,8 @@ use std::time::Duration;
 use billing_core::limits::DEBIT_REPEATS_MAX;
 use billing_core::{
     AttemptNumber, AttemptOutcome, Charged, Finality, IdempotencyKey, InvoiceStatus, MethodId,
-    NotCharged, ObjectId, Rejection, Retry, RetryWaits, UNKNOWN_CUSTOMER, UnpaidCause, WallTime,
-    rule,
+    NotCharged, ObjectId, Rejection, Retry, RetryInMs, RetryWaits, UNKNOWN_CUSTOMER, UnpaidCause,
+    WallTime, rule,
 };
 use billing_proto::{Failure, convert};
 
@@ -270,7 +270,8 @@ impl Gate {
             refusal.retry = RetryAdvice::Stop;
         }
         self.note_decline(job, &refusal);
-        let settlement = self.not_charged(job.attempt, &refusal, finality);
+        let schedule = self.retry_schedule(job.ledger, job.attempt, &refusal).await;
+        let settlement = self.not_charged(job.attempt, &refusal, schedule, finality);
         let account_refused = self.refusals.add(job, &refusal);
         let cause = if account_refused {
             UnpaidCause::AccountRefused
@@ -310,10 +311,10 @@ impl Gate {
         &self,
         attempt: &Attempt,
         refusal: &Refusal,
+        schedule: Vec<RetryInMs>,
         finality: Finality,
     ) -> AttemptOutcome {
-        let schedule = self.config.profile.retries.after(refusal.code.as_str());
-        let waits = Vec::from(schedule)
+        let waits = schedule
             .into_iter()
             .map(|wait| wait.max(waits::bounded(refusal.wait_min)));
         let after = |waits| RetryWaits::new(waits).map_or(Retry::Never, Retry::After);
