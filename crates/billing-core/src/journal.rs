@@ -178,4 +178,6 @@ pub(crate) enum Doubt {
     UnexplainedAmount,
     /// An earlier release did not know whether the row counts it.
     Uncounted,
+    /// It came from outside after a job had lowered the debt. The job may have subtracted it.
+    MaybeSubtracted,
 }

@@ -84,6 +84,11 @@ impl InvoiceFacts {
         let entry = self.entry(entry_id);
         entry.is_some_and(|entry| entry.is_typed && entry.kind == EntryKind::Transfer)
     }
+
+    /// Whether the invoice has this entry, and billingd has not made it.
+    pub fn is_from_outside(&self, entry_id: &str) -> bool {
+        self.entry(entry_id).is_some_and(|entry| !entry.own)
+    }
 }
 
 /// Says how long nothing is charged after an undo or a correction. `None`: no money waits for that.

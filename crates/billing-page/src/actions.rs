@@ -321,6 +321,7 @@ pub fn next_actions(state: &InvoiceFacts) -> &'static [Action] {
             None => &[StateDebt],
         },
         NextStepKind::StateDebt if may_correct => &[StateDebt],
+        NextStepKind::StateDebt if state.is_from_outside(step.entry_id()) => &[Confirm],
         NextStepKind::StateDebt => &[Confirm, Refund],
         NextStepKind::SplitPayment | NextStepKind::TakeShare => &[Split],
         NextStepKind::KeepOrRefund => &[KeepPayment, Refund],

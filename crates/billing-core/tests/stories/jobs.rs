@@ -250,6 +250,63 @@ fn a_job_lowers_no_debt_that_has_a_deposit_or_was_stated_apart() {
     }
 }
 
+/// Returns a story in which a job has lowered 80 to 50, and its request waits for an attempt.
+fn lowered(rest: &str) -> String {
+    format!(
+        "{DECLINED}
+         1s  app requests inv of 50 by pm_1 alone lowering    => submitted
+         1s  ana settles inv/1 cancelled pi_1                 => PENDING
+         {rest}"
+    )
+}
+
+#[test]
+fn a_deposit_that_shows_after_the_lower_charge_is_a_question_and_no_overpayment() {
+    let asked = lowered(
+        "2s  ana acquires inv for 60s                         => token 2
+         2s  ana begins inv with token 2 print order: charging 50 => L.2.inv within 3600000 ms
+         2s  ana settles inv/2 with token 2 charged pi_2      => PAID
+         3s  hook records payment pi_a of 30 on inv           => REVIEW
+             alarm: inv pi_a: charged with another sum than invoiced
+         3s  balance of inv                                   => REVIEW, owed 50, paid 80
+         3s  step of inv                                      => StateDebt 30, pi_a
+         3s  op resolves inv/2 charged pi_2                   => REVIEW
+         3s  step of inv                                      => StateDebt 30, pi_a",
+    );
+    check(&format!(
+        "{asked}
+         4s  app states inv of 80 replacing 2                 => corrected
+         4s  balance of inv                                   => PAID, owed 80, paid 80
+        "
+    ));
+    check(&format!(
+        "{asked}
+         4s  app states inv of 50 replacing 2                 => unchanged
+         4s  step of inv                                      => Refund 30, pi_a
+        "
+    ));
+}
+
+#[test]
+fn a_deposit_that_shows_before_the_lower_charge_stops_it_until_the_debt_is_stated() {
+    for (answer, due) in [
+        ("app states inv of 80 replacing 2 => corrected", 50),
+        ("app states inv of 50 replacing 2 => unchanged", 20),
+        ("op resolves inv/2 charged pi_a   => FAILED", 20),
+    ] {
+        check(&lowered(&format!(
+            "2s  hook records payment pi_a of 30 on inv       => REVIEW
+                 alarm: inv pi_a: charged with another sum than invoiced
+             2s  step of inv                                  => StateDebt 30, pi_a
+             2s  app requests inv of 50 by pm_2 alone only 20 => unchanged
+             3s  {answer}
+             4s  app requests inv of {debt} by pm_2 alone only {due} => submitted
+            ",
+            debt = due + 30
+        )));
+    }
+}
+
 #[test]
 fn a_job_lowers_no_debt_before_a_decline() {
     check(&format!(

@@ -117,6 +117,11 @@ fn step_in_words(state: &InvoiceFacts, step: &StepFacts) -> String {
             "If {entry} belongs to this invoice, confirm it. If it does not, void it, and record \
              it where it belongs. If it is more than was owed, first wait for the bank's decision."
         ),
+        NextStepKind::StateDebt if state.is_from_outside(step.entry_id()) => format!(
+            "A job has lowered the invoice amount, and may have subtracted {entry} already. If it \
+             has, the application must correct the invoice to its whole amount. Only if the lower \
+             amount is the whole invoice, confirm {entry}."
+        ),
         NextStepKind::ListPayment | NextStepKind::StateDebt
             if offers(Action::Confirm) && !may_refund =>
         {

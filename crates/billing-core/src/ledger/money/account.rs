@@ -39,6 +39,8 @@ pub(crate) enum Question {
     PaidBeforeCancellation,
     /// Whether a refund has returned an overpayment, or was a gift.
     RefundPurpose,
+    /// Whether a job has subtracted it already, when it lowered the debt.
+    MaybeSubtracted,
 }
 
 /// Everything that follows from an invoice's journal.
@@ -91,7 +93,10 @@ impl Account {
             balance.owed = reading.sums(&purposes.by_dates).balance.owed;
         }
         let is_debt_unsure = |(_, question): &(Reference, Question)| {
-            matches!(question, Question::OtherDebt | Question::AboveDebt)
+            matches!(
+                question,
+                Question::OtherDebt | Question::AboveDebt | Question::MaybeSubtracted
+            )
         };
         if questions.iter().any(is_debt_unsure) || !reading.book.open_disputes.is_empty() {
             balance.to_refund = 0;
@@ -322,7 +327,7 @@ fn doubt_that_matters(
     line: &Line,
 ) -> Option<Question> {
     let book = &reading.book;
-    let (doubt, _) = line.doubt?;
+    let (doubt, raised_at) = line.doubt?;
     let is_listed = (reading.row.iter()).any(|row| row.ever_listed.contains(line.id()));
     // A payment that has gone back as too much pays no invoice, so its doubt is moot.
     let given_back = if book.has_currency(line) {
@@ -345,6 +350,10 @@ fn doubt_that_matters(
         Doubt::AttemptNotOpen => (!is_listed).then_some(Question::AttemptNotOpen),
         Doubt::OtherDebt => Some(Question::OtherDebt),
         Doubt::OtherSum => Some(Question::OtherSum),
+        Doubt::MaybeSubtracted => {
+            let is_stated_since = book.statements.last()?.position > raised_at;
+            (!is_stated_since).then_some(Question::MaybeSubtracted)
+        }
     }
 }
 

@@ -24,7 +24,7 @@ impl Ledger {
     /// entries that arrived before it. Refuses a table, which uses `report_row` instead.
     ///
     /// An application becomes the owner, unless the invoice is PAID or CANCELLED. A deliberate
-    /// correction, even to the same amount, ends the review of our payments above the debt.
+    /// correction, even to the same amount, ends the questions about that amount.
     pub(crate) fn state_debt(&mut self, debt: &StateDebt) -> Result<Reply, Rejection> {
         if debt.owner == Owner::Source {
             return Err(invalid("owner", "OPERATOR or API: a source reports rows"));
@@ -47,15 +47,18 @@ impl Ledger {
         })
     }
 
-    /// Ends the review of our payments above the debt, because the owner has repeated the debt on
-    /// purpose. An overpayment is then to be refunded.
+    /// Ends the questions about the debt's amount, because the owner has repeated the debt on
+    /// purpose. An overpayment is then to be refunded, and a rest to be collected.
     fn confirm_debt(&mut self, invoice: &mut InvoiceHandle) {
         let account = invoice.account();
-        let confirmed: Vec<_> = (account.asked(Question::AboveDebt).cloned())
+        let confirmed: Vec<_> = account
+            .asked(Question::AboveDebt)
+            .chain(account.asked(Question::MaybeSubtracted))
+            .cloned()
             .map(|entry| FactKind::Confirmed { entry })
             .collect();
         if !confirmed.is_empty() {
-            let _ = self.append_facts(invoice, MoneyChangeCause::Other, confirmed);
+            let _ = self.append_facts(invoice, MoneyChangeCause::Answer, confirmed);
         }
     }
 

@@ -266,7 +266,12 @@ impl Ledger {
             (None, None) => {
                 self.record_outcome(invoice, ReportedAttempt::resolved(number), charged)?;
             }
-            (Some(_), None) if account.question_about(id) == Some(Question::OtherDebt) => {
+            (Some(_), None)
+                if matches!(
+                    account.question_about(id),
+                    Some(Question::OtherDebt | Question::MaybeSubtracted)
+                ) =>
+            {
                 self.confirm_early_entry(invoice, &account, id)?;
                 audited = None;
             }
@@ -371,6 +376,7 @@ impl Ledger {
         // A confirmation answers none of these, and would give up the rest.
         if invoice.share_question().is_some()
             || is_asked(Question::OtherDebt)
+            || is_asked(Question::MaybeSubtracted)
             || is_asked(Question::RefundPurpose)
             || account.rule_change.is_some_and(|change| change.old_due > 0)
         {

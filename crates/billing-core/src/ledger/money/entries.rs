@@ -72,7 +72,7 @@ impl Invoice {
         } else if as_outcome && !is_expected && self.charges.is_empty() && !account.is_given_up() {
             Some(Doubt::AttemptNotOpen)
         } else if !payment.own {
-            None
+            (self.is_lowered_by_job() && !account.is_given_up()).then_some(Doubt::MaybeSubtracted)
         } else if !is_as_asked {
             Some(Doubt::UnexplainedAmount)
         } else {
@@ -199,7 +199,9 @@ impl Ledger {
             .doubt_about(&account, &payment, keyed, made_by)
             .filter(|_| !payment.pays_rest);
         let cause = match doubt {
-            Some(Doubt::Unexpected | Doubt::UnexplainedAmount) | None => MoneyChangeCause::Payment,
+            Some(Doubt::Unexpected | Doubt::UnexplainedAmount | Doubt::MaybeSubtracted) | None => {
+                MoneyChangeCause::Payment
+            }
             Some(_) => MoneyChangeCause::Contradiction,
         };
         let token = keyed.map_or(FencingToken::NONE, |keyed| keyed.token);

@@ -87,7 +87,7 @@ fn step_about_entry(account: &Account) -> Option<InvoiceNextStep> {
         Question::AboveDebt if account.is_given_up() || account.row.is_some() => {
             (NextStepKind::ConfirmOrStrike, line.amount)
         }
-        Question::AboveDebt => (NextStepKind::StateDebt, line.amount),
+        Question::AboveDebt | Question::MaybeSubtracted => (NextStepKind::StateDebt, line.amount),
         Question::Uncounted if is_void && account.awaits_dispute() => return None,
         Question::Uncounted if is_void && to_refund > 0 => (NextStepKind::Refund, to_refund),
         Question::Uncounted if line.is_dispute() => (NextStepKind::CheckDispute, line.amount),

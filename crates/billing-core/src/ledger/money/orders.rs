@@ -8,7 +8,7 @@ use crate::command::{
     AttemptOutcome, BeginCharge, NotCharged, OpenCustomerAttempt, ProviderAccount, RequestCharge,
     RetryInvoice, RetryWaits, StateDebt, SubmitInvoice, UNKNOWN_CUSTOMER,
 };
-use crate::debt::Owner;
+use crate::debt::{Owner, Stated};
 use crate::extension::InvoiceExtension;
 use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, FencingToken, Priority, RetryInMs};
 use crate::ledger::attempt::attempts::CLOSING_OBJECT_MS;
@@ -604,6 +604,16 @@ impl Invoice {
             && object.is_none()
             && !self.has_balance()
             && !self.has_withdrawn_attempt()
+    }
+
+    /// Whether a job's lower amount is the newest version of the debt. That amount may be only the
+    /// rest after a deposit that the ledger does not know yet.
+    ///
+    /// For example, a job lowers 80 to 50, and a transfer of 30 is recorded later. Only the owner
+    /// knows whether the customer owes 80 or 50 in all.
+    pub(super) fn is_lowered_by_job(&self) -> bool {
+        let is_corrected = |stated: Stated| stated.owner == Owner::Api && stated.revision > 1;
+        self.extension.stated_by_request.is_some() && self.stated().is_some_and(is_corrected)
     }
 
     /// Whether a charge request waits for its attempt to begin.
