@@ -76,7 +76,8 @@ const ONE_GATE_RESTORE: SearchConfig = SearchConfig {
     ..OBJECT_RESTORE
 };
 
-/// The rules about time are in force here, so only a decline or the two proofs end an attempt early.
+/// The rules about time are in force here, so only a decline or the two proofs end an attempt
+/// early.
 const OBJECT_500: SearchConfig = SearchConfig {
     name: "object/500",
     what: "the provider stores a 500, and may confirm at any later time; the attempt ends without an object, or with a cancelled one",

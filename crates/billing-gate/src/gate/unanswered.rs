@@ -1,6 +1,6 @@
 //! Ends an attempt whose confirmation has got no usable answer, such as a status 500 that the
-//! provider stores under the attempt's key. The provider may still carry such a request out, so only
-//! the cancellation of the object proves that it never will. Waiting proves nothing.
+//! provider stores under the attempt's key. The provider may still carry such a request out, so
+//! only the cancellation of the object proves that it never will. Waiting proves nothing.
 //!
 //! The error may have hidden a decline, which must count like any other. The attempts of an invoice
 //! share an object, so the gate has to tell this attempt's decline from that of an earlier one.

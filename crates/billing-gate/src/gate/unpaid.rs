@@ -1,5 +1,6 @@
 //! Tells the ledger the typed cause for which the gate leaves an invoice unpaid, and postpones an
-//! invoice that cannot be charged yet. See docs/internals/providers.md#the-cause-of-an-unpaid-invoice.
+//! invoice that cannot be charged yet. See
+//! docs/internals/providers.md#the-cause-of-an-unpaid-invoice.
 
 use std::time::Duration;
 

@@ -105,9 +105,9 @@ impl Gate {
         history.is_ok_and(|history| refused_for(&history, &refusal.code) >= PAYER_AWAITED)
     }
 
-    /// Returns the wait after a failed request: as long as passing problems have held the invoice up
-    /// without a break, between `OUTAGE_WAIT_MIN` and `max`. So the wait doubles during an outage.
-    /// Returns `max` if the ledger does not say how long that is.
+    /// Returns the wait after a failed request: as long as passing problems have held the invoice
+    /// up without a break, between `OUTAGE_WAIT_MIN` and `max`. So the wait doubles during an
+    /// outage. Returns `max` if the ledger does not say how long that is.
     pub(super) async fn outage_wait(
         &self,
         ledger: &impl LedgerPort,

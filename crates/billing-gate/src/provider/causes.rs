@@ -1,9 +1,10 @@
-//! Gives a decline its type, by its codes. The codes are Stripe's, which other providers often copy.
-//! See docs.stripe.com/declines/codes and docs.stripe.com/declines/network-codes.
+//! Gives a decline its type, by its codes. The codes are Stripe's, which other providers often
+//! copy. See docs.stripe.com/declines/codes and docs.stripe.com/declines/network-codes.
 
 use billing_core::UnpaidCause;
 
-/// The card, bank account or wallet is stolen, lost or closed, or its holder has revoked the consent.
+/// The card, bank account or wallet is stolen, lost or closed, or its holder has revoked the
+/// consent.
 pub(super) const CONDEMNING: &[&str] = &[
     "account_closed",
     "authorization_revoked",

@@ -1,6 +1,6 @@
 //! Decides from Stripe's error whether a charge may be tried again: by the advice in the error,
-//! else by its code. Also gives the error its type, as `Refusal::cause`. The provider's profile (its
-//! TOML table) has the retry schedule.
+//! else by its code. Also gives the error its type, as `Refusal::cause`. The provider's profile
+//! (its TOML table) has the retry schedule.
 
 use std::time::Duration;
 
@@ -329,8 +329,8 @@ impl RawError {
     }
 }
 
-/// Whether the code rules out another try. An unknown code does not, because the schedule limits the
-/// tries.
+/// Whether the code rules out another try. An unknown code does not, because the schedule limits
+/// the tries.
 fn is_final(code: &str) -> bool {
     FINAL.contains(&code) || CONDEMNING.contains(&code)
 }

@@ -9,8 +9,8 @@ use super::api::{KEY_IN_METADATA, id_of};
 use crate::provider::interface::{FailedCharge, Refusal};
 use crate::provider::params::ChargeParams;
 
-/// Adds the PaymentIntent's `latest_charge` to its decline, if the request has expanded that charge.
-/// `metadata` is the PaymentIntent's, and `params` are those of the attempt.
+/// Adds the PaymentIntent's `latest_charge` to its decline, if the request has expanded that
+/// charge. `metadata` is the PaymentIntent's, and `params` are those of the attempt.
 pub(super) fn with_charge(
     mut decline: Refusal,
     latest_charge: &Value,
