@@ -48,6 +48,25 @@ fn a_declined_method_waits_and_an_application_that_retries_alone_gets_no_retry()
 }
 
 #[test]
+fn the_attempt_after_a_passing_problem_answers_a_request_for_the_default_method() {
+    for (releases, repeat) in [("4 until 4", "submitted"), ("5", "unchanged")] {
+        check(&format!(
+            "
+            from release {releases}
+             0s  app requests inv of 80 by pm_1 default           => submitted
+             0s  ana acquires inv for 60s                         => token 1
+             0s  ana begins inv with token 1 print order: charging 80 => L.1.inv within 3600000 ms
+             0s  ana settles inv/1 with token 1 declined not_prepared unmade uncounted 1s => PENDING
+             1s  ana acquires inv for 60s                         => token 2
+             1s  ana begins inv with token 2 print order: charging 80 => L.2.inv within 3600000 ms
+             1s  ana settles inv/2 with token 2 declined stolen sole waits never => FAILED
+             2s  app requests inv of 80 by pm_1 default           => {repeat}
+        "
+        ));
+    }
+}
+
+#[test]
 fn a_request_goes_first_and_only_to_new_workers_of_its_account() {
     check("
         from release 3

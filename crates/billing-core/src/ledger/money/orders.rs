@@ -4,6 +4,7 @@
 //! An *order* is what the ledger stores of an invoice's charge requests: the provider account, the
 //! payment method and its declines. It is not an order in a shop. See docs/internals/orders.md.
 
+use crate::collection::UnpaidCause;
 use crate::command::{
     AttemptOutcome, BeginCharge, NotCharged, OpenCustomerAttempt, ProviderAccount, RequestCharge,
     RetryInvoice, RetryWaits, StateDebt, SubmitInvoice, UNKNOWN_CUSTOMER,
@@ -413,7 +414,8 @@ impl Ledger {
         };
         Some(OrderView {
             account: order.account.clone(),
-            method: (requested || !order.is_default).then(|| order.method.clone()),
+            method: (requested || !order.is_default || invoice.resumes_request())
+                .then(|| order.method.clone()),
             caller_retries: order.caller_retries,
             details: order.details.clone(),
             requested,
@@ -525,10 +527,34 @@ impl Invoice {
         })
     }
 
+    /// Whether the next attempt stands in for a request's attempt that a passing problem has ended.
+    /// It then charges the default method that the request has read, so that its decline answers
+    /// the request. Never true before release 5, which stores no cause.
+    ///
+    /// For example, a call for 80 meets a server error, and the bank declines a worker's attempt a
+    /// second later. The waiting call gets that decline, and does not present the card again.
+    fn resumes_request(&self) -> bool {
+        let Some(order) = self.extension.order.as_deref() else {
+            return false;
+        };
+        let ended = self
+            .attempts
+            .iter()
+            .rfind(|attempt| !attempt.is_unresolved());
+        let was_held_up = |decline: &MethodDecline| {
+            !decline.counted && ended.is_some_and(|attempt| attempt.number == decline.attempt)
+        };
+        let cause = self.extension.unpaid.map(|unpaid| unpaid.cause);
+        order.is_default
+            && order.stage == OrderStage::Answered
+            && cause == Some(UnpaidCause::Temporary)
+            && order.declines.last().is_some_and(was_held_up)
+    }
+
     /// Notes in the charge request, if any, that a worker has begun an attempt. Forgets the earlier
     /// decline of the payment method that the attempt uses.
     pub(crate) fn begin_order(&mut self) {
-        let is_requested = self.is_requested();
+        let is_requested = self.is_requested() || self.resumes_request();
         if let Some(order) = &mut self.extension.order {
             order.stage = if is_requested {
                 OrderStage::Charging

@@ -125,7 +125,7 @@ impl Play {
                     submit: submission(rest),
                     account: account(rest),
                     method: MethodId::new(after("by").unwrap()).unwrap(),
-                    is_default: false,
+                    is_default: has("default"),
                     caller_retries: has("alone"),
                     details: PaymentDetails::new("description=tea").ok(),
                     after_attempt: number("after")
