@@ -9,6 +9,7 @@
 //!   confirmation has got a server error.
 //! - `payment_search.rs` searches for earlier payments of the invoice, and `earlier.rs` acts on
 //!   them. `invoice_matching.rs` decides which invoice such a payment is for.
+//! - `blocked_methods.rs` stops a payment method that one of those payments has condemned.
 //! - `exchange.rs` sends every request.
 //! - `settle.rs` reports the outcome to the ledger, and `unpaid.rs` the cause if it is no payment.
 //!
@@ -17,7 +18,7 @@
 //! - `entries.rs` records payments, refunds and disputes, and `events.rs` handles webhook events.
 //! - `closing.rs` cancels payments that must no longer succeed.
 //! - `orders.rs` carries out an application's charge requests, and `customer.rs` lets the customer
-//!   pay in a form.
+//!   pay in a form. `jobs.rs` serves an application that does its own retries.
 //! - `transactions.rs` lists the account's charges, refunds and disputes.
 //!
 //! A *bill* is an invoice with the amount that is due. A *payer* is a customer's id at the
@@ -25,6 +26,7 @@
 //! and limits. An attempt is *taken over* if another lease holder may have used its key.
 
 mod account_list;
+mod blocked_methods;
 mod closing;
 mod customer;
 mod earlier;
@@ -32,8 +34,11 @@ mod entries;
 pub(crate) mod events;
 mod exchange;
 mod invoice_matching;
+mod jobs;
 mod keys;
 mod lists;
+mod method_history;
+mod new_methods;
 mod objects;
 mod orders;
 mod payment_search;
@@ -64,6 +69,8 @@ pub use self::customer::{PaymentForm, is_customer_attempt};
 pub use self::earlier::PayerPayments;
 pub use self::orders::NoDefaultMethod;
 
+use self::blocked_methods::ChosenMethod;
+use self::orders::ChargeOrder;
 use self::unpaid::Postponement;
 use self::waits::WAIT_MIN;
 use crate::config::{GateConfig, GateError, LookSettings, terms};
@@ -77,7 +84,7 @@ use crate::payers::{Payer, PayerChoice, Payers};
 use crate::port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort};
 use crate::profile::Api;
 use crate::provider::{
-    self, CallContext, ChargeDetails, ChargeParams, Provider, ProviderAnswer, Refusal, SafeCall,
+    self, CallContext, ChargeParams, Provider, ProviderAnswer, Refusal, SafeCall,
 };
 use crate::webhooks::WebhookSender;
 
@@ -112,6 +119,8 @@ pub struct Gate {
     searches: shared_search::SharedSearches,
     terms: Terms,
     refusals: refusals::RecentRefusals,
+    /// None: the gate's worker retries no invoice with a new payment method.
+    new_methods: Option<new_methods::NewMethods>,
 }
 
 /// Why [`Gate::check_provider`] has failed.
@@ -185,7 +194,8 @@ struct ChargeJob<'a, L> {
     params: &'a ChargeParams,
     /// The provider's id of the customer, if the payer has one.
     customer: Option<&'a str>,
-
+    /// None: the job sends no payment method.
+    method: Option<ChosenMethod<'a>>,
     attempt: &'a Attempt,
     /// The end of the send window. The gate sends no charge from this time on.
     send_until: BootTime,
@@ -206,7 +216,7 @@ impl<'a, L> ChargeJob<'a, L> {
             bill,
             params,
             customer: None,
-
+            method: None,
             attempt,
             send_until: BootTime::default(),
         }
@@ -278,6 +288,7 @@ impl Gate {
             searches: shared_search::SharedSearches::default(),
             account_lists: account_list::AccountLists::default(),
             refusals: refusals::RecentRefusals::default(),
+            new_methods: None,
             search_settings: looks,
             env,
             config,
@@ -339,7 +350,8 @@ impl Gate {
         self.payer(customer).is_some()
     }
 
-    fn payer(&self, customer: &CustomerId) -> Option<Payer> {
+    /// Returns the customer's entry in the gate's [`Payers`]. Does not ask the provider.
+    pub fn payer(&self, customer: &CustomerId) -> Option<Payer> {
         self.payers.read().of(customer)
     }
 
@@ -404,7 +416,7 @@ impl Gate {
     }
 
     /// Runs one charge from the first check to the report. All public ways to charge end here.
-    /// `order` has the details of the application's charge request, if the invoice has one.
+    /// `order` is the application's charge request, if the invoice has one.
     async fn charge_as<L: LedgerPort, H: HeldLease>(
         &self,
         ledger: &L,
@@ -412,7 +424,7 @@ impl Gate {
         bill: &Bill,
         open_attempt: Option<&Attempt>,
         payer: Result<Payer, Postponement>,
-        order: Option<&ChargeDetails>,
+        order: Option<&ChargeOrder>,
     ) -> ChargeOutcome {
         let terms_with = |fingerprint| Terms {
             fingerprint: match order {
@@ -479,8 +491,8 @@ impl Gate {
                     .await;
             }
         };
-        if let Some(details) = order {
-            details.add_to(&mut params);
+        if let Some(order) = order {
+            order.details.add_to(&mut params);
         }
         let terms = terms_with(params.fingerprint());
         let begun = match (self.begin(ledger, lease, bill, &terms).await, open_attempt) {
@@ -500,6 +512,11 @@ impl Gate {
             bill,
             params: &params,
             customer: payer.provider_customer.as_deref(),
+            method: Some(ChosenMethod {
+                payer: &payer,
+                is_named_by_call: order.is_some_and(|order| order.is_named_by_call),
+                chosen_at: self.env.clock.boottime(),
+            }),
             attempt: &begun.attempt,
             send_until: begun.send_until,
         };
@@ -557,8 +574,7 @@ impl Gate {
         };
         if payer.uses_default_method() {
             match self.default_method(bill, &payer).await {
-                // The field may hold a mandate after the empty method, so keep its text.
-                Ok(method) => payer.payment_method.insert_str(0, &method),
+                Ok(method) => payer = payer.or_default_method(&method),
                 Err(not_now) => return not_now,
             }
         }

@@ -3,7 +3,10 @@
 mod access;
 mod charges;
 mod debts;
+mod events;
 mod fields;
+mod jobs;
+mod mail;
 mod manual;
 mod pay_now;
 mod returns;

@@ -26,6 +26,13 @@ pub enum NoDefaultMethod {
     KeyRefused(String),
 }
 
+/// What a charge takes from an order, apart from the payer.
+pub(super) struct ChargeOrder {
+    pub details: ChargeDetails,
+    /// The attempt answers a call that has named the payment method.
+    pub is_named_by_call: bool,
+}
+
 /// Returns the fingerprint of an attempt for an order: the hash of its parameters, with a prefix.
 /// The prefix tells the ledger that the gate has read the order.
 pub(super) fn order_fingerprint(of_params: &Fingerprint) -> Fingerprint {
@@ -62,8 +69,11 @@ impl Gate {
             Err(bad) => Err(format!("its order cannot be sent: {}", bad.why)),
         };
         let payer = payer.map_err(|why| Postponement::new(UnpaidCause::Held, why));
-        let details = details.unwrap_or_default();
-        self.charge_as(ledger, lease, bill, open_attempt, payer, Some(&details))
+        let order = ChargeOrder {
+            details: details.unwrap_or_default(),
+            is_named_by_call: order.requested && !order.is_default,
+        };
+        self.charge_as(ledger, lease, bill, open_attempt, payer, Some(&order))
             .await
     }
 
@@ -97,8 +107,8 @@ impl Gate {
 
     /// Sends a GET request to Stripe, and returns the answer without any client secret: with one, a
     /// browser could pay outside of a customer attempt. Sets every `client_secret` and
-    /// `next_action` to null. An error status, such as 404, is an answer too. The error says why
-    /// there is no answer.
+    /// `next_action` to null. An error status, such as 403 or 404, is an answer too. The error
+    /// says why there is no answer.
     pub async fn read(&self, query: &ReadQuery) -> Result<ProviderRead, String> {
         let mut read = self.read_with_secrets(query).await?;
         remove_secrets(&mut read.body);
@@ -128,8 +138,9 @@ fn remove_secrets(value: &mut Value) {
             for (name, field) in fields {
                 match name.as_str() {
                     "client_secret" => *field = Value::Null,
-                    // The address of the 3-D Secure page contains the secret.
-                    "next_action" => *field = Value::Null,
+                    // The address of the 3-D Secure page contains the secret. API versions before
+                    // 2019-02-11 have the second name.
+                    "next_action" | "next_source_action" => *field = Value::Null,
                     _ => remove_secrets(field),
                 }
             }

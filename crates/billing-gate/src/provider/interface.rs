@@ -10,12 +10,13 @@ use std::fmt;
 use std::time::Duration;
 
 use billing_core::{
-    Bill, Charged, DeclineCode, Detail, IdempotencyKey, InvoiceId, ObjectId, UnpaidCause,
+    Bill, Charged, DeclineCode, Detail, IdempotencyKey, InvoiceId, MethodId, ObjectId, UnpaidCause,
 };
 use http::StatusCode;
 use http::header::{HeaderMap, HeaderValue};
 
 use self::ProviderCall::{Money, Safe};
+use super::method_use::MethodUse;
 use super::params::ChargeParams;
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::pace::SEARCH;
@@ -41,6 +42,12 @@ pub trait Provider: Send + Sync {
     /// gate still looks up its open attempt.
     fn missing_setting(&self, _bill: &Bill) -> Option<String> {
         None
+    }
+
+    /// Whether this text names a test method, of which the provider creates a new one for each
+    /// charge. No earlier payment has used such a method.
+    fn is_test_method(&self, _method: &str) -> bool {
+        false
     }
 
     /// Builds the HTTP request of a call. None: this provider has no such call.
@@ -172,7 +179,8 @@ impl ProviderCall<'_> {
 pub struct ReadQuery {
     /// With its query, escaped as in a URL.
     pub path: String,
-    /// The API version in which the reader wants the answer. None: that of the profile.
+    /// The API version in which the reader wants the answer. None: that of the profile. Empty: the
+    /// account's own version.
     pub version: Option<HeaderValue>,
 }
 
@@ -187,6 +195,24 @@ impl ReadQuery {
     /// Returns the query that reads the PaymentIntent with this id.
     pub fn payment_intent(id: &str) -> ReadQuery {
         ReadQuery::new(format!("/v1/payment_intents/{}", path_segment(id)))
+    }
+
+    /// Asks for the answer in this API version. Without one, Stripe answers in the account's own
+    /// version, as it does for a reader that names none.
+    #[must_use]
+    pub fn in_version(mut self, version: Option<HeaderValue>) -> ReadQuery {
+        self.version = Some(version.unwrap_or(HeaderValue::from_static("")));
+        self
+    }
+
+    /// Asks Stripe to replace the ids at these paths with their objects.
+    #[must_use]
+    pub fn expanding(mut self, paths: &[impl AsRef<str>]) -> ReadQuery {
+        for path in paths {
+            let separator = if self.path.contains('?') { '&' } else { '?' };
+            self.path += &format!("{separator}expand[]={}", path_segment(path.as_ref()));
+        }
+        self
     }
 }
 
@@ -342,6 +368,9 @@ pub struct Refusal {
     pub charge: Option<Box<FailedCharge>>,
     /// None: the gate or a profile's JSON API has refused.
     pub error: Option<Box<ProviderError>>,
+    /// The customer's saved method that was declined, with its mandate. Only the look-up of an
+    /// object shows it.
+    pub method: Option<MethodId>,
 }
 
 /// The newest charge of an object, which has failed. It may be that of an earlier attempt.
@@ -455,6 +484,7 @@ impl Refusal {
             charge: None,
             wait_min: Duration::ZERO,
             error: None,
+            method: None,
         }
     }
 }
@@ -524,6 +554,8 @@ pub struct Payment {
     /// The requested amount, in ISO 4217's minor unit. 0: unreadable.
     pub amount_minor: u64,
     pub state: PaymentState,
+    /// Its newest charge. None: it has none, or the answer does not show it.
+    pub method_use: Option<MethodUse>,
 }
 
 /// Whether a listed payment has moved money, or still may.

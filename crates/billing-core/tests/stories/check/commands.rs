@@ -40,6 +40,8 @@ impl Play {
             "undoes" | "amends" | "explains" | "accepts" => actions::act(self.action(rest), rest),
             "hears" => actions::report(rest),
             "tick" => Command::Tick,
+            "announces" => Command::AnnounceNeeds(vec![invoice(second)]),
+            "tries" => collection::new_method(rest),
             "bootstraps" => {
                 let bootstrap = Bootstrap {
                     ledger_id: LedgerId::new(second).unwrap(),
@@ -127,7 +129,7 @@ impl Play {
                     method: MethodId::new(after("by").unwrap()).unwrap(),
                     is_default: has("default"),
                     caller_retries: has("alone"),
-                    details: PaymentDetails::new("description=tea").ok(),
+                    details: PaymentDetails::new(after("about").unwrap_or("description=tea")).ok(),
                     after_attempt: number("after")
                         .map(|number| AttemptNumber::new(number).unwrap()),
                 };
@@ -135,9 +137,20 @@ impl Play {
                     Some(amount) => {
                         Command::RequestAmount(Box::new(RequestAmount { request, amount }))
                     }
+                    None if has("lowering") => Command::RequestLowerAmount(Box::new(request)),
                     None => Command::RequestCharge(Box::new(request)),
                 }
             }
+            "repeats" => Command::ReportRepeat(Box::new(ReportRepeat {
+                invoice: invoice(second),
+                payment: Reference::new(after("getting").unwrap()).unwrap(),
+                digest: number("as").unwrap(),
+                keys: after("differing")
+                    .iter()
+                    .flat_map(|keys| keys.split('/'))
+                    .map(|key| MetadataName::new(key).unwrap())
+                    .collect(),
+            })),
             "offers" => Command::OpenCustomerAttempt(OpenCustomerAttempt {
                 invoice: invoice(second),
                 terms: Arc::new(terms(&[rest, &["print", "customer"]].concat())),
@@ -302,6 +315,7 @@ impl Play {
             }
             _ => panic!("unknown command: {line}"),
         };
+        let command = collection::with_cause(command, rest);
         let command = match *who {
             "clerk" => actions::as_act(command, rest),
             _ => command,
