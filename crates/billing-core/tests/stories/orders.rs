@@ -67,6 +67,25 @@ fn the_attempt_after_a_passing_problem_answers_a_request_for_the_default_method(
 }
 
 #[test]
+fn a_passing_problem_after_another_refusal_brings_no_former_default_method_back() {
+    check(
+        "
+        from release 5
+         0s  app requests inv of 80 by pm_1 default           => submitted
+         0s  ana acquires inv for 60s                         => token 1
+         0s  ana begins inv with token 1 print order: charging 80 => L.1.inv within 3600000 ms
+         0s  ana settles inv/1 with token 1 declined resource_missing unmade uncounted 1s => PENDING
+         1s  ana acquires inv for 60s                         => token 2
+         1s  ana postpones inv with token 2 until 1s because outage => PENDING
+         2s  ana acquires inv for 60s                         => token 3
+         2s  ana begins inv with token 3 print order: charging 80 => L.2.inv within 3600000 ms
+         2s  ana settles inv/2 with token 3 declined stolen sole waits never => FAILED
+         3s  app requests inv of 80 by pm_1 default           => submitted
+    ",
+    );
+}
+
+#[test]
 fn a_request_goes_first_and_only_to_new_workers_of_its_account() {
     check("
         from release 3

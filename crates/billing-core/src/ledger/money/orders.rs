@@ -660,8 +660,12 @@ impl Invoice {
             .attempts
             .iter()
             .rfind(|attempt| !attempt.is_unresolved());
+        // A later postponement has set another time. The cause is then that postponement's, and
+        // the request may be days old.
         let was_held_up = |decline: &MethodDecline| {
-            !decline.counted && ended.is_some_and(|attempt| attempt.number == decline.attempt)
+            !decline.counted
+                && decline.retry_at == Some(self.next_try)
+                && ended.is_some_and(|attempt| attempt.number == decline.attempt)
         };
         let cause = self.extension.unpaid.map(|unpaid| unpaid.cause);
         order.is_default
