@@ -11,7 +11,7 @@ use billing_core::{AttemptOutcome, AuditEvent, FencingToken, Finality, ObjectId}
 use super::{ChargeJob, Finding, Gate, waits};
 use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::port::LedgerPort;
-use crate::provider::{ProviderAnswer, Refusal};
+use crate::provider::{ProviderAnswer, Refusal, RetryAdvice};
 
 /// How far the cluster's wall clock may be ahead of the provider's.
 const CLOCK_SKEW_MS_MAX: u64 = 60_000;
@@ -162,7 +162,7 @@ pub(super) async fn own_decline(
 }
 
 /// Whether the declined charge cannot be the attempt's: an earlier attempt has created the object,
-/// and the charge has another method than the attempt, or is older.
+/// and the charge has another method than the attempt, or is older and allows another try.
 ///
 /// False is the safe answer: it costs a retry, and presents no refused debit again.
 async fn precedes_attempt(job: &ChargeJob<'_, impl LedgerPort>, decline: &Refusal) -> bool {
@@ -175,6 +175,10 @@ async fn precedes_attempt(job: &ChargeJob<'_, impl LedgerPort>, decline: &Refusa
     }
     if charge.has_other_method {
         return true;
+    }
+    // The age compares two clocks, and a wrong clock must not overrule a final decline.
+    if decline.retry == RetryAdvice::Stop {
+        return false;
     }
     let history = job.ledger.history(&key.invoice).await.unwrap_or_default();
     let begun = history

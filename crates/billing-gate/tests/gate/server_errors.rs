@@ -12,6 +12,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use serde_json::json;
 
 use crate::proxy::{Proxy, Script};
 use crate::world::{QUIET, VISA, World, id, summary};
@@ -221,8 +222,15 @@ async fn a_refused_debit_behind_a_500_is_not_presented_again() {
         world.check(&gate, "inv-1", "in doubt").await;
         world.clock.advance(Duration::from_secs(600));
         world.faults("");
-        is_down.store(false, Ordering::SeqCst);
-        world.check(&gate, "inv-1", "declined: FAILED").await;
+        // The next holder's provider has a clock that is an hour behind the cluster's.
+        let behind = Script::Edit(|answer| {
+            if let Some(created) = answer.pointer_mut("/latest_charge/created") {
+                *created = json!(created.as_u64().map(|at| at.saturating_sub(3_600)));
+            }
+        });
+        let proxy = Proxy::start(&world, behind).await;
+        let next = proxy.gate(&world, "stripe", &customer, &account);
+        world.check(&next, "inv-1", "declined: FAILED").await;
         assert_eq!(world.total("charges"), if is_retry { 2 } else { 1 });
     }
 }
