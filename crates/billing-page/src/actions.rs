@@ -226,8 +226,10 @@ impl Action {
                 let may_split = is_next || (has_journal && state.is_submitted());
                 may_split && divisible(state).next().is_some()
             }
-            Action::StateDebt | Action::ExplainRefund | Action::AcceptNewRules => is_next,
-            Action::AcceptRepeats => is_next,
+            Action::StateDebt
+            | Action::ExplainRefund
+            | Action::AcceptNewRules
+            | Action::AcceptRepeats => is_next,
             Action::MarkPaid => owed,
             Action::Transfer => state.is_submitted() || state.awaits_debt(),
             // A table lowers the amount of its row instead.
@@ -289,8 +291,8 @@ pub fn recording_of<'a>(state: &'a InvoiceFacts, entry_id: &str) -> Option<&'a A
 /// invoice. The caller must still check [`Action::fits`].
 pub fn next_actions(state: &InvoiceFacts) -> &'static [Action] {
     use Action::{
-        AcceptNewRules, Cancel, Charged, Confirm, Counted, Credit, ExplainRefund, Keep,
-        KeepPayment, NotCharged, Refund, Requeue, Retry, RetryWithDefault, Split, StateDebt,
+        AcceptNewRules, AcceptRepeats, Cancel, Charged, Confirm, Counted, Credit, ExplainRefund,
+        Keep, KeepPayment, NotCharged, Refund, Requeue, Retry, RetryWithDefault, Split, StateDebt,
         Strike, Transfer,
     };
     let Some(step) = state.step() else {
@@ -327,7 +329,7 @@ pub fn next_actions(state: &InvoiceFacts) -> &'static [Action] {
         NextStepKind::KeepOrRefund => &[KeepPayment, Refund],
         NextStepKind::ExplainRefund => &[ExplainRefund],
         NextStepKind::AcceptNewRules => &[AcceptNewRules],
-        NextStepKind::CheckRepeats => &[Action::AcceptRepeats],
+        NextStepKind::CheckRepeats => &[AcceptRepeats],
         _ => &[],
     }
 }
