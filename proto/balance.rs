@@ -3,10 +3,10 @@
 
 use billing_core::limits::ENTRIES_MAX;
 use billing_core::{
-    AccountId, BeginPayment, ClaimWork, Currency, EntryKind, EntryView, FencingToken,
-    IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView, Ledger, LostDispute, ObjectToClose,
-    OutOfBounds, ProviderAccount, ProviderId, RecordEntry, Reference, Rejection, ReportRow,
-    SourceId,
+    AccountId, AmountMinor, BeginPayment, ClaimWork, Command, Currency, EntryKind, EntryView,
+    FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView, Ledger, LostDispute,
+    ObjectToClose, OutOfBounds, ProviderAccount, ProviderId, RecordEntry, Reference, Rejection,
+    ReportRise, ReportRow, ReportVoidRow, SourceId,
 };
 
 use crate::convert::{
@@ -128,7 +128,7 @@ fn entry_kind(request: &v1::RecordEntryRequest) -> Result<EntryKind, OutOfBounds
 /// source, and unless it has 1 to [`ITEMS_MAX`] rows.
 pub fn rows(
     request: v1::ReportRowsRequest,
-) -> Result<impl Iterator<Item = (String, Result<ReportRow, OutOfBounds>)>, OutOfBounds> {
+) -> Result<impl Iterator<Item = (String, Result<Command, OutOfBounds>)>, OutOfBounds> {
     let source = SourceId::new(&request.source)?;
     if !(1..=ITEMS_MAX).contains(&request.rows.len()) {
         return Err(OutOfBounds::new("rows", "1..=1000 rows"));
@@ -138,8 +138,28 @@ pub fn rows(
             .invoice
             .as_ref()
             .map(|invoice| invoice.invoice_id.clone());
-        (id.unwrap_or_default(), report_row(row, source.clone()))
+        let id = id.unwrap_or_default();
+        let command = row_command(&id, row, source.clone());
+        (id, command)
     }))
+}
+
+fn row_command(id: &str, row: v1::Row, source: SourceId) -> Result<Command, OutOfBounds> {
+    let void = value_or_none(&row.void_invoice_id, InvoiceId::new);
+    if let Some(void) = void.map_err(in_field("void_invoice_id"))? {
+        let copy = InvoiceId::new(id)?;
+        let report = ReportVoidRow { void, copy, source };
+        return Ok(Command::ReportVoidRow(Box::new(report)));
+    }
+    if !row.raised {
+        return Ok(Command::ReportRow(Box::new(report_row(row, source)?)));
+    }
+    let accepted_max =
+        amount_or_none(row.accepted_rise_minor).map_err(in_field("accepted_rise_minor"))?;
+    Ok(Command::ReportRise(Box::new(ReportRise {
+        report: report_row(row, source)?,
+        accepted_max: accepted_max.map_or(0, AmountMinor::get),
+    })))
 }
 
 fn report_row(row: v1::Row, source: SourceId) -> Result<ReportRow, OutOfBounds> {

@@ -115,12 +115,14 @@ wire_enums! {
     Owner = v1::Owner { Operator Api Source }
     StopReason = v1::StopReason { RowClosed PaymentRunning RowRepeated }
     NextStepKind = v1::NextStepKind {
+        AcceptRise DecideVoidRow AwaitVoidRow
         ResolveAttempt Refund ConfirmOrStrike ListPayment CheckDispute RecordLostEntries StateDebt
         SplitPayment TakeShare KeepOrRefund ExplainRefund AwaitDispute AcceptNewRules
     }
     VoidReason = v1::VoidReason { Struck Undone Reversed }
     ActionKind = v1::ActionKind {
         Transfer MarkPaid CreditNote Refund Dispute Split Strike Keep Cancellation Correction Answer
+        Rise VoidRow
     }
     UndoWarning = v1::UndoWarning { MoneyMovedSince NotByOperator }
 }

@@ -4,7 +4,8 @@
 use billing_core::{
     Act, Action, CancelDebt, CancelInvoice, CorrectEntry, Day, EntryDate, Evidence, InvoiceId,
     InvoiceMovements, JournalView, MovementFilter, OpenDispute, OutOfBounds, PaymentNews, Period,
-    Reference, ReportOnPayment, RuleChange, SplitPayment, UndoAction, UndoableAction, WallTime,
+    Reference, ReportOnPayment, Rise, RuleChange, SplitPayment, UndoAction, UndoableAction,
+    VoidRowAnswer, WallTime,
 };
 use prost_types::Timestamp;
 
@@ -100,6 +101,30 @@ impl v1::ExplainRefundAction {
     }
 }
 
+impl v1::AcceptRiseAction {
+    /// Creates the answer that the amount `amount_minor` of the invoice's row is owed.
+    #[must_use]
+    pub fn new(invoice_id: &str, amount_minor: i64) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+            amount_minor,
+        }
+    }
+}
+
+impl v1::DecideVoidRowAction {
+    /// Creates an answer about the money of this invoice's void row. A move also needs
+    /// `to_invoice_id`.
+    #[must_use]
+    pub fn new(invoice_id: &str, answer: v1::VoidRowAnswer) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+            answer: answer.into(),
+            to_invoice_id: String::new(),
+        }
+    }
+}
+
 impl v1::AcceptNewRulesAction {
     /// Creates the action that accepts the sums which an upgrade has given this invoice.
     #[must_use]
@@ -185,6 +210,14 @@ impl TryFrom<act_request::Action> for Action {
                 refund: entry_id(&answer.entry_id)?,
                 was_gift: answer.was_gift,
             },
+            Wire::AcceptRise(accept) => Action::AcceptRise {
+                invoice: InvoiceId::new(&accept.invoice_id)?,
+                open: amount_from_wire(accept.amount_minor)?,
+            },
+            Wire::DecideVoidRow(decision) => Action::DecideVoidRow {
+                invoice: InvoiceId::new(&decision.invoice_id)?,
+                answer: void_row_answer(&decision)?,
+            },
             Wire::AcceptNewRules(accept) => Action::AcceptNewRules {
                 invoice: InvoiceId::new(&accept.invoice_id)?,
             },
@@ -215,6 +248,19 @@ impl TryFrom<v1::ReportOnPaymentRequest> for ReportOnPayment {
             news,
             at: time_or_none(request.at, "at")?,
         })
+    }
+}
+
+fn void_row_answer(decision: &v1::DecideVoidRowAction) -> Result<VoidRowAnswer, OutOfBounds> {
+    let to = &decision.to_invoice_id;
+    match decision.answer() {
+        v1::VoidRowAnswer::Unspecified => Err(OutOfBounds::new("answer", "one of VoidRowAnswer")),
+        v1::VoidRowAnswer::Move => Ok(VoidRowAnswer::Move {
+            to: InvoiceId::new(to).map_err(in_field("to_invoice_id"))?,
+        }),
+        _ if !to.is_empty() => Err(OutOfBounds::new("to_invoice_id", "set only for MOVE")),
+        v1::VoidRowAnswer::Refund => Ok(VoidRowAnswer::Refund),
+        v1::VoidRowAnswer::Archived => Ok(VoidRowAnswer::Archived),
     }
 }
 
@@ -309,6 +355,17 @@ impl From<&JournalView> for v1::Journal {
             open_disputes: journal.open_disputes.iter().map(Into::into).collect(),
             grace_ms: journal.grace_ms,
             rule_change: journal.rule_change.map(Into::into),
+            rise: journal.rise.as_ref().map(Into::into),
+            void_row_decided: journal.is_void_row_decided,
+        }
+    }
+}
+
+impl From<&Rise> for v1::Rise {
+    fn from(rise: &Rise) -> Self {
+        Self {
+            amount_minor: rise.open.get().cast_signed(),
+            accepted_rise_minor: rise.accepted_max.cast_signed(),
         }
     }
 }

@@ -14,7 +14,9 @@ pub(crate) fn note(view: &InvoiceView) -> String {
     let step = view.next_step.as_ref();
     let is_transfer = |entry: &EntryView| entry.kind == EntryKind::Transfer && !entry.struck;
     let has_transfer = view.entries.iter().any(is_transfer);
-    if let Some(other) = step.and_then(|step| step.other_invoice.as_ref()) {
+    if let Some(question) = about_row(view) {
+        notes.push(question);
+    } else if let Some(other) = step.and_then(|step| step.other_invoice.as_ref()) {
         notes.push(format!(
             "one payment may be meant for this invoice and for {other}"
         ));
@@ -66,7 +68,28 @@ pub fn review_reason(reason: ReviewReason) -> String {
         ReviewReason::OtherSum => "paid with another sum than invoiced".into(),
         ReviewReason::WasCancelled => "paid although cancelled".into(),
         ReviewReason::NotSubmitted => "paid although never submitted".into(),
-        ReviewReason::Unanswered | ReviewReason::AttemptNotOpen => reason.to_string(),
+        ReviewReason::Unanswered
+        | ReviewReason::AttemptNotOpen
+        | ReviewReason::RowRaised
+        | ReviewReason::VoidRow => reason.to_string(),
+    }
+}
+
+/// Describes the question about a row that keeps the invoice in REVIEW, if there is one.
+fn about_row(view: &InvoiceView) -> Option<String> {
+    let step = view.next_step.as_ref()?;
+    match (step.kind, &step.other_invoice) {
+        (NextStepKind::AcceptRise, _) => {
+            let open = Money::new(step.amount, view.bill.as_ref()?.currency);
+            Some(format!("its row now asks for {open}"))
+        }
+        (NextStepKind::DecideVoidRow, Some(copy)) => {
+            Some(format!("its row is void, and {copy} may replace it"))
+        }
+        (NextStepKind::AwaitVoidRow, Some(void)) => {
+            Some(format!("it may replace {void}, whose row is paid and void"))
+        }
+        _ => None,
     }
 }
 

@@ -7,6 +7,7 @@ mod facts;
 mod journal;
 mod older_form;
 mod orders;
+mod rows;
 mod table;
 
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,7 @@ pub use orders::{
     CUSTOMER_FINGERPRINT, ORDER_FINGERPRINT_PREFIX, OpenCustomerAttempt, PaymentDetails,
     RequestAmount, RequestCharge, UNKNOWN_CUSTOMER,
 };
+pub use rows::{ReportRise, ReportVoidRow};
 
 /// One change to the ledger. docs/internals/ledger.md has the rules. The log stores a variant by
 /// its position, so a new one goes to the end.
@@ -97,6 +99,8 @@ pub enum Command {
     RequestAmount(Box<RequestAmount>),
     Act(Box<Act>),
     ReportOnPayment(Box<ReportOnPayment>),
+    ReportRise(Box<ReportRise>),
+    ReportVoidRow(Box<ReportVoidRow>),
     ReportUnpaid(Box<ReportUnpaid>),
     RetryWithNewMethod(RetryWithNewMethod),
     /// Writes to the audit log which of these invoices have begun to need a person. The leader

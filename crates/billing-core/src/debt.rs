@@ -137,6 +137,14 @@ pub enum NextStepKind {
     ExplainRefund,
     /// Refund nothing until the bank has decided this dispute. The step's amount is the overpayment.
     AwaitDispute,
+    /// The row asks for more than before, and the step has its amount. Accept that, correct the
+    /// row, or cancel the invoice.
+    AcceptRise,
+    /// The row is void, and the other invoice may be its copy. Move the amount there, refund it, or
+    /// say that the row is only archived.
+    DecideVoidRow,
+    /// This invoice may be the copy of the other invoice's void row. Decide about that row's money.
+    AwaitVoidRow,
     /// Compare the sums from before an upgrade with today's, and accept today's.
     AcceptNewRules,
 }

@@ -16,10 +16,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::collection::{PersonReason, TriedMethods, Unpaid, UnpaidCause, WorkerGroup};
 use crate::debt::{Awaited, FormerPayer, RegisteredSource, Sharing, Stated, StopReason};
 use crate::entry::Row;
-use crate::ids::{AmountMinor, ClusterTime, ObjectId, RetryInMs, WallTime};
+use crate::ids::{AmountMinor, ClusterTime, InvoiceId, ObjectId, RetryInMs, WallTime};
 use crate::journal::Fact;
 use crate::legacy_entry::{Decision, Entry, KeptPayment};
 use crate::order::{BeforeCustomer, EarlyAttempts, Order, SuspendedSchedule};
+use crate::row_question::{AwaitedVoidRow, Rise};
 
 /// Declares a struct of optional fields. A line is `name: Type = tag, since release;`.
 macro_rules! extension {
@@ -126,6 +127,15 @@ extension! {
         suspended: Box<SuspendedSchedule> = 18, since 5;
         /// No attempt begins before this time, because an undo or a correction has made money due.
         grace_until: ClusterTime = 19, since 5;
+        /// Set while the row asks for more than was accepted. It is no fact of the journal, which a
+        /// row with daily interest would fill.
+        rise: Box<Rise> = 30, since 5;
+        /// How many higher amounts of its row the ledger has asked about.
+        rises_asked: u32 = 31, since 5;
+        /// Set if the row is void: the newest invoice that may be its copy.
+        copy: InvoiceId = 32, since 5;
+        /// Set while the invoice may be the copy of a void row that still has money.
+        awaited_void_row: Box<AwaitedVoidRow> = 33, since 5;
         /// Why the last lease holder has left the invoice unpaid.
         unpaid: Unpaid = 20, since 5;
         /// Set if workers try a new payment method by themselves.

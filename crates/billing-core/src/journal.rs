@@ -10,6 +10,7 @@ use crate::currency::Currency;
 use crate::day::Day;
 use crate::entry::{EntryKind, Row};
 use crate::ids::{AmountMinor, AttemptNumber, InvoiceId, Reference, WallTime};
+use crate::row_question::{Rise, VoidRowAnswer};
 use crate::status::InvoiceStatus;
 
 /// Something that has happened to an invoice's money, or that a person has decided about it.
@@ -36,6 +37,7 @@ impl Fact {
             FactKind::RowReported(row) | FactKind::RowAssumed(row) => {
                 1 + row.counted.len() + row.closed_by.iter().flatten().count()
             }
+            FactKind::RiseAccepted(rise) => 1 + rise.counted.len(),
             _ => 1,
         }
     }
@@ -120,6 +122,12 @@ pub(crate) enum FactKind {
     Undone { position: u32 },
     /// At least this much of the refund was a gift. The rest is still in question.
     GiftConfirmed { refund: Reference, gift: u64 },
+    /// The row's higher amount is owed.
+    RiseAccepted(Box<Rise>),
+    /// An operator has decided about the money of the void row. The splits of a move follow at once.
+    VoidRowDecided(VoidRowAnswer),
+    /// The row's present amount counts this share of a void row's payment only if it lists it.
+    NotDeducted { payment: Reference },
 }
 
 /// An entry as it was first recorded.

@@ -8,6 +8,7 @@ use crate::day::Day;
 use crate::entry::{Balance, EntryKind};
 use crate::ids::{InvoiceId, Reference, WallTime};
 use crate::journal::{EntryDate, OpenDispute};
+use crate::row_question::Rise;
 
 /// The parts of an [`crate::InvoiceView`] that need a journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +23,10 @@ pub struct JournalView {
     pub grace_ms: u64,
     /// Set until an operator has accepted the sums that an upgrade has changed.
     pub rule_change: Option<RuleChange>,
+    /// Set while the invoice's row asks for more than was accepted.
+    pub rise: Option<Rise>,
+    /// An operator has decided about the money of the invoice's void row.
+    pub is_void_row_decided: bool,
 }
 
 /// An operator's action that [`crate::Action::Undo`] can take back.
@@ -36,7 +41,7 @@ pub struct UndoableAction {
     pub entry: Option<Reference>,
     /// In minor units. 0: the action has no amount.
     pub amount: u64,
-    /// For a split: the invoice that has got the share.
+    /// For a split or a move: the invoice that has got the money.
     pub other_invoice: Option<InvoiceId>,
     /// Set if the undo needs [`crate::Act::confirmed`].
     pub warning: Option<UndoWarning>,
@@ -58,6 +63,10 @@ pub enum ActionKind {
     Correction,
     /// The operator has answered a question about a refund, an entry or an upgrade.
     Answer,
+    /// The operator has accepted a higher amount of the row.
+    Rise,
+    /// The operator has decided about the money of a void row.
+    VoidRow,
 }
 
 impl ActionKind {
@@ -76,6 +85,8 @@ impl ActionKind {
             Self::Cancellation => "cancellation",
             Self::Correction => "correction",
             Self::Answer => "answer",
+            Self::Rise => "acceptance of a rise",
+            Self::VoidRow => "answer about a void row",
         }
     }
 }

@@ -29,6 +29,7 @@ pub mod order;
 pub mod rejection;
 pub mod release;
 pub mod reply;
+pub mod row_question;
 pub mod rules;
 mod status;
 
@@ -61,6 +62,7 @@ pub use order::OrderView;
 pub use refusal::{RefusalKind, refusal_kind};
 pub use rejection::{Bound, MembershipReason, Rejection};
 pub use reply::*;
+pub use row_question::{Rise, VoidRowAnswer};
 
 // The names before version 0.5. Programs reach these types through the client and the gate.
 #[doc(hidden)]

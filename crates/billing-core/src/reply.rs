@@ -375,6 +375,10 @@ pub enum ReviewReason {
     WasCancelled,
     /// The invoice is unknown, or only its id is leased.
     NotSubmitted,
+    /// Its row asks for more than before.
+    RowRaised,
+    /// It may be the copy of a void row that still has money.
+    VoidRow,
 }
 
 impl fmt::Display for ReviewReason {
@@ -386,6 +390,8 @@ impl fmt::Display for ReviewReason {
             Self::AttemptNotOpen => "charged under an attempt that was not open",
             Self::WasCancelled => "charged although cancelled",
             Self::NotSubmitted => "charged although never submitted",
+            Self::RowRaised => "its row asks for more than before",
+            Self::VoidRow => "it may replace a paid row that is void",
         })
     }
 }

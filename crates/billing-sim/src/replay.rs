@@ -313,6 +313,8 @@ impl Replay {
             | AuditEvent::UpgradeFinished { .. }
             | AuditEvent::EntryRecorded { .. }
             | AuditEvent::DisputeOpened { .. }
+            | AuditEvent::RiseAccepted { .. }
+            | AuditEvent::VoidRowDecided { .. }
             | AuditEvent::RefundExplained { .. }
             | AuditEvent::NewRulesAccepted
             | AuditEvent::PersonNeeded { .. }

@@ -3,7 +3,9 @@
 
 #[cfg(doc)]
 use super::Command;
-use super::{AcquireLease, Action, ReleaseLease, RenewLease, Requester, SplitPayment};
+use super::{
+    AcquireLease, Action, ReleaseLease, RenewLease, ReportVoidRow, Requester, SplitPayment,
+};
 use crate::ids::{InvoiceId, RequestId, SessionId};
 
 /// Who may send a command to a node that checks roles. An operator may send every command.
@@ -127,10 +129,19 @@ impl<'a> From<&'a SplitPayment> for Reads<'a> {
     }
 }
 
+impl<'a> From<&'a ReportVoidRow> for Reads<'a> {
+    fn from(report: &'a ReportVoidRow) -> Self {
+        Self([Some(&report.void), Some(&report.copy)], &[], &[])
+    }
+}
+
 impl<'a> From<&'a Action> for Reads<'a> {
     fn from(action: &'a Action) -> Self {
         match action {
             Action::Split { split, .. } => split.into(),
+            Action::DecideVoidRow { invoice, answer } => {
+                Self([Some(invoice), answer.recipient()], &[], &[])
+            }
             _ => action.invoice().into(),
         }
     }

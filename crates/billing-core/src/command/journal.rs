@@ -7,6 +7,7 @@ use super::{CancelDebt, RecordMoney, ResolveCharge, SplitPayment, StrikePayment}
 use crate::day::Day;
 use crate::ids::*;
 use crate::journal::EntryDate;
+use crate::row_question::VoidRowAnswer;
 
 /// An operator's action on an invoice's money. A repeat changes nothing, or is refused for its
 /// version.
@@ -49,6 +50,18 @@ pub enum Action {
         /// False: it has returned an overpayment.
         was_gift: bool,
     },
+    /// Answers [`crate::NextStepKind::AcceptRise`].
+    AcceptRise {
+        invoice: InvoiceId,
+        /// The row's amount as the operator has seen it. The ledger refuses another one.
+        open: AmountMinor,
+    },
+    /// Answers [`crate::NextStepKind::DecideVoidRow`] and [`crate::NextStepKind::AwaitVoidRow`].
+    DecideVoidRow {
+        /// The invoice of the void row.
+        invoice: InvoiceId,
+        answer: VoidRowAnswer,
+    },
     /// Answers [`crate::NextStepKind::AcceptNewRules`].
     AcceptNewRules {
         invoice: InvoiceId,
@@ -66,6 +79,7 @@ impl Action {
             Self::Resolve(resolve) => &resolve.invoice,
             Self::Split { split, .. } => &split.invoice,
             Self::Correct(correct) => &correct.invoice,
+            Self::AcceptRise { invoice, .. } | Self::DecideVoidRow { invoice, .. } => invoice,
             Self::Undo(undo) => &undo.invoice,
             Self::ExplainRefund { invoice, .. } | Self::AcceptNewRules { invoice } => invoice,
         }

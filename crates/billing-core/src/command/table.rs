@@ -238,6 +238,15 @@ command_table! {
         calls: ["ReportOnPayment" => Gate, "ReportOnPayment of a reversal" => NamedGate],
         token: NONE, reads: report.invoice, sessions: (),
     }
+    // The method `ReportRows` sends these two.
+    ReportRise(rise) {
+        release: 5, work: New, calls: [],
+        token: NONE, reads: rise.report.submit.invoice, sessions: (),
+    }
+    ReportVoidRow(report) {
+        release: 5, work: New, calls: [],
+        token: NONE, reads: **report, sessions: (),
+    }
     ReportUnpaid(report) {
         release: 5, work: Ongoing, calls: ["ReportUnpaid" => Gate],
         token: report.step.command().token_needed(), reads: *report.step.invoice(), sessions: (),

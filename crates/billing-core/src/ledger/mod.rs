@@ -381,6 +381,10 @@ impl Ledger {
             Command::ClaimWork(work) => self.claim(&work.claim, Some(work)),
             Command::RecordEntry(record) => self.record_entry(record),
             Command::ReportRow(report) => self.report_row(report),
+            Command::ReportRise(rise) => {
+                self.on_invoice(&rise.report.submit.invoice, &**rise, Self::report_rise)
+            }
+            Command::ReportVoidRow(report) => self.report_void_row(report),
             Command::RecordMoney(money) => self.record_money(money),
             Command::SplitPayment(split) => self.split_payment(split, false),
             Command::RegisterSource(register) => self.register_source(register),

@@ -105,6 +105,8 @@ fn action(action: &Action) -> String {
                 date(at)
             )
         }
+        Action::AcceptRise { open, .. } => format!("accept the rise to {open}"),
+        Action::DecideVoidRow { answer, .. } => format!("decide about the void row: {answer:?}"),
         Action::Undo(undo) => format!("undo fact {}", undo.number),
         Action::ExplainRefund {
             refund, was_gift, ..

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use billing_core::release::BALANCES;
 use billing_core::{
-    BeginPayment, Command, CustomerId, InvoiceFilter, InvoiceView, Ledger, ProviderAccount,
-    Reference, ScanPage,
+    BeginPayment, CustomerId, InvoiceFilter, InvoiceView, Ledger, ProviderAccount, Reference,
+    ScanPage,
 };
 use billing_proto::convert::{status_filter, value_or_none};
 use billing_proto::v1::balance_service_server::BalanceService;
@@ -38,11 +38,8 @@ impl BalanceService for Balances {
     ) -> Result<Response<v1::SubmitInvoicesResponse>, Status> {
         let actor = caller::actor(CLIENT, request.extensions());
         let rows = balance::rows(request.into_inner()).map_err(out_of_bounds)?;
-        let commands = rows.map(|(id, row)| (id, row.map(Box::new).map(Command::ReportRow)));
         let mut submission = Submission::default();
-        submission
-            .propose(&self.0, &actor, commands.collect())
-            .await?;
+        submission.propose(&self.0, &actor, rows.collect()).await?;
         Ok(Response::new(submission.answer))
     }
 

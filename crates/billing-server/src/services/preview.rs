@@ -87,9 +87,7 @@ fn command(change: Option<Change>, draw_id: &dyn Fn() -> [u8; 16]) -> Result<Com
         Some(Change::ForceRelease(request)) => request.command(draw_id),
         Some(Change::Act(request)) => request.command(draw_id),
         Some(Change::StateDebts(request)) => only(debt::statements(request)?),
-        Some(Change::ReportRows(request)) => {
-            only(balance::rows(request)?).map(|row| Command::ReportRow(Box::new(row)))
-        }
+        Some(Change::ReportRows(request)) => only(balance::rows(request)?),
         _ => Err(OutOfBounds::new("change", "set")),
     }
 }

@@ -58,6 +58,8 @@ impl Property for StaleTokenRefused {
             | AuditEvent::DisputeWon { .. }
             | AuditEvent::Undone { .. }
             | AuditEvent::EntryCorrected { .. }
+            | AuditEvent::RiseAccepted { .. }
+            | AuditEvent::VoidRowDecided { .. }
             | AuditEvent::RefundExplained { .. }
             | AuditEvent::NewRulesAccepted
             | AuditEvent::PersonNeeded { .. }

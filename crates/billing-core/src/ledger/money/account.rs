@@ -10,7 +10,7 @@ use super::refunds::Purposes;
 use super::row_debt::RowHistory;
 use crate::currency::Currency;
 use crate::entry::{Balance, EntryKind, Row, VoidReason};
-use crate::ids::Reference;
+use crate::ids::{AmountMinor, InvoiceId, Reference};
 use crate::journal::{Doubt, Fact, FactKind};
 use crate::journal_view::RuleChange;
 use crate::reply::ReviewReason;
@@ -56,6 +56,13 @@ pub(crate) struct Account {
     /// Money went back, was struck or was split off, or the debt rose, while the invoice was closed,
     /// and no operator has requeued it since. Only an operator starts the next charge.
     pub is_stopped_by_loss: bool,
+    /// The higher amount of the row that is in question. [`Account::new`] leaves the questions about
+    /// a row open, because they are no facts: see `views.rs`.
+    pub rise: Option<AmountMinor>,
+    /// Set while the money of the void row is in question: an invoice that may be its copy.
+    pub copy: Option<InvoiceId>,
+    /// There is an overpayment, and a question about the row may end it.
+    is_refund_held: bool,
 }
 
 impl Account {
@@ -110,13 +117,31 @@ impl Account {
             questions,
             purposes,
             rule_change,
+            rise: None,
+            copy: None,
+            is_refund_held: false,
         }
+    }
+
+    /// Whether a question about the row is open.
+    pub fn asks_about_row(&self) -> bool {
+        self.rise.is_some() || self.copy.is_some()
+    }
+
+    /// Shows no sum to refund. The overpayment still keeps the invoice in REVIEW.
+    pub fn hold_refund(&mut self) {
+        self.is_refund_held = std::mem::take(&mut self.balance.to_refund) > 0;
+    }
+
+    /// The money that was neither refunded, taken back by a bank, nor given to another invoice.
+    pub fn held(&self) -> u64 {
+        self.book.payments().map(Line::left).sum()
     }
 
     /// Why an operator must decide about this money. None: no need.
     pub fn review_reason(&self) -> Option<ReviewReason> {
-        let is_overpaid =
-            (self.balance.to_refund > 0 || self.awaits_dispute()) && rule!(OverpaymentReviewed);
+        let has_excess = self.balance.to_refund > 0 || self.is_refund_held || self.awaits_dispute();
+        let is_overpaid = has_excess && rule!(OverpaymentReviewed);
         match self.questions.first().map(|(_, question)| question) {
             _ if is_overpaid && self.is_given_up() => Some(ReviewReason::WasCancelled),
             _ if is_overpaid && self.received().count() > 1 => Some(ReviewReason::SecondCharge),

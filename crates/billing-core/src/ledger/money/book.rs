@@ -5,6 +5,7 @@ use crate::currency::Currency;
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, InvoiceId, Reference, WallTime};
 use crate::journal::{Doubt, EntryDate, Fact, FactKind, OpenDispute, Origin, Posting};
+use crate::row_question::VoidRowAnswer;
 use crate::rule;
 use crate::status::InvoiceStatus;
 
@@ -147,6 +148,8 @@ pub(crate) struct Cancellation {
     pub at: Option<WallTime>,
     /// The invoice's row was closed, and no operator has cancelled it.
     pub by_row: bool,
+    /// The row is void, and an operator has decided that its payments were not owed either.
+    pub keeps_nothing: bool,
 }
 
 impl Cancellation {
@@ -182,6 +185,7 @@ pub(crate) struct Book {
     pub cancellation: Option<Cancellation>,
     /// The sum that an operator has accepted in place of the debt, less later credit notes.
     pub accepted: Option<u64>,
+    pub void_row_answer: Option<VoidRowAnswer>,
 }
 
 impl Book {
@@ -261,6 +265,9 @@ impl Book {
             | FactKind::Accepted { .. }
             | FactKind::RulesChanged { .. }
             | FactKind::RulesAccepted
+            | FactKind::RiseAccepted(_)
+            | FactKind::VoidRowDecided(_)
+            | FactKind::NotDeducted { .. }
             | FactKind::Undone { .. } => {}
         }
     }
@@ -403,6 +410,7 @@ impl Book {
                     position,
                     at,
                     by_row,
+                    keeps_nothing: false,
                 };
                 self.cancellation.get_or_insert(first).by_row = by_row;
                 self.accepted = None;
@@ -412,7 +420,19 @@ impl Book {
                 let credited: u64 = later.map(|note| note.amount).sum();
                 self.accepted = owed.map(|owed| owed.saturating_sub(credited));
             }
-            FactKind::Debt { .. } => self.accepted = None,
+            FactKind::Debt { .. } | FactKind::RiseAccepted(_) => self.accepted = None,
+            FactKind::VoidRowDecided(ref answer) => {
+                if *answer != VoidRowAnswer::Archived {
+                    self.cancellation = Some(Cancellation {
+                        position,
+                        at: fact.recorded_at,
+                        by_row: false,
+                        keeps_nothing: true,
+                    });
+                    self.accepted = None;
+                }
+                self.void_row_answer = Some(answer.clone());
+            }
             _ => {}
         }
     }

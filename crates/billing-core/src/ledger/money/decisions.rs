@@ -14,7 +14,7 @@ use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::rejection::{Rejection, invalid};
-use crate::reply::{AttemptState, Reply};
+use crate::reply::{AttemptState, Reply, ReviewReason};
 use crate::rule;
 
 impl Ledger {
@@ -29,7 +29,9 @@ impl Ledger {
         if invoice.phase == Phase::Cancelled {
             return invoice.status_reply();
         }
-        Self::check_not_charged(invoice)?;
+        if !invoice.is_in_review_for_row_alone() {
+            Self::check_not_charged(invoice)?;
+        }
         invoice.change().open_journal();
         self.suspend_schedule(invoice);
         let account = self.give_up_rest(invoice, debt.stop_reason);
@@ -152,6 +154,8 @@ impl Ledger {
     /// If the review is only about disputes, the requeue confirms that the amount of the invoice's
     /// row includes them. If nothing is then due or the row is closed, the balance decides the
     /// status.
+    ///
+    /// It also accepts a rise of the row that the operator must have seen: see `rise_for_requeue`.
     pub(crate) fn requeue(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -173,8 +177,13 @@ impl Ledger {
             invoice.check_room()?;
             facts.push(FactKind::Requeued);
         }
+        let rise = invoice.rise_for_requeue(&account);
+        if let Some(rise) = &rise {
+            invoice.check_room()?;
+            facts.push(FactKind::RiseAccepted(rise.clone()));
+        }
         let owed = invoice.account_after(facts.iter().map(|kind| self.fact(invoice, kind.clone())));
-        let is_unclear = owed.review_reason().is_some();
+        let is_unclear = invoice.review_reason(&owed).is_some();
         let is_settled = owed.balance.due == 0 && !is_unclear;
         let what = AuditEvent::Requeued {
             reason: requeue.reason.clone(),
@@ -184,12 +193,17 @@ impl Ledger {
             return self.append_facts(invoice, MoneyChangeCause::Answer, answers);
         }
         if is_settled || (is_unclear && invoice.phase != Phase::Cancelled) {
-            return Err(invalid(
-                "invoice_id",
-                "an invoice on which something is due",
-            ));
+            let bound = if owed.rise.is_some() || invoice.extension.awaited_void_row.is_some() {
+                "that of an invoice without a question about a row: answer that first"
+            } else {
+                "an invoice on which something is due"
+            };
+            return Err(invalid("invoice_id", bound));
         }
         self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        if let Some(rise) = rise {
+            self.audit_rise(invoice, rise.open, false);
+        }
         if is_unclear {
             return self.append_facts(invoice, MoneyChangeCause::Other, facts);
         }
@@ -370,6 +384,8 @@ impl Ledger {
         }
         // A confirmation answers none of these, and would give up the rest.
         if invoice.share_question().is_some()
+            || account.asks_about_row()
+            || invoice.extension.awaited_void_row.is_some()
             || is_asked(Question::OtherDebt)
             || is_asked(Question::RefundPurpose)
             || account.rule_change.is_some_and(|change| change.old_due > 0)
@@ -476,6 +492,16 @@ impl Ledger {
 }
 
 impl Invoice {
+    /// Whether something is due, and only a question about a row keeps the invoice in REVIEW. Its
+    /// payments are then not in question.
+    fn is_in_review_for_row_alone(&self) -> bool {
+        let is_about_row = matches!(
+            self.phase,
+            Phase::Review(ReviewReason::RowRaised | ReviewReason::VoidRow)
+        );
+        is_about_row && self.unresolved_attempt().is_none() && self.balance().due > 0
+    }
+
     /// Makes the invoice PENDING and due now, with all its retries.
     fn collect_again(&mut self, now: ClusterTime) {
         // A worker must see that an operator has overruled its suspicion of a repeat.

@@ -417,8 +417,9 @@ impl Ledger {
         let mut transfer = self.posting(record);
         if record.amount.is_none() {
             let owed = invoice.account_after([self.fact(invoice, FactKind::Requeued)]);
-            let is_amount_unknown =
-                owed.rule_change.is_some() || owed.asked(Question::RefundPurpose).next().is_some();
+            let is_amount_unknown = owed.rule_change.is_some()
+                || owed.rise.is_some()
+                || owed.asked(Question::RefundPurpose).next().is_some();
             if (owed.rest() == 0 && !invoice.awaits_debt()) || is_amount_unknown {
                 Self::check_not_charged(invoice)?;
                 let bound = if is_amount_unknown {

@@ -19,6 +19,7 @@
 //! - `debts.rs` states and corrects debts. `awaited.rs` keeps what arrives before its debt.
 //! - `shares.rs` allocates one payment to several invoices. `splits.rs` has the operator's part.
 //! - `rows.rs` follows the rows of a user's table.
+//! - `rises.rs` asks about a row that has risen, and `void_rows.rs` about a void row with money.
 //! - `orders.rs` handles the charge requests of applications, which the code calls orders.
 //! - `status.rs` then brings the status and the open attempt in line with the balance.
 
@@ -34,6 +35,7 @@ mod next_step;
 mod orders;
 mod refunds;
 mod returns;
+mod rises;
 mod row_debt;
 mod rows;
 mod shares;
@@ -41,3 +43,4 @@ mod splits;
 pub(super) mod status;
 mod undo;
 mod views;
+mod void_rows;

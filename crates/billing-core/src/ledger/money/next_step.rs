@@ -24,7 +24,8 @@ impl Ledger {
     /// Returns what a person must do next about the invoice, or None if it needs no decision.
     /// Outside REVIEW, that is only to state a missing debt, or to record the entries that explain
     /// a gap. In REVIEW, the order is: state the debt, resolve the attempt, accept the sums
-    /// of an upgrade, split a payment, decide about an entry, wait for a dispute, refund.
+    /// of an upgrade, answer about a row, split a payment, decide about an entry, wait for a
+    /// dispute, refund.
     pub(crate) fn next_step(
         &self,
         invoice: &Invoice,
@@ -45,9 +46,28 @@ impl Ledger {
         if account.rule_change.is_some() {
             return Some(step(NextStepKind::AcceptNewRules, None, 0));
         }
-        self.step_about_shares(invoice, account)
+        self.step_about_row(invoice, account)
+            .or_else(|| self.step_about_shares(invoice, account))
             .or_else(|| step_about_entry(account))
             .or_else(|| Some(step_about_overpayment(account)))
+    }
+
+    fn step_about_row(&self, invoice: &Invoice, account: &Account) -> Option<InvoiceNextStep> {
+        if let Some(open) = account.rise {
+            return Some(step(NextStepKind::AcceptRise, None, open.get()));
+        }
+        if let Some(newest) = &account.copy {
+            let waiting = self.copies_of(invoice).next();
+            return Some(InvoiceNextStep {
+                other_invoice: Some(waiting.map_or(newest, |copy| &copy.id).clone()),
+                ..step(NextStepKind::DecideVoidRow, None, account.held())
+            });
+        }
+        let void = invoice.extension.awaited_void_row.as_ref()?;
+        Some(InvoiceNextStep {
+            other_invoice: Some(void.invoice.clone()),
+            ..step(NextStepKind::AwaitVoidRow, None, void.held)
+        })
     }
 
     fn step_about_shares(&self, invoice: &Invoice, account: &Account) -> Option<InvoiceNextStep> {

@@ -202,6 +202,8 @@ impl Past<'_> {
             | FactKind::Requeued
             | FactKind::RowReturned
             | FactKind::Accepted { .. }
+            | FactKind::RiseAccepted(_)
+            | FactKind::VoidRowDecided(_)
             | FactKind::DisputeOpened(_) => is_recorded_earlier,
             // The other facts were true all along.
             _ => true,

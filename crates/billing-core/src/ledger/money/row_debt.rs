@@ -10,6 +10,7 @@ use super::book::{Book, Line, Numbered, Returned};
 use crate::entry::Row;
 use crate::ids::{AmountMinor, Reference, WallTime};
 use crate::journal::{Doubt, Fact, FactKind, Origin};
+use crate::row_question::Rise;
 use crate::rule;
 use crate::status::InvoiceStatus;
 
@@ -18,6 +19,12 @@ use crate::status::InvoiceStatus;
 pub(crate) struct RowHistory {
     /// The newest report, with the effect of later requeues.
     pub row: Row,
+    /// The position of the fact that has given `row` its amount and its lists.
+    pub reported_at: usize,
+    /// Only accepted rises have changed the amount, so it has no payment subtracted.
+    has_only_risen: bool,
+    /// The shares that an operator has moved here from a void row.
+    moved_in: Vec<Reference>,
     /// The payments that the row may count without listing them.
     unlisted: Vec<Reference>,
     /// The payments that a report has listed.
@@ -73,6 +80,9 @@ impl RowHistory {
                 closed_by: Some(Vec::new()),
                 ..row.clone()
             },
+            reported_at: 0,
+            has_only_risen: false,
+            moved_in: Vec::new(),
             unlisted: Vec::new(),
             ever_listed: Vec::new(),
             taken_out: Vec::new(),
@@ -97,7 +107,12 @@ impl RowHistory {
         }
         match &fact.kind {
             FactKind::RowReported(row) => self.read_report(book, past, row),
-            FactKind::RowAssumed(row) => self.row = Row::clone(row),
+            FactKind::RowAssumed(row) => {
+                self.row = Row::clone(row);
+                self.reported_at = position;
+            }
+            FactKind::RiseAccepted(rise) => self.read_rise(book, past, rise),
+            FactKind::NotDeducted { payment } => set(&mut self.moved_in, payment, true),
             FactKind::Entry(posting) if fact.origin != Origin::EarlierRelease => {
                 if let Some(line) = book.line(&posting.id) {
                     self.read_entry(book, line, fact.status);
@@ -141,7 +156,8 @@ impl RowHistory {
         if !rule!(UncountedPaymentReviewed) {
             return;
         }
-        if line.is_from_outside() && !line.posting.pays_rest && self.may_count(book, line) {
+        let is_foreign = line.kind().is_money_in() && !self.is_booked_by_workers(line);
+        if is_foreign && !line.posting.pays_rest && self.may_count(book, line) {
             self.unlisted.push(line.id().clone());
         }
         // A PAID invoice becomes FAILED, so an operator looks at it anyway.
@@ -155,8 +171,13 @@ impl RowHistory {
         }
     }
 
+    /// Whether the table hears of this payment only from a worker: it is ours, or a moved share.
+    fn is_booked_by_workers(&self, payment: &Line) -> bool {
+        payment.posting.own || self.moved_in.contains(payment.id())
+    }
+
     /// Whether the row's amount may be what this unlisted payment has left. Only a payment of all
-    /// that is due, on a row that has never changed and subtracts nothing, is surely not counted. A
+    /// that is due, on a row that has never fallen and subtracts nothing, is surely not counted. A
     /// row of 20 may be what a deposit of 60 has left.
     fn may_count(&self, book: &Book, payment: &Line) -> bool {
         let open = self.open(book);
@@ -165,7 +186,7 @@ impl RowHistory {
             .filter(|line| line.position < payment.position && !self.lists(line.id()))
             .map(Line::worth)
             .sum();
-        let is_remainder = self.row.remainder || self.row.open.is_some();
+        let is_remainder = self.row.remainder || (self.row.open.is_some() && !self.has_only_risen);
         let is_all_due = (open.saturating_sub(earlier)..=open).contains(&payment.amount);
         !self.lists(payment.id()) && (is_remainder || !is_all_due)
     }
@@ -178,6 +199,8 @@ impl RowHistory {
             has_new_amount || self.row.closed_by.is_some() || self.row.counted != row.counted;
         let total_before = self.total(book, position);
         self.row = row.clone();
+        self.reported_at = position;
+        self.has_only_risen &= !has_new_amount;
         if row.closed_by.is_none() {
             self.book_losses(book, position, has_new_sums, total_before);
             self.note_taken_out(book, past, open_before, total_before);
@@ -189,7 +212,8 @@ impl RowHistory {
         for payment in earlier.filter(|line| line.kind().is_money_in()) {
             let id = payment.id();
             if !self.lists(id) {
-                if (!payment.posting.own || has_new_amount) && rule!(UncountedPaymentReviewed) {
+                let may_count = !self.is_booked_by_workers(payment) || has_new_amount;
+                if may_count && rule!(UncountedPaymentReviewed) {
                     set(&mut self.unlisted, id, true);
                 }
                 continue;
@@ -202,6 +226,34 @@ impl RowHistory {
             let is_unclear = row.closed_by.is_none() && self.taken_out.contains(id);
             set(&mut self.unlisted, id, is_unclear);
             set(&mut self.ever_listed, id, true);
+        }
+    }
+
+    /// Reads an accepted rise as a report, which leaves the row open or closed. Unlike a fall, a rise
+    /// is no sign that the row has taken a payment.
+    ///
+    /// For example, a row of 80 rises to 85 while we charge 80. Then 5 are due, without a question
+    /// about our 80.
+    fn read_rise(&mut self, book: &Book, past: &[Fact], rise: &Rise) {
+        let unlisted_before = self.unlisted.clone();
+        let has_only_risen =
+            (self.row.open.is_none() || self.has_only_risen) && rise.open.get() > self.open(book);
+        let row = Row {
+            open: Some(rise.open).filter(|open| Some(open.get()) != book.debt()),
+            counted: rise.counted.clone(),
+            ..self.row.clone()
+        };
+        self.read_report(book, past, &row);
+        self.has_only_risen = has_only_risen;
+        for payment in book.payments().filter(|line| line.position < past.len()) {
+            let may_count = if self.is_booked_by_workers(payment) {
+                unlisted_before.contains(payment.id())
+            } else {
+                self.may_count(book, payment)
+            };
+            if !may_count && !self.lists(payment.id()) {
+                set(&mut self.unlisted, payment.id(), false);
+            }
         }
     }
 
@@ -332,6 +384,15 @@ impl RowHistory {
     ) -> RowDebt {
         let open = self.open(book);
         let is_closed = self.is_closed(book);
+        if (book.cancellation).is_some_and(|cancellation| cancellation.keeps_nothing) {
+            return RowDebt {
+                whole: open,
+                least: 0,
+                most: 0,
+                is_closed,
+                unclear: Vec::new(),
+            };
+        }
         let is_given_up = is_closed || kept.is_some();
         let listed: u64 = self.counted(book).map(Line::worth).sum();
         let unbooked: u64 = (self.counted(book))

@@ -22,11 +22,19 @@ use crate::reply::Reply;
 use crate::rule;
 
 /// Refuses a report that lists more than [`ENTRIES_MAX`] payments.
-fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
+pub(super) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
     if report.counted.len() > ENTRIES_MAX {
         return Err(invalid("counted_payment_ids", "at most 64 ids"));
     }
     Ok(())
+}
+
+/// Returns the ids that the report counts, in order and each once.
+pub(super) fn counted_ids(report: &ReportRow) -> Vec<Reference> {
+    let mut counted = report.counted.clone();
+    counted.sort_unstable();
+    counted.dedup();
+    counted
 }
 
 impl Ledger {
@@ -116,7 +124,8 @@ impl Ledger {
     }
 
     /// Stores what the row of a submitted invoice shows. Ignores a report that changes nothing, and
-    /// most reports of a PAID invoice: see `ignores`.
+    /// most reports of a PAID invoice: see `ignores`. Each report of an open row ends the question
+    /// about its rise.
     ///
     /// If the report can change the amount due, audits it, and lets the balance decide the status.
     /// That may withdraw the open attempt. Returns `reply`, or `Corrected` in place of "unchanged"
@@ -130,7 +139,9 @@ impl Ledger {
         let is_fixed = !invoice.is_untouched() || report.closed;
         let row = Box::new(invoice.row_after(report, self.wall_latest()));
         let known = invoice.extension.row.as_ref();
-        if known == Some(&row) || self.ignores(invoice, &row) {
+        let is_news = known != Some(&row) && !self.ignores(invoice, &row);
+        let ends_rise = invoice.extension.rise.is_some() && !report.closed;
+        if !is_news && !ends_rise {
             return reply;
         }
         let is_same_debt = known.map_or(row.open.is_none() && !report.closed, |known| {
@@ -138,7 +149,7 @@ impl Ledger {
         });
         let has_payments = invoice.has_balance()
             && (invoice.account().book.lines.iter()).any(|line| line.kind().is_money_in());
-        if (is_same_debt || !is_fixed) && !has_payments {
+        if (is_same_debt || !is_fixed) && !has_payments && !ends_rise {
             if invoice.has_journal() {
                 self.append_fact(invoice, FactKind::RowReported(row.clone()));
             }
@@ -151,7 +162,12 @@ impl Ledger {
             report.submit.amount.get()
         };
         self.change_money(invoice, MoneyChangeCause::Answer, |ledger, invoice| {
-            ledger.append_fact(invoice, FactKind::RowReported(row));
+            if ends_rise {
+                invoice.change().extension.rise = None;
+            }
+            if is_news {
+                ledger.append_fact(invoice, FactKind::RowReported(row));
+            }
             let what = AuditEvent::RowChanged { open };
             ledger.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
         });
@@ -208,7 +224,7 @@ impl Invoice {
     ///
     /// In that case it refuses another customer or currency, and another amount while the invoice
     /// has credit notes.
-    fn follows_row(&self, report: &ReportRow) -> Result<bool, Rejection> {
+    pub(super) fn follows_row(&self, report: &ReportRow) -> Result<bool, Rejection> {
         let is_fixed = !self.is_untouched() || report.closed;
         let Some(known) = self.submission.as_ref().filter(|_| is_fixed) else {
             return Ok(false);
@@ -231,9 +247,7 @@ impl Invoice {
     fn row_after(&self, report: &ReportRow, now: WallTime) -> Row {
         let known = self.extension.row.as_deref();
         let submitted = self.submission.as_ref().map(|submission| submission.amount);
-        let mut counted = report.counted.clone();
-        counted.sort_unstable();
-        counted.dedup();
+        let counted = counted_ids(report);
         let source = report.source.clone();
         let remainder = report.remainder;
         let last_closing = known.and_then(|row| row.closing);

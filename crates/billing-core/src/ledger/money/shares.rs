@@ -91,10 +91,13 @@ impl Ledger {
         self.context.money_in.push(payment);
     }
 
-    /// Notes for `follow_shared_payments` that the money of an invoice with shared payments has
-    /// changed. Ends its wait for the shares of other invoices once nothing is unpaid: a transfer
-    /// of 50 may have paid this invoice of 50 meanwhile.
+    /// Notes for `follow_shared_payments` that the money of an invoice with shared payments or a
+    /// void row has changed. Ends its wait for the shares of other invoices once nothing is unpaid:
+    /// a transfer of 50 may have paid this invoice of 50 meanwhile.
     pub(super) fn follow_shared_change(&mut self, invoice: &mut InvoiceHandle, account: &Account) {
+        if invoice.extension.copy.is_some() {
+            self.context.sharing.insert(invoice.id.clone());
+        }
         let Some(sharing) = &invoice.extension.sharing else {
             return;
         };
@@ -115,7 +118,7 @@ impl Ledger {
 
     /// Carries the effects of the last command to other invoices. Puts into REVIEW the related
     /// invoices that an overpayment could pay in full, passes disputes on to shares, and ends the
-    /// reviews for payments with nothing left to split.
+    /// reviews for payments with nothing left to split, and for void rows that are decided.
     pub(crate) fn follow_shared_payments(&mut self) {
         for payment in std::mem::take(&mut self.context.money_in) {
             self.review_covered_invoices(&payment);
@@ -127,6 +130,7 @@ impl Ledger {
         }
         // An invoice returns to this set only after a question or a part of a share has ended.
         while let Some(holder) = self.context.sharing.pop_first() {
+            self.follow_void_row(&holder);
             let sharing = self
                 .invoice(&holder)
                 .and_then(|invoice| invoice.extension.sharing.clone());
@@ -224,7 +228,10 @@ impl Ledger {
 
     /// Returns the invoices that this invoice's payments list, and the customer's other invoices.
     /// Every node has the same ones in memory, and finds them in the same order.
-    fn related_invoices<'a>(&'a self, invoice: &'a Invoice) -> impl Iterator<Item = &'a Invoice> {
+    pub(super) fn related_invoices<'a>(
+        &'a self,
+        invoice: &'a Invoice,
+    ) -> impl Iterator<Item = &'a Invoice> {
         let of_customer = invoice
             .submission
             .as_ref()
@@ -283,7 +290,7 @@ impl Ledger {
         payment: &RecordedPayment,
     ) {
         if invoice.awaits_split(payment) {
-            self.change_money(invoice, MoneyChangeCause::SplitDecided, |_, invoice| {
+            self.change_money(invoice, MoneyChangeCause::WaitEnded, |_, invoice| {
                 invoice.change().stop_awaiting(payment);
             });
         }

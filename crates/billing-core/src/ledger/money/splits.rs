@@ -173,7 +173,7 @@ impl Ledger {
     }
 
     /// Records the first share that an invoice gets of this payment.
-    fn record_share(&mut self, payment: &RecordedPayment, to: &InvoiceId, amount: u64) {
+    pub(super) fn record_share(&mut self, payment: &RecordedPayment, to: &InvoiceId, amount: u64) {
         let (holder, id) = payment;
         let Some(from) = self.invoice(holder) else {
             return;

@@ -2,6 +2,7 @@
 //! its provider object is marked for cancellation, and the balance decides the status.
 
 use super::account::{Account, Question};
+use crate::collection::UnpaidCause;
 use crate::debt::ROW_CLOSED;
 use crate::entry::VoidReason;
 use crate::ids::{Evidence, FencingToken, InvoiceId, Reference};
@@ -25,8 +26,8 @@ pub(crate) enum MoneyChangeCause {
     /// A row, a statement or an operator has answered a question. After the review, workers go on
     /// unless money was charged or lost before.
     Answer,
-    /// The invoice no longer waits for a split, and goes on as before.
-    SplitDecided,
+    /// The invoice no longer waits for a split or an answer about a row, and goes on as before.
+    WaitEnded,
     /// An undo or a correction. The invoice goes on as it would have without the mistake, after an
     /// hour in which the operator can finish.
     Correction,
@@ -97,9 +98,17 @@ impl Invoice {
     }
 
     /// Brings the fields that older rules and clients read in line with the journal: the row, the
-    /// payments and the struck ids. Returns the payments that no longer count.
+    /// payments and the struck ids. Ends the questions about a row that the journal has answered.
+    /// Returns the payments that no longer count.
     fn update_copies(&mut self, account: &Account, evidence: &Evidence) -> Vec<Charge> {
         self.extension.row = account.row().cloned().map(Box::new);
+        if (self.extension.rise.as_ref()).is_some_and(|rise| self.has_taken(rise)) {
+            self.extension.rise = None;
+        }
+        // If money is due again, a worker looks at the void row before it charges.
+        if account.balance.due == 0 {
+            self.extension.awaited_void_row = None;
+        }
         let is_received = |id: &Reference| account.received().any(|line| line.id() == id);
         let mut gone = self.charges.clone();
         gone.retain(|charge| !is_received(&charge.reference));
@@ -321,6 +330,9 @@ impl Ledger {
         } else if is_due && !invoice.awaits_debt() {
             self.decide_collection(invoice, account, cause);
         } else if account.is_paid() {
+            if invoice.extension.rise.is_some() {
+                invoice.change().extension.rise = None;
+            }
             self.move_to(invoice, Phase::Paid, AuditEvent::Paid);
         } else {
             self.close_as_cancelled(invoice, account);
@@ -354,7 +366,7 @@ impl Ledger {
             // A cancellation was undone while its attempt was being withdrawn.
             (Phase::Ready, _) => invoice.extension.suspended.is_some(),
             (_, MoneyChangeCause::Correction) => true,
-            (Phase::Review(_), MoneyChangeCause::SplitDecided) => true,
+            (Phase::Review(_), MoneyChangeCause::WaitEnded) => true,
             (Phase::Review(_), MoneyChangeCause::Answer) => !invoice.needs_operator(account),
             _ => false,
         };
@@ -435,10 +447,16 @@ impl Ledger {
             cause,
             MoneyChangeCause::Payment | MoneyChangeCause::Contradiction
         ) || !matches!(invoice.phase, Phase::Review(_));
-        if is_news && let Some(charge) = invoice.charges.last() {
+        let is_about_row = matches!(reason, ReviewReason::RowRaised | ReviewReason::VoidRow);
+        if let Some(charge) = invoice.charges.last().filter(|_| is_news && !is_about_row) {
             self.raise_alarm(&invoice.id, &charge.reference, reason);
         }
         if is_news || invoice.phase != Phase::Review(reason) {
+            // After the review, a wait from before it must not count as a stall.
+            invoice.change().extension.unpaid.take_if(|unpaid| {
+                use UnpaidCause::{Held, OtherPaymentRunning, Temporary};
+                matches!(unpaid.cause, Held | OtherPaymentRunning | Temporary)
+            });
             self.put_in_review(invoice, reason);
         }
     }
@@ -462,7 +480,14 @@ impl Invoice {
     /// Why an operator must decide about the money of this invoice. None: no need.
     pub(crate) fn review_reason(&self, account: &Account) -> Option<ReviewReason> {
         let awaits_split = self.share_question().map(|_| ReviewReason::OtherSum);
-        account.review_reason().or(awaits_split)
+        // A rise leaves the old amount owed, so it withdraws no attempt.
+        let is_raised = account.rise.is_some() && self.unresolved_attempt().is_none();
+        // This wait ends once nothing is due: see `update_copies`.
+        let awaits_void_row = self.extension.awaited_void_row.is_some();
+        (account.review_reason())
+            .or(awaits_split)
+            .or(is_raised.then_some(ReviewReason::RowRaised))
+            .or(awaits_void_row.then_some(ReviewReason::VoidRow))
     }
 
     /// Returns to the schedule from before the invoice was closed. Returns whether workers go on:

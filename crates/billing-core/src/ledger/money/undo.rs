@@ -7,6 +7,7 @@
 use super::account::Account;
 use super::book::{Line, standing_facts};
 use super::status::MoneyChangeCause;
+use super::void_rows::splits_of_answer;
 use crate::command::{Act, Action, CorrectEntry, RecordMoney, StrikePayment, UndoAction};
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, Evidence, FencingToken, InvoiceId, Reference};
@@ -59,6 +60,12 @@ impl Ledger {
             } => self.on_invoice(id, refund, |ledger, invoice, refund| {
                 ledger.explain_refund(invoice, refund, *was_gift)
             }),
+            Action::AcceptRise { open, .. } => {
+                self.on_invoice(id, open, |ledger, invoice, open| {
+                    ledger.accept_rise(invoice, *open)
+                })
+            }
+            Action::DecideVoidRow { answer, .. } => self.decide_void_row(id, answer),
             Action::AcceptNewRules { .. } => self.on_invoice(id, &(), |ledger, invoice, ()| {
                 ledger.accept_new_rules(invoice)
             }),
@@ -117,14 +124,12 @@ impl Ledger {
             self.context.stated.push(id.clone());
         }
         let has_more_left = after.sums.excess() > before.sums.excess();
-        for line in after
-            .book
-            .lines
-            .iter()
-            .filter(|line| line.is_from_outside())
-        {
+        for line in (after.book.lines.iter()).filter(|line| line.kind().is_money_in()) {
             let payment = (id.clone(), line.id().clone());
             self.update_shares(&payment, MoneyChangeCause::Correction);
+            if line.posting.own {
+                continue;
+            }
             let was_received = before.received().any(|old| old.id() == line.id());
             if has_more_left || !was_received || after.book.shares.len() < before.book.shares.len()
             {
@@ -312,6 +317,18 @@ impl Ledger {
         if journal.iter().any(|fact| fact.kind == undone) {
             return invoice.status_reply();
         }
+        let mut facts = vec![undone];
+        let mut rise = None;
+        match &fact.kind {
+            FactKind::RiseAccepted(accepted) => rise = Some(accepted.clone()),
+            FactKind::VoidRowDecided(_) => {
+                let splits = splits_of_answer(&journal, undo.number as usize);
+                facts.extend(splits.map(|split| FactKind::Undone {
+                    position: split as u32,
+                }));
+            }
+            _ => {}
+        }
         let account = invoice.account();
         let action = (self.undoable(invoice, &account).into_iter())
             .find(|action| action.number == undo.number)
@@ -342,7 +359,11 @@ impl Ledger {
         if action.kind == ActionKind::Cancellation {
             invoice.change().extension.stop_reason = None;
         }
-        self.append_facts(invoice, MoneyChangeCause::Correction, [undone])
+        if let Some(rise) = rise {
+            // The ledger asks again, about the newest amount that it has heard of.
+            invoice.change().extension.rise.get_or_insert(rise);
+        }
+        self.append_facts(invoice, MoneyChangeCause::Correction, facts)
     }
 
     /// Returns the actions that an operator can undo, the oldest first. An action that a later fact
@@ -354,11 +375,12 @@ impl Ledger {
             let (kind, line, amount) = action_of(account, *position, fact)?;
             let other_invoice = match &fact.kind {
                 FactKind::Split { to, .. } => Some(to.clone()),
+                FactKind::VoidRowDecided(answer) => answer.recipient().cloned(),
                 _ => None,
             };
             let is_share_used = (other_invoice.iter())
                 .filter_map(|to| self.invoice(to))
-                .any(|to| is_share_used(&to.account(), line));
+                .any(|to| is_share_used(&to.account(), &invoice.id, line));
             let warning = if kind == ActionKind::Strike && fact.origin != Origin::Operator {
                 Some(UndoWarning::NotByOperator)
             } else {
@@ -424,7 +446,7 @@ fn action_of<'a>(
             payment,
             to,
             amount,
-        } => (book.share(payment, to)?.position == position).then_some((
+        } if is_by_person => (book.share(payment, to)?.position == position).then_some((
             ActionKind::Split,
             Some(payment),
             *amount,
@@ -447,6 +469,12 @@ fn action_of<'a>(
             Some((ActionKind::Answer, Some(entry), amount_of(entry)))
         }
         FactKind::RulesAccepted => Some((ActionKind::Answer, None, 0)),
+        // A later report of the row has its own amount, which the undo would not change.
+        FactKind::RiseAccepted(rise) if is_by_person => {
+            let is_newest = account.row.as_ref()?.reported_at == position;
+            is_newest.then_some((ActionKind::Rise, None, rise.open.get()))
+        }
+        FactKind::VoidRowDecided(_) => Some((ActionKind::VoidRow, None, 0)),
         _ => None,
     }
 }
@@ -461,10 +489,15 @@ fn has_money_moved_after(account: &Account, position: usize) -> bool {
     })
 }
 
-/// Whether money has moved on the invoice that has a share of this payment, since it got that share.
-fn is_share_used(recipient: &Account, payment: Option<&Reference>) -> bool {
-    let share = payment.and_then(|id| recipient.book.line(id));
-    share.is_some_and(|share| has_money_moved_after(recipient, share.position))
+/// Whether money has moved on the invoice that has a share of this payment of `holder`, since it got
+/// that share. None stands for any payment of `holder`.
+fn is_share_used(recipient: &Account, holder: &InvoiceId, payment: Option<&Reference>) -> bool {
+    let is_meant = |share: &&Line| match payment {
+        Some(id) => share.id() == id,
+        None => share.posting.share_of.as_ref() == Some(holder),
+    };
+    let mut shares = recipient.book.lines.iter().filter(is_meant);
+    shares.any(|share| has_money_moved_after(recipient, share.position))
 }
 
 impl Invoice {

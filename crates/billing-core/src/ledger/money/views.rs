@@ -31,14 +31,28 @@ impl Invoice {
     }
 
     pub(crate) fn account(&self) -> Account {
-        Account::new(&self.journal(), self.currency())
+        self.account_of(&self.journal())
     }
 
     /// Returns the account as it would be after these facts.
     pub(super) fn account_after(&self, facts: impl IntoIterator<Item = Fact>) -> Account {
         let mut journal = self.journal().into_owned();
         journal.extend(facts);
-        Account::new(&journal, self.currency())
+        self.account_of(&journal)
+    }
+
+    /// Returns the account of this journal, with the open questions about the invoice's row.
+    fn account_of(&self, journal: &[Fact]) -> Account {
+        let mut account = Account::new(journal, self.currency());
+        account.rise = (self.extension.rise.as_ref())
+            .filter(|rise| self.changes_debt(rise, journal, &account))
+            .map(|rise| rise.open);
+        account.copy = (self.extension.copy.clone())
+            .filter(|_| account.book.void_row_answer.is_none() && account.held() > 0);
+        if account.asks_about_row() {
+            account.hold_refund();
+        }
+        account
     }
 
     /// Returns the currency of the debt, or None if it was never submitted.
@@ -142,6 +156,8 @@ impl Ledger {
             grace_ms: grace_until.map_or(0, |until| self.scalars.now.ms_until(until)),
             // A settled record of an earlier release keeps its sums until its money changes.
             rule_change: account.rule_change.filter(|_| invoice.has_journal()),
+            rise: invoice.extension.rise.as_deref().cloned(),
+            is_void_row_decided: account.book.void_row_answer.is_some(),
         }
     }
 }

@@ -16,6 +16,7 @@ use crate::ids::{
 use crate::journal_view::ActionKind;
 use crate::money::Money;
 use crate::reply::{LeaseEventKind, ReviewReason};
+use crate::row_question::VoidRowAnswer;
 
 pub type ChainHash = [u8; 32];
 
@@ -363,6 +364,15 @@ pub enum AuditEvent {
         gift: u64,
         returned: u64,
     },
+    /// The row's higher amount is owed. `by_limit`: the source's limit has accepted it.
+    RiseAccepted {
+        open: AmountMinor,
+        by_limit: bool,
+    },
+    /// An operator has decided about the money of the invoice's void row.
+    VoidRowDecided {
+        answer: VoidRowAnswer,
+    },
     /// An operator has accepted that an upgrade changes the invoice's sums.
     NewRulesAccepted,
     /// The invoice has begun to need a person, or needs one for another reason than before.
@@ -429,6 +439,8 @@ impl AuditEvent {
             | Self::DisputeWon { .. }
             | Self::Undone { .. }
             | Self::EntryCorrected { .. }
+            | Self::RiseAccepted { .. }
+            | Self::VoidRowDecided { .. }
             | Self::RefundExplained { .. }
             | Self::NewRulesAccepted
             | Self::PersonNeeded { .. }
@@ -495,6 +507,8 @@ impl AuditEvent {
             Self::DisputeWon { .. } => "dispute won",
             Self::Undone { .. } => "undone",
             Self::EntryCorrected { .. } => "entry corrected",
+            Self::RiseAccepted { .. } => "rise accepted",
+            Self::VoidRowDecided { .. } => "void row decided",
             Self::RefundExplained { .. } => "refund explained",
             Self::NewRulesAccepted => "new rules accepted",
             Self::PersonNeeded { .. } => "needs a person",
@@ -662,6 +676,12 @@ impl AuditEvent {
             } => {
                 format!("{refund}: {gift} minor units as a gift, {returned} of an overpayment")
             }
+            Self::RiseAccepted { open, .. } => format!("{open} open"),
+            Self::VoidRowDecided { answer } => match answer {
+                VoidRowAnswer::Move { to } => format!("move to {to}"),
+                VoidRowAnswer::Refund => "refund".to_owned(),
+                VoidRowAnswer::Archived => "archived".to_owned(),
+            },
             Self::RowChanged { open: 0 } => "closed".to_owned(),
             Self::RowChanged { open } => format!("{open} open"),
             Self::Begun

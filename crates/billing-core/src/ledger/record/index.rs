@@ -250,6 +250,8 @@ impl Invoice {
         let counted = row.map_or(0, |row| {
             row.counted.len() + row.closed_by.iter().flatten().count()
         });
+        let rise = self.extension.rise.as_ref();
+        let raised = rise.map_or(0, |rise| rise.counted.len());
         let payers = self.extension.former_payers.as_ref().map_or(0, Vec::len);
         let kept = self.extension.kept_payments.as_ref().map_or(0, Vec::len);
         let facts = self
@@ -263,7 +265,7 @@ impl Invoice {
             (self.extension.suspended.as_ref()).map_or(0, |before| before.declines.len());
         self.attempts.len() + declines + facts / FACTS_PER_ATTEMPT <= ARCHIVED_ATTEMPTS_MAX
             && facts <= ARCHIVED_FACTS_MAX
-            && entries + counted + payers + kept <= ARCHIVED_ATTEMPTS_MAX
+            && entries + counted + raised + payers + kept <= ARCHIVED_ATTEMPTS_MAX
             && self.charges.len() + struck <= ARCHIVED_ATTEMPTS_MAX
             && self.unresolved_attempt().is_none()
             // A dispute of a shared payment changes all of its invoices.

@@ -1,0 +1,174 @@
+//! Asks whether a row's higher amount is owed. A *rise* is an amount that the invoice's entries do
+//! not explain, such as 85 after an attempt for 80.
+//!
+//! The cause may be a late fee, a lost deposit that the ledger has not heard of, or another debt
+//! under the same id. So the invoice keeps its sums, and nothing is charged or refunded, until the
+//! rise is accepted or the row is corrected. An unresolved attempt goes on to its end first.
+
+use super::account::Account;
+use super::rows::{check_bounds, counted_ids};
+use super::status::MoneyChangeCause;
+use crate::command::ReportRise;
+use crate::entry::Row;
+use crate::ids::{AmountMinor, FencingToken};
+use crate::journal::{Fact, FactKind, Origin};
+use crate::ledger::record::audit::AuditEvent;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::Invoice;
+use crate::ledger::{Ledger, UNCHANGED};
+use crate::limits::FACTS_MAX;
+use crate::rejection::{Rejection, invalid};
+use crate::reply::Reply;
+use crate::row_question::Rise;
+
+impl Ledger {
+    /// Accepts the rise of a row if the source's limit covers it, and otherwise asks an operator. A
+    /// newer rise replaces the one in question. Refuses an invoice that is not this table's, another
+    /// customer or currency, and a rise that would change no debt.
+    pub(crate) fn report_rise(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        command: &ReportRise,
+    ) -> Result<Reply, Rejection> {
+        let report = &command.report;
+        check_bounds(report)?;
+        invoice.check_source(&report.source)?;
+        if report.closed || invoice.extension.row.is_none() || !invoice.follows_row(report)? {
+            let bound = "set only for an open row whose invoice has an attempt or an entry";
+            return Err(invalid("raised", bound));
+        }
+        let rise = Box::new(Rise {
+            open: report.submit.amount,
+            accepted_max: command.accepted_max,
+            counted: counted_ids(report),
+        });
+        if invoice.has_taken(&rise) {
+            return Ok(UNCHANGED);
+        }
+        if !invoice.changes_debt(&rise, &invoice.journal(), &invoice.account()) {
+            let bound = "no higher than before, because the invoice's debt is closed";
+            return Err(invalid("amount_minor", bound));
+        }
+        if invoice.is_within_limit(&rise) {
+            self.take_rise(invoice, rise, Origin::Ledger);
+            return Ok(Reply::Corrected);
+        }
+        let known = invoice.extension.rise.as_ref();
+        if known == Some(&rise) {
+            return Ok(UNCHANGED);
+        }
+        let is_new_amount = known.is_none_or(|known| known.open != rise.open);
+        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
+            if is_new_amount {
+                let what = AuditEvent::RowChanged {
+                    open: rise.open.get(),
+                };
+                ledger.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+                let asked = invoice.change().extension.rises_asked.get_or_insert(0);
+                *asked = asked.saturating_add(1);
+            }
+            invoice.change().extension.rise = Some(rise);
+        });
+        Ok(Reply::Corrected)
+    }
+
+    /// Records an operator's word that the row's amount `open` is owed. Refused unless the ledger
+    /// asks about exactly that amount. A repeat changes nothing.
+    pub(super) fn accept_rise(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        open: AmountMinor,
+    ) -> Result<Reply, Rejection> {
+        let asked = invoice.account().rise;
+        let Some(rise) = invoice.extension.rise.clone().filter(|_| asked.is_some()) else {
+            if invoice.row_open() == Some(open) {
+                return invoice.status_reply();
+            }
+            return Err(invalid("invoice_id", "that of a row which asks for more"));
+        };
+        if rise.open != open {
+            let bound = format!("{}, which the row asks for now", rise.open);
+            return Err(invalid("amount_minor", bound));
+        }
+        if invoice.unresolved_attempt().is_some() {
+            Self::check_not_charged(invoice)?;
+        }
+        invoice.check_room()?;
+        self.take_rise(invoice, rise, Origin::Operator);
+        invoice.status_reply()
+    }
+
+    /// Raises the debt. The invoice goes on as before the question, so a FAILED one stays FAILED,
+    /// unless the provider had refused only its amount.
+    fn take_rise(&mut self, invoice: &mut InvoiceHandle, rise: Box<Rise>, origin: Origin) {
+        self.audit_rise(invoice, rise.open, origin == Origin::Ledger);
+        self.change_money(invoice, MoneyChangeCause::WaitEnded, |ledger, invoice| {
+            invoice.change().extension.rise = None;
+            ledger.append_from(origin, invoice, FactKind::RiseAccepted(rise));
+        });
+        self.forget_amount_refusals(invoice, false);
+    }
+
+    pub(super) fn audit_rise(&mut self, invoice: &Invoice, open: AmountMinor, by_limit: bool) {
+        let what = AuditEvent::RiseAccepted { open, by_limit };
+        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+    }
+}
+
+impl Invoice {
+    /// Whether accepting the rise would change the amount owed by `account`, which is that of
+    /// `journal`. Only then is it a question.
+    ///
+    /// A row of 80 rises to 85, and is then closed. That matters if the customer has paid 85, and
+    /// not if the customer has paid 80 or nothing.
+    pub(super) fn changes_debt(&self, rise: &Rise, journal: &[Fact], account: &Account) -> bool {
+        let mut journal = journal.to_vec();
+        journal.push(Fact {
+            kind: FactKind::RiseAccepted(Box::new(rise.clone())),
+            origin: Origin::Operator,
+            recorded_at: None,
+            status: self.status(),
+        });
+        Account::new(&journal, self.currency()).sums.balance.owed != account.sums.balance.owed
+    }
+
+    /// Whether the ledger's row already has the amount and the payments of this rise.
+    pub(super) fn has_taken(&self, rise: &Rise) -> bool {
+        let row = self.extension.row.as_ref();
+        self.row_open() == Some(rise.open) && row.is_some_and(|row| row.counted == rise.counted)
+    }
+
+    /// Whether the source's limit accepts the rise.
+    ///
+    /// A row also rises when a deposit that it had counted is lost. So the limit holds only while no
+    /// money is known or can still come: the invoice has no entry and no unresolved attempt, and its
+    /// row has never listed a payment. Accepted rises fill at most half of the journal.
+    fn is_within_limit(&self, rise: &Rise) -> bool {
+        let journal = self.journal();
+        let lists_payment =
+            |row: &Row| !row.counted.is_empty() || row.closed_by.iter().flatten().next().is_some();
+        let shows_money = |fact: &Fact| match &fact.kind {
+            FactKind::Entry(_) => true,
+            FactKind::RowReported(row) | FactKind::RowAssumed(row) => lists_payment(row),
+            FactKind::RiseAccepted(earlier) => !earlier.counted.is_empty(),
+            _ => false,
+        };
+        let first = (self.submission.as_ref()).map_or(0, |submission| submission.amount.get());
+        rise.accepted_max > 0
+            && rise.open.get().saturating_sub(first) <= rise.accepted_max
+            && rise.counted.is_empty()
+            && !journal.iter().any(shows_money)
+            && self.unresolved_attempt().is_none()
+            && journal.len() < FACTS_MAX / 2
+    }
+
+    /// Returns the rise that a requeue accepts. A requeue names no amount, so the operator must have
+    /// seen this one: it is the only amount that the ledger has ever asked about. The requeue of a
+    /// closed row is a worker's, and accepts nothing.
+    pub(super) fn rise_for_requeue(&self, account: &Account) -> Option<Box<Rise>> {
+        let is_seen = self.extension.rises_asked == Some(1)
+            && !self.has_closed_row()
+            && account.stop_reason().is_none();
+        self.extension.rise.clone().filter(|_| is_seen)
+    }
+}
