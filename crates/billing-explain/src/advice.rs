@@ -197,6 +197,9 @@ fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
                 sums.unwrap_or_default()
             )
         }
+        NextStepKind::AcceptRise => rise(state, step),
+        NextStepKind::DecideVoidRow => void_row(invoice_id, step.other_invoice_id()),
+        NextStepKind::AwaitVoidRow => void_row(step.other_invoice_id(), invoice_id),
         _ => format!("use the billingctl of the cluster's version: billingctl invoice get {id}"),
     }
 }
@@ -215,6 +218,8 @@ fn refund(state: &InvoiceFacts, step: &StepFacts) -> String {
     };
     let check = if state.may_be_rest() {
         "if the application has stated only a rest, let it PUT the whole debt; otherwise "
+    } else if state.may_be_unseen_fee() {
+        "unless your books show that it was owed, as after a late fee, "
     } else {
         ""
     };
@@ -228,6 +233,39 @@ fn refund(state: &InvoiceFacts, step: &StepFacts) -> String {
     format!(
         "{check}{wait}refund {} of {payment} {how}{warning}",
         state.amount_text(minor)
+    )
+}
+
+fn rise(state: &InvoiceFacts, step: &StepFacts) -> String {
+    let id = quoted(state.invoice_id());
+    let minor = step.amount.cast_signed();
+    let if_not = if state.row_closed {
+        "refund what was paid too much, and record that refund".to_owned()
+    } else if state.open_minor() == 0 {
+        "correct the row".to_owned()
+    } else {
+        format!("correct the row, or billingctl invoice cancel {id} --reason TEXT")
+    };
+    // A lost payment also raises a row. Once the ledger knows of it, no question is left.
+    let lost = match state.payments.as_slice() {
+        [] => "",
+        _ => "if a payment was taken back, record that first; ",
+    };
+    format!(
+        "{lost}if your books ask for {} under this id: billingctl invoice answer {id} --amount {}; \
+         if not, {if_not}",
+        state.amount_text(minor),
+        decimal(minor, state.currency_code())
+    )
+}
+
+fn void_row(void: &str, copy: &str) -> String {
+    let answer = format!("billingctl invoice answer {}", quoted(void));
+    format!(
+        "if {copy} replaces {void}: {answer} --move-to {}; if the customer gets the money of {void} \
+         back: {answer} --refund; if {void} is only archived, or the amount of {copy} has that money \
+         deducted already: {answer} --archived",
+        quoted(copy)
     )
 }
 

@@ -109,6 +109,7 @@ fn describe(event: &AuditEvent, invoiced: Option<Currency>) -> String {
             sum(*returned, None)
         ),
         AuditEvent::RowChanged { open: open @ 1.. } => format!("{} open", sum(*open, None)),
+        AuditEvent::RiseAccepted { open, .. } => format!("{} open", sum(open.get(), None)),
         AuditEvent::Resolved {
             verdict: Resolution::Charged(charged),
             evidence,
@@ -175,6 +176,7 @@ fn describe(event: &AuditEvent, invoiced: Option<Currency>) -> String {
         | AuditEvent::DisputeWon { .. }
         | AuditEvent::Undone { .. }
         | AuditEvent::NewRulesAccepted
+        | AuditEvent::VoidRowDecided { .. }
         | AuditEvent::PersonNeeded { .. }
         | AuditEvent::DefaultMethodChosen
         | AuditEvent::DebtTakenBack => event.detail(),

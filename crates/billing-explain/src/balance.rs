@@ -198,6 +198,15 @@ impl InvoiceFacts {
             && self.receipts().any(|receipt| !receipt.own)
     }
 
+    /// Whether a seeming overpayment may be a late fee that no worker has seen. For example, a row
+    /// of 80 rises to 85, and is paid and closed before the next scan. True if the closed row counts
+    /// the invoice's only payment, and billingd did not start that payment.
+    pub fn may_be_unseen_fee(&self) -> bool {
+        self.row_closed
+            && self.payments.len() == 1
+            && (self.receipts()).all(|receipt| !receipt.own && receipt.counted_by_source)
+    }
+
     /// Returns the newest transfer or credit note that counts. Only such an entry can have a
     /// mistyped invoice id, so only it is offered for a strike. If our payment of 80 were struck, a
     /// worker would take 80 again.

@@ -96,9 +96,13 @@ fn about_action(field: &str, bound: &str, currency: &str) -> Option<String> {
             Some("the invoice has no such action, or it can no longer be undone".to_owned())
         }
         "amount_minor" if !currency.is_empty() => {
-            let (most, why) = bound.strip_prefix("at most ")?.split_once(", ")?;
-            let most = money(most.parse().ok()?, currency);
-            Some(format!("the amount must be at most {most}, {why}"))
+            let (limit, why) = bound.split_once(", ")?;
+            let (at_most, minor) = match limit.strip_prefix("at most ") {
+                Some(minor) => ("at most ", minor),
+                None => ("", limit),
+            };
+            let limit = money(minor.parse().ok()?, currency);
+            Some(format!("the amount must be {at_most}{limit}, {why}"))
         }
         _ => None,
     }

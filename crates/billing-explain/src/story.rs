@@ -3,7 +3,7 @@
 
 use billing_core::{
     ActionKind, AuditEvent, AuditRecord, CHAIN_START, EntryKind, FencingToken, Reference,
-    Resolution, ReviewReason,
+    Resolution, ReviewReason, VoidRowAnswer,
 };
 use billing_proto::note::review_reason;
 use billing_proto::v1::{self, InvoiceStatus, NextStepKind};
@@ -103,7 +103,7 @@ fn undone(action: ActionKind, entry: Option<&Reference>) -> String {
         (ActionKind::Cancellation, _) => "the cancellation".to_owned(),
         (ActionKind::Keep, None) => "the decision to keep what was paid".to_owned(),
         (ActionKind::Answer, None) => "the acceptance of the new sums".to_owned(),
-        (_, None) => format!("the {}", action.word()),
+        (_, None) | (ActionKind::Rise | ActionKind::VoidRow, _) => format!("the {}", action.word()),
         (ActionKind::MarkPaid, Some(id)) => format!("the marking as paid by \"{id}\""),
         (ActionKind::Split, Some(id)) => format!("a split of \"{id}\""),
         (ActionKind::Strike, Some(id)) => format!("the voiding of \"{id}\", so it counts again"),
@@ -336,6 +336,24 @@ fn sentence(
                 money(open.into(), currency)
             )
         }
+        AuditEvent::RiseAccepted { open, by_limit } => {
+            let who = if by_limit {
+                "The limit in billing.toml"
+            } else {
+                "An operator"
+            };
+            let sum = money(open.get().into(), currency);
+            format!("{who} accepted the higher amount of {sum}.")
+        }
+        AuditEvent::VoidRowDecided { answer } => match answer {
+            VoidRowAnswer::Move { to } => {
+                format!("An operator said that invoice {to} has replaced this one.")
+            }
+            VoidRowAnswer::Refund => {
+                "An operator said that the invoice is void, so its money goes back.".into()
+            }
+            VoidRowAnswer::Archived => "An operator said that the invoice is only archived.".into(),
+        },
         AuditEvent::AttemptOutdated => {
             "The open amount changed during a charge, so that charge had to be cancelled.".into()
         }
@@ -493,6 +511,15 @@ pub fn question(state: &InvoiceFacts) -> String {
         ),
         NextStepKind::AwaitDispute => {
             format!("the customer has paid {sum} too much, but the dispute {entry} is still open.")
+        }
+        NextStepKind::AcceptRise => {
+            format!("its amount in your database has risen to {sum}, perhaps by a late fee.")
+        }
+        NextStepKind::DecideVoidRow => format!(
+            "it is void in your database but still has {sum}, and invoice {other} may replace it."
+        ),
+        NextStepKind::AwaitVoidRow => {
+            format!("it may replace invoice {other}, which is paid and now void in your database.")
         }
         NextStepKind::AcceptNewRules => match state.rule_change() {
             Some(change) => format!(

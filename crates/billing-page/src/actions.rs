@@ -44,6 +44,14 @@ pub enum Action {
     ExplainRefund,
     /// Accepts the sums that an upgrade has given the invoice.
     AcceptNewRules,
+    /// Accepts the higher amount of the invoice's row.
+    AcceptRise,
+    /// Moves the money of a void row to its copy. This and the next two fit both invoices.
+    MoveToCopy,
+    /// Makes the money of a void row an overpayment.
+    RefundVoidRow,
+    /// Says that a void row is only archived.
+    KeepVoidRow,
     /// Voids an entry. If a person has typed it, that is an undo.
     Strike,
     /// Gives a typed entry another amount or date.
@@ -54,7 +62,7 @@ pub enum Action {
 }
 
 impl Action {
-    pub const ALL: [Action; 26] = [
+    pub const ALL: [Action; 30] = [
         Action::Pause,
         Action::Resume,
         Action::Allow,
@@ -76,6 +84,10 @@ impl Action {
         Action::Refund,
         Action::ExplainRefund,
         Action::AcceptNewRules,
+        Action::AcceptRise,
+        Action::MoveToCopy,
+        Action::RefundVoidRow,
+        Action::KeepVoidRow,
         Action::Strike,
         Action::Correct,
         Action::Undo,
@@ -103,6 +115,10 @@ impl Action {
             Action::Refund => "refund",
             Action::ExplainRefund => "explain-refund",
             Action::AcceptNewRules => "accept-sums",
+            Action::AcceptRise => "accept-rise",
+            Action::MoveToCopy => "move-money",
+            Action::RefundVoidRow => "refund-void",
+            Action::KeepVoidRow => "archived",
             Action::Strike => "strike",
             Action::Correct => "correct",
             Action::Undo => "undo",
@@ -120,10 +136,17 @@ impl Action {
     pub fn has_reason(self) -> bool {
         use Action::{AcceptNewRules, Counted, ExplainRefund, Split, StateDebt};
         !self.is_typed_entry()
+            && !self.is_about_row()
             && !matches!(
                 self,
                 Counted | Split | StateDebt | ExplainRefund | AcceptNewRules
             )
+    }
+
+    /// Whether it answers a question about a row that has risen or is void.
+    fn is_about_row(self) -> bool {
+        use Action::{AcceptRise, KeepVoidRow, MoveToCopy, RefundVoidRow};
+        matches!(self, AcceptRise | MoveToCopy | RefundVoidRow | KeepVoidRow)
     }
 
     /// Whether it records an entry that only the operator knows of.
@@ -188,7 +211,8 @@ impl Action {
         let attempt = state.open_attempt.as_ref();
         let is_open = state.is_submitted() && state.uncancelled_minor() > 0;
         let step = state.step().unwrap_or_default();
-        let asks_about_money = !state.payments.is_empty() || step.entry.is_some();
+        let asks_about_row = state.rise().is_some() || state.void_row_and_copy().is_some();
+        let asks_about_money = !state.payments.is_empty() || step.entry.is_some() || asks_about_row;
         // A requeue, a cancellation or "paid" would end such a review without an answer.
         let owed = is_open && !(status == Review && asks_about_money);
         let may_retry =
@@ -223,6 +247,10 @@ impl Action {
                 may_split && divisible(state).next().is_some()
             }
             Action::StateDebt | Action::ExplainRefund | Action::AcceptNewRules => is_next,
+            Action::AcceptRise
+            | Action::MoveToCopy
+            | Action::RefundVoidRow
+            | Action::KeepVoidRow => is_next,
             Action::MarkPaid => owed,
             Action::Transfer => state.is_submitted() || state.awaits_debt(),
             // A table lowers the amount of its row instead.
@@ -235,6 +263,7 @@ impl Action {
             Action::Correct => state.standing_entries().any(is_correctable),
             Action::Undo => !state.undoable().is_empty(),
             Action::ForceRelease => state.is_leased,
+            Action::Cancel if status == Review && asks_about_row => is_open && attempt.is_none(),
             Action::Cancel => {
                 owed && status != Cancelled
                     && attempt.is_none_or(|open| !open.withdrawn && status != Review)
@@ -321,6 +350,12 @@ pub fn next_actions(state: &InvoiceFacts) -> &'static [Action] {
         NextStepKind::KeepOrRefund => &[KeepPayment, Refund],
         NextStepKind::ExplainRefund => &[ExplainRefund],
         NextStepKind::AcceptNewRules => &[AcceptNewRules],
+        NextStepKind::AcceptRise => &[Action::AcceptRise, Cancel],
+        NextStepKind::DecideVoidRow | NextStepKind::AwaitVoidRow => &[
+            Action::MoveToCopy,
+            Action::RefundVoidRow,
+            Action::KeepVoidRow,
+        ],
         _ => &[],
     }
 }

@@ -75,11 +75,15 @@ async fn preview_call(
     Ok(changed.map(with_before).collect())
 }
 
-/// Returns the id of the invoice, and then those of the invoices that share a payment with it.
+/// Returns the id of the invoice, and then those of the invoices that share a payment or the
+/// question about a void row with it.
 fn with_related(state: &InvoiceFacts) -> Vec<&str> {
     let recipients = state.undoable().iter().map(|action| &action.other_invoice);
     let holders = state.standing_entries().map(|entry| &entry.split_from);
     let mut ids = vec![state.invoice_id()];
+    if let Some((void, copy)) = state.void_row_and_copy() {
+        ids.push(if void == ids[0] { copy } else { void });
+    }
     for other in recipients.chain(holders).flatten() {
         if !ids.contains(&other.as_str()) && ids.len() <= RELATED_INVOICES_MAX {
             ids.push(other.as_str());

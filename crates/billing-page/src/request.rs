@@ -201,6 +201,14 @@ impl Request<'_> {
                 let accept = v1::AcceptNewRulesAction::new(&invoice_id);
                 on_money(state, Act::AcceptNewRules(accept), false)
             }
+            Action::AcceptRise => {
+                let seen = state.step().unwrap_or_default().amount.cast_signed();
+                let accept = v1::AcceptRiseAction::new(&invoice_id, seen);
+                on_money(state, Act::AcceptRise(accept), false)
+            }
+            Action::MoveToCopy => self.decide_void_row(v1::VoidRowAnswer::Move),
+            Action::RefundVoidRow => self.decide_void_row(v1::VoidRowAnswer::Refund),
+            Action::KeepVoidRow => self.decide_void_row(v1::VoidRowAnswer::Archived),
             // `Act` always withdraws, which would leave a declined invoice IN_DOUBT.
             Action::Cancel if state.open_attempt.is_none() => {
                 let request = v1::CancelInvoiceRequest { invoice_id, reason };
@@ -314,6 +322,23 @@ impl Request<'_> {
         let step = state.step().unwrap_or_default();
         let answer = v1::ExplainRefundAction::new(state.invoice_id(), step.entry_id(), was_gift);
         on_money(state, Act::ExplainRefund(answer), false)
+    }
+
+    /// The action is the void row's, also on the page of its copy. That page does not know the void
+    /// row's version, but the form's own version covers the preview of both invoices.
+    fn decide_void_row(&self, answer: v1::VoidRowAnswer) -> Result<Change, ActionError> {
+        let state = self.state;
+        let (void, copy) = state.void_row_and_copy().ok_or(ActionError::Stale)?;
+        let mut decision = v1::DecideVoidRowAction::new(void, answer);
+        if answer == v1::VoidRowAnswer::Move {
+            copy.clone_into(&mut decision.to_invoice_id);
+        }
+        let act = Act::DecideVoidRow(decision);
+        if void == state.invoice_id() {
+            on_money(state, act, false)
+        } else {
+            Ok(Change::Act(v1::ActRequest::new(act)))
+        }
     }
 
     /// The payment of the open attempt. Without an amount, it has that of the attempt.

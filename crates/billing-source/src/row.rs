@@ -51,6 +51,9 @@ pub struct Row {
     pub reference: Option<String>,
     /// The application's word for the row's state, if `billing.toml` has a query for it.
     pub status: Option<String>,
+    /// The row exists, and its status says that it is neither owed, paid, failed nor archived. If it
+    /// still has a payment, another row may have replaced it. [`Row::is_void`] is wider.
+    pub is_voided: bool,
     /// The payments that the table lists, and those that a worker has booked in it. Only
     /// `Source::add_counted` fills this and the next three fields.
     pub counted: Vec<String>,
@@ -220,6 +223,7 @@ impl Row {
             reopened: false,
             reference: None,
             status: None,
+            is_voided: false,
             counted: Vec::new(),
             booked: Vec::new(),
             returns: BTreeMap::new(),

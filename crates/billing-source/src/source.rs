@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use billing_core::FencingToken;
+use billing_core::{AmountMinor, Currency, FencingToken};
 
 use crate::columns::ResultColumns;
 use crate::config::{Config, Location};
@@ -20,6 +20,7 @@ pub struct Source {
     config: Config,
     source_name: String,
     instance: String,
+    accepted_rises: Vec<(Currency, AmountMinor)>,
     layout: Box<dyn Layout>,
 }
 
@@ -44,6 +45,7 @@ impl Source {
             _ => layout.database().instance().await?,
         };
         Ok(Source {
+            accepted_rises: config.accepted_rises()?,
             config,
             source_name,
             instance,
@@ -100,6 +102,11 @@ impl Source {
     /// as one text. The worker discards its state file when this text changes.
     pub fn mapping(&self) -> String {
         self.layout.mapping() + self.config.time_zone().unwrap_or_default()
+    }
+
+    /// Returns the total rise of an unpaid row that needs no operator, for each currency that has one.
+    pub fn accepted_rises(&self) -> &[(Currency, AmountMinor)] {
+        &self.accepted_rises
     }
 
     /// Whether rows can say how their customers pay.

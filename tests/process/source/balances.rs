@@ -25,7 +25,7 @@ const QUERIES: &str = r#"amounts = "minor"
         "INSERT INTO journal VALUES (:id, :amount, :reference, :paid_at)"]
     on_returned = ["UPDATE invoices SET cents = cents + :amount WHERE id = :id",
         "INSERT INTO journal VALUES (:id, 0 - :amount, :reference, NULL)"]"#;
-const COLUMNS: &str = r#"version = 1
+pub(super) const COLUMNS: &str = r#"version = 1
     table = "invoices"
     amounts = "minor"
     currency = "EUR"
@@ -33,10 +33,10 @@ const COLUMNS: &str = r#"version = 1
     columns = { id = "id", customer = "customer", amount = "cents", status = "status", payment_method = "card" }
     status = { open = ["open"], paid = "paid", failed = "failed" }
     results = { reference = "reference", paid_at = "paid_at", fence = "fence" }"#;
-const DECLINED: &str = "pm_card_chargeDeclined";
+pub(super) const DECLINED: &str = "pm_card_chargeDeclined";
 const CHALLENGED: &str = "pm_card_authenticationRequired";
 const DEBIT: &str = "pm_usBankAccount_processing";
-const JOURNAL: &str = "SELECT concat(id, ':', cents) FROM journal ORDER BY id, cents";
+pub(super) const JOURNAL: &str = "SELECT concat(id, ':', cents) FROM journal ORDER BY id, cents";
 /// 15 January 2021, noon.
 const LONG_AGO_S: i64 = 1_610_712_000;
 
@@ -58,7 +58,7 @@ impl Billing<'_> {
     }
 
     /// The status of each invoice, and after a plus sign what must be refunded.
-    async fn statuses(&self, ids: &str) -> Result<String> {
+    pub(super) async fn statuses(&self, ids: &str) -> Result<String> {
         let mut words = Vec::new();
         for id in ids.split(' ') {
             let found = self.balance(id).await?;
@@ -72,7 +72,13 @@ impl Billing<'_> {
     }
 
     /// Records an entry as a webhook or an operator would. A dispute names the first payment.
-    async fn record(&self, id: &str, kind: EntryKind, entry: &str, cents: i64) -> Result<()> {
+    pub(super) async fn record(
+        &self,
+        id: &str,
+        kind: EntryKind,
+        entry: &str,
+        cents: i64,
+    ) -> Result<()> {
         let mut request = v1::RecordEntryRequest::new(id, entry, kind);
         request.amount_minor = cents;
         request.at.get_or_insert_default().seconds = LONG_AGO_S;

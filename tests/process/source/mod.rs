@@ -7,5 +7,6 @@ mod faults;
 mod init;
 mod mapping;
 mod queries;
+mod questions;
 mod recipes;
 pub mod shop;

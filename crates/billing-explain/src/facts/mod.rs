@@ -163,6 +163,20 @@ pub struct JournalFacts {
     pub grace_ms: u64,
     /// Set until an operator has accepted the sums that an upgrade has given the invoice.
     pub rule_change: Option<RuleChangeFacts>,
+    /// Set while the invoice's row asks for more than was accepted.
+    pub rise: Option<RiseFacts>,
+    /// An operator has decided about the money of the invoice's void row.
+    pub is_void_row_decided: bool,
+}
+
+/// A higher amount of a row than its invoice's entries explain, in minor units.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RiseFacts {
+    /// The row's open amount.
+    pub amount: u64,
+    /// The total rise that `billing.toml` accepted when the row was reported.
+    pub accepted_max: u64,
 }
 
 /// An operator's action that can be undone.
@@ -175,7 +189,7 @@ pub struct ActionFacts {
     pub entry: Option<Reference>,
     /// In minor units. 0: the action has no amount.
     pub amount: u64,
-    /// For a split: the invoice that has got the part.
+    /// For a split or a move: the invoice that has got the money.
     pub other_invoice: Option<InvoiceId>,
     /// Set if the undo must be confirmed. `Unspecified`: this version does not know why.
     pub warning: Option<v1::UndoWarning>,
@@ -396,6 +410,26 @@ impl InvoiceFacts {
     /// Returns both sums while an upgrade's change of them is not accepted.
     pub fn rule_change(&self) -> Option<&RuleChangeFacts> {
         self.journal.as_ref()?.rule_change.as_ref()
+    }
+
+    /// Returns the higher amount of the invoice's row that is not accepted yet, if there is one.
+    pub fn rise(&self) -> Option<RiseFacts> {
+        self.journal.as_ref()?.rise
+    }
+
+    /// Whether an operator has decided about the money of the invoice's void row.
+    pub fn is_void_row_decided(&self) -> bool {
+        (self.journal.as_ref()).is_some_and(|journal| journal.is_void_row_decided)
+    }
+
+    /// While the next step is about a void row: the id of that row, and of its possible copy.
+    pub fn void_row_and_copy(&self) -> Option<(&str, &str)> {
+        let step = self.named_step.as_ref()?;
+        match step.kind {
+            v1::NextStepKind::DecideVoidRow => Some((self.invoice_id(), step.other_invoice_id())),
+            v1::NextStepKind::AwaitVoidRow => Some((step.other_invoice_id(), self.invoice_id())),
+            _ => None,
+        }
     }
 
     /// Returns the entry with this id, even if it is struck.

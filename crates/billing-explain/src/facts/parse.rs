@@ -15,7 +15,7 @@ use serde::de::{DeserializeOwned, IntoDeserializer, value};
 
 use super::{
     ActionFacts, ActionId, AttemptFacts, DeclineFacts, DisputeFacts, EntryFacts, InvoiceFacts,
-    JournalFacts, OrderFacts, RuleChangeFacts, StepFacts,
+    JournalFacts, OrderFacts, RiseFacts, RuleChangeFacts, StepFacts,
 };
 
 /// Replaces a currency that is not three letters, which no node sends. ISO 4217 has no such code,
@@ -213,6 +213,11 @@ fn journal(journal: &v1::Journal) -> JournalFacts {
         open_disputes: journal.open_disputes.iter().map(dispute).collect(),
         grace_ms: journal.grace_ms,
         rule_change: journal.rule_change.as_ref().map(rule_change),
+        rise: journal.rise.as_ref().map(|rise| RiseFacts {
+            amount: minor(rise.amount_minor),
+            accepted_max: minor(rise.accepted_rise_minor),
+        }),
+        is_void_row_decided: journal.void_row_decided,
     }
 }
 

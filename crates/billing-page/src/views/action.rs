@@ -266,6 +266,10 @@ fn amount(request: &Request<'_>, preview: &Preview) -> String {
     };
     match request.action {
         Keep => before.amount_text(before.sums().to_refund.cast_signed()),
+        Action::AcceptRise => {
+            let step = request.state.step().unwrap_or_default();
+            before.amount_text(step.amount.cast_signed())
+        }
         Cancel => before.amount_text(before.uncancelled_minor()),
         Counted | Requeue | Retry | RetryWithNewMethod | RetryWithDefault => {
             after.amount_text(after.open_minor())

@@ -189,8 +189,37 @@ fn step_in_words(state: &InvoiceFacts, step: &StepFacts) -> String {
             "Find out how much of {entry} is for invoice {}, and split the payment.",
             state.invoice_id()
         ),
+        NextStepKind::AcceptRise => rise(state, step),
+        NextStepKind::DecideVoidRow | NextStepKind::AwaitVoidRow => {
+            let (void, copy) = state.void_row_and_copy().unwrap_or_default();
+            format!(
+                "If invoice {copy} replaces {void}, move the money. If the customer gets the money \
+                 of {void} back, or if {void} is only archived, say so. Also call it archived if \
+                 the amount of {copy} has that money deducted already. Until then {copy} is not \
+                 charged."
+            )
+        }
         _ => "This node does not know the next step. Open the page of an upgraded node.".into(),
     }
+}
+
+/// Asks whether the higher amount of a row is owed.
+fn rise(state: &InvoiceFacts, step: &StepFacts) -> String {
+    let lost = match state.payments.as_slice() {
+        [] => "",
+        _ => "If a payment was taken back, record that first. ",
+    };
+    let if_not = if state.row_closed {
+        "pay back what was too much, and record that refund"
+    } else if Action::Cancel.fits(state) {
+        "correct the amount in your database, or cancel the invoice"
+    } else {
+        "correct the amount in your database"
+    };
+    format!(
+        "{lost}If your books ask for {}, accept the higher amount. If not, {if_not}.",
+        state.amount_text(step.amount.cast_signed())
+    )
 }
 
 /// Asks for the outcome of a charge that got no answer.
@@ -214,6 +243,10 @@ fn refund(state: &InvoiceFacts, step: &StepFacts) -> String {
     if state.may_be_rest() {
         let check = "First check that the amount here is the whole invoice, and not what was left \
                      after a payment.";
+        sentences.push(check.to_owned());
+    }
+    if state.may_be_unseen_fee() {
+        let check = "First check in your books that it was not owed, as after a late fee.";
         sentences.push(check.to_owned());
     }
     // Without a webhook, billingd hears of a dispute only at the next reconciliation.

@@ -110,6 +110,26 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
             "An upgrade counts this invoice's entries in another way. You confirm that the new \
              sums agree with your books. If they do not, first record or undo an entry.",
         ),
+        Action::AcceptRise => (
+            "Accept the higher amount",
+            "You confirm that the customer owes this amount, as after a late fee. The invoice goes \
+             on as before, and billingd charges what is open. A failed invoice is not retried.",
+        ),
+        Action::MoveToCopy => (
+            "Move the money",
+            "The new invoice replaces the void one, and gets its money. billingd charges only what \
+             stays open. Any rest is to be refunded.",
+        ),
+        Action::RefundVoidRow => (
+            "The money goes back",
+            "Nothing is owed for the void invoice, so its page then says what to refund. billingd \
+             sends no money, and charges the new invoice in full.",
+        ),
+        Action::KeepVoidRow => (
+            "It is only archived",
+            "The old invoice was owed, and you keep its money. billingd charges the new invoice in \
+             full.",
+        ),
         Action::Strike => (
             "Void an entry",
             "The entry no longer counts for this invoice. This moves no money. The amount of a \

@@ -116,6 +116,7 @@ impl ResultColumns {
             _ => RowState::Other,
         };
         row.owed = matches!(row.state, RowState::Open | RowState::Failed);
+        row.is_voided = state.is_empty();
         row.is_recognised = row.fence.is_some();
         row.reopened = row.state == RowState::Open && row.fence.is_some();
         row.reference = filled(reference);

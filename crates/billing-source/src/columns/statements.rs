@@ -2,7 +2,7 @@
 //! travels in one parameter, as JSON where it is a list. The *fence* is the column with the fencing
 //! token of the last write.
 
-use crate::config::ColumnConfig;
+use crate::config::{ColumnConfig, archived_states};
 use crate::database::{Dialect, IdType};
 use crate::error::{Error, setup_error};
 use crate::row::InvoiceColumns;
@@ -172,9 +172,16 @@ impl Builder<'_> {
             .failed
             .as_ref()
             .map_or("NULL".to_owned(), |value| self.literal(value));
+        let archived: Vec<_> = archived_states(self.config.archived.as_deref())
+            .iter()
+            .map(|value| self.literal(value))
+            .chain(["NULL".to_owned()])
+            .collect();
+        let archived = archived.join(", ");
         format!(
             "CASE WHEN {is_open} THEN 'open' WHEN {status} = {paid} THEN 'paid'
-                WHEN {status} = {failed} THEN 'failed' END"
+                WHEN {status} = {failed} THEN 'failed'
+                WHEN lower(CAST({status} AS text)) IN ({archived}) THEN 'archived' END"
         )
     }
 

@@ -35,6 +35,11 @@ pub struct ColumnConfig {
     /// Columns that never stop a charge, although they may show the row as deleted or partly paid.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ignore: Vec<String>,
+    /// The other status values that do not mean void. `None`: only `archived`.
+    pub archived: Option<Vec<String>>,
+    /// The total rise of an unpaid row that needs no operator, for each currency.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub accept_rise_up_to: Vec<String>,
     pub database: Location,
     pub columns: Columns,
     pub status: StatusValues,

@@ -6,7 +6,7 @@ mod queries;
 
 use std::path::{Path, PathBuf};
 
-use billing_core::SourceId;
+use billing_core::{AmountMinor, Currency, SourceId};
 use billing_env::Env;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -16,6 +16,7 @@ pub use self::location::Location;
 pub use self::queries::QueryConfig;
 use crate::error::{Error, setup_error};
 pub use crate::row::Unit;
+use crate::row::exact_amount;
 
 /// The contents of `billing.toml`.
 #[derive(Clone, Debug)]
@@ -62,7 +63,35 @@ impl Config {
         name.map_err(|error| setup_error!("name: {error}"))?;
         let former = config.former_name().map(SourceId::new).transpose();
         former.map_err(|error| setup_error!("former_name: {error}"))?;
+        config.accepted_rises()?;
         Ok(config)
+    }
+
+    /// Returns the total rise of an unpaid row that needs no operator, for each currency that the
+    /// file names. Fails for a sum that is not like `10.00 EUR`, and for a repeated currency.
+    pub(crate) fn accepted_rises(&self) -> Result<Vec<(Currency, AmountMinor)>, Error> {
+        let sums = match self {
+            Config::Columns(config) => &config.accept_rise_up_to,
+            Config::Queries(config) => &config.accept_rise_up_to,
+        };
+        let mut rises: Vec<(Currency, AmountMinor)> = Vec::new();
+        for sum in sums {
+            let wrong = |rule: &str| setup_error!("accept_rise_up_to: {sum:?}: {rule}");
+            let (number, currency) = (sum.split_once(' '))
+                .and_then(|(number, code)| Some((number, Currency::new(code).ok()?)))
+                .ok_or_else(|| wrong("write an amount and its currency, such as 10.00 EUR"))?;
+            if rises.iter().any(|(known, _)| *known == currency) {
+                return Err(wrong("name each currency once"));
+            }
+            let minor = exact_amount(number, Unit::Decimal, currency);
+            rises.push((currency, minor.map_err(|rule| wrong(&rule))?));
+        }
+        Ok(rises)
+    }
+
+    /// Whether the file can tell a void row from a paid one. Version 2 needs the query `state`.
+    pub fn tells_void_rows(&self) -> bool {
+        !matches!(self, Config::Queries(config) if config.state.is_none())
     }
 
     /// Returns the source's earlier name, whose invoices it adopts.
@@ -147,6 +176,14 @@ impl Config {
             Config::Columns(config) => (&mut config.database, &mut config.payers),
             Config::Queries(config) => (&mut config.database, &mut config.payers),
         }
+    }
+}
+
+/// Returns the states of a row that is only put away, in lower case. `setting` is the key `archived`.
+pub(crate) fn archived_states(setting: Option<&[String]>) -> Vec<String> {
+    match setting {
+        Some(states) => states.iter().map(|state| state.to_lowercase()).collect(),
+        None => vec!["archived".to_owned()],
     }
 }
 

@@ -45,6 +45,11 @@ pub struct QueryConfig {
     /// The user has checked that the policies let the worker's role see and write all it needs.
     #[serde(default)]
     pub row_security: bool,
+    /// The words of `state` that do not mean void. `None`: only `archived`.
+    pub archived: Option<Vec<String>>,
+    /// The total rise of an unpaid row that needs no operator, for each currency.
+    #[serde(default)]
+    pub accept_rise_up_to: Vec<String>,
     pub database: Location,
 }
 

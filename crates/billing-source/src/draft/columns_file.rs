@@ -66,6 +66,8 @@ impl Drafter<'_> {
             currency: self.choices.currency.clone(),
             payers: self.choices.payers.clone(),
             ignore,
+            archived: None,
+            accept_rise_up_to: Vec::new(),
             database: location,
             columns: Columns {
                 id: column("id")?,

@@ -19,7 +19,7 @@ pub(crate) use self::own_tables::OwnTables;
 use self::read::{Reader, add_result};
 use self::statements::{EventKind, Statements};
 use self::write::{ResultTransaction, standing_payments};
-use crate::config::QueryConfig;
+use crate::config::{QueryConfig, archived_states};
 use crate::database::{Address, Cells, Database, Dialect, Origin, Session, Sql};
 use crate::doubts::DoubtColumns;
 use crate::error::{Error, setup_error};
@@ -127,11 +127,18 @@ impl Queries {
             } else if !row.owed {
                 self.reader().add_status(session, row).await?;
             }
+            row.is_voided = !row.owed && row.status.iter().any(|word| self.means_void(word));
             if let Some(stored) = stored {
                 add_result(row, stored);
             }
         }
         Ok(())
+    }
+
+    /// Whether this word of the query `state`, in lower case, says that the row is void.
+    fn means_void(&self, word: &str) -> bool {
+        let archived = archived_states(self.config.archived.as_deref());
+        !matches!(word, "open" | "paid" | "failed") && archived.iter().all(|state| state != word)
     }
 
     async fn write_one(
@@ -271,6 +278,9 @@ impl Layout for Queries {
             }),
             (!self.config.on_paid.is_empty() && self.config.on_returned.is_empty()).then(|| {
                 "the file has no on_returned: the worker only reports a returned payment".to_owned()
+            }),
+            self.config.state.is_none().then(|| {
+                "the file has no state: if a paid invoice is voided and issued again, the new one is charged".to_owned()
             }),
         ];
         Ok(notes.into_iter().flatten().collect())

@@ -9,7 +9,7 @@ use billing_explain::json::Json;
 use billing_explain::text::{money, quoted};
 use serde::{Serialize, Serializer};
 
-use crate::source::plan::{VOID_ROW_ADVICE, lowered_row_advice};
+use crate::source::plan::{VOID_ROW_ADVICE, lowered_row_advice, paid_void_row_advice};
 
 /// What to do next. In JSON, `action` names the variant.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -52,6 +52,8 @@ pub enum OperatorStep {
     BookPayment,
     /// Find out whether the row was void before its payment. Book the payment or refund it.
     CheckVoidRow,
+    /// Say what becomes of the money of a row that was paid, and is void now.
+    DecideVoidRow,
     /// Open the row again, unless other money has paid it.
     ReopenRow,
     /// Let the row ask for only this much, because a booked transfer was lowered.
@@ -93,6 +95,7 @@ impl OperatorStep {
             OperatorStep::RunWorker => "run a worker with --source, and read its log".to_owned(),
             OperatorStep::BookPayment => "book the payment in the application under its reference, unless it is there already".to_owned(),
             OperatorStep::CheckVoidRow => VOID_ROW_ADVICE.to_owned(),
+            OperatorStep::DecideVoidRow => paid_void_row_advice(invoice_id),
             OperatorStep::ReopenRow => "if other money has paid the row, record that with `billingctl invoice paid`. Otherwise open the row again".to_owned(),
             OperatorStep::AskForRest { due_minor, currency } => lowered_row_advice(&money((*due_minor).into(), currency)),
             OperatorStep::CancelInvoice => format!("if the row was deleted on purpose: billingctl invoice cancel {id} --reason TEXT"),

@@ -15,7 +15,7 @@ use futures::TryStreamExt;
 use super::audit::Restore;
 use super::next_step::OperatorStep;
 use super::report::Finding;
-use super::report::FindingKind::{BookedOnly, NotBooked, ReusedId, RowLost, Unknown};
+use super::report::FindingKind::{BookedOnly, NotBooked, OtherAmount, ReusedId, RowLost, Unknown};
 use super::steps::Steps;
 use crate::source::ledger::{InLedger, StatedInvoice};
 use crate::source::plan::{RowQuestion, RowStep, has_booked_payment};
@@ -183,6 +183,10 @@ fn finding(RowPlan { ledger, row, step }: &RowPlan, gate: &Gate) -> Option<Findi
             (NotBooked, OperatorStep::Wait)
         }
         RowQuestion::VoidWithoutPayment(_) => (NotBooked, OperatorStep::CheckVoidRow),
+        RowQuestion::VoidWithPayment(_) => (NotBooked, OperatorStep::DecideVoidRow),
+        // The ledger asks only after the attempt.
+        RowQuestion::Raised(_) if invoice?.facts.open_attempt.is_some() => return None,
+        RowQuestion::Raised(_) => (OtherAmount, step_for_rise(invoice?)),
         RowQuestion::LossNotInRow => (BookedOnly, OperatorStep::ReopenRow),
         RowQuestion::CorrectionNotInRow(..) => {
             let facts = &invoice?.facts;
@@ -201,4 +205,16 @@ fn finding(RowPlan { ledger, row, step }: &RowPlan, gate: &Gate) -> Option<Findi
         _ => return None,
     };
     found(kind, question.to_string(), next_step)
+}
+
+/// Returns the ledger's step once a worker has reported the rise of this invoice's row.
+fn step_for_rise(invoice: &StatedInvoice) -> OperatorStep {
+    let facts = &invoice.facts;
+    match (facts.rise(), facts.message().next_step.clone()) {
+        (Some(_), Some(step)) => OperatorStep::Ledger {
+            step,
+            currency: facts.currency_code().to_owned(),
+        },
+        _ => OperatorStep::RunWorker,
+    }
 }

@@ -144,6 +144,16 @@ impl StatedInvoice {
         !self.facts.open_disputes().is_empty()
     }
 
+    /// Whether the invoice is PAID and still has money, and no operator has said what becomes of
+    /// that money if its row is void. False if the cluster cannot record such an answer yet.
+    pub fn is_paid_without_answer(&self) -> bool {
+        let facts = &self.facts;
+        self.has_status(InvoiceStatus::Paid)
+            && facts.journal.is_some()
+            && !facts.is_void_row_decided()
+            && facts.sums().paid > facts.sums().refunded
+    }
+
     /// Whether a bank has taken money back, or an operator has struck a payment.
     pub fn has_loss(&self) -> bool {
         self.facts.sums().disputed > 0 || !self.facts.struck_payments.is_empty()

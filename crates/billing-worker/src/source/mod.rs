@@ -2,7 +2,8 @@
 //!
 //! `plan` decides what an invoice and its row need, and `rows.rs` reads its facts and tells the
 //! ledger. It is called by `scan.rs` for all rows, by `row_check.rs` before a charge, and by
-//! `write_back.rs` before a result is written. `lost.rs` notices a restore of the database.
+//! `write_back.rs` before a result is written. `lost.rs` notices a restore of the database, and
+//! `void_rows.rs` a paid row that another one may replace.
 //!
 //! A *scan* reads the due rows and submits them. The *write-back* writes each invoice's *result*,
 //! such as its payment, to the database. The *mapping* is the database's identity and the part of
@@ -20,6 +21,7 @@ mod row_check;
 pub(crate) mod rows;
 mod scan;
 mod state;
+mod void_rows;
 mod write_back;
 
 use std::path::{Path, PathBuf};

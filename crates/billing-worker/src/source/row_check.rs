@@ -7,8 +7,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::Result;
+use billing_client::v1::UnpaidCause;
 use billing_client::v1::report_unpaid_request::Step;
-use billing_client::{LeaseGuard, v1};
+use billing_client::{AcquireOptions, LeaseGuard, v1};
 use billing_core::Bill;
 use billing_core::ledger::ROW_CLOSED;
 use billing_gate::{Payer, PayerChoice, RowPayers};
@@ -16,6 +17,8 @@ use billing_source::{Error, Row};
 use futures::future::BoxFuture;
 
 use super::plan::{RowQuestion, RowStep};
+use super::rows::RowPlan;
+use super::void_rows::VoidRowFinder;
 use super::{FAILED_PAUSE, Source};
 use crate::admission::barred;
 use crate::check::ChargeCheck;
@@ -29,6 +32,11 @@ const CORRECT_WITHIN: Duration = Duration::from_secs(1);
 
 /// How long an invoice waits after its row could not be compared with the ledger.
 const UNCHECKED_FOR: Duration = Duration::from_secs(60);
+/// How long a charge keeps its lease while the database is out of reach. Then it is postponed, so
+/// that the ledger knows why it is late.
+const DATABASE_WAIT_MAX: Duration = Duration::from_secs(60);
+/// How long an invoice waits for something that a worker is doing: a write-back or another charge.
+const WORK_WITHIN: Duration = Duration::from_secs(10);
 
 /// Whom the gate charges. `None`: the run sends nothing to the provider.
 type Choice = Option<PayerChoice>;
@@ -37,6 +45,7 @@ type Choice = Option<PayerChoice>;
 pub struct RowCheck {
     source: Arc<Source>,
     stop: StopSignal,
+    void_rows: VoidRowFinder,
 }
 
 impl ChargeCheck for RowCheck {
@@ -50,6 +59,7 @@ impl ChargeCheck for RowCheck {
             let mut stop = self.stop.clone();
             let mut has_turn = false;
             let mut logged = false;
+            let began = clock.monotonic();
             let row = loop {
                 has_turn = has_turn || self.source.health.try_add_charge();
                 if has_turn {
@@ -60,6 +70,11 @@ impl ChargeCheck for RowCheck {
                         }
                         Err(_) => {}
                     }
+                }
+                let is_late = clock.monotonic().since(began) >= DATABASE_WAIT_MAX;
+                if is_late && lease.open_attempt().is_none() {
+                    let why = "its row cannot be read, or earlier results are not written yet";
+                    return self.try_later(lease, why, FAILED_PAUSE).await.ok()?;
                 }
                 tokio::select! {
                     () = clock.sleep(FAILED_PAUSE) => {}
@@ -77,7 +92,11 @@ impl ChargeCheck for RowCheck {
 
 impl RowCheck {
     pub fn new(source: Arc<Source>, stop: StopSignal) -> RowCheck {
-        RowCheck { source, stop }
+        RowCheck {
+            source,
+            stop,
+            void_rows: VoidRowFinder::default(),
+        }
     }
 
     /// Reads the row. Fails while the last scan or write-back has failed.
@@ -104,9 +123,13 @@ impl RowCheck {
         let planned = &mut plans[0];
         match &planned.step {
             RowStep::Charge(_) if is_barred => return Ok(Some(self.payer(&planned.row, bill))),
-            RowStep::Charge(_) => return self.announce_charge(&planned.row, bill, lease).await,
+            RowStep::Charge(_) => return self.charge_unless_copy(planned, bill, lease).await,
             RowStep::Ask(question) => return self.hold(lease, question).await,
             RowStep::NotOurs => return self.hold(lease, &RowQuestion::RowGone).await,
+            RowStep::Book if attempt.is_none() => {
+                let why = "its last result is not written to its row yet";
+                return self.try_later(lease, why, WORK_WITHIN).await;
+            }
             RowStep::Nothing | RowStep::Book | RowStep::Requeue => {
                 return self.hold(lease, &RowQuestion::AsksLess(bill.into())).await;
             }
@@ -120,10 +143,69 @@ impl RowCheck {
             self.try_later(lease, "its row has changed", CORRECT_WITHIN)
                 .await?;
         }
-        // If the ledger refuses, the next lease holder finds the same difference.
         let has_changed = rows.carry_out(&mut plans).await?;
         source.has_changed.fetch_or(has_changed, Ordering::Relaxed);
-        Ok(None)
+        // The ledger has refused the report, and would refuse that of each later lease holder.
+        match &plans[0].step {
+            RowStep::Ask(question) if attempt.is_some() => self.hold(lease, question).await,
+            RowStep::Ask(question) => {
+                let holder = &source.options.holder;
+                let terms = AcquireOptions::wait(Duration::ZERO).ttl(source.options.session_ttl);
+                let lease = source.client.acquire(lease.invoice_id(), holder, terms);
+                self.hold(&lease.await?, question).await
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Allows the charge, unless the row may replace a void row of its customer. The ledger then
+    /// asks an operator, once that row's own payment has ended. An open attempt is only checked if
+    /// it is the customer's, because `pay-now` opens it before the row is read.
+    async fn charge_unless_copy(
+        &self,
+        planned: &RowPlan,
+        bill: &Bill,
+        lease: &LeaseGuard,
+    ) -> Result<Choice> {
+        let source = &self.source;
+        let has_attempt = lease.open_attempt().is_some();
+        let void_rows = match planned.ledger.stated() {
+            Some(copy) if !has_attempt || copy.facts.customer_attempt => {
+                self.void_rows.find(source, &copy.facts).await?
+            }
+            _ => Vec::new(),
+        };
+        for void in &void_rows {
+            let mut report = v1::Row::new(bill.clone().into());
+            report.void_invoice_id.clone_from(&void.id);
+            let name = source.database.source_name();
+            let answer = source.client.report_rows(name, vec![report]).await?;
+            if let Some(refused) = answer.refused.into_iter().next() {
+                return self
+                    .hold(lease, &RowQuestion::Unusable(refused.reason))
+                    .await;
+            }
+            if answer.submitted > 0 {
+                let question = RowQuestion::MayReplace(void.id.clone());
+                source.health.ask(lease.invoice_id(), &question);
+                source.has_changed.store(true, Ordering::Relaxed);
+                return Ok(None);
+            }
+        }
+        let Some(void) = void_rows.iter().find(|void| void.is_running) else {
+            return self.announce_charge(&planned.row, bill, lease).await;
+        };
+        let why = format!("it may replace {}, whose payment still runs", void.id);
+        if has_attempt {
+            return Ok(Some(PayerChoice::Withheld(why)));
+        }
+        let wait = if void.is_waiting {
+            HOLD_FOR
+        } else {
+            WORK_WITHIN
+        };
+        self.postpone(lease, UnpaidCause::OtherPaymentRunning, &why, wait)
+            .await
     }
 
     /// Writes the row's fence, which is the last step before a charge, and returns the payer. If
@@ -168,7 +250,10 @@ impl RowCheck {
         match lease.open_attempt() {
             // The gate must still find out whether the open attempt has charged.
             Some(_) => Ok(Some(PayerChoice::Withheld(why))),
-            None => self.postpone(lease, &why, HOLD_FOR).await,
+            None => {
+                self.postpone(lease, UnpaidCause::Held, &why, HOLD_FOR)
+                    .await
+            }
         }
     }
 
@@ -187,25 +272,28 @@ impl RowCheck {
         None
     }
 
-    /// Postpones as `postpone` does, for a passing problem that needs no person.
+    /// Postpones the invoice for a passing problem, which needs no person.
     async fn try_later(&self, lease: &LeaseGuard, why: &str, wait: Duration) -> Result<Choice> {
+        self.postpone(lease, UnpaidCause::Temporary, why, wait)
+            .await
+    }
+
+    /// Keeps workers from claiming the invoice for `wait`. Returns that nothing is sent.
+    async fn postpone(
+        &self,
+        lease: &LeaseGuard,
+        cause: UnpaidCause,
+        why: &str,
+        wait: Duration,
+    ) -> Result<Choice> {
         let step = Step::Postpone(v1::PostponeInvoiceRequest {
             invoice_id: lease.invoice_id().to_owned(),
             token: lease.token().0,
             reason: why.to_owned(),
             retry_in_ms: u64::try_from(wait.as_millis())?,
         });
-        let request = v1::ReportUnpaidRequest::new(step, v1::UnpaidCause::Temporary);
+        let request = v1::ReportUnpaidRequest::new(step, cause);
         self.source.client.report_unpaid(request).await?;
-        Ok(None)
-    }
-
-    /// Keeps workers from claiming the invoice for `wait`. Returns that nothing is sent.
-    async fn postpone(&self, lease: &LeaseGuard, why: &str, wait: Duration) -> Result<Choice> {
-        let client = &self.source.client;
-        let id = lease.invoice_id();
-        let token = lease.token();
-        client.postpone_invoice(id, token, why, wait).await?;
         Ok(None)
     }
 }

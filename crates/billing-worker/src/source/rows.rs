@@ -135,6 +135,7 @@ impl<'a> RowPlanner<'a> {
             former_name: database.config().former_name(),
             lists_payments: database.config().lists_payments(),
             marks_failures: database.marks_failures(),
+            accepted_rises: database.accepted_rises(),
             live,
             may_change_ledger: true,
             ..PlanSetup::default()

@@ -227,7 +227,7 @@ pub enum Invoice {
         after_help = CORRECT_EXAMPLES
     )]
     Correct(Correct),
-    /// Answer a REVIEW that asks what a refund was for, or whether an upgrade's sums are right.
+    /// Answer a REVIEW about a refund, an upgrade's sums, a row's higher amount, or a void row.
     ///
     /// `invoice explain` shows the question. `invoice undo` takes the answer back.
     #[command(group = clap::ArgGroup::new("word").required(true))]
@@ -247,6 +247,9 @@ pub enum Invoice {
     ///
     /// A filter without --status selects only FAILED invoices. An invoice with a struck or
     /// disputed payment is requeued only by its id, since money went back to the customer.
+    ///
+    /// If an invoice's row has risen once, requeuing it by its id accepts that amount. A bulk
+    /// change refuses such an invoice: use `invoice answer --amount`.
     #[command(override_usage = REQUEUE_USAGE)]
     Requeue {
         #[command(flatten)]
@@ -477,6 +480,18 @@ pub struct Answer {
     /// Accept the sums that an upgrade has given the invoice. This starts no charge.
     #[arg(long, group = "word")]
     pub new_sums: bool,
+    /// The row's higher amount is owed, as after a late fee. Name its whole open amount: 85.00.
+    #[arg(long, value_name = "AMOUNT", group = "word")]
+    pub amount: Option<String>,
+    /// The row is void, and its money pays this invoice. Any rest is then to be refunded.
+    #[arg(long, value_name = "INVOICE", group = "word")]
+    pub move_to: Option<String>,
+    /// The row is void, and all of its money is to be refunded. This sends no money.
+    #[arg(long, group = "word")]
+    pub refund: bool,
+    /// The void row is only archived. Its invoice stays paid, and other rows are charged in full.
+    #[arg(long, group = "word")]
+    pub archived: bool,
 }
 
 // A credit note or a refund.

@@ -3,12 +3,13 @@
 
 use billing_explain::{
     balance::{entry_amount, kind_name},
-    entry::correction,
+    entry::{correction, minor_units},
     facts::EntryFacts,
     journal::{action_name, undo_warning},
 };
 use billing_proto::v1::{
-    AcceptNewRulesAction, ActRequest, ExplainRefundAction, act_request::Action,
+    AcceptNewRulesAction, AcceptRiseAction, ActRequest, DecideVoidRowAction, ExplainRefundAction,
+    VoidRowAnswer, act_request::Action,
 };
 
 use super::{
@@ -115,17 +116,20 @@ fn typed_entry<'a>(state: &'a InvoiceFacts, reference: &str) -> Result<&'a Entry
     Ok(entry)
 }
 
-/// Says what a refund was for, or accepts the sums that an upgrade has given the invoice.
+/// Answers a question that keeps an invoice in REVIEW.
 pub async fn answer(mut context: Context<'_, '_>, answer: Answer) -> Result<Exit, Problem> {
     let id = &answer.invoice_id;
     let state = context.cluster.invoice(id).await?;
     require_journal(&state, "invoice answer")?;
-    // clap accepts exactly one of --gift, --overpayment and --new-sums.
+    // clap accepts exactly one answer.
     let action = match answer.gift.as_ref().or(answer.overpayment.as_ref()) {
         Some(refund) => {
             Action::ExplainRefund(ExplainRefundAction::new(id, refund, answer.gift.is_some()))
         }
-        None => Action::AcceptNewRules(AcceptNewRulesAction::new(id)),
+        None => match answer_about_row(&state, &answer)? {
+            Some(action) => action,
+            None => Action::AcceptNewRules(AcceptNewRulesAction::new(id)),
+        },
     };
     let client = context.cluster.client().await?;
     // A repeat could answer the next question, which is about a further part of the refund.
@@ -138,4 +142,32 @@ pub async fn answer(mut context: Context<'_, '_>, answer: Answer) -> Result<Exit
     let now = client.act(request).await;
     let now = now.map_err(|failure| act::problem(&state, failure).if_unknown(&see))?;
     act::print_result(&mut context, id, now).await
+}
+
+/// Returns the action for an answer about a row that has risen or is void. None: it is another answer.
+fn answer_about_row(state: &InvoiceFacts, answer: &Answer) -> Result<Option<Action>, Problem> {
+    let id = &answer.invoice_id;
+    if let Some(amount) = &answer.amount {
+        let minor = minor_units(amount, state.currency_code())
+            .map_err(|mistake| refused(&mistake, state))?;
+        return Ok(Some(Action::AcceptRise(AcceptRiseAction::new(id, minor))));
+    }
+    let kind = if answer.move_to.is_some() {
+        VoidRowAnswer::Move
+    } else if answer.refund {
+        VoidRowAnswer::Refund
+    } else if answer.archived {
+        VoidRowAnswer::Archived
+    } else {
+        return Ok(None);
+    };
+    if let Some((void, _)) = state.void_row_and_copy().filter(|(void, _)| void != id) {
+        return Err(Problem::refused(
+            format!("the void row is {void}, not {id}"),
+            format!("repeat the command for {}", quoted(void)),
+        ));
+    }
+    let mut decision = DecideVoidRowAction::new(id, kind);
+    decision.to_invoice_id = answer.move_to.clone().unwrap_or_default();
+    Ok(Some(Action::DecideVoidRow(decision)))
 }

@@ -1,11 +1,14 @@
 //! Reads the commands of a story that need a journal: an operator's actions, and a gate's news.
 
+use billing_core::{ReportRise, VoidRowAnswer};
+
 use super::commands::amount;
 use super::*;
 
 impl Play {
     /// Reads `undoes 3 on inv-7`, `amends T1 on inv-7 to 30 dated 5s`, `explains re_1 on inv-7 as
-    /// gift` and `accepts rules on inv-7`.
+    /// gift`, `accepts rules on inv-7`, `accepts rise of 85 on inv-7`, and `decides refund on inv-7`.
+    /// The other decisions are `archived` and `move to inv-8`.
     pub(super) fn action(&self, words: &[&str]) -> Action {
         let id = after(words, "on").expect("on inv-7");
         let invoice = invoice(id);
@@ -31,6 +34,20 @@ impl Play {
                 refund: Reference::new(words[1]).unwrap(),
                 was_gift: words.contains(&"gift"),
             },
+            "accepts" if words[1] == "rise" => Action::AcceptRise {
+                invoice,
+                open: amount(after(words, "of").unwrap()),
+            },
+            "decides" => Action::DecideVoidRow {
+                invoice,
+                answer: match words[1] {
+                    "move" => VoidRowAnswer::Move {
+                        to: InvoiceId::new(words[3]).unwrap(),
+                    },
+                    "refund" => VoidRowAnswer::Refund,
+                    _ => VoidRowAnswer::Archived,
+                },
+            },
             _ => Action::AcceptNewRules { invoice },
         }
     }
@@ -40,6 +57,18 @@ impl Play {
         let journal = self.view(id)?.extension.journal?;
         journal.get(number as usize)?.recorded_at()
     }
+}
+
+/// Reads the endings `raised` and `limit 10` of a row's report.
+pub(super) fn row_report(words: &[&str], report: ReportRow) -> Command {
+    if !words.contains(&"raised") {
+        return Command::ReportRow(Box::new(report));
+    }
+    let accepted_max = after(words, "limit").map_or(0, |limit| amount(limit).get());
+    Command::ReportRise(Box::new(ReportRise {
+        report,
+        accepted_max,
+    }))
 }
 
 /// Reads the endings `seeing 4`, for the version, and `confirmed`.

@@ -37,7 +37,14 @@ impl Play {
             only_waiting: line.ends_with("if it waits"),
         };
         let command = match rest.first().copied().unwrap_or(who) {
-            "undoes" | "amends" | "explains" | "accepts" => actions::act(self.action(rest), rest),
+            "undoes" | "amends" | "explains" | "accepts" | "decides" => {
+                actions::act(self.action(rest), rest)
+            }
+            "finds" => Command::ReportVoidRow(Box::new(billing_core::ReportVoidRow {
+                void: invoice(second),
+                copy: invoice(after("before").unwrap()),
+                source: SourceId::new("shop").unwrap(),
+            })),
             "hears" => actions::report(rest),
             "tick" => Command::Tick,
             "announces" => Command::AnnounceNeeds(vec![invoice(second)]),
@@ -110,18 +117,21 @@ impl Play {
                 awaited: awaited(rest),
             }),
             "records" => Command::RecordEntry(Box::new(entry(rest, token))),
-            "reports" => Command::ReportRow(Box::new(ReportRow {
-                submit: submission(rest),
-                source: SourceId::new(after("table").unwrap_or("shop")).unwrap(),
-                closed: has("closed") || has("void"),
-                void: has("void"),
-                remainder: has("remainder"),
-                counted: after("counting").map_or(Vec::new(), |ids| {
-                    ids.split('/')
-                        .map(|id| Reference::new(id).unwrap())
-                        .collect()
-                }),
-            })),
+            "reports" => actions::row_report(
+                rest,
+                ReportRow {
+                    submit: submission(rest),
+                    source: SourceId::new(after("table").unwrap_or("shop")).unwrap(),
+                    closed: has("closed") || has("void"),
+                    void: has("void"),
+                    remainder: has("remainder"),
+                    counted: after("counting").map_or(Vec::new(), |ids| {
+                        ids.split('/')
+                            .map(|id| Reference::new(id).unwrap())
+                            .collect()
+                    }),
+                },
+            ),
             "requests" => {
                 let request = RequestCharge {
                     submit: submission(rest),

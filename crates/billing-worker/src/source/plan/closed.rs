@@ -53,6 +53,9 @@ impl<'a> InvoiceAndRow<'a> {
                 due,
             ));
         }
+        if let Some(report) = self.rise_of_closed_row() {
+            return RowStep::Report(report);
+        }
         let is_cancelled = invoice.has_status(InvoiceStatus::Cancelled);
         if setup.may_change_ledger && self.may_report_closing() {
             let report = self.closed_report();

@@ -18,6 +18,7 @@
 mod closed;
 mod open;
 mod question;
+mod rise;
 #[cfg(test)]
 mod tests;
 
@@ -31,7 +32,7 @@ use billing_gate::ModeConflict;
 use billing_source::{Debt, Row, RowState};
 use jiff::Timestamp;
 
-pub use self::question::{RowQuestion, VOID_ROW_ADVICE, lowered_row_advice};
+pub use self::question::{RowQuestion, VOID_ROW_ADVICE, lowered_row_advice, paid_void_row_advice};
 use super::ledger::{InLedger, StatedInvoice, unix_second};
 
 /// What [`plan`] must know about the source and about its caller.
@@ -51,6 +52,8 @@ pub struct PlanSetup<'a> {
     pub lists_payments: bool,
     /// A worker marks a row as failed after its last attempt.
     pub marks_failures: bool,
+    /// The total rise of a row that needs no operator, from `billing.toml`.
+    pub accepted_rises: &'a [(Currency, AmountMinor)],
     /// The worker charges real money.
     pub live: bool,
     /// `--trust-row-ids`: the application never gives one id to two debts.
@@ -310,7 +313,12 @@ impl InvoiceAndRow<'_> {
         let step = match self.doubt_about_outcome() {
             Some(question) => RowStep::Ask(question),
             None if is_open => self.plan_open().unwrap_or_else(RowStep::Ask),
-            None => self.plan_closed(),
+            None => match self.plan_closed() {
+                RowStep::Nothing if row.is_voided && invoice.is_paid_without_answer() => {
+                    RowStep::Ask(RowQuestion::VoidWithPayment(invoice.debt.clone()))
+                }
+                step => step,
+            },
         };
         // The source adopts a file's invoice unchanged if its open row raises a question. Otherwise
         // a worker without the table would charge the file's 80 while an operator decides.

@@ -1,7 +1,6 @@
 //! Decides the step for a row that asks for money.
 
-use billing_client::v1::NextStepKind;
-use billing_client::v1::{self, EntryKind};
+use billing_client::v1::{EntryKind, NextStepKind};
 use billing_core::{InvoiceStatus, Reference, StopReason};
 use billing_explain::facts::EntryFacts;
 use billing_source::{Debt, RowState};
@@ -32,8 +31,11 @@ impl InvoiceAndRow<'_> {
             return Err(RowQuestion::ReopenedAfterFailure);
         }
         let debt = usable_debt(row)?;
-        if let Some(report) = self.report_of_changes(debt)? {
-            return Ok(RowStep::Report(report));
+        if let Some(step) = self.step_for_changes(debt)? {
+            return Ok(step);
+        }
+        if let Some((void, _)) = (facts.void_row_and_copy()).filter(|(_, copy)| *copy == row.id) {
+            return Err(RowQuestion::MayReplace(void.to_owned()));
         }
         // The ledger cannot tell whether the row counts a payment from outside. For example, the
         // customer has paid 30 elsewhere, and the row asks for 50. Either 50 or 20 is owed.
@@ -112,10 +114,15 @@ impl InvoiceAndRow<'_> {
             _ => !is_unbooked || facts.receipts().all(|payment| !payment.own),
         };
         let asks_for_loss = has_opened && facts.sums().disputed > 0;
-        if (asks_for_loss || (has_fallen && is_unbooked && is_proved))
-            && let Some(report) = self.report_of_changes(debt)?
+        // A fee of 5 may have come while our 80 were on their way.
+        let has_risen = row.fence.is_some()
+            && !invoice.has_loss()
+            && facts.sums().refunded == 0
+            && debt.minor() > self.amount_max();
+        if (asks_for_loss || (is_unbooked && (has_risen || (has_fallen && is_proved))))
+            && let Some(step) = self.step_for_changes(debt)?
         {
-            return Ok(RowStep::Report(report));
+            return Ok(step);
         }
         let is_as_charged =
             debt.minor() == invoice.expected_in_row() || invoice.is_partly_disputed();
@@ -130,9 +137,10 @@ impl InvoiceAndRow<'_> {
         }
     }
 
-    /// Returns the report that brings the ledger in step with the open row. `None`: it is in step,
-    /// or the caller may not change it. Fails if the row may be another debt than the invoice.
-    fn report_of_changes(self, debt: &Debt) -> Result<Option<v1::Row>, RowQuestion> {
+    /// Returns the step that brings the ledger in step with the open row, usually a report. `None`:
+    /// it is in step, or the caller may not change it. Fails if the row may be another debt than the
+    /// invoice, or if its rise waits for an answer.
+    fn step_for_changes(self, debt: &Debt) -> Result<Option<RowStep>, RowQuestion> {
         let InvoiceAndRow {
             setup,
             invoice,
@@ -146,7 +154,9 @@ impl InvoiceAndRow<'_> {
         }
         let counts = |entry: &EntryFacts| self.open_amount_counts(entry);
         let mut report = self.report(amount, counts);
-        let mut is_news = amount != invoice.row_open || !self.ledger_has(&report);
+        // An ordinary report ends the question about a rise that is gone again.
+        let had_risen = invoice.facts.rise().is_some();
+        let mut is_news = amount != invoice.row_open || !self.ledger_has(&report) || had_risen;
         let is_total = [sums.owed, invoice.debt.amount.get()].contains(&debt.amount.get())
             && debt.amount.get() > sums.due;
         if !is_fixed {
@@ -164,15 +174,15 @@ impl InvoiceAndRow<'_> {
             // 30 of 80. The row asks for 80, but only 30 is due.
             let rest = amount - invoice.received(counts);
             report = self.report(rest, counts);
-            is_news = invoice.facts.row_closed && rest > 0;
-        } else if amount > self.amount_max() {
-            return Err(self.other_debt(debt));
+            is_news = (invoice.facts.row_closed || had_risen) && rest > 0;
+        } else if amount > self.amount_max() || (had_risen && self.hides_rise(amount)) {
+            return self.plan_rise(debt, report);
         }
-        Ok((is_news && setup.may_change_ledger).then_some(report))
+        Ok((is_news && setup.may_change_ledger).then_some(RowStep::Report(report)))
     }
 
     /// Whether the open row's amount takes this entry into account already.
-    fn open_amount_counts(self, entry: &EntryFacts) -> bool {
+    pub(super) fn open_amount_counts(self, entry: &EntryFacts) -> bool {
         let InvoiceAndRow {
             setup,
             invoice,
@@ -203,11 +213,11 @@ impl InvoiceAndRow<'_> {
     }
 
     /// Returns the most that the row may ask for once the invoice has an attempt or an entry. More
-    /// may be another debt under the same id.
+    /// is a rise: see `rise.rs`.
     ///
     /// For example, a row that fell from 80 to 50 may ask for 80 again only if 30 has gone back, or
     /// if it no longer counts a payment of 30.
-    fn amount_max(self) -> i64 {
+    pub(super) fn amount_max(self) -> i64 {
         let invoice = self.invoice;
         let entries = &invoice.facts.entries;
         let counts = |entry: &EntryFacts| self.open_amount_counts(entry);
@@ -235,7 +245,7 @@ impl InvoiceAndRow<'_> {
     }
 
     /// Returns the question for a row that shows `debt`, which does not fit the invoice.
-    fn other_debt(self, debt: &Debt) -> RowQuestion {
+    pub(super) fn other_debt(self, debt: &Debt) -> RowQuestion {
         let stated = self.invoice.debt_with_amount(self.invoice.row_open);
         let payments = self.invoice.payment_ids();
         if payments.is_empty() {

@@ -1,7 +1,7 @@
 //! The problems with a row that only an operator can decide, each with its fact and its advice.
 
 use billing_core::Money;
-use billing_explain::text::moment;
+use billing_explain::text::{moment, quoted};
 use billing_source::Debt;
 use jiff::Timestamp;
 
@@ -13,6 +13,15 @@ pub const VOID_ROW_ADVICE: &str = "if your books have the payment as owed, book 
 pub fn lowered_row_advice(due: &str) -> String {
     format!(
         "correct that payment in the application: let the row ask for only {due}, and do not open it for its whole amount"
+    )
+}
+
+/// Returns what to do about the void row `id`, which has its payment. `reconcile` gives the same
+/// advice.
+pub fn paid_void_row_advice(id: &str) -> String {
+    format!(
+        "say what becomes of its money: billingctl invoice answer {} with --move-to and the invoice that replaces it, with --refund, or with --archived",
+        quoted(id)
     )
 }
 
@@ -39,6 +48,13 @@ pub enum RowQuestion {
     /// With the row's debt, the invoice's, and the ids of the payments.
     #[error("the row says {0}, but the invoice is for {1}, and was paid with {2}")]
     OtherPaidDebt(Debt, Debt, String),
+    #[error("it has risen to {0}, and that amount is not accepted yet")]
+    Raised(Debt),
+    /// With the id of the void row.
+    #[error("it may replace the row {0:?}, which is paid and void")]
+    MayReplace(String),
+    #[error("paid as an invoice of {0}, but the row is void")]
+    VoidWithPayment(Debt),
     #[error("its row does not ask for {0}")]
     AsksLess(Debt),
     #[error("it is in REVIEW, because its amount may or may not count the payment {0}")]
@@ -124,6 +140,13 @@ impl RowQuestion {
                 "run `billing-worker reconcile --fix`, which records disputes. If this stays, change the row back, and bill only the difference under a new id"
             }
             Self::CorrectionNotInRow(_, due) => &lowered_row_advice(&due.to_string()),
+            Self::Raised(_) => {
+                "if it is owed, run `billingctl invoice answer` with --amount. If not, correct the row, or cancel the invoice"
+            }
+            Self::MayReplace(void) => &paid_void_row_advice(void),
+            Self::VoidWithPayment(_) => {
+                "`billingctl invoice answer` says what becomes of its money"
+            }
             Self::AsksLess(_) => "correct the row, or cancel the invoice",
             Self::MayCount(_) => {
                 "make sure that the application has booked it. Then let `payments` list it. Without that query, and only if the customer still owes the row's whole amount, run `billingctl source counted`"

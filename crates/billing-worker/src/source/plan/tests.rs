@@ -14,16 +14,16 @@ const TABLE: &str = "
     pending 80 new                          | open 80 unfenced               | Charge(80)
     paid 80, ours 80                        | open 80                        | Book
     paid 80, ours 80                        | paid names=ours                | Nothing
-    paid 80, ours 80                        | void names=ours                | Nothing
+    paid 80, ours 80                        | archived names=ours            | Nothing
     failed 80                               | open 80                        | Book
     failed 80                               | failed 80                      | Nothing
 
     # The row changes.
     pending 80 new                          | open 90                        | open 90
     pending 80                              | open 50                        | open 50
-    pending 80                              | open 90                        | OtherDebt
+    pending 80                              | open 90                        | raised 90
     pending 80 row=50 owed=50               | open 50                        | Charge(50)
-    pending 80 row=50 owed=50               | open 60                        | OtherDebt
+    pending 80 row=50 owed=50               | open 60                        | raised 60
     pending 80 new                          | open 80 customer=ben           | OtherDebt
     pending 80                              | open 80 later                  | Wait
     pending 80                              | hidden                         | Wait
@@ -35,10 +35,40 @@ const TABLE: &str = "
     pending 80 closed owed=0                | gone unfenced                  | Nothing
     pending 80 old                          | gone unfenced                  | RowGone
     cancelled 80 owed=0 by_row closed       | open 80                        | open 80
-    cancelled 80 owed=0 by_row closed       | open 81                        | OtherDebt
+    cancelled 80 owed=0 by_row closed       | open 81                        | open 80
     cancelled 80 owed=0 by_row              | open 80                        | Requeue
     cancelled 80 owed=0                     | open 80                        | Nothing
     failed 80                               | open 80 reopened written       | ReopenedAfterFailure
+
+    # The row rises.
+    pending 80 journal=none                 | open 85                        | OtherDebt
+    failed 80                               | open 85                        | raised 85
+    review 80 rise=85                       | open 85                        | Raised
+    review 80 rise=85                       | open 86                        | raised 86
+    review 80 rise=85                       | open 85 limit=10               | raised 85
+    review 80 rise=85                       | open 80                        | open 80
+    review 80 rise=85                       | open 85 customer=ben           | OtherDebt
+    pending 80 row=85 owed=85               | open 85                        | Charge(85)
+    cancelled 80 owed=0                     | open 85                        | Nothing
+    cancelled 80 owed=0 by_row              | open 85                        | Requeue
+    waiting 80 running                      | open 85                        | raised 85
+    waiting 80 running                      | open 85 limit=10               | Wait
+    waiting 80 running                      | open 95 limit=10               | raised 95
+    paid 80, ours 80                        | open 85                        | raised 85
+    paid 80, ours 80                        | open 85 unfenced               | OtherPaidDebt
+    paid 80, ours 80                        | open 5 names=ours reopened     | OtherPaidDebt
+    paid 80 row=85 owed=85, ours 85         | open 85                        | Book
+    pending 80 row=50, wire 30 counted      | open 55 lists=wire             | raised 55 wire
+    review 80 rise=85, wire 30 asked        | open 55 lists=wire             | raised 55 wire
+    review 80 rise=85, wire 30 asked        | open 50 lists=wire             | open 50 wire
+    review 80, wire 85 asked                | paid 85 total unowed           | raised 85
+    review 80 rise=85, wire 85 asked        | paid lists=wire                | paid wire
+
+    # A paid row is voided.
+    paid 80, ours 80                        | void names=ours                | VoidWithPayment
+    paid 80 decided, ours 80                | void names=ours                | Nothing
+    paid 80 journal=none, ours 80           | void names=ours                | Nothing
+    review 80 new copy                      | open 80 unfenced               | MayReplace
 
     # The row changes during or after our charge.
     paid 80, ours 80                        | void                           | void
@@ -77,7 +107,7 @@ const TABLE: &str = "
     # Money goes back.
     failed 80, ours 80, lost 30             | paid names=ours                | Book
     failed 80, ours 80, lost 30             | open 30 lists=ours undone=lost | open 30 ours lost
-    failed 80, ours 80, lost 30             | open 40 lists=ours undone=lost | OtherPaidDebt
+    failed 80, ours 80, lost 30             | open 40 lists=ours undone=lost | raised 40 ours lost
     pending 80, ours 80, lost 30            | open 80 total                  | Charge(30)
     pending 80 row=30, ours 80 counted, lost 30 | open 30                    | Charge(30)
     review 80, ours 80, lost 30, wire 80    | paid 80 total names=ours unowed | paid ours wire
@@ -150,7 +180,12 @@ fn each_line_has_its_step() {
     let mut wrong = Vec::new();
     for line in TABLE.lines().filter(|line| line.contains('|')) {
         let cells: Vec<_> = line.split('|').map(str::trim).collect();
+        let limit = Words(cells[1]).number("limit").map(|limit| {
+            let amount = AmountMinor::new(limit.cast_unsigned()).unwrap();
+            (Currency::new("EUR").unwrap(), amount)
+        });
         let setup = PlanSetup {
+            accepted_rises: limit.as_slice(),
             name: "invoices",
             former_name: Some("former"),
             lists_payments: Words(cells[1]).value("lists").is_some(),
@@ -174,6 +209,7 @@ fn shown(step: RowStep) -> String {
     match step {
         RowStep::Report(report) => {
             let state = match (report.closed, report.void) {
+                _ if report.raised => format!("raised {}", report.invoice.unwrap().amount_minor),
                 (false, _) => format!("open {}", report.invoice.unwrap().amount_minor),
                 (true, false) => "paid".to_owned(),
                 (true, true) => "void".to_owned(),
@@ -232,6 +268,7 @@ fn row(words: Words) -> Row {
     row.debt = words.debt().ok_or_else(String::new);
     row.owed = row.debt.is_ok() && !words.has("void") && !words.has("unowed");
     row.written_by = words.value("by");
+    row.is_voided = words.first() == "void";
     row.reopened = words.has("reopened");
     row.due_s = words.number("date");
     row.due_later = words.has("later");
@@ -301,6 +338,7 @@ fn ledger(text: &'static str) -> InLedger {
     let status = format!("INVOICE_STATUS_{}", words.first().to_uppercase());
     invoice.set_status(v1::InvoiceStatus::from_str_name(&status).unwrap());
     invoice.attempts = u32::from(!words.has("new"));
+    invoice.open_attempt = words.has("running").then(Default::default);
     balance.owed_minor = words.number("owed").unwrap_or(debt.minor());
     balance.refunded_minor = words.number("refunded").unwrap_or(0);
     balance.due_minor = (balance.owed_minor - balance.paid_minor).max(0);
@@ -326,7 +364,19 @@ fn ledger(text: &'static str) -> InLedger {
     if !words.has("old") {
         message.has_due_date = Some(words.number("date").is_some());
     }
-    message.next_step = Some(v1::NextStep::new(v1::NextStepKind::ListPayment, "", 0));
+    if !words.has("journal=none") {
+        let journal = message.journal.get_or_insert_default();
+        journal.void_row_decided = words.has("decided");
+        if let Some(amount) = words.number("rise") {
+            journal.rise.get_or_insert_default().amount_minor = amount;
+        }
+    }
+    let mut step = v1::NextStep::new(v1::NextStepKind::ListPayment, "", 0);
+    if words.has("copy") {
+        step.set_kind(v1::NextStepKind::AwaitVoidRow);
+        step.other_invoice_id = "0".to_owned();
+    }
+    message.next_step = Some(step);
     InLedger::new(message.into())
 }
 

@@ -1,0 +1,168 @@
+//! Finds the void rows that a row may replace, just before its charge. An accounting program
+//! corrects a paid invoice of 80 by voiding it and issuing a *copy*, whose charge would take 160.
+//!
+//! A search lists the customer's invoices in the ledger, and reads the rows of those with recent
+//! money. For most customers that is one page and a few rows.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use billing_client::v1;
+use billing_env::MonoTime;
+use billing_explain::facts::InvoiceFacts;
+use futures::{StreamExt, TryStreamExt};
+use parking_lot::Mutex;
+
+use super::Source;
+
+/// A payment is recent for this long.
+const RECENT_MS: u64 = 90 * 24 * 60 * 60 * 1_000;
+/// The most rows that one search reads. It takes those with the newest payments.
+const ROWS_MAX: usize = 200;
+/// A customer with more invoices is *large*: the charges of that customer share a search.
+const UNSHARED_INVOICES_MAX: usize = 100;
+/// The most invoices that one search lists, in order of id.
+const INVOICES_MAX: usize = 10_000;
+const PAGE_INVOICES_MAX: usize = 1_000;
+/// How long a shared search holds.
+const SHARED_FOR: Duration = Duration::from_secs(60);
+/// With more large customers, the worker forgets their searches.
+const SHARED_MAX: usize = 64;
+
+/// A void row whose invoice has money, or may still get some.
+#[derive(Clone)]
+pub struct VoidRow {
+    pub id: String,
+    /// Its invoice has an open attempt or a lease.
+    pub is_running: bool,
+    /// That attempt can take days, as a debit does.
+    pub is_waiting: bool,
+}
+
+/// The last search of each large customer.
+#[derive(Default)]
+pub struct VoidRowFinder(Mutex<BTreeMap<String, SharedSearch>>);
+
+type SharedSearch = Arc<tokio::sync::Mutex<Option<Search>>>;
+
+struct Search {
+    began: MonoTime,
+    /// The ids of the listed invoices.
+    listed: BTreeSet<String>,
+    void_rows: Vec<VoidRow>,
+}
+
+impl VoidRowFinder {
+    /// Returns the void rows of this invoice's customer about which no operator has decided. Empty
+    /// if `billing.toml` cannot tell void rows, or if the cluster cannot ask about them yet.
+    pub async fn find(&self, source: &Source, copy: &InvoiceFacts) -> Result<Vec<VoidRow>> {
+        if copy.journal.is_none() || !source.database.config().tells_void_rows() {
+            return Ok(Vec::new());
+        }
+        let customer = copy.customer_id();
+        let known = self.0.lock().get(customer).cloned();
+        let shared = match known {
+            Some(shared) => shared,
+            None => {
+                let invoices = list(source, customer, UNSHARED_INVOICES_MAX + 1).await?;
+                if invoices.len() <= UNSHARED_INVOICES_MAX {
+                    let others = invoices.iter().filter(|other| other.id != copy.id);
+                    return void_rows_among(source, others).await;
+                }
+                self.share(customer)
+            }
+        };
+        let mut last = shared.lock().await;
+        let began = source.client.env().clock.monotonic();
+        // A copy that is newer than the search may be newer than its void row, too.
+        let holds = |search: &&Search| {
+            let is_listed = search.listed.contains(copy.invoice_id());
+            began.since(search.began) < SHARED_FOR
+                && (is_listed || search.listed.len() == INVOICES_MAX)
+        };
+        if let Some(search) = last.as_ref().filter(holds) {
+            return Ok(search.void_rows.clone());
+        }
+        let invoices = list(source, customer, INVOICES_MAX).await?;
+        let others = invoices.iter().filter(|other| other.id != copy.id);
+        let void_rows = void_rows_among(source, others).await?;
+        let listed = invoices.iter().map(|facts| facts.invoice_id().to_owned());
+        *last = Some(Search {
+            began,
+            listed: listed.collect(),
+            void_rows: void_rows.clone(),
+        });
+        Ok(void_rows)
+    }
+
+    fn share(&self, customer: &str) -> SharedSearch {
+        let mut searches = self.0.lock();
+        if searches.len() >= SHARED_MAX {
+            searches.clear();
+        }
+        searches.entry(customer.to_owned()).or_default().clone()
+    }
+}
+
+/// Lists at most `count` invoices of the customer, also archived ones.
+async fn list(source: &Source, customer: &str, count: usize) -> Result<Vec<InvoiceFacts>> {
+    let mut request = v1::ListBalancesRequest::default();
+    let list = request.list.get_or_insert_default();
+    customer.clone_into(&mut list.customer_id);
+    list.page_size = u32::try_from(count.min(PAGE_INVOICES_MAX))?;
+    let invoices = pin!(source.client.balances(request).take(count));
+    Ok(invoices.map_ok(InvoiceFacts::from).try_collect().await?)
+}
+
+/// Reads the rows of this source's invoices that have recent money or may still get some, and
+/// returns those that are void.
+async fn void_rows_among<'a>(
+    source: &Source,
+    invoices: impl Iterator<Item = &'a InvoiceFacts>,
+) -> Result<Vec<VoidRow>> {
+    let database = &source.database;
+    let names = [
+        Some(database.source_name()),
+        database.config().former_name(),
+    ];
+    let now_ms = source.client.env().clock.wall_ms();
+    let mut recent: Vec<_> = invoices
+        .filter(|facts| names.contains(&Some(facts.source_id())) && !facts.is_void_row_decided())
+        .filter_map(|facts| Some((money_time(facts, source.gate.is_live())?, facts)))
+        .filter(|(at_ms, _)| now_ms.saturating_sub(*at_ms) <= RECENT_MS)
+        .collect();
+    recent.sort_by_key(|(at_ms, _)| Reverse(*at_ms));
+    recent.truncate(ROWS_MAX);
+    let ids: Vec<_> = recent.iter().map(|(_, facts)| facts.invoice_id()).collect();
+    if ids.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut rows = database.rows(&ids).await?;
+    rows.retain(|row| row.is_voided);
+    recent.retain(|(_, facts)| rows.iter().any(|row| row.id == facts.invoice_id()));
+    let void_row = |(_, facts): (u64, &InvoiceFacts)| VoidRow {
+        id: facts.invoice_id().to_owned(),
+        is_running: is_running(facts),
+        is_waiting: facts.api_status() == v1::InvoiceStatus::Waiting,
+    };
+    Ok(recent.into_iter().map(void_row).collect())
+}
+
+/// Returns the Unix time in milliseconds of the invoice's newest payment that still has money. A
+/// running payment is newer than any other. `None`: the invoice has neither.
+fn money_time(facts: &InvoiceFacts, live: bool) -> Option<u64> {
+    let kept = facts
+        .receipts()
+        .filter(|receipt| facts.kept_minor(receipt) > 0 && !(live && receipt.test));
+    let times = kept.filter_map(|receipt| Some(receipt.at?.0));
+    times.chain(is_running(facts).then_some(u64::MAX)).max()
+}
+
+/// The holder of a lease may have read the row before it was voided.
+fn is_running(facts: &InvoiceFacts) -> bool {
+    facts.open_attempt.is_some() || facts.is_leased
+}

@@ -1,0 +1,159 @@
+//! The two questions about a row: it has risen, or it may replace a row that is paid and void.
+
+use anyhow::Result;
+use billing_client::v1::EntryKind;
+
+use super::balances::{COLUMNS, DECLINED, JOURNAL, open_shop};
+use super::shop::{Billing, Shop};
+
+const VISA: &str = "pm_card_visa";
+const RECONCILE: &str = "reconcile --since 1d --wait 0s --source billing.toml";
+const ADD_FEE: &str = "UPDATE invoices SET cents = 8500, card = 'pm_card_visa'";
+
+#[tokio::test]
+async fn a_late_fee_is_charged_after_one_answer() -> Result<()> {
+    for has_columns in [false, true] {
+        let shop = Shop::sqlite()?;
+        open_shop(&shop, &[DECLINED]).await?;
+        if has_columns {
+            shop.write_config(COLUMNS)?;
+        }
+        let billing = Billing::start(&shop).await?;
+        billing.charge_all(0, &["declined=1"]).await?;
+        shop.sql(ADD_FEE).await?;
+        billing.charge_all(1, &["has risen to 85.00 EUR"]).await?;
+        assert_eq!(billing.statuses("1").await?, "Review");
+        let other = ["invoice", "answer", "1", "--amount", "84.00"];
+        let refused = billing.cluster.billingctl(&other).await?;
+        assert!(
+            refused.stderr.contains("must be 85.00 EUR"),
+            "{}",
+            refused.stderr
+        );
+
+        billing.operator("invoice answer 1 --amount 85.00").await?;
+        billing.operator("invoice retry 1").await?;
+        billing.charge_all(0, &["charged=1 "]).await?;
+        assert_eq!(billing.charges().await?, "1:8500");
+        assert_eq!(shop.count("cents = 0 OR status = 'paid'").await?, 1);
+        billing.run(RECONCILE, 0, &[]).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_file_accepts_a_fee_up_to_its_limit() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    open_shop(&shop, &[DECLINED, DECLINED]).await?;
+    let billing = Billing::start(&shop).await?;
+    billing.charge_all(0, &["declined=2"]).await?;
+    shop.edit_mapping("owed = ", "accept_rise_up_to = ['5.00 EUR']\nowed = ")?;
+    shop.sql("UPDATE invoices SET cents = 8499 + id").await?;
+    billing.charge_all(1, &["has risen to 85.01 EUR"]).await?;
+    assert_eq!(billing.statuses("1 2").await?, "Pending Review");
+
+    shop.sql("UPDATE invoices SET cents = 8000 WHERE id = 2")
+        .await?;
+    billing.charge_all(0, &[]).await?;
+    assert_eq!(billing.statuses("1 2").await?, "Pending Pending");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_fee_that_was_paid_by_transfer_is_not_to_be_refunded() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    open_shop(&shop, &[DECLINED]).await?;
+    let billing = Billing::start(&shop).await?;
+    billing.charge_all(0, &["declined=1"]).await?;
+    shop.sql(ADD_FEE).await?;
+    billing.charge_all(1, &["has risen"]).await?;
+    billing
+        .record("1", EntryKind::Transfer, "wire", 8500)
+        .await?;
+    shop.sql(
+        "UPDATE invoices SET cents = 0;
+        INSERT INTO journal VALUES (1, 8500, 'wire', NULL)",
+    )
+    .await?;
+    billing.charge_all(0, &[]).await?;
+    assert_eq!(billing.statuses("1").await?, "Review");
+    billing.operator("invoice answer 1 --amount 85.00").await?;
+    billing.charge_all(0, &[]).await?;
+    assert_eq!(billing.statuses("1").await?, "Paid");
+    assert_eq!(shop.sql(JOURNAL).await?, "1:8500");
+    Ok(())
+}
+
+/// Pays row 1, gives it this status, and adds row 2 with this amount.
+async fn reissue<'a>(shop: &'a Shop, status: &str, cents: u32) -> Result<Billing<'a>> {
+    let billing = Billing::start(shop).await?;
+    billing.charge_all(0, &["charged=1 "]).await?;
+    shop.sql(&format!(
+        "UPDATE invoices SET status = '{status}', cents = 8000;
+        INSERT INTO invoices (id, cents) VALUES (2, {cents})"
+    ))
+    .await?;
+    Ok(billing)
+}
+
+#[tokio::test]
+async fn a_copy_waits_for_the_answer_about_its_void_row() -> Result<()> {
+    for (has_columns, cents, answer, statuses, charges) in [
+        (false, 8000, "--move-to 2", "Cancelled Paid", "1:8000"),
+        (
+            false,
+            9000,
+            "--move-to 2",
+            "Cancelled Paid",
+            "1:8000 2:1000",
+        ),
+        (true, 9000, "--move-to 2", "Cancelled Paid", "1:8000 2:1000"),
+        (false, 8000, "--refund", "Review+8000 Paid", "1:8000 2:8000"),
+        (true, 8000, "--archived", "Paid Paid", "1:8000 2:8000"),
+    ] {
+        let shop = Shop::sqlite()?;
+        open_shop(&shop, &[VISA]).await?;
+        if has_columns {
+            shop.write_config(COLUMNS)?;
+        }
+        let billing = reissue(&shop, "void", cents).await?;
+        billing
+            .charge_all(1, &["may replace the row \"1\""])
+            .await?;
+        assert_eq!(billing.statuses("1 2").await?, "Paid Review");
+        billing.run(RECONCILE, 1, &["but the row is void"]).await?;
+
+        billing
+            .operator(&format!("invoice answer 1 {answer}"))
+            .await?;
+        billing.charge_all(0, &[]).await?;
+        assert_eq!(billing.statuses("1 2").await?, statuses, "{answer}");
+        assert_eq!(billing.charges().await?, charges, "{answer}");
+        let is_booked = "id = 2 AND (cents = 0 OR status = 'paid')";
+        assert_eq!(shop.count(is_booked).await?, 1, "{answer}");
+        let code = i32::from(answer == "--refund");
+        billing.run(RECONCILE, code, &[]).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_archived_or_missing_row_asks_nothing() -> Result<()> {
+    for has_columns in [false, true] {
+        let shop = Shop::sqlite()?;
+        open_shop(&shop, &[VISA]).await?;
+        if has_columns {
+            shop.write_config(COLUMNS)?;
+        }
+        shop.edit_mapping("amounts = ", "archived = ['Filed']\namounts = ")?;
+        let billing = reissue(&shop, "filed", 8000).await?;
+        billing.charge_all(0, &["charged=1 "]).await?;
+        shop.sql(
+            "DELETE FROM invoices WHERE id = 1;
+            INSERT INTO invoices (id) VALUES (3)",
+        )
+        .await?;
+        billing.charge_all(0, &["charged=1 "]).await?;
+    }
+    Ok(())
+}
