@@ -30,7 +30,7 @@ fn a_rise_needs_a_person_who_names_the_amount() {
          1s  db reports inv of 85 raised     => unchanged
          1s  balance of inv                  => REVIEW, owed 80, due 80
          1s  step of inv                     => AcceptRise 85
-         1s  case of inv                     => review
+         1s  case of inv                     => question
          2s  db reports inv of 86 raised     => corrected
          3s  clerk accepts rise of 85 on inv => refused: amount_minor must be 86, which the row asks for now
          3s  clerk accepts rise of 86 on inv => PENDING
@@ -47,8 +47,8 @@ fn the_undo_of_the_answer_asks_again() {
         "
          1s  db reports inv of 85 raised     => corrected
          2s  clerk accepts rise of 85 on inv => PENDING
-         2s  undoable of inv                 => [1 acceptance of a rise]
-         3s  clerk undoes 1 on inv           => REVIEW
+         2s  undoable of inv                 => [2 acceptance of a rise]
+         3s  clerk undoes 2 on inv           => REVIEW
          3s  balance of inv                  => REVIEW, owed 80, due 80
          3s  step of inv                     => AcceptRise 85
     ",

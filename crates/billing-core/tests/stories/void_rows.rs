@@ -35,8 +35,9 @@ fn the_copy_waits_and_no_refund_is_advised() {
          2s  balance of old            => PAID, owed 80, paid 80
          2s  balance of new            => REVIEW, owed 80, due 80
          2s  step of new               => AwaitVoidRow 80, old
-         2s  case of new               => review
+         2s  case of new               => question
          3s  db reports old of 80 void => corrected
+             alarm: old pi_1: charged although cancelled
          3s  balance of old            => REVIEW, paid 80
          3s  step of old               => DecideVoidRow 80, new
     ",
@@ -75,6 +76,7 @@ fn a_lower_copy_leaves_a_refund() {
         60,
         "
          2s  clerk decides move to new on old => REVIEW
+             alarm: old pi_1: charged although cancelled
          2s  balance of new                   => PAID, owed 60, paid 60
          2s  step of old                      => Refund 20, pi_1
     ",
@@ -87,6 +89,7 @@ fn after_a_refund_the_copy_is_charged_in_full() {
         80,
         "
          2s  clerk decides refund on old => REVIEW
+             alarm: old pi_1: charged although cancelled
          2s  step of old                 => Refund 80, pi_1
          2s  balance of new              => PENDING, owed 80, due 80
          3s  db finds old before new     => unchanged
@@ -122,8 +125,8 @@ fn the_undo_of_a_move_takes_the_money_back() {
         80,
         "
          2s  clerk decides move to new on old => CANCELLED
-         2s  undoable of old                  => [2 answer about a void row]
-         3s  clerk undoes 2 on old            => PAID
+         2s  undoable of old                  => [3 answer about a void row]
+         3s  clerk undoes 3 on old            => PAID
          3s  balance of old                   => PAID, owed 80, paid 80
          4s  db finds old before new          => corrected
          4s  step of new                      => AwaitVoidRow 80, old
@@ -140,7 +143,7 @@ fn a_running_payment_is_asked_about_once_it_has_succeeded() {
          1s  db reports new of 80                      => submitted
          1s  db finds old before new                   => unchanged
          2s  hook settles old/1 charged pi_1           => REVIEW
-             alarm: old pi_1: charged with another sum than invoiced
+             alarm: old pi_1: charged although cancelled
          2s  step of old                               => DecideVoidRow 80, new
          3s  db finds old before new                   => corrected
          4s  clerk decides move to new on old          => CANCELLED
@@ -156,7 +159,7 @@ fn a_part_payment_by_transfer_moves_too() {
         from release 5
          0s  db reports old of 50 counting t1    => submitted
          0s  op records transfer t1 of 30 on old => PENDING
-         1s  db reports old of 50 void           => corrected
+         1s  db reports old of 50 void counting t1 => corrected
          1s  db reports new of 80                => submitted
          1s  db finds old before new             => corrected
          1s  step of old                         => DecideVoidRow 30, new
@@ -180,9 +183,9 @@ fn a_payment_form_for_the_copy_is_withdrawn() {
         "
          0s  ana settles old/1 with token 1 charged pi_1 => PAID
          1s  db reports new of 80                        => submitted
-         1s  app offers new lookup => WAITING
+         1s  app offers new lookup                       => WAITING
          2s  db finds old before new                     => corrected
-         2s  step of new                                 => AwaitVoidRow 80, old
+         2s  balance of new                              => IN_DOUBT, owed 80, due 80, outdated
     ",
     );
 }

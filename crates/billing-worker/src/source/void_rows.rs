@@ -70,8 +70,7 @@ impl VoidRowFinder {
             None => {
                 let invoices = list(source, customer, UNSHARED_INVOICES_MAX + 1).await?;
                 if invoices.len() <= UNSHARED_INVOICES_MAX {
-                    let others = invoices.iter().filter(|other| other.id != copy.id);
-                    return void_rows_among(source, others).await;
+                    return void_rows_among(source, &invoices, copy).await;
                 }
                 self.share(customer)
             }
@@ -88,8 +87,7 @@ impl VoidRowFinder {
             return Ok(search.void_rows.clone());
         }
         let invoices = list(source, customer, INVOICES_MAX).await?;
-        let others = invoices.iter().filter(|other| other.id != copy.id);
-        let void_rows = void_rows_among(source, others).await?;
+        let void_rows = void_rows_among(source, &invoices, copy).await?;
         let listed = invoices.iter().map(|facts| facts.invoice_id().to_owned());
         *last = Some(Search {
             began,
@@ -118,11 +116,12 @@ async fn list(source: &Source, customer: &str, count: usize) -> Result<Vec<Invoi
     Ok(invoices.map_ok(InvoiceFacts::from).try_collect().await?)
 }
 
-/// Reads the rows of this source's invoices that have recent money or may still get some, and
+/// Reads the rows of this source's other invoices that have recent money or may still get some, and
 /// returns those that are void.
-async fn void_rows_among<'a>(
+async fn void_rows_among(
     source: &Source,
-    invoices: impl Iterator<Item = &'a InvoiceFacts>,
+    invoices: &[InvoiceFacts],
+    copy: &InvoiceFacts,
 ) -> Result<Vec<VoidRow>> {
     let database = &source.database;
     let names = [
@@ -131,6 +130,8 @@ async fn void_rows_among<'a>(
     ];
     let now_ms = source.client.env().clock.wall_ms();
     let mut recent: Vec<_> = invoices
+        .iter()
+        .filter(|facts| facts.id != copy.id)
         .filter(|facts| names.contains(&Some(facts.source_id())) && !facts.is_void_row_decided())
         .filter_map(|facts| Some((money_time(facts, source.gate.is_live())?, facts)))
         .filter(|(at_ms, _)| now_ms.saturating_sub(*at_ms) <= RECENT_MS)
