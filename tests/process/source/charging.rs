@@ -154,7 +154,7 @@ async fn later_rows_and_later_results_are_followed(shop: Shop) -> Result<()> {
     shop.wait_for_row(&format!("id = 3 AND {PAID}")).await?;
     shop.wait_for_row("id = 4 AND status = 'void' AND billing_reason LIKE 'received 19.99%'")
         .await?;
-    shop.wait_for_row("id = 5 AND status = 'open' AND billing_reason LIKE 'received 19.99%'")
+    shop.wait_for_row("id = 5 AND status = 'open' AND billing_reason LIKE '%asks for 50.00%'")
         .await?;
 
     billing

@@ -162,7 +162,7 @@ fn a_part_payment_by_transfer_moves_too() {
          1s  db reports old of 50 void counting t1 => corrected
          1s  db reports new of 80                => submitted
          1s  db finds old before new             => corrected
-         1s  step of old                         => DecideVoidRow 30, new
+         1s  step of new                         => AwaitVoidRow 30, old
          2s  clerk decides move to new on old    => CANCELLED
          2s  balance of new                      => PENDING, owed 80, paid 30, due 50
     ",
