@@ -46,6 +46,14 @@ pub enum Action {
     AcceptNewRules,
     /// Says that a job's calls with other metadata were compared with the books.
     AcceptRepeats,
+    /// Accepts the higher amount of the invoice's row.
+    AcceptRise,
+    /// Moves the money of a void row to its copy. This and the next two fit both invoices.
+    MoveToCopy,
+    /// Makes the money of a void row an overpayment.
+    RefundVoidRow,
+    /// Says that a void row is only archived.
+    KeepVoidRow,
     /// Voids an entry. If a person has typed it, that is an undo.
     Strike,
     /// Gives a typed entry another amount or date.
@@ -56,7 +64,7 @@ pub enum Action {
 }
 
 impl Action {
-    pub const ALL: [Action; 27] = [
+    pub const ALL: [Action; 31] = [
         Action::Pause,
         Action::Resume,
         Action::Allow,
@@ -79,6 +87,10 @@ impl Action {
         Action::ExplainRefund,
         Action::AcceptNewRules,
         Action::AcceptRepeats,
+        Action::AcceptRise,
+        Action::MoveToCopy,
+        Action::RefundVoidRow,
+        Action::KeepVoidRow,
         Action::Strike,
         Action::Correct,
         Action::Undo,
@@ -107,6 +119,10 @@ impl Action {
             Action::ExplainRefund => "explain-refund",
             Action::AcceptNewRules => "accept-sums",
             Action::AcceptRepeats => "accept-repeats",
+            Action::AcceptRise => "accept-rise",
+            Action::MoveToCopy => "move-money",
+            Action::RefundVoidRow => "refund-void",
+            Action::KeepVoidRow => "archived",
             Action::Strike => "strike",
             Action::Correct => "correct",
             Action::Undo => "undo",
@@ -124,10 +140,17 @@ impl Action {
     pub fn has_reason(self) -> bool {
         use Action::{AcceptNewRules, AcceptRepeats, Counted, ExplainRefund, Split, StateDebt};
         !self.is_typed_entry()
+            && !self.is_about_row()
             && !matches!(
                 self,
                 Counted | Split | StateDebt | ExplainRefund | AcceptNewRules | AcceptRepeats
             )
+    }
+
+    /// Whether it answers a question about a row that has risen or is void.
+    fn is_about_row(self) -> bool {
+        use Action::{AcceptRise, KeepVoidRow, MoveToCopy, RefundVoidRow};
+        matches!(self, AcceptRise | MoveToCopy | RefundVoidRow | KeepVoidRow)
     }
 
     /// Whether it records an entry that only the operator knows of.
@@ -192,7 +215,8 @@ impl Action {
         let attempt = state.open_attempt.as_ref();
         let is_open = state.is_submitted() && state.uncancelled_minor() > 0;
         let step = state.step().unwrap_or_default();
-        let asks_about_money = !state.payments.is_empty() || step.entry.is_some();
+        let asks_about_row = state.rise().is_some() || state.void_row_and_copy().is_some();
+        let asks_about_money = !state.payments.is_empty() || step.entry.is_some() || asks_about_row;
         // A requeue, a cancellation or "paid" would end such a review without an answer.
         let owed = is_open && !(status == Review && asks_about_money);
         let may_retry =
@@ -229,7 +253,11 @@ impl Action {
             Action::StateDebt
             | Action::ExplainRefund
             | Action::AcceptNewRules
-            | Action::AcceptRepeats => is_next,
+            | Action::AcceptRepeats
+            | Action::AcceptRise
+            | Action::MoveToCopy
+            | Action::RefundVoidRow
+            | Action::KeepVoidRow => is_next,
             Action::MarkPaid => owed,
             Action::Transfer => state.is_submitted() || state.awaits_debt(),
             // A table lowers the amount of its row instead.
@@ -242,6 +270,7 @@ impl Action {
             Action::Correct => state.standing_entries().any(is_correctable),
             Action::Undo => !state.undoable().is_empty(),
             Action::ForceRelease => state.is_leased,
+            Action::Cancel if status == Review && asks_about_row => is_open && attempt.is_none(),
             Action::Cancel => {
                 owed && status != Cancelled
                     && attempt.is_none_or(|open| !open.withdrawn && status != Review)
@@ -330,6 +359,12 @@ pub fn next_actions(state: &InvoiceFacts) -> &'static [Action] {
         NextStepKind::ExplainRefund => &[ExplainRefund],
         NextStepKind::AcceptNewRules => &[AcceptNewRules],
         NextStepKind::CheckRepeats => &[AcceptRepeats],
+        NextStepKind::AcceptRise => &[Action::AcceptRise, Cancel],
+        NextStepKind::DecideVoidRow | NextStepKind::AwaitVoidRow => &[
+            Action::MoveToCopy,
+            Action::RefundVoidRow,
+            Action::KeepVoidRow,
+        ],
         _ => &[],
     }
 }
