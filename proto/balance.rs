@@ -360,6 +360,7 @@ impl From<&EntryView> for v1::Entry {
             void_reason: entry.void.map_or(0, WireEnum::number),
             is_debit: entry.is_debit,
             is_typed: entry.is_typed,
+            provider_customer_id: text_or_empty(entry.provider_customer.as_ref()),
         }
     }
 }

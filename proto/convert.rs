@@ -118,7 +118,7 @@ wire_enums! {
         ResolveAttempt Refund ConfirmOrStrike ListPayment CheckDispute RecordLostEntries StateDebt
         SplitPayment TakeShare KeepOrRefund ExplainRefund AwaitDispute AcceptNewRules
     }
-    VoidReason = v1::VoidReason { Struck Undone Reversed }
+    VoidReason = v1::VoidReason { Struck Undone Reversed OtherCustomer }
     ActionKind = v1::ActionKind {
         Transfer MarkPaid CreditNote Refund Dispute Split Strike Keep Cancellation Correction Answer
     }

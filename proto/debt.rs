@@ -5,8 +5,9 @@
 use billing_core::limits::LISTED_INVOICES_MAX;
 use billing_core::{
     Awaited, CancelDebt, CancelInvoice, Command, CustomerId, Evidence, FormerPayer, HoldInvoice,
-    InvoiceId, InvoiceNextStep, OutOfBounds, Owner, RecordMoney, Reference, RegisterSource,
-    RegisteredSource, RetryInvoice, SourceId, SplitPayment, StateDebt, StopReason,
+    InvoiceId, InvoiceNextStep, OutOfBounds, Owner, PayingCustomer, RecordCustomerPayment,
+    RecordMoney, Reference, RegisterSource, RegisteredSource, RetryInvoice, SourceId, SplitPayment,
+    StateDebt, StopReason,
 };
 
 use crate::convert::{WireEnum, amount_or_none, in_field, text_or_empty, value_or_none};
@@ -111,9 +112,14 @@ fn state_debt(statement: v1::DebtStatement) -> Result<Command, OutOfBounds> {
 }
 
 /// Translates the request to a command. Uses the older `RecordEntry` if that holds all fields of
-/// the request, and otherwise `RecordMoney`.
+/// the request, and otherwise `RecordMoney` or `RecordCustomerPayment`.
 pub fn entry_command(request: &v1::RecordEntryRequest) -> Result<Command, OutOfBounds> {
     let money = record_money(request)?;
+    if let Some(paid_by) = &request.paid_by {
+        let paid_by = paying_customer(paid_by).map_err(in_field("paid_by"))?;
+        let report = RecordCustomerPayment { money, paid_by };
+        return Ok(Command::RecordCustomerPayment(Box::new(report)));
+    }
     if money.awaited.is_none() && money.other_invoices.is_empty() {
         return Ok(Command::RecordEntry(Box::new(money.record)));
     }
@@ -131,6 +137,13 @@ pub(crate) fn record_money(request: &v1::RecordEntryRequest) -> Result<RecordMon
         record,
         awaited: request.awaited.as_ref().map(awaited).transpose()?,
         other_invoices: others.map_err(in_field("other_invoice_ids"))?,
+    })
+}
+
+fn paying_customer(customer: &v1::PayingCustomer) -> Result<PayingCustomer, OutOfBounds> {
+    Ok(PayingCustomer {
+        provider_id: CustomerId::new(&customer.provider_customer_id)?,
+        known_as: value_or_none(&customer.customer_id, CustomerId::new)?,
     })
 }
 
@@ -227,6 +240,15 @@ impl From<&Awaited> for v1::Awaited {
             owner: awaited.owner.map_or(0, WireEnum::number),
             customer_id: text_or_empty(awaited.customer.as_ref()),
             provider_customer_id: text_or_empty(awaited.provider_customer.as_ref()),
+        }
+    }
+}
+
+impl From<&PayingCustomer> for v1::PayingCustomer {
+    fn from(customer: &PayingCustomer) -> Self {
+        Self {
+            provider_customer_id: customer.provider_id.to_string(),
+            customer_id: text_or_empty(customer.known_as.as_ref()),
         }
     }
 }

@@ -3,6 +3,7 @@
 
 use billing_core::{
     EntryKind, EntryView, InvoiceStatus, InvoiceView, Money, NextStepKind, Reference, ReviewReason,
+    VoidReason,
 };
 
 /// Returns the invoice's note: its facts, separated by `; `. Clients read the code of a decline
@@ -11,6 +12,7 @@ pub(crate) fn note(view: &InvoiceView) -> String {
     let mut notes = Vec::new();
     // Such a payment may have exactly the sum that the row showed.
     let waits_for_table = view.entries.iter().any(|entry| is_for_table(view, entry));
+    let asks_about_payer = view.entries.iter().any(is_payer_asked);
     let step = view.next_step.as_ref();
     let is_transfer = |entry: &EntryView| entry.kind == EntryKind::Transfer && !entry.struck;
     let has_transfer = view.entries.iter().any(is_transfer);
@@ -21,7 +23,7 @@ pub(crate) fn note(view: &InvoiceView) -> String {
     } else if view.awaits_debt && view.status == InvoiceStatus::Waiting {
         notes.push("waits for its invoice".to_owned());
     } else if let Some(reason) = view.review
-        && !(waits_for_table && reason == ReviewReason::OtherSum)
+        && !((waits_for_table || asks_about_payer) && reason == ReviewReason::OtherSum)
     {
         notes.push(if has_transfer {
             review_reason(reason)
@@ -114,9 +116,21 @@ fn is_for_table(view: &InvoiceView, entry: &EntryView) -> bool {
     entry.in_question && !is_refund && view.source.is_some() && entry.currency == invoiced
 }
 
+fn is_payer_asked(entry: &EntryView) -> bool {
+    entry.in_question && entry.void == Some(VoidReason::OtherCustomer)
+}
+
 /// Describes an entry that keeps the invoice in REVIEW. `billing-explain` says what to do about it.
 fn question(view: &InvoiceView, entry: &EntryView) -> String {
     let id = &entry.id;
+    if let Some((paid_by, bill)) = entry.provider_customer.as_ref().zip(view.bill.as_ref())
+        && is_payer_asked(entry)
+    {
+        let payer = &bill.customer;
+        return format!(
+            "{id} is a payment by the provider's customer {paid_by}, who is not known as customer {payer}"
+        );
+    }
     match (is_for_table(view, entry), entry.kind.is_money_in()) {
         (true, true) => format!("the table may or may not count {id}"),
         (true, false) => format!("the table may or may not count the dispute {id}"),

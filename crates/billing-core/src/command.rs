@@ -22,7 +22,9 @@ use crate::limits::RETRY_WAITS_MAX;
 pub use collection::{ReportUnpaid, RetryWithNewMethod, UnpaidStep};
 pub use debts::{CancelDebt, HoldInvoice, RecordMoney, RegisterSource, SplitPayment, StateDebt};
 pub use facts::{NamesSessions, Sender, Work};
-pub use journal::{Act, Action, CorrectEntry, PaymentNews, ReportOnPayment, UndoAction};
+pub use journal::{
+    Act, Action, CorrectEntry, PaymentNews, RecordCustomerPayment, ReportOnPayment, UndoAction,
+};
 pub use orders::{
     CUSTOMER_FINGERPRINT, ORDER_FINGERPRINT_PREFIX, OpenCustomerAttempt, PaymentDetails,
     RequestAmount, RequestCharge, UNKNOWN_CUSTOMER,
@@ -102,6 +104,7 @@ pub enum Command {
     /// Writes to the audit log which of these invoices have begun to need a person. The leader
     /// proposes it by itself.
     AnnounceNeeds(Vec<InvoiceId>),
+    RecordCustomerPayment(Box<RecordCustomerPayment>),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::currency::Currency;
 use crate::day::Day;
-use crate::ids::{AmountMinor, InvoiceId, Reference, SourceId, WallTime};
+use crate::ids::{AmountMinor, CustomerId, InvoiceId, Reference, SourceId, WallTime};
 
 /// What an entry records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +52,14 @@ impl EntryKind {
             Self::Dispute { .. } => "dispute",
         }
     }
+}
+
+/// The customer at the provider who has made a payment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PayingCustomer {
+    pub provider_id: CustomerId,
+    /// The ledger's id of the same customer, if the gate knows it.
+    pub known_as: Option<CustomerId>,
 }
 
 /// What the user's table says about an invoice that comes from it.
@@ -137,6 +145,8 @@ pub struct EntryView {
     pub is_debit: bool,
     /// A person has recorded it, and the provider has not reported it.
     pub is_typed: bool,
+    /// The provider's id of the paying customer, if the ledger has compared it with the payer.
+    pub provider_customer: Option<CustomerId>,
 }
 
 /// Why an entry does not count.
@@ -147,4 +157,7 @@ pub enum VoidReason {
     Undone,
     /// The refund or the debit has failed, or the dispute was won.
     Reversed,
+    /// The payment is by another customer than the invoice's. It is in question until an operator
+    /// confirms or strikes it, and it is no loss.
+    OtherCustomer,
 }

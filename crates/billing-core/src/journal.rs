@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::currency::Currency;
 use crate::day::Day;
-use crate::entry::{EntryKind, Row};
+use crate::entry::{EntryKind, PayingCustomer, Row};
 use crate::ids::{AmountMinor, AttemptNumber, InvoiceId, Reference, WallTime};
 use crate::status::InvoiceStatus;
 
@@ -120,6 +120,16 @@ pub(crate) enum FactKind {
     Undone { position: u32 },
     /// At least this much of the refund was a gift. The rest is still in question.
     GiftConfirmed { refund: Reference, gift: u64 },
+    /// This customer has made the payment. It may come before the entry, and replaces an earlier
+    /// fact of its kind.
+    PaidBy {
+        payment: Reference,
+        customer: Box<PayingCustomer>,
+        /// The customer is a present or former payer of the invoice.
+        is_payer: bool,
+    },
+    /// The payment is for this invoice, although another customer has made it.
+    OtherCustomerAccepted { payment: Reference },
 }
 
 /// An entry as it was first recorded.

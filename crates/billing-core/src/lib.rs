@@ -43,7 +43,7 @@ pub use debt::{
     Awaited, FormerPayer, InvoiceNextStep, NextStepKind, Owner, RegisteredSource, Stated,
     StopReason,
 };
-pub use entry::{Balance, EntryKind, EntryView, VoidReason};
+pub use entry::{Balance, EntryKind, EntryView, PayingCustomer, VoidReason};
 pub use ids::*;
 pub use journal::{EntryDate, OpenDispute};
 pub use journal_view::{

@@ -6,7 +6,7 @@ use billing_proto::v1::{self, EntryKind, NextStepKind};
 
 use crate::facts::{EntryFacts, InvoiceFacts, StepFacts};
 use crate::journal::{debit_warning, rule_change_clause};
-use crate::text::{decimal, quoted};
+use crate::text::{customer_name, decimal, quoted};
 
 /// Returns what an operator does for this step, with the `billingctl` commands. The text begins in
 /// lower case and has no full stop.
@@ -58,6 +58,15 @@ fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
     let is_read = state.status.is_some();
     // A lost dispute would take the money a second time.
     let may_refund = state.open_disputes().is_empty();
+    if let Some(other) = state.other_customer(step) {
+        // This strike is safe to copy: the payment has never counted, and pays another debt.
+        return format!(
+            "find out whether {other} has paid {entry} for customer {}; if so: {confirm}; if not, \
+             leave the money where it is, and the whole debt stays owed: billingctl charge strike \
+             {id} --reference {reference} --evidence TEXT",
+            customer_name(state.customer_id())
+        );
+    }
     match step.kind {
         NextStepKind::ResolveAttempt if is_read && state.open_attempt.is_none() => {
             format!("{requeue}, or billingctl invoice cancel {id} --reason TEXT")

@@ -172,6 +172,8 @@ fn describe(event: &AuditEvent, invoiced: Option<Currency>) -> String {
         | AuditEvent::ChargeRequested
         | AuditEvent::CustomerAttemptOpened
         | AuditEvent::SourceRegistered { .. }
+        | AuditEvent::OtherCustomerPaid { .. }
+        | AuditEvent::PaymentDisowned { .. }
         | AuditEvent::DisputeWon { .. }
         | AuditEvent::Undone { .. }
         | AuditEvent::NewRulesAccepted

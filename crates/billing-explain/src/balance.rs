@@ -179,6 +179,15 @@ impl InvoiceFacts {
             .then_some(excess)
     }
 
+    /// Returns the provider's id of the customer who has made this step's payment, if the step asks
+    /// whether that customer pays the invoice.
+    pub fn other_customer(&self, step: &StepFacts) -> Option<&str> {
+        let entry = self.entry(step.entry_id())?;
+        let customer = entry.provider_customer.as_ref()?;
+        (step.kind == NextStepKind::ConfirmOrStrike && entry.is_of_other_customer())
+            .then_some(customer.as_str())
+    }
+
     /// Whether one of the payments was made at Stripe. A bank can still take that back, so a refund
     /// by hand must wait. For example, a card and a transfer have each paid 80. If the merchant
     /// returns the transfer and the bank then takes the card's 80, nothing is paid.
@@ -332,6 +341,7 @@ pub fn entry_remarks(entry: &EntryFacts) -> Vec<String> {
         (VoidReason::Undone, _) => Some("undone"),
         (VoidReason::Reversed, EntryKind::Dispute) => Some("won"),
         (VoidReason::Reversed, _) => Some("failed"),
+        (VoidReason::OtherCustomer, _) => Some("by another customer"),
         _ => None,
     };
     remarks.extend(why_void.map(str::to_owned));

@@ -57,6 +57,7 @@ impl From<v1::Entry> for Json {
             split_from: entry.split_from, day: (!entry.day.is_empty()).then_some(entry.day),
             void_reason: name_if_set(entry.void_reason, v1::VoidReason::as_str_name, "VOID_REASON_"),
             is_debit: entry.is_debit, is_typed: entry.is_typed,
+            provider_customer_id: entry.provider_customer_id,
         }
     }
 }

@@ -287,6 +287,13 @@ fn sentence(
             let sum = money(amount.get().into(), currency);
             format!("The customer opened a dispute about {sum} of payment {payment} ({id}).")
         }
+        AuditEvent::OtherCustomerPaid { payment, customer } => format!(
+            "Payment {payment} names this invoice, but the provider's customer {customer} made it, who is not known as the payer."
+        ),
+        AuditEvent::PaymentDisowned { payment, evidence } => citing(
+            &format!("An operator said that payment {payment} is not for this invoice"),
+            Some(evidence),
+        ),
         AuditEvent::DisputeWon { id } => {
             format!("The dispute {id} was won, so you keep that money.")
         }

@@ -165,7 +165,11 @@ impl Action {
     /// or none suits it.
     pub fn choices(self, state: &InvoiceFacts) -> Vec<&EntryFacts> {
         let asked = state.step().unwrap_or_default().entry;
-        let standing = state.standing_entries();
+        // Another customer's payment is void while it is in question.
+        let standing = state
+            .entries
+            .iter()
+            .filter(|entry| !entry.struck || entry.doubtful);
         match self {
             Action::Strike => standing.collect(),
             Action::Keep => state.receipts().collect(),
@@ -302,6 +306,9 @@ pub fn next_actions(state: &InvoiceFacts) -> &'static [Action] {
         NextStepKind::ResolveAttempt if state.open_attempt.is_some() => &[Charged, NotCharged],
         NextStepKind::ResolveAttempt => &[Requeue, Cancel],
         NextStepKind::Refund => &[Refund, Keep, Split],
+        NextStepKind::ConfirmOrStrike if state.other_customer(&step).is_some() => {
+            &[Confirm, Strike]
+        }
         NextStepKind::ConfirmOrStrike if state.partial_excess(&step).is_some() => {
             &[Refund, Confirm, Strike]
         }

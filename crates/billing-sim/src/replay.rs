@@ -315,6 +315,8 @@ impl Replay {
             | AuditEvent::DisputeOpened { .. }
             | AuditEvent::RefundExplained { .. }
             | AuditEvent::NewRulesAccepted
+            | AuditEvent::OtherCustomerPaid { .. }
+            | AuditEvent::PaymentDisowned { .. }
             | AuditEvent::PersonNeeded { .. }
             | AuditEvent::PaymentSplit { .. }
             | AuditEvent::SourceRegistered { .. }

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{CancelDebt, RecordMoney, ResolveCharge, SplitPayment, StrikePayment};
 use crate::day::Day;
+use crate::entry::PayingCustomer;
 use crate::ids::*;
 use crate::journal::EntryDate;
 
@@ -92,6 +93,14 @@ pub struct UndoAction {
     /// The action's time, because another action can have its number after a restore.
     pub recorded_at: Option<WallTime>,
     pub reason: Option<Evidence>,
+}
+
+/// Records another program's payment that names the invoice and no customer. It counts only if
+/// `paid_by` is a present or former payer, or once an operator confirms it. Safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordCustomerPayment {
+    pub money: RecordMoney,
+    pub paid_by: PayingCustomer,
 }
 
 /// What the provider shows about a recorded payment, other than an entry. Safe to repeat.

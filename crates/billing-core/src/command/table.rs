@@ -238,6 +238,11 @@ command_table! {
         calls: ["ReportOnPayment" => Gate, "ReportOnPayment of a reversal" => NamedGate],
         token: NONE, reads: report.invoice, sessions: (),
     }
+    // The method `RecordEntry` sends it.
+    RecordCustomerPayment(report) {
+        release: 5, work: Ongoing, calls: [],
+        token: NONE, reads: report.money.record.invoice, sessions: (),
+    }
     ReportUnpaid(report) {
         release: 5, work: Ongoing, calls: ["ReportUnpaid" => Gate],
         token: report.step.command().token_needed(), reads: *report.step.invoice(), sessions: (),

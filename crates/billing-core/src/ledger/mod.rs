@@ -382,6 +382,7 @@ impl Ledger {
             Command::RecordEntry(record) => self.record_entry(record),
             Command::ReportRow(report) => self.report_row(report),
             Command::RecordMoney(money) => self.record_money(money),
+            Command::RecordCustomerPayment(report) => self.record_customer_payment(report),
             Command::SplitPayment(split) => self.split_payment(split, false),
             Command::RegisterSource(register) => self.register_source(register),
             Command::StateDebt(debt) => self.state_debt(debt),

@@ -23,6 +23,7 @@ mod objects;
 mod operators;
 mod order_of_facts;
 mod orders;
+mod other_customers;
 mod restore;
 mod returns;
 mod routing;

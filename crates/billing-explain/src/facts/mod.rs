@@ -12,9 +12,9 @@ mod tests;
 use std::sync::LazyLock;
 
 use billing_core::{
-    AttemptNumber, Awaited, Balance, Bill, Currency, Day, DeclineCode, InvoiceId, InvoiceStatus,
-    MethodId, ObjectId, Owner, ProviderAccount, Reference, SourceId, StopReason, SubmitInvoice,
-    WallTime,
+    AttemptNumber, Awaited, Balance, Bill, Currency, CustomerId, Day, DeclineCode, InvoiceId,
+    InvoiceStatus, MethodId, ObjectId, Owner, ProviderAccount, Reference, SourceId, StopReason,
+    SubmitInvoice, WallTime,
 };
 use billing_proto::v1::{self, EntryKind};
 
@@ -148,6 +148,8 @@ pub struct EntryFacts {
     pub is_debit: bool,
     /// A person has recorded it, and the provider has not reported it. False without a journal.
     pub is_typed: bool,
+    /// The provider's id of the paying customer, if the ledger has compared it with the payer.
+    pub provider_customer: Option<CustomerId>,
 }
 
 /// What the facts about an invoice's money show besides the balance.
@@ -442,6 +444,12 @@ impl EntryFacts {
     /// Whether the entry is a payment or a transfer.
     pub fn is_receipt(&self) -> bool {
         matches!(self.kind, EntryKind::Payment | EntryKind::Transfer)
+    }
+
+    /// Whether it is a payment that does not count because another customer has made it. It is
+    /// `doubtful` until an operator has decided.
+    pub fn is_of_other_customer(&self) -> bool {
+        self.void_reason == v1::VoidReason::OtherCustomer
     }
 
     /// Whether the entry is a refund or dispute of the payment with this id.

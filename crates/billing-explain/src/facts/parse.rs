@@ -203,6 +203,7 @@ fn entry(entry: &v1::Entry) -> EntryFacts {
         split_from: id_or_none(&entry.split_from),
         is_debit: entry.is_debit,
         is_typed: entry.is_typed,
+        provider_customer: id_or_none(&entry.provider_customer_id),
     }
 }
 

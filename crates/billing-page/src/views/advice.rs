@@ -106,6 +106,12 @@ fn step_in_words(state: &InvoiceFacts, step: &StepFacts) -> String {
              one. Then accept the new sums. Until then nothing is charged."
                 .into()
         }
+        NextStepKind::ConfirmOrStrike if state.other_customer(step).is_some() => format!(
+            "The provider's customer {} has made {entry}, and is not known as this invoice's \
+             customer. If it is for this invoice all the same, confirm it. If not, void it and \
+             leave the money where it is. The whole debt then stays owed.",
+            state.other_customer(step).unwrap_or_default()
+        ),
         NextStepKind::ConfirmOrStrike if state.is_typed_transfer(step.entry_id()) => format!(
             "First compare the amount of {entry} with the bank's or the provider's, and correct it \
              if it differs. If the amount is right and {entry} belongs to this invoice, confirm it. \

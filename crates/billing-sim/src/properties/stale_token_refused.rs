@@ -55,6 +55,8 @@ impl Property for StaleTokenRefused {
             | AuditEvent::UpgradeFinished { .. }
             | AuditEvent::EntryRecorded { .. }
             | AuditEvent::DisputeOpened { .. }
+            | AuditEvent::OtherCustomerPaid { .. }
+            | AuditEvent::PaymentDisowned { .. }
             | AuditEvent::DisputeWon { .. }
             | AuditEvent::Undone { .. }
             | AuditEvent::EntryCorrected { .. }

@@ -39,6 +39,8 @@ pub(crate) enum Question {
     PaidBeforeCancellation,
     /// Whether a refund has returned an overpayment, or was a gift.
     RefundPurpose,
+    /// Whether it pays the invoice, although another customer has made it.
+    OtherCustomer,
 }
 
 /// Everything that follows from an invoice's journal.
@@ -49,7 +51,7 @@ pub(crate) struct Account {
     pub sums: Sums,
     /// The sums that clients see, and by which workers charge.
     pub balance: Balance,
-    /// In the order of their entries.
+    /// Each kind in the order of its entries.
     pub questions: Vec<(Reference, Question)>,
     pub purposes: Purposes,
     pub rule_change: Option<RuleChange>,
@@ -81,6 +83,9 @@ impl Account {
             let unclear = (reading.book.refunds()).filter(|line| least.by(line) != most.by(line));
             questions.extend(unclear.map(|line| (line.id().clone(), Question::RefundPurpose)));
         }
+
+        let by_others = reading.book.asked_payments();
+        questions.extend(by_others.map(|line| (line.id().clone(), Question::OtherCustomer)));
 
         // 4. The sums that hold for every answer.
         balance.due = balance.due.min(if_gifts.due);
@@ -202,6 +207,12 @@ impl Account {
             && self.rule_change.is_none()
     }
 
+    /// Whether all that is unclear is if the payments of other customers count.
+    pub fn questions_only_payers(&self) -> bool {
+        let asked = self.book.asked_payments().count();
+        asked > 0 && asked == self.questions.len() && self.sums.balance.to_refund == 0
+    }
+
     /// Whether the bank has taken money back, or an entry was struck or has failed. An undone entry
     /// is no loss, because it was never there.
     pub fn has_lost_money(&self) -> bool {
@@ -213,7 +224,7 @@ fn is_loss(line: &Line) -> bool {
     match line.void.map(|void| void.reason) {
         Some(VoidReason::Struck) => true,
         Some(VoidReason::Reversed) => line.kind().is_money_in(),
-        Some(VoidReason::Undone) => false,
+        Some(VoidReason::Undone | VoidReason::OtherCustomer) => false,
         None => line.is_dispute() && line.counts,
     }
 }

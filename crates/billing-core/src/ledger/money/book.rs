@@ -2,7 +2,7 @@
 //! and undos, and adds up each payment's refunds, disputes and shares. Says nothing about the debt.
 
 use crate::currency::Currency;
-use crate::entry::{EntryKind, VoidReason};
+use crate::entry::{EntryKind, PayingCustomer, VoidReason};
 use crate::ids::{AmountMinor, InvoiceId, Reference, WallTime};
 use crate::journal::{Doubt, EntryDate, Fact, FactKind, OpenDispute, Origin, Posting};
 use crate::rule;
@@ -69,6 +69,20 @@ pub(crate) struct Line {
     pub refunded: u64,
     pub lost: u64,
     pub moved: u64,
+    /// For another program's payment, if a gate has named its customer.
+    pub paid_by: Option<PaidBy>,
+    /// It is void until an operator says whether this payment by another customer counts.
+    pub is_payer_asked: bool,
+}
+
+/// The customer who has made a payment.
+#[derive(Clone)]
+pub(crate) struct PaidBy {
+    pub customer: PayingCustomer,
+    /// Of the fact that has named the customer.
+    position: usize,
+    is_payer: bool,
+    is_accepted: bool,
 }
 
 /// Why an entry does not count.
@@ -193,6 +207,10 @@ impl Book {
         for (position, fact) in facts {
             book.read_entry_fact(*position, fact);
         }
+        for (position, fact) in facts {
+            book.read_payer_fact(*position, fact);
+        }
+        book.void_other_customers_payments();
         book.add_up_returns();
         for (position, fact) in facts {
             book.read_decision(*position, fact);
@@ -261,7 +279,55 @@ impl Book {
             | FactKind::Accepted { .. }
             | FactKind::RulesChanged { .. }
             | FactKind::RulesAccepted
+            | FactKind::PaidBy { .. }
+            | FactKind::OtherCustomerAccepted { .. }
             | FactKind::Undone { .. } => {}
+        }
+    }
+
+    /// Applies a fact about the customer of a payment. Runs after all entries are read.
+    fn read_payer_fact(&mut self, position: usize, fact: &Fact) {
+        match &fact.kind {
+            FactKind::PaidBy {
+                payment,
+                customer,
+                is_payer,
+            } => self.change(payment, |line| {
+                line.paid_by = Some(PaidBy {
+                    customer: PayingCustomer::clone(customer),
+                    position,
+                    is_payer: *is_payer,
+                    is_accepted: false,
+                });
+            }),
+            FactKind::OtherCustomerAccepted { payment } => self.change(payment, |line| {
+                if let Some(paid_by) = &mut line.paid_by {
+                    paid_by.is_accepted = true;
+                }
+            }),
+            _ => {}
+        }
+    }
+
+    /// Voids each payment by another customer than the payer, unless it is accepted. Until the debt
+    /// is stated there is no payer, so the payment waits as any other does.
+    fn void_other_customers_payments(&mut self) {
+        let is_stated = self.debt().is_some();
+        let reason = VoidReason::OtherCustomer;
+        for line in &mut self.lines {
+            let Some(paid_by) = line.paid_by.as_ref().filter(|paid_by| !paid_by.is_payer) else {
+                continue;
+            };
+            match &mut line.void {
+                Some(void) if void.reason == VoidReason::Struck => void.reason = reason,
+                None if is_stated && !paid_by.is_accepted => {
+                    let position = paid_by.position;
+                    line.void = Some(Void { reason, position });
+                    line.sum_changed_at = line.sum_changed_at.max(position);
+                    line.is_payer_asked = true;
+                }
+                Some(_) | None => {}
+            }
         }
     }
 
@@ -288,6 +354,8 @@ impl Book {
             refunded: 0,
             lost: 0,
             moved: 0,
+            paid_by: None,
+            is_payer_asked: false,
         });
     }
 
@@ -483,6 +551,19 @@ impl Book {
 
     pub fn is_void(&self, id: &Reference) -> bool {
         self.void_of(id).is_some()
+    }
+
+    /// The payments by other customers about which an operator must decide.
+    pub fn asked_payments(&self) -> impl Iterator<Item = &Line> {
+        self.lines.iter().filter(|line| line.is_payer_asked)
+    }
+
+    /// Whether the entry is another customer's payment that does not count, or a refund or dispute
+    /// of one.
+    pub fn is_of_other_customer(&self, line: &Line) -> bool {
+        let payment = line.kind().payment().unwrap_or(line.id());
+        self.void_of(payment)
+            .is_some_and(|void| void.reason == VoidReason::OtherCustomer)
     }
 
     /// The invoice's total as it was last stated.

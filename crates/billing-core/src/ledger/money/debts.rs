@@ -181,7 +181,11 @@ impl Ledger {
         // An invoice with money keeps its customer and currency. If Ana has paid 30 of 80, Ben's
         // debt must not fall to 50 by her money. The exception is a new customer after a restore:
         // the 30 may be Ben's own, from the time after the lost correction.
-        let has_money = !account.book.lines.is_empty()
+        let book = &account.book;
+        let has_money = !book
+            .lines
+            .iter()
+            .all(|line| book.is_of_other_customer(line))
             || invoice.share_question().is_some()
             || self.check_no_running_payment(invoice).is_err();
         let is_repeat = !self.scalars.charges_allowed && known.currency == submit.currency;

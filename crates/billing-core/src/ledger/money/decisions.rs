@@ -257,6 +257,10 @@ impl Ledger {
             (_, Some(void)) if void.reason == VoidReason::Struck => {
                 self.resolve_struck(invoice, resolve, charged, void.position)?;
             }
+            (Some(line), Some(void)) if void.reason == VoidReason::OtherCustomer => {
+                self.accept_other_customer(invoice, line)?;
+                audited = None;
+            }
             (_, Some(_)) => {
                 return Err(invalid(
                     "reference",
@@ -371,6 +375,7 @@ impl Ledger {
         // A confirmation answers none of these, and would give up the rest.
         if invoice.share_question().is_some()
             || is_asked(Question::OtherDebt)
+            || is_asked(Question::OtherCustomer)
             || is_asked(Question::RefundPurpose)
             || account.rule_change.is_some_and(|change| change.old_due > 0)
         {

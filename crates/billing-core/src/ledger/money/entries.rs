@@ -281,7 +281,7 @@ impl Ledger {
             Some(VoidReason::Undone) => {
                 line.is_typed_transfer() && self.context.origin == Origin::Program
             }
-            Some(VoidReason::Struck) | None => false,
+            Some(VoidReason::Struck | VoidReason::OtherCustomer) | None => false,
         };
         if let Some(void) = line.filter(is_proven).filter(|_| is_same_currency) {
             let proven = Posting {

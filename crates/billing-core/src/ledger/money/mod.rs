@@ -18,6 +18,7 @@
 //! - `undo.rs`: an operator strikes, corrects or undoes.
 //! - `debts.rs` states and corrects debts. `awaited.rs` keeps what arrives before its debt.
 //! - `shares.rs` allocates one payment to several invoices. `splits.rs` has the operator's part.
+//! - `payers.rs` asks about a payment by another customer than the invoice's.
 //! - `rows.rs` follows the rows of a user's table.
 //! - `orders.rs` handles the charge requests of applications, which the code calls orders.
 //! - `status.rs` then brings the status and the open attempt in line with the balance.
@@ -32,6 +33,7 @@ mod entries;
 mod movements;
 mod next_step;
 mod orders;
+mod payers;
 mod refunds;
 mod returns;
 mod row_debt;

@@ -26,7 +26,7 @@ pub(super) fn movements(journal: &[Fact], currency: Option<Currency>) -> Vec<Mov
         let fact = &journal[position];
         let has_entry = !entries.is_empty() || matches!(fact.kind, FactKind::Entry(_));
         let next = steps.peek().map(|next| &journal[*next]);
-        if !has_entry || next.is_some_and(|next| sizes_early_entry(fact, next)) {
+        if !has_entry || next.is_some_and(|next| is_one_step(fact, next)) {
             continue;
         }
         let facts = standing_facts(journal, |position| is_known[position]);
@@ -109,12 +109,20 @@ fn steps(journal: &[Fact]) -> Vec<usize> {
     steps
 }
 
-/// Whether the ledger has followed a debt with the amount of an entry that came before it. The two
-/// facts are one step, because that entry was never for the whole debt.
-fn sizes_early_entry(fact: &Fact, next: &Fact) -> bool {
-    matches!(fact.kind, FactKind::Debt { .. })
-        && matches!(next.kind, FactKind::Corrected { .. })
+/// Whether the ledger has followed a debt or a payment's customer with a conclusion: the amount of
+/// an entry that came before the debt, or that a payment counts. The two facts are one step, because
+/// that entry was never for the whole debt, and that payment was never void.
+fn is_one_step(fact: &Fact, next: &Fact) -> bool {
+    (matches!(fact.kind, FactKind::Debt { .. }) || is_about_payer(fact))
+        && (matches!(next.kind, FactKind::Corrected { .. }) || is_about_payer(next))
         && next.origin == Origin::Ledger
+}
+
+fn is_about_payer(fact: &Fact) -> bool {
+    matches!(
+        fact.kind,
+        FactKind::PaidBy { .. } | FactKind::OtherCustomerAccepted { .. }
+    )
 }
 
 /// Returns when the fact was made. None: an earlier release has recorded it.
@@ -136,7 +144,7 @@ fn can_move_money(fact: &Fact) -> bool {
             | FactKind::Retracted { .. }
             | FactKind::Reversed { .. }
             | FactKind::Undone { .. }
-    )
+    ) || is_about_payer(fact)
 }
 
 /// The movement of an entry on its own date. None: it moves no money, or does not count.

@@ -24,7 +24,8 @@ impl Ledger {
     /// Returns what a person must do next about the invoice, or None if it needs no decision.
     /// Outside REVIEW, that is only to state a missing debt, or to record the entries that explain
     /// a gap. In REVIEW, the order is: state the debt, resolve the attempt, accept the sums
-    /// of an upgrade, split a payment, decide about an entry, wait for a dispute, refund.
+    /// of an upgrade, decide about another customer's payment, split a payment, decide about an
+    /// entry, wait for a dispute, refund.
     pub(crate) fn next_step(
         &self,
         invoice: &Invoice,
@@ -44,6 +45,10 @@ impl Ledger {
         }
         if account.rule_change.is_some() {
             return Some(step(NextStepKind::AcceptNewRules, None, 0));
+        }
+        if let Some(payment) = account.book.asked_payments().next() {
+            let kind = NextStepKind::ConfirmOrStrike;
+            return Some(step(kind, Some(payment.id()), payment.amount));
         }
         self.step_about_shares(invoice, account)
             .or_else(|| step_about_entry(account))
@@ -101,6 +106,7 @@ fn step_about_entry(account: &Account) -> Option<InvoiceNextStep> {
         Question::NotSubmitted
         | Question::OtherSum
         | Question::AttemptNotOpen
+        | Question::OtherCustomer
         | Question::OtherDebt => (NextStepKind::ConfirmOrStrike, line.amount),
     };
     Some(step(kind, Some(line.id()), amount))

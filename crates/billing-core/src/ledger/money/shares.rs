@@ -71,7 +71,7 @@ impl Ledger {
             .unwrap_or_default();
         let is_left = self
             .invoice(holder)
-            .is_some_and(|invoice| invoice.left_of(id) > 0);
+            .is_some_and(|invoice| invoice.may_have_some_of(id));
         for other in listed.filter(|other| *other != holder && is_left) {
             let is_new = asked.len() < LISTED_ASKED_MAX && !asked.contains(other);
             if is_new && self.review_for_split(other, payment) {
@@ -302,7 +302,7 @@ impl Ledger {
             .collect();
         let has_excess = paid.account().sums.excess() > 0;
         let has_shares = !paid.recipients_of(id).is_empty();
-        if !asked.is_empty() && paid.left_of(id) > 0 && (lists_others || has_excess) {
+        if !asked.is_empty() && paid.may_have_some_of(id) && (lists_others || has_excess) {
             return;
         }
         for other in asked.iter().chain([holder]) {
@@ -344,6 +344,13 @@ impl Invoice {
     /// Returns how much of this payment was not refunded, disputed or given to another invoice.
     fn left_of(&self, id: &Reference) -> u64 {
         self.account().book.line(id).map_or(0, |line| line.left())
+    }
+
+    /// Whether some of this payment is left, or an operator may still say that it counts.
+    fn may_have_some_of(&self, id: &Reference) -> bool {
+        let account = self.account();
+        let line = account.book.line(id);
+        line.is_some_and(|line| line.left() > 0 || line.is_payer_asked)
     }
 
     pub(super) fn stop_awaiting(&mut self, payment: &RecordedPayment) {

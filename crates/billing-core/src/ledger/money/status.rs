@@ -27,6 +27,8 @@ pub(crate) enum MoneyChangeCause {
     Answer,
     /// The invoice no longer waits for a split, and goes on as before.
     SplitDecided,
+    /// No payment by another customer is in question any more, and the invoice goes on as before.
+    PayerDecided,
     /// An undo or a correction. The invoice goes on as it would have without the mistake, after an
     /// hour in which the operator can finish.
     Correction,
@@ -136,11 +138,14 @@ impl Invoice {
 }
 
 /// Returns the payments that a gate must not record again. A failed debit is left out, because
-/// its object may still succeed.
+/// its object may still succeed. So is another customer's payment: a gate of an earlier release
+/// would ask about it before each charge, and a worker would take it for a loss.
 fn struck_ids(account: &Account) -> Vec<Reference> {
     let book = &account.book;
     let payments = book.lines.iter().filter(|line| line.kind().is_money_in());
-    let mut gone: Vec<_> = payments.filter(|line| !line.is_received()).collect();
+    let mut gone: Vec<_> = payments
+        .filter(|line| !line.is_received() && !book.is_of_other_customer(line))
+        .collect();
     gone.sort_by_key(|line| line.changed_at);
     let is_reversed = |id| {
         book.void_of(id)
@@ -223,7 +228,10 @@ impl Ledger {
                 .asked(Question::RefundPurpose)
                 .next()
                 .is_some();
+        let asked_about_payer =
+            matches!(invoice.phase, Phase::Review(_)) && invoice.asks_about_payer();
         change(self, invoice);
+        self.answer_payer_questions(invoice);
         let is_first_statement = invoice.awaits_debt() && invoice.submission.is_some();
         if is_first_statement {
             self.match_early_entries(invoice);
@@ -254,6 +262,12 @@ impl Ledger {
             cause
         };
         let is_correction = cause == MoneyChangeCause::Correction;
+        let is_payer_decided = asked_about_payer && invoice.review_reason(&account).is_none();
+        let cause = if is_payer_decided && !is_correction {
+            MoneyChangeCause::PayerDecided
+        } else {
+            cause
+        };
         if is_correction && due > 0 && (due > due_before || !was_open || was_stopped) {
             let until = self.scalars.now.plus(CORRECTION_GRACE_MS);
             invoice.change().extension.grace_until = Some(until);
@@ -354,7 +368,9 @@ impl Ledger {
             // A cancellation was undone while its attempt was being withdrawn.
             (Phase::Ready, _) => invoice.extension.suspended.is_some(),
             (_, MoneyChangeCause::Correction) => true,
-            (Phase::Review(_), MoneyChangeCause::SplitDecided) => true,
+            (Phase::Review(_), MoneyChangeCause::SplitDecided | MoneyChangeCause::PayerDecided) => {
+                true
+            }
             (Phase::Review(_), MoneyChangeCause::Answer) => !invoice.needs_operator(account),
             _ => false,
         };
@@ -435,7 +451,11 @@ impl Ledger {
             cause,
             MoneyChangeCause::Payment | MoneyChangeCause::Contradiction
         ) || !matches!(invoice.phase, Phase::Review(_));
-        if is_news && let Some(charge) = invoice.charges.last() {
+        // Another customer's payment does not count, so no charge of this invoice is unexpected.
+        if is_news
+            && let Some(charge) = invoice.charges.last()
+            && !invoice.account().questions_only_payers()
+        {
             self.raise_alarm(&invoice.id, &charge.reference, reason);
         }
         if is_news || invoice.phase != Phase::Review(reason) {

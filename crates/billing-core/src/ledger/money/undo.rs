@@ -162,6 +162,7 @@ impl Ledger {
         let account = invoice.account();
         let id = &strike.reference;
         match account.book.line(id) {
+            Some(line) if line.is_payer_asked => self.disown_payment(invoice, strike)?,
             _ if account.book.is_void(id) => {}
             // Clients of earlier releases strike a payment that the bank has taken back.
             Some(line) if line.is_all_lost() => {}
@@ -417,7 +418,8 @@ fn action_of<'a>(
             let is_share = book
                 .line(entry)
                 .is_some_and(|line| line.posting.share_of.is_some());
-            (void.position == position && void.reason == VoidReason::Struck && !is_share)
+            let is_struck = matches!(void.reason, VoidReason::Struck | VoidReason::OtherCustomer);
+            (void.position == position && is_struck && !is_share)
                 .then(|| (ActionKind::Strike, Some(entry), amount_of(entry)))
         }
         FactKind::Split {
@@ -443,7 +445,9 @@ fn action_of<'a>(
             let returned = amount_of(refund).saturating_sub(*gift);
             Some((ActionKind::Answer, Some(refund), returned))
         }
-        FactKind::Confirmed { entry } if fact.origin == Origin::Operator => {
+        FactKind::Confirmed { entry } | FactKind::OtherCustomerAccepted { payment: entry }
+            if fact.origin == Origin::Operator =>
+        {
             Some((ActionKind::Answer, Some(entry), amount_of(entry)))
         }
         FactKind::RulesAccepted => Some((ActionKind::Answer, None, 0)),

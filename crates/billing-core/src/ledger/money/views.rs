@@ -117,6 +117,10 @@ impl Account {
             split_from: line.posting.share_of.clone(),
             is_debit: line.is_debit,
             is_typed: line.is_typed(self),
+            provider_customer: line
+                .paid_by
+                .as_ref()
+                .map(|paid_by| paid_by.customer.provider_id.clone()),
         };
         self.book.lines.iter().map(view).collect()
     }

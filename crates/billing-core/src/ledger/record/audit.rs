@@ -369,6 +369,16 @@ pub enum AuditEvent {
     PersonNeeded {
         reason: PersonReason,
     },
+    /// This customer of the provider has made a payment, and is not known as the invoice's payer.
+    OtherCustomerPaid {
+        payment: Reference,
+        customer: CustomerId,
+    },
+    /// An operator has said that such a payment is not for this invoice.
+    PaymentDisowned {
+        payment: Reference,
+        evidence: Evidence,
+    },
 }
 
 impl AuditEvent {
@@ -427,6 +437,8 @@ impl AuditEvent {
             | Self::SourceRegistered { .. }
             | Self::DisputeOpened { .. }
             | Self::DisputeWon { .. }
+            | Self::OtherCustomerPaid { .. }
+            | Self::PaymentDisowned { .. }
             | Self::Undone { .. }
             | Self::EntryCorrected { .. }
             | Self::RefundExplained { .. }
@@ -493,6 +505,8 @@ impl AuditEvent {
             Self::DebtTakenBack => "debt taken back",
             Self::DisputeOpened { .. } => "dispute opened",
             Self::DisputeWon { .. } => "dispute won",
+            Self::OtherCustomerPaid { .. } => "paid by another customer",
+            Self::PaymentDisowned { .. } => "payment disowned",
             Self::Undone { .. } => "undone",
             Self::EntryCorrected { .. } => "entry corrected",
             Self::RefundExplained { .. } => "refund explained",
@@ -631,6 +645,8 @@ impl AuditEvent {
             } => {
                 format!("{id} of {payment}: {}", sum(*amount, *currency))
             }
+            Self::OtherCustomerPaid { payment, customer } => format!("{payment} by {customer}"),
+            Self::PaymentDisowned { payment, evidence } => format!("{payment}: {evidence}"),
             Self::DisputeWon { id } => id.to_string(),
             Self::PersonNeeded { reason } => reason.as_str().to_owned(),
             Self::Undone {

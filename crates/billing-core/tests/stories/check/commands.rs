@@ -65,16 +65,18 @@ impl Play {
                     _ => Command::StartRelease(finish),
                 }
             }
-            "records" if has("awaiting") || has("listing") => {
-                Command::RecordMoney(Box::new(RecordMoney {
-                    record: entry(rest, token),
-                    awaited: has("awaiting").then(|| awaited(rest)),
-                    other_invoices: after("listing")
-                        .iter()
-                        .flat_map(|ids| ids.split('/'))
-                        .map(invoice)
-                        .collect(),
+            "records" if has("paid-by") => {
+                let customer = |word| after(word).map(|id| CustomerId::new(id).unwrap());
+                Command::RecordCustomerPayment(Box::new(RecordCustomerPayment {
+                    money: money(rest, token),
+                    paid_by: PayingCustomer {
+                        provider_id: customer("paid-by").unwrap(),
+                        known_as: customer("alias"),
+                    },
                 }))
+            }
+            "records" if has("awaiting") || has("listing") => {
+                Command::RecordMoney(Box::new(money(rest, token)))
             }
             "states" => Command::StateDebt(Box::new(StateDebt {
                 replaces_revision: number("replacing").unwrap_or(0) as u32,
@@ -413,6 +415,18 @@ fn terms(words: &[&str]) -> Terms {
 }
 
 /// Reads `records refund re_1 of 30 from pi_1 on inv-7`. A payment may name its `attempt`.
+fn money(words: &[&str], token: FencingToken) -> RecordMoney {
+    RecordMoney {
+        record: entry(words, token),
+        awaited: words.contains(&"awaiting").then(|| awaited(words)),
+        other_invoices: after(words, "listing")
+            .iter()
+            .flat_map(|ids| ids.split('/'))
+            .map(invoice)
+            .collect(),
+    }
+}
+
 fn entry(words: &[&str], token: FencingToken) -> RecordEntry {
     let after = |word: &str| after(words, word);
     let payment = || Reference::new(after("from").unwrap()).unwrap();

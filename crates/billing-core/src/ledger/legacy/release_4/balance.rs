@@ -370,6 +370,7 @@ impl Invoice {
             void: None,
             is_debit: false,
             is_typed: false,
+            provider_customer: None,
         };
         self.entries_v4().iter().map(view).collect()
     }
