@@ -7,8 +7,9 @@ use billing_client::{Begun, Client, LeaseGuard};
 use billing_core::{
     AccountId, AmountMinor, AttemptOutcome, AuditRecord, Bill, CHAIN_START, Detail, EntryKind,
     Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId,
-    OutOfBounds, PaymentNews, ProviderId, RecordEntry, RecordMoney, Reference, Rejection,
-    ReportOnPayment, ReportUnpaid, SubmitInvoice, Terms, UnpaidStep, WallTime,
+    OutOfBounds, PaymentNews, ProviderId, RecordCustomerPayment, RecordEntry, RecordMoney,
+    Reference, Rejection, ReportOnPayment, ReportUnpaid, SubmitInvoice, Terms, UnpaidStep,
+    WallTime,
 };
 use billing_proto::v1::report_unpaid_request::Step;
 use billing_proto::{Failure, convert, v1};
@@ -72,13 +73,16 @@ impl LedgerPort for Client {
     }
 
     async fn record_money(&self, money: RecordMoney) -> Result<InvoiceStatus, Failure> {
-        let mut request = entry_request(&money.record);
-        request.awaited = money.awaited.as_ref().map(Into::into);
-        request.other_invoice_ids = money
-            .other_invoices
-            .iter()
-            .map(InvoiceId::to_string)
-            .collect();
+        let request = money_request(&money);
+        convert::status_from_wire(self.record_entry(request).await?.into()).map_err(unreadable)
+    }
+
+    async fn record_customer_payment(
+        &self,
+        report: RecordCustomerPayment,
+    ) -> Result<InvoiceStatus, Failure> {
+        let mut request = money_request(&report.money);
+        request.paid_by = Some((&report.paid_by).into());
         convert::status_from_wire(self.record_entry(request).await?.into()).map_err(unreadable)
     }
 
@@ -189,6 +193,17 @@ fn begun_attempt(begun: &Begun) -> Result<BegunAttempt, Failure> {
         attempt: Attempt::try_from(&begun.attempt).map_err(unreadable)?,
         send_until: begun.sent_at + Duration::from_millis(begun.attempt.send_within_ms),
     })
+}
+
+fn money_request(money: &RecordMoney) -> v1::RecordEntryRequest {
+    let mut request = entry_request(&money.record);
+    request.awaited = money.awaited.as_ref().map(Into::into);
+    request.other_invoice_ids = money
+        .other_invoices
+        .iter()
+        .map(InvoiceId::to_string)
+        .collect();
+    request
 }
 
 fn entry_request(entry: &RecordEntry) -> v1::RecordEntryRequest {

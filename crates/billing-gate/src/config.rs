@@ -44,6 +44,9 @@ pub struct GateConfig {
 pub struct LookSettings {
     /// A second metadata key that names an invoice, as `invoice_id` does.
     pub invoice_key: Option<MetadataKey>,
+    /// Further metadata keys that name an instalment of that invoice. Each instalment is an invoice
+    /// of its own in the ledger.
+    pub instalment_keys: Vec<MetadataKey>,
     /// Skips the provider's search by metadata. The gate then misses a guest's payment.
     pub skip_search: bool,
     /// Skips the charges that have no PaymentIntent.

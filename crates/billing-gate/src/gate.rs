@@ -7,7 +7,8 @@
 //! - `objects.rs` charges through single-use payment objects, such as Stripe's PaymentIntents.
 //!   `keys.rs` charges with idempotency keys alone.
 //! - `payment_search.rs` searches for earlier payments of the invoice, and `earlier.rs` acts on
-//!   them. `invoice_matching.rs` decides which invoice such a payment is for.
+//!   them. `invoice_matching.rs` decides which invoice such a payment is for, `instalments.rs`
+//!   whether it may be the same money under another id, and `payer_match.rs` who has made it.
 //! - `exchange.rs` sends every request.
 //! - `settle.rs` reports the outcome to the ledger, and `unpaid.rs` the cause if it is no payment.
 //!
@@ -30,11 +31,13 @@ mod earlier;
 mod entries;
 pub(crate) mod events;
 mod exchange;
+mod instalments;
 mod invoice_matching;
 mod keys;
 mod lists;
 mod objects;
 mod orders;
+mod payer_match;
 mod payment_search;
 mod payments_cache;
 mod refusals;
@@ -60,7 +63,9 @@ use prometheus_client::metrics::counter::Counter;
 pub use self::closing::Closed;
 pub use self::customer::{PaymentForm, is_customer_attempt};
 pub use self::earlier::PayerPayments;
+pub use self::instalments::InstalmentError;
 pub use self::orders::NoDefaultMethod;
+pub use self::payer_match::{PayerMatch, StatedPayer};
 
 use self::unpaid::Postponement;
 use crate::config::{GateConfig, GateError, LookSettings, terms};
@@ -244,7 +249,7 @@ impl Gate {
     }
 
     /// Creates a gate as [`Gate::new`] does, with settings for the search for earlier payments of
-    /// an invoice (the "looks"). All gates of an account need the same `invoice_key`.
+    /// an invoice (the "looks"). All gates of an account need the same metadata keys.
     pub fn with_looks(
         env: Env,
         config: GateConfig,
@@ -259,8 +264,7 @@ impl Gate {
             profile: config.provider.clone(),
             source,
         })?;
-        let invoice_key = looks.invoice_key.clone();
-        let provider = provider::for_profile(&config.provider, &config.profile, invoice_key)?;
+        let provider = provider::for_profile(&config.provider, &config.profile, Some(&looks))?;
         let proxy = HttpsProxy::from_environment(&config.endpoint);
         Ok(Gate {
             connections: Connections::new(env.clone(), &config.endpoint, config.tls()?, proxy)?,

@@ -31,6 +31,7 @@ mod gate;
 mod http;
 mod https_proxy;
 mod id_list;
+mod instalment_id;
 mod local_ledger;
 mod metrics;
 mod obstacle;
@@ -60,6 +61,7 @@ pub use gate::events::EventRecorder;
 pub use gate::{
     Closed, Gate, NoDefaultMethod, PayerPayments, PaymentForm, ProviderProblem, is_customer_attempt,
 };
+pub use gate::{InstalmentError, PayerMatch, StatedPayer};
 pub use http::{ANSWER_BYTES_MAX, CONNECTIONS_MAX};
 pub use id_list::listed_ids;
 #[doc(hidden)]
@@ -74,8 +76,8 @@ pub use payers::{Payer, PayerChoice, Payers};
 pub use port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort, ModeConflict};
 pub use profile::{Api, Profile, ProfileError, SHIPPED};
 pub use provider::{
-    BadDetail, BadSecrets, ChargeDetails, MetadataKey, ProviderError, ProviderRead, ReadQuery,
-    amount_from_stripe,
+    BadDetail, BadSecrets, ChargeDetails, MetadataKey, MetadataKeys, ProviderError, ProviderRead,
+    ReadQuery, amount_from_stripe,
 };
 pub use recorded::struck_id;
 pub use secret::{KeyMode, SecretError, SecretKey};

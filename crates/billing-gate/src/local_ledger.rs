@@ -7,8 +7,8 @@ use std::time::Duration;
 use billing_core::{
     AmountMinor, AttachProviderObject, AttemptOutcome, AuditRecord, BeginCharge, BeginPayment,
     Command, Detail, Evidence, FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView,
-    ObjectId, PostponeInvoice, RecordEntry, RecordMoney, Reference, Rejection, Reply,
-    ReportOnPayment, ReportUnpaid, RetryInMs, SettleCharge, StrikePayment, Terms,
+    ObjectId, PostponeInvoice, RecordCustomerPayment, RecordEntry, RecordMoney, Reference,
+    Rejection, Reply, ReportOnPayment, ReportUnpaid, RetryInMs, SettleCharge, StrikePayment, Terms,
 };
 use billing_env::BootTime;
 use billing_proto::{Failure, balance, v1};
@@ -75,6 +75,13 @@ impl<L: LocalLedger> LedgerPort for L {
 
     async fn record_money(&self, money: RecordMoney) -> Result<InvoiceStatus, Failure> {
         new_status(self, Command::RecordMoney(Box::new(money)))
+    }
+
+    async fn record_customer_payment(
+        &self,
+        report: RecordCustomerPayment,
+    ) -> Result<InvoiceStatus, Failure> {
+        new_status(self, Command::RecordCustomerPayment(Box::new(report)))
     }
 
     async fn strike(

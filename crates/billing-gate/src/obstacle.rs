@@ -24,6 +24,8 @@ pub(crate) enum ObstacleKind {
     CheckFailed,
     /// Another payment of the invoice has succeeded, and only an operator can record it.
     OtherPaymentUnrecorded,
+    /// A payment under another id may have paid the invoice: its whole invoice, or an instalment.
+    PaymentUnassigned,
     AmountChanged,
     /// The customer has not completed 3-D Secure yet.
     AwaitsCustomer,
@@ -43,6 +45,7 @@ impl ObstacleKind {
             Self::OtherPaymentRunning | Self::CheckFailed | Self::OtherPaymentUnrecorded => {
                 "earlier_payments"
             }
+            Self::PaymentUnassigned => "payment_unassigned",
             Self::AmountChanged => "amount_changed",
             Self::AwaitsCustomer => "awaits_customer",
             Self::KeyUsed => "key_used",
@@ -55,7 +58,7 @@ impl ObstacleKind {
         match self {
             Self::KeyRefused => UnpaidCause::AccountRefused,
             Self::OtherPaymentRunning => UnpaidCause::OtherPaymentRunning,
-            Self::OtherPaymentUnrecorded => UnpaidCause::Held,
+            Self::OtherPaymentUnrecorded | Self::PaymentUnassigned => UnpaidCause::Held,
             Self::AwaitsCustomer => UnpaidCause::AuthenticationNeeded,
             Self::NotConnected
             | Self::RateLimited

@@ -6,8 +6,8 @@ use std::time::Duration;
 use billing_core::{
     AccountId, AmountMinor, AttemptOutcome, AttemptState, AuditRecord, ChargeAttempt, Charged,
     Detail, EntryKind, Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId,
-    InvoiceStatus, ObjectId, ProviderId, RecordEntry, RecordMoney, Reference, Rejection,
-    ReportOnPayment, ReportUnpaid, Terms, UnpaidStep,
+    InvoiceStatus, ObjectId, ProviderId, RecordCustomerPayment, RecordEntry, RecordMoney,
+    Reference, Rejection, ReportOnPayment, ReportUnpaid, Terms, UnpaidStep,
 };
 use billing_env::BootTime;
 use billing_proto::{Failure, v1};
@@ -196,6 +196,15 @@ pub trait LedgerPort: Send + Sync {
         money: RecordMoney,
     ) -> impl Future<Output = Result<InvoiceStatus, Failure>> + Send {
         self.record(money.record)
+    }
+
+    /// Records another program's payment with its customer, whom the ledger compares with the
+    /// invoice's payer. The gate calls it only for an invoice whose balance shows a journal.
+    fn record_customer_payment(
+        &self,
+        _report: RecordCustomerPayment,
+    ) -> impl Future<Output = Result<InvoiceStatus, Failure>> + Send {
+        async { Err(no_balances()) }
     }
 
     /// Strikes (voids) an entry, so that it no longer counts.

@@ -24,6 +24,26 @@ pub(crate) fn entries(recorded: &v1::InvoiceBalance) -> impl Iterator<Item = &v1
     recorded.balance.iter().flat_map(|balance| &balance.entries)
 }
 
+/// Returns the entry of the charge, even a void one. One that counts comes first.
+pub(crate) fn entry_of<'a>(
+    recorded: &'a v1::InvoiceBalance,
+    charge: &ProviderCharge,
+) -> Option<&'a v1::Entry> {
+    entries(recorded)
+        .filter(|entry| charge.has_reference(&entry.entry_id))
+        .min_by_key(|entry| entry.struck)
+}
+
+/// Whether the entry is another customer's payment, about which an operator must decide.
+pub(crate) fn is_payer_asked(entry: &v1::Entry) -> bool {
+    entry.void_reason() == v1::VoidReason::OtherCustomer && entry.doubtful
+}
+
+/// Whether an operator has said that this payment by another customer is not for the invoice.
+pub(crate) fn is_disowned(entry: &v1::Entry) -> bool {
+    entry.void_reason() == v1::VoidReason::OtherCustomer && !entry.doubtful
+}
+
 /// Whether the entry is a payment that counts only because an operator has resolved it as charged.
 pub(crate) fn is_unconfirmed_payment(entry: &v1::Entry) -> bool {
     entry.kind() == v1::EntryKind::Payment && entry.is_typed && !entry.struck

@@ -6,6 +6,8 @@ use std::ops::Deref;
 
 use billing_core::{Currency, CustomerId, IdempotencyKey, InvoiceId, ObjectId};
 
+use crate::webhooks::{PaymentChange, RelatedObject};
+
 /// A charge that succeeded or still may.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProviderCharge {
@@ -88,6 +90,8 @@ pub struct NamedCharge {
     pub(crate) was_disputed: bool,
     /// A different id under the second metadata key. See [`NamedCharge::choose_invoice`].
     pub(crate) second_invoice: Option<InvoiceId>,
+    /// The id of the instalment that its metadata names, even if it was charged under another id.
+    pub(crate) instalment: Option<InvoiceId>,
 }
 
 impl Deref for NamedCharge {
@@ -113,7 +117,7 @@ impl PaidBy {
         }
     }
 
-    /// Whether the payment counts for an invoice whose payers have these ids. It does if its
+    /// Whether the payment can be for an invoice whose payers have these ids. It can if its
     /// metadata names no customer, or if the metadata or the provider names one of those payers.
     ///
     /// For example, two programs may both have an invoice 7 of 80, so Ben's 80 do not pay Ana's. 80
@@ -121,6 +125,19 @@ impl PaidBy {
     pub fn is_among(&self, payer_ids: &[impl AsRef<str>]) -> bool {
         let is_payer = |id: &str| payer_ids.iter().any(|payer| payer.as_ref() == id);
         self.in_metadata.as_deref().is_none_or(is_payer) || self.at_provider().is_some_and(is_payer)
+    }
+
+    /// Whether the payment names a customer, in its metadata or at the provider, and none of these.
+    pub fn may_be_other_than(&self, payer_ids: &[impl AsRef<str>]) -> bool {
+        let is_payer = |id: &str| payer_ids.iter().any(|payer| payer.as_ref() == id);
+        let named = [self.in_metadata.as_deref(), self.at_provider()];
+        named.iter().any(Option::is_some) && !named.into_iter().flatten().any(is_payer)
+    }
+
+    /// Returns the provider's id of the customer, unless the metadata names a customer too.
+    pub(crate) fn only_at_provider(&self) -> Option<CustomerId> {
+        let id = self.at_provider().filter(|_| self.in_metadata.is_none())?;
+        id.parse().ok()
     }
 
     /// Returns the provider's id of the customer. None: a guest has paid.
@@ -259,6 +276,8 @@ pub enum TransactionsQuery {
     Charge(String),
     /// The object with this id.
     Object(ObjectId),
+    /// The object of a thin event.
+    Related(RelatedObject),
 }
 
 /// One of the account's lists.
@@ -316,6 +335,8 @@ pub struct TransactionsPage {
     pub failed_debits: Vec<InvoiceId>,
     /// For `TransactionsQuery::Charge`: the charge exists, has moved no money, and never will.
     pub has_failed: bool,
+    /// For `TransactionsQuery::Related`: what the event says about a payment.
+    pub change: Option<PaymentChange>,
     /// Set if there is another page: the id and creation time of this page's last item.
     pub more_after: Option<(ObjectId, u64)>,
 }

@@ -59,10 +59,32 @@ pub struct Event {
     /// The event is about real money.
     pub live: bool,
     /// None: the event does not concern this gate. `Err`: its payment is unreadable.
-    pub change: Result<Option<PaymentChange>, String>,
+    pub content: Result<Option<EventContent>, String>,
+}
+
+/// What an event has about a payment, a refund or a dispute.
+pub enum EventContent {
+    /// A snapshot event has the object as it was then.
+    Snapshot(PaymentChange),
+    /// A thin event only names the object.
+    Thin(RelatedObject),
+}
+
+/// The object that a thin event names.
+#[derive(Clone, Debug)]
+pub struct RelatedObject {
+    /// Safe as a segment of a path.
+    pub id: ObjectId,
+    /// The provider's name for the type of the object. It follows from the type of the event.
+    pub kind: &'static str,
+    /// The type of the snapshot event that tells the same.
+    pub event: String,
+    /// The event says that this payment has succeeded.
+    pub is_success: bool,
 }
 
 /// What an event says about a payment.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PaymentChange {
     Succeeded(ReportedPayment),
     /// One try failed. A later try on the same object may be running, or may have succeeded.
@@ -79,6 +101,8 @@ pub struct ReportedPayment {
     pub invoice: InvoiceId,
     /// A different id under the second metadata key.
     pub second_invoice: Option<InvoiceId>,
+    /// Its metadata names an instalment, which the ledger may have under its whole invoice.
+    pub is_instalment: bool,
     /// The key of the attempt that created it. None: another program or billingd 0.1 created it.
     pub key: Option<IdempotencyKey>,
 }
@@ -134,6 +158,12 @@ impl From<Failure> for EventError {
 
 /// Reads the payer of an invoice from its row in the merchant's SQL table.
 pub trait RowPayers: Send + Sync {
+    /// Whether it reads the table `source`. If so, a row without the provider's id means that no
+    /// worker has it.
+    fn reads(&self, _source: &str) -> bool {
+        true
+    }
+
     /// Returns the provider's id of the customer of the invoice `debt`, from the table `source`.
     /// None: no row names one. The error says why the row cannot be read now.
     fn provider_customer<'a>(

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use super::Gate;
 use super::lists::{LOOK_BACK_S, NotListed, PaymentKind, first_page};
+use crate::instalment_id::whole_invoice;
 use crate::provider::{Payment, PaymentsQuery};
 
 /// The search may still miss a charge of this age. Stripe's search usually lags by under a minute,
@@ -56,13 +57,12 @@ struct AccountList {
 }
 
 impl AccountList {
-    fn add(&mut self, kind: PaymentKind, payment: Payment) {
+    fn add(&mut self, kind: PaymentKind, payment: &Payment) {
         self.newest = self.newest.max(payment.created);
         if payment.invoice.is_empty() || (payment.by_billingd && kind == PaymentKind::Usual) {
             return;
         }
-        let second = payment.second_invoice.map(|id| id.to_string());
-        for invoice in second.into_iter().chain([payment.invoice]) {
+        for invoice in payment.named_ids() {
             self.named.insert((payment.created, invoice));
             if self.named.len() > NAMED_MAX {
                 self.named.pop_first();
@@ -120,10 +120,11 @@ impl Gate {
                 list.read_at = Some(began_at);
             }
         }
-        let seconds: Vec<_> = list
+        let whole = whole_invoice(invoice.as_str());
+        let seconds: BTreeSet<_> = list
             .named
             .iter()
-            .filter(|(_, named)| named == invoice.as_str())
+            .filter(|(_, named)| named == invoice.as_str() || Some(named) == whole.as_ref())
             .map(|(created, _)| *created)
             .collect();
         drop(list);
@@ -154,7 +155,7 @@ impl Gate {
         });
         for _ in 0..pages_max {
             for payment in self.next_page(kind, &mut query).await? {
-                list.add(kind, payment);
+                list.add(kind, &payment);
             }
             list.unfinished = query.after.is_some().then(|| (query.clone(), began_at));
             if list.unfinished.is_none() {

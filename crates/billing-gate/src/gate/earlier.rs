@@ -20,6 +20,7 @@ use futures::future::{join, try_join};
 use super::entries::{FoundPayment, IgnoreReason, id_among};
 use super::invoice_matching::{PaymentTarget, payments_meant_for};
 use super::lists::{NotListed, PaymentKind};
+use super::payer_match::{PayerMatch, StatedPayer};
 use super::payment_search::{merge_payments, or_unknown_customer};
 use super::waits::{self, CUSTOMER_PRESENT_S};
 use super::{ChargeJob, Finding, Gate};
@@ -27,7 +28,7 @@ use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::port::LedgerPort;
 use crate::provider::{CallContext, Payment, PaymentState};
 use crate::recorded::{debt, entries, struck_id};
-use crate::transactions::{ChargeState, ProviderCharge, ReturnKind};
+use crate::transactions::{BooksError, ChargeState, ProviderCharge, ReturnKind};
 use crate::webhooks::{EventError, try_later};
 
 /// The gate repeats a search that ran during an object's creation if it began longer ago than this.
@@ -43,6 +44,14 @@ pub enum PayerPayments {
     Recorded,
     /// This payment may still succeed.
     Running(ObjectId),
+}
+
+/// What the ledger has learned from another payment of the invoice.
+enum Learned {
+    Nothing,
+    Payment,
+    /// Another customer has made the payment, so an operator must say whether it counts.
+    Question,
 }
 
 impl Gate {
@@ -65,16 +74,18 @@ impl Gate {
         let (listed, elsewhere) =
             join(listed, self.find_payments_elsewhere(ledger, bill, customer)).await;
         let payments = merge_payments(ledger, or_unknown_customer(listed), elsewhere).await;
-        self.record_payments_meant_for(ledger, bill, payments.map_err(try_later)?)
+        self.record_payments_meant_for(ledger, bill, Some(customer), payments.map_err(try_later)?)
             .await
     }
 
     /// Records those of a customer's payments that may be for the bill, each on its own invoice.
-    /// Returns `Running` if one of them may still succeed.
+    /// Returns `Running` if one of them may still succeed. `customer` is the provider's id of the
+    /// bill's customer.
     async fn record_payments_meant_for(
         &self,
         ledger: &impl LedgerPort,
         bill: &Bill,
+        customer: Option<&str>,
         mut payments: Vec<Payment>,
     ) -> Result<PayerPayments, EventError> {
         payments.retain(|payment| match payment.state {
@@ -87,7 +98,7 @@ impl Gate {
         });
         let mut seen = PayerPayments::Nothing;
         let mut running = None;
-        for (payment, target) in payments_meant_for(ledger, bill, &payments).await? {
+        for (payment, mut target) in payments_meant_for(ledger, bill, &payments).await? {
             let PaymentState::Charged(charged) = &payment.state else {
                 if self.is_running(&payment).await {
                     running = Some(payment.id);
@@ -98,6 +109,8 @@ impl Gate {
             let Some(found) = found.map_err(try_later)? else {
                 continue; // An authorization that was released.
             };
+            let payer = self.compare_with_bill(&found, &target.recorded, bill, customer);
+            target.payer = payer.await.map_err(try_later)?;
             let ignored = self.record_as(ledger, FencingToken::NONE, &target, &found);
             match ignored.await? {
                 None => seen = PayerPayments::Recorded,
@@ -107,6 +120,23 @@ impl Gate {
             }
         }
         Ok(running.map_or(seen, PayerPayments::Running))
+    }
+
+    /// Compares the customer of a payment with the payers of `recorded`, and with the customer whom
+    /// the gate charges for the bill.
+    async fn compare_with_bill(
+        &self,
+        found: &FoundPayment,
+        recorded: &v1::InvoiceBalance,
+        bill: &Bill,
+        provider_id: Option<&str>,
+    ) -> Result<PayerMatch, BooksError> {
+        let stated = StatedPayer {
+            customer: bill.customer.as_str(),
+            provider_id,
+        };
+        self.compare_payer(&found.charge, &found.paid_by, recorded, Some(stated))
+            .await
     }
 
     /// Whether the customer may still be at the payment's 3-D Secure page.
@@ -206,25 +236,29 @@ impl Gate {
             NotListed::Unreadable(why) => self.try_later(job, why),
             NotListed::Ledger(failure) => self.unreadable(job, failure.to_string()),
         })?;
+        let (listed, under_other_id) = self.split_off_same_money(job.bill, ours, listed);
         let names_bill = |payment: &Payment| payment.invoice == job.bill.invoice.as_str();
         let (mut others, for_several): (Vec<_>, _) = listed.into_iter().partition(names_bill);
         others.retain(|payment| Some(&payment.id) != ours);
         others.sort_by_key(|payment| payment.created);
         // A payment that has succeeded is recorded even if another one is still running.
         let mut new = None;
+        let mut is_asked = false;
         for other in &others {
-            if let PaymentState::Charged(charged) = &other.state
-                && self.record_other(job, charged).await?
-            {
-                new = Some(charged.clone());
+            if let PaymentState::Charged(charged) = &other.state {
+                match self.record_other(job, charged).await? {
+                    Learned::Nothing => {}
+                    Learned::Payment => new = Some(charged.clone()),
+                    Learned::Question => is_asked = true,
+                }
             }
         }
-        if new.is_some() {
+        if new.is_some() || is_asked {
             self.check_still_due(job, new).await?;
         }
         if !for_several.is_empty() {
             match self
-                .record_payments_meant_for(job.ledger, job.bill, for_several)
+                .record_payments_meant_for(job.ledger, job.bill, job.customer, for_several)
                 .await
             {
                 Ok(PayerPayments::Running(id)) => {
@@ -237,8 +271,11 @@ impl Gate {
                 Err(error) => return Err(self.unreadable(job, error.reason())),
             }
         }
-        for other in others {
+        for other in others.into_iter().chain(under_other_id) {
             match other.state {
+                PaymentState::Charged(_) if !names_bill(&other) => {
+                    return Err(self.unassigned(job, &other));
+                }
                 PaymentState::Ended | PaymentState::Charged(_) => {}
                 PaymentState::Processing => {
                     return Err(self.other_payment_processing(job, &other.id));
@@ -258,7 +295,7 @@ impl Gate {
                 | PaymentState::AwaitsTransfer => {
                     // Another program's payment stays as it is. It may never be confirmed.
                     if other.by_billingd && ours.is_some() && rule!(OtherLedgersObjectCancelled) {
-                        self.cancel_other_payment(job, &other.id).await?;
+                        self.cancel_other_payment(job, &other).await?;
                     }
                 }
             }
@@ -266,18 +303,18 @@ impl Gate {
         Ok(())
     }
 
-    /// Records another payment of the invoice with its refunds and disputes. Returns whether the
-    /// ledger has learned anything new. Fails if the gate must not charge now.
+    /// Records another payment of the invoice with its refunds and disputes. Fails if the gate
+    /// must not charge now.
     async fn record_other(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
         charged: &Charged,
-    ) -> Result<bool, Finding> {
+    ) -> Result<Learned, Finding> {
         let invoice = &job.bill.invoice;
         let id = &charged.reference;
         let found = match self.look_up_payment(id.as_str()).await {
             Ok(Some(found)) => found,
-            Ok(None) => return Ok(false), // An authorization that was released.
+            Ok(None) => return Ok(Learned::Nothing), // An authorization that was released.
             Err(error) => {
                 return Err(self.unreadable(job, format!("{id} of this invoice: {error}")));
             }
@@ -287,16 +324,20 @@ impl Gate {
             return Err(self.other_payment_processing(job, &charge.id));
         }
         if charge.state == ChargeState::Refunded && !rule!(RefundedPaymentCounts) {
-            return Ok(false);
+            return Ok(Learned::Nothing);
         }
         let recorded = job
             .ledger
             .balance(invoice)
             .await
             .map_err(|failure| self.unreadable(job, failure.to_string()))?;
+        let payer = self
+            .compare_with_bill(&found, &recorded, job.bill, job.customer)
+            .await
+            .map_err(|error| self.unreadable(job, error.to_string()))?;
         if self.is_struck(job, &recorded, &found).await? {
             if self.counts_again(job, &recorded, &found).await? {
-                return Ok(true);
+                return Ok(Learned::Payment);
             }
             // An operator may strike (void) an outside payment because the merchant's SQL table
             // counts it already.
@@ -304,21 +345,32 @@ impl Gate {
                 && charge.state == ChargeState::Succeeded
                 && entries(&recorded)
                     .any(|entry| charge.has_reference(&entry.entry_id) && !entry.own);
-            return if by_table || found.is_returned_by(&[ReturnKind::Refund, ReturnKind::Dispute]) {
-                Ok(false)
+            let is_returned = found.is_returned_by(&[ReturnKind::Refund, ReturnKind::Dispute]);
+            return if by_table || is_returned || payer.is_in_doubt() {
+                Ok(Learned::Nothing)
             } else {
                 // The merchant still has the money, so an operator must review it again.
                 Err(Finding::ChargedEarlier(charged.clone()))
             };
         }
+        let needs_operator = |why| self.put_off(job, ObstacleKind::OtherPaymentUnrecorded, why);
+        if let PayerMatch::OtherCustomer(other) = &payer
+            && recorded.journal.is_none()
+            && !found.is_returned_by(&[ReturnKind::Dispute])
+        {
+            return Err(needs_operator(format!(
+                "{id} names this invoice, but {} has made it, and not {}: finish the cluster's upgrade, and it asks whether that counts",
+                other.provider_id,
+                job.customer.unwrap_or(job.bill.customer.as_str())
+            )));
+        }
         if recorded.balance.is_none() {
             return if found.is_returned_by(&[ReturnKind::Dispute]) {
-                Ok(false)
+                Ok(Learned::Nothing)
             } else {
                 Err(Finding::ChargedEarlier(charged.clone()))
             };
         }
-        let needs_operator = |why| self.put_off(job, ObstacleKind::OtherPaymentUnrecorded, why);
         if is_understated(&recorded, charge) {
             let paid = Money::new(charge.amount_minor, charge.currency);
             let why = format!(
@@ -327,14 +379,20 @@ impl Gate {
             return Err(needs_operator(why));
         }
         let token = job.lease.token();
-        let target = PaymentTarget::new(invoice, recorded, invoice.as_str());
+        let target = PaymentTarget {
+            payer,
+            ..PaymentTarget::new(invoice, recorded, invoice.as_str())
+        };
         let ignored = self.record_as(job.ledger, token, &target, &found);
         match ignored.await {
+            Ok(None) if target.payer.is_in_doubt() => Ok(Learned::Question),
             Ok(None) => {
                 tracing::warn!(%invoice, reference = %id, "recorded another payment of the invoice");
-                Ok(true)
+                Ok(Learned::Payment)
             }
-            Ok(Some(IgnoreReason::Known | IgnoreReason::Struck)) => Ok(false),
+            Ok(Some(IgnoreReason::Known | IgnoreReason::Struck | IgnoreReason::OtherCustomer)) => {
+                Ok(Learned::Nothing)
+            }
             Ok(Some(IgnoreReason::Pending)) => Err(self.other_payment_processing(job, &charge.id)),
             Ok(Some(ignored)) => Err(needs_operator(not_recorded(charged, ignored.why()))),
             Err(EventError::Unusable(why)) => Err(needs_operator(not_recorded(charged, &why))),
@@ -368,6 +426,12 @@ impl Gate {
         Ok(!self.is_struck(job, &changed, found).await?)
     }
 
+    /// Returns the finding for a payment under another id that may have paid the bill.
+    fn unassigned<L>(&self, job: &ChargeJob<'_, L>, payment: &Payment) -> Finding {
+        let why = self.why_unassigned(payment.id.as_str(), payment.instalment.as_ref());
+        self.put_off(job, ObstacleKind::PaymentUnassigned, why)
+    }
+
     fn unreadable<L>(&self, job: &ChargeJob<'_, L>, why: String) -> Finding {
         self.try_later(job, format!("cannot check another payment: {why}"))
     }
@@ -398,18 +462,20 @@ impl Gate {
     async fn cancel_other_payment(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
-        other: &ObjectId,
+        payment: &Payment,
     ) -> Result<(), Finding> {
+        let other = &payment.id;
         // The other object may have another amount.
         match self.cancel(other, CallContext::NO_CHARGE).await {
             Finding::Cancelled(_) => Ok(()),
-            Finding::Charged(charged) => {
-                if self.record_other(job, &charged).await? {
-                    self.check_still_due(job, Some(charged)).await
-                } else {
-                    Ok(())
-                }
+            Finding::Charged(_) if payment.invoice != job.bill.invoice.as_str() => {
+                Err(self.unassigned(job, payment))
             }
+            Finding::Charged(charged) => match self.record_other(job, &charged).await? {
+                Learned::Nothing => Ok(()),
+                Learned::Payment => self.check_still_due(job, Some(charged)).await,
+                Learned::Question => self.check_still_due(job, None).await,
+            },
             Finding::Processing => Err(self.other_payment_processing(job, other)),
             Finding::NotHandled(obstacle, _) => Err(self.held_back(job, obstacle)),
             // The next attempt lists it again.

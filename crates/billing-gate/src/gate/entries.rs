@@ -6,16 +6,18 @@
 use billing_core::limits::LISTED_INVOICES_MAX;
 use billing_core::{
     AmountMinor, AttemptOutcome, Awaited, Charged, EntryKind, FencingToken, IdempotencyKey,
-    InvoiceId, InvoiceStatus, LostDispute, ObjectId, RecordEntry, RecordMoney, Reference,
-    Rejection, WallTime,
+    InvoiceId, InvoiceStatus, LostDispute, ObjectId, PayingCustomer, RecordCustomerPayment,
+    RecordEntry, RecordMoney, Reference, Rejection, WallTime,
 };
 use billing_proto::{Failure, v1};
 
 use super::Gate;
 use super::invoice_matching::{PaymentTarget, target_of};
+use super::payer_match::{PayerMatch, StatedPayer};
 use crate::port::{LedgerPort, ModeConflict, read_or_empty};
 use crate::recorded::{
-    debt, entries, is_known, is_unconfirmed_payment, proves_transfer, struck_id,
+    debt, entries, entry_of, is_disowned, is_known, is_payer_asked, is_unconfirmed_payment,
+    proves_transfer, struck_id,
 };
 use crate::transactions::{
     BooksError, ChargeState, NamedCharge, PaidBy, ProviderCharge, ProviderReturn, ReturnKind,
@@ -31,6 +33,8 @@ pub(super) enum IgnoreReason {
     Struck,
     Live,
     Pending,
+    /// The ledger cannot ask about the payment, because it keeps no journals yet.
+    OtherCustomer,
 }
 
 impl IgnoreReason {
@@ -42,6 +46,9 @@ impl IgnoreReason {
             IgnoreReason::Struck => "the payment was struck",
             IgnoreReason::Live => "the invoice is charged in live mode",
             IgnoreReason::Pending => "the payment has not succeeded yet",
+            IgnoreReason::OtherCustomer => {
+                "another customer has made the payment, and the cluster is not upgraded yet"
+            }
         }
     }
 
@@ -54,6 +61,7 @@ impl IgnoreReason {
 /// A payment with its refunds and disputes, as the provider shows it now.
 pub(super) struct FoundPayment {
     pub charge: ProviderCharge,
+    pub paid_by: PaidBy,
     pub returns: Vec<ProviderReturn>,
     pub is_debit: bool,
 }
@@ -89,7 +97,8 @@ pub(super) struct OwnPayment<'a> {
 impl Gate {
     /// Looks one payment up at the provider, and records it as [`Gate::record_charge`] does, for
     /// the invoice that [`Gate::invoice_of`] finds. Ignores a payment that the provider does not
-    /// show or that names no invoice, and a new one that names another customer.
+    /// show or that names no invoice, and a new one that names another customer. If another
+    /// customer has made it without naming one, the ledger asks an operator.
     pub async fn record_payment(
         &self,
         ledger: &impl LedgerPort,
@@ -114,51 +123,46 @@ impl Gate {
             return Ok(IgnoreReason::NotOurs.receipt());
         };
         target.provider_customer = charge.paid_by.at_provider().and_then(|id| id.parse().ok());
+        target.payer = self
+            .compare_with_row(&charge, &target.recorded, rows)
+            .await?;
         let is_new = target.recorded.invoice.iter().all(|read| {
             id_among(&read.charge_references, &charge).is_none()
                 && struck_id(&target.recorded, &charge).is_none()
         });
-        if is_new
-            && !self
-                .is_payer(&charge.paid_by, &target.recorded, rows)
-                .await?
-        {
+        if is_new && target.payer == PayerMatch::NamesOtherCustomer {
             return Ok(Receipt::Ignored("the payment names another customer"));
         }
         let found = self.with_returns(charge).await.map_err(try_later)?;
         self.record_without_lease(ledger, &target, &found).await
     }
 
-    /// Whether the paying customer is a payer of the invoice, so that the payment counts for it.
-    /// Compares the ids that the ledger knows, then the id in the invoice's table row, and those of
-    /// our own payments of the invoice.
-    ///
-    /// For example, a merchant's job has charged 80 with a `customer_id` of its own, and only the
-    /// row names Stripe's `cus_ana`. Once we have charged 80 too, that row is closed, but our
-    /// payment shows the same customer.
-    async fn is_payer(
+    /// Compares the paying customer with the invoice's payer. Reads the invoice's row if no other
+    /// id fits.
+    async fn compare_with_row(
         &self,
-        paid_by: &PaidBy,
+        charge: &NamedCharge,
         recorded: &v1::InvoiceBalance,
         rows: Option<&dyn RowPayers>,
-    ) -> Result<bool, EventError> {
-        let mut payer_ids = self.payer_ids(recorded);
-        let Some(debt) = debt(recorded).filter(|_| !paid_by.is_among(&payer_ids)) else {
-            return Ok(true);
+    ) -> Result<PayerMatch, EventError> {
+        let paid_by = &charge.paid_by;
+        let needs_row = paid_by.may_be_other_than(&self.payer_ids(recorded));
+        let rows = rows.filter(|rows| needs_row && rows.reads(&recorded.source));
+        let in_row;
+        let stated = match rows.zip(debt(recorded)) {
+            Some((rows, debt)) => {
+                let read = rows.provider_customer(&recorded.source, debt).await;
+                in_row = read.map_err(try_later)?;
+                Some(StatedPayer {
+                    customer: &debt.customer_id,
+                    provider_id: in_row.as_deref(),
+                })
+            }
+            None => None,
         };
-        if let Some(rows) = rows {
-            let in_row = rows.provider_customer(&recorded.source, debt).await;
-            payer_ids.extend(in_row.map_err(try_later)?);
-        }
-        for own in entries(recorded).filter(|entry| entry.own) {
-            let charge = self
-                .find_named_charge(&own.entry_id)
-                .await
-                .map_err(try_later)?;
-            payer_ids
-                .extend(charge.and_then(|charge| charge.paid_by.at_provider().map(str::to_owned)));
-        }
-        Ok(paid_by.is_among(&payer_ids))
+        self.compare_payer(charge, paid_by, recorded, stated)
+            .await
+            .map_err(try_later)
     }
 
     /// Records the payment with its date, its refunds and its disputes, even if they are open,
@@ -170,6 +174,9 @@ impl Gate {
     /// refunds and disputes. A gate in test mode ignores the payments of an invoice that is charged
     /// in live mode.
     ///
+    /// It does not compare the charge's customer with the payer, as
+    /// [`Gate::record_compared_charge`] does.
+    ///
     /// Needs no lease. After `TryLater` a part may be recorded, and a repeat completes it. After
     /// `Unusable` nothing has changed.
     pub async fn record_charge(
@@ -179,10 +186,28 @@ impl Gate {
         charge: &ProviderCharge,
         returns: &[ProviderReturn],
     ) -> Result<Receipt, EventError> {
+        self.record_compared_charge(ledger, invoice, charge, returns, PayerMatch::NotCompared)
+            .await
+    }
+
+    /// Records a payment as [`Gate::record_charge`] does, with the result of
+    /// [`Gate::compare_payer`]. The ledger asks an operator about another customer's payment.
+    pub async fn record_compared_charge(
+        &self,
+        ledger: &impl LedgerPort,
+        invoice: &InvoiceId,
+        charge: &ProviderCharge,
+        returns: &[ProviderReturn],
+        payer: PayerMatch,
+    ) -> Result<Receipt, EventError> {
         let recorded = read_or_empty(ledger, invoice).await?;
-        let target = PaymentTarget::new(invoice, recorded, charge.named());
+        let target = PaymentTarget {
+            payer,
+            ..PaymentTarget::new(invoice, recorded, charge.named())
+        };
         let found = FoundPayment {
             charge: charge.clone(),
+            paid_by: PaidBy::default(),
             returns: returns.to_vec(),
             is_debit: false,
         };
@@ -224,7 +249,13 @@ impl Gate {
         if charge.state == ChargeState::Pending {
             return Ok(Some(IgnoreReason::Pending));
         }
-        let known = id_among(&read.charge_references, charge);
+        let of_charge = entry_of(recorded, charge);
+        if of_charge.is_some_and(is_disowned) {
+            return Ok(Some(IgnoreReason::Struck));
+        }
+        let asked = of_charge.filter(|entry| is_payer_asked(entry));
+        let known = id_among(&read.charge_references, charge)
+            .or(asked.map(|entry| entry.entry_id.as_str()));
         if known.is_none()
             && let Some(struck) = struck_id(recorded, charge)
         {
@@ -236,6 +267,11 @@ impl Gate {
             let changed = self.record_returns(ledger, invoice, recorded, &id, found);
             return Ok(changed.await?.is_none().then_some(IgnoreReason::Struck));
         }
+        let has_journal = recorded.journal.is_some();
+        if known.is_none() && !has_journal && matches!(target.payer, PayerMatch::OtherCustomer(_)) {
+            return Ok(Some(IgnoreReason::OtherCustomer));
+        }
+        let paid_by = target.payer.news(recorded, charge).filter(|_| has_journal);
         let undone = id_among(&read.struck_references, charge);
         let id =
             Reference::new(known.or(undone).unwrap_or(charge.reference())).map_err(unusable)?;
@@ -248,6 +284,7 @@ impl Gate {
         let entry = entries(recorded).find(|entry| is_payment(entry));
         // The repeat of a payment that an operator has typed tells that the provider shows it.
         let is_new = known.is_none()
+            || paid_by.is_some()
             || entry.is_some_and(is_unconfirmed_payment)
             || proves_transfer(recorded, id.as_str(), charge);
         if is_new || (!target.others.is_empty() && entry.is_some()) {
@@ -269,7 +306,7 @@ impl Gate {
                 dispute: lost_dispute(returns).filter(|_| !keeps_attempt),
                 ..self.payment_entry(invoice, &charged, Some(charge))
             };
-            if !record_new(ledger, entry, target, charge).await? {
+            if !record_new(ledger, entry, paid_by, target, charge).await? {
                 return Ok(Some(IgnoreReason::NotOurs));
             }
         }
@@ -333,7 +370,8 @@ impl Gate {
         invoice: &InvoiceId,
         recorded: &v1::InvoiceBalance,
     ) -> Result<(), EventError> {
-        let payments = entries(recorded).filter(|entry| entry.kind() == v1::EntryKind::Payment);
+        let payments = entries(recorded)
+            .filter(|entry| entry.kind() == v1::EntryKind::Payment && !is_disowned(entry));
         for payment in payments.filter(|payment| !payment.struck || recorded.journal.is_some()) {
             let found = self.look_up_payment(&payment.entry_id).await;
             if let Some(found) = found.map_err(try_later)? {
@@ -362,6 +400,7 @@ impl Gate {
             returns: self.returns_of_named(&named).await?,
             is_debit: named.is_debit,
             charge: named.charge,
+            paid_by: named.paid_by,
         })
     }
 
@@ -393,6 +432,7 @@ impl Gate {
 async fn record_new(
     ledger: &impl LedgerPort,
     mut entry: RecordEntry,
+    paid_by: Option<&PayingCustomer>,
     target: &PaymentTarget,
     charge: &ProviderCharge,
 ) -> Result<bool, EventError> {
@@ -405,7 +445,7 @@ async fn record_new(
         if entry.key.is_none() && !is_known(&target.recorded) {
             return Ok(false);
         }
-        match send_entry(ledger, &entry, awaited.as_ref(), &target.others).await {
+        match send_entry(ledger, &entry, paid_by, awaited.as_ref(), &target.others).await {
             Ok(status) => {
                 if status == InvoiceStatus::Review {
                     tracing::warn!(invoice = %entry.invoice, payment = %entry.id, "the invoice is in REVIEW");
@@ -424,15 +464,18 @@ async fn record_new(
 }
 
 /// Sends the entry to the ledger. Uses `RecordEntry`, which older clusters know too, unless the
-/// entry needs the further fields of `RecordMoney`. A long list of other invoices takes several
-/// commands.
+/// entry needs the further fields of `RecordMoney`, or has a customer to compare. A long list of
+/// other invoices takes several commands.
 async fn send_entry(
     ledger: &impl LedgerPort,
     entry: &RecordEntry,
+    paid_by: Option<&PayingCustomer>,
     awaited: Option<&Awaited>,
     others: &[InvoiceId],
 ) -> Result<InvoiceStatus, Failure> {
-    if awaited.is_none() && others.is_empty() {
+    // A payment with a key is one of a ledger's attempts, which has chosen its payer.
+    let paid_by = paid_by.filter(|_| entry.key.is_none());
+    if paid_by.is_none() && awaited.is_none() && others.is_empty() {
         return ledger.record(entry.clone()).await;
     }
     let money = |others: &[InvoiceId]| RecordMoney {
@@ -441,9 +484,17 @@ async fn send_entry(
         other_invoices: others.to_vec(),
     };
     let mut lists = others.chunks(LISTED_INVOICES_MAX);
-    let mut status = ledger
-        .record_money(money(lists.next().unwrap_or_default()))
-        .await?;
+    let first = money(lists.next().unwrap_or_default());
+    let mut status = match paid_by {
+        Some(paid_by) => {
+            let report = RecordCustomerPayment {
+                money: first,
+                paid_by: paid_by.clone(),
+            };
+            ledger.record_customer_payment(report).await?
+        }
+        None => ledger.record_money(first).await?,
+    };
     for list in lists {
         status = ledger.record_money(money(list)).await?;
     }

@@ -1,13 +1,15 @@
 //! Records what a webhook event proves. Never sends a charge, and remembers no event: each step can
 //! be repeated, in any order and by any worker. See docs/internals/providers.md#webhooks.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use billing_client::{AcquireOptions, Client};
-use billing_core::{AttemptOutcome, FencingToken, Rejection, rule};
+use billing_core::{AttemptOutcome, FencingToken, ObjectId, Rejection, rule};
 use billing_proto::Failure;
 use billing_proto::v1::{GetInvoiceResponse, InvoiceBalance, InvoiceStatus};
+use futures::TryStreamExt;
 
 use super::entries::IgnoreReason;
 use super::invoice_matching::KnownInvoices;
@@ -17,10 +19,11 @@ use crate::port::{Account, Attempt, ModeConflict, read_or_empty};
 use crate::provider::ChargeParams;
 use crate::recorded::{entries, is_provable_transfer, is_unconfirmed_payment};
 use crate::webhooks::{
-    Event, EventError, PaymentChange, Receipt, ReportedPayment, RowPayers, WebhookSecrets,
-    try_later,
+    Event, EventContent, EventError, PaymentChange, Receipt, ReportedPayment, RowPayers,
+    WebhookSecrets, try_later,
 };
 
+const NO_CHANGE: Receipt = Receipt::Ignored("the event changes no invoice");
 const NOT_WAITING: Receipt = Receipt::Ignored("the invoice does not wait for this payment");
 
 /// Verifies the events of a gate's provider account, and records them in the ledger.
@@ -39,9 +42,10 @@ impl EventRecorder {
     /// payment, a refund, a dispute, a failure or a cancellation. `signature` is the value of the
     /// header that [`Gate::webhook_sender`] names. The future is safe to drop.
     ///
-    /// Reads the payment's current state from the provider where the event may be out of date. For
-    /// a failure it does so under the invoice's lease. Refuses an event of the other mode, live or
-    /// test. Returns `TryLater` while the cluster does not allow charges.
+    /// Reads the object of a thin event from the provider, and the payment's current state where
+    /// the event may be out of date. For a failure it does so under the invoice's lease. Refuses an
+    /// event of the other mode, live or test. Returns `TryLater` while the cluster does not allow
+    /// charges.
     pub async fn receive(&self, signature: &str, body: &[u8]) -> Result<Receipt, EventError> {
         self.receive_with(signature, body, None).await
     }
@@ -64,21 +68,33 @@ impl EventRecorder {
             id,
             kind,
             live,
-            change,
+            content,
         } = format.read(body).map_err(EventError::Unusable)?;
         if ModeConflict::between(self.gate.is_live(), live).is_some() {
             let mode = if live { "live" } else { "test" };
             let why = format!("it is in {mode} mode, and the worker is not");
             return Err(EventError::Unusable(why));
         }
-        let Some(change) = change.map_err(EventError::Unusable)? else {
-            return Ok(Receipt::Ignored("the event changes no invoice"));
+        let Some(content) = content.map_err(EventError::Unusable)? else {
+            return Ok(NO_CHANGE);
         };
         // Refuse events while a restored cluster does not allow charges. The provider repeats the
         // event, and by then the ledger may have its invoice again.
         if !self.client.ledger(false).await?.charges_allowed && rule!(WorkerWaitsForAllowCharges) {
             return Err(try_later("the cluster does not allow charges yet"));
         }
+        let change = match content {
+            EventContent::Snapshot(change) => change,
+            EventContent::Thin(object) => {
+                if object.is_success && self.has_own_payment(&object.id).await {
+                    return Ok(IgnoreReason::Known.receipt());
+                }
+                match self.gate.read_related(object).await.map_err(try_later)? {
+                    Some(change) => change,
+                    None => return Ok(NO_CHANGE),
+                }
+            }
+        };
         let (payment, receipt) = match &change {
             PaymentChange::Returned(charge) => {
                 let recorded = self
@@ -97,6 +113,25 @@ impl EventRecorder {
             Receipt::Ignored(why) => tracing::debug!(%payment, id, kind, why, "webhook ignored"),
         }
         Ok(receipt)
+    }
+
+    /// Whether a gate has recorded this payment as the result of an attempt. Its thin event then
+    /// costs no request to the provider. False if the cluster does not say.
+    async fn has_own_payment(&self, payment: &ObjectId) -> bool {
+        let mut invoices = pin!(self.client.find_invoices(payment.as_str(), ""));
+        let Ok(Some(GetInvoiceResponse {
+            invoice: Some(invoice),
+            ..
+        })) = invoices.try_next().await
+        else {
+            return false;
+        };
+        let recorded = self.client.get_balance(&invoice.invoice_id, false).await;
+        recorded.is_ok_and(|recorded| {
+            entries(&recorded).any(|entry| {
+                entry.entry_id == payment.as_str() && entry.own && !entry.is_typed && !entry.struck
+            })
+        })
     }
 
     async fn record(
@@ -151,7 +186,7 @@ impl EventRecorder {
         let named = payment.invoice.as_str();
         let known = KnownInvoices::read(&self.client, &[named]).await?;
         let is_known = known.target(named, payment.id.as_str()).is_some();
-        let may_be_known = is_known || payment.second_invoice.is_some();
+        let may_be_known = is_known || payment.second_invoice.is_some() || payment.is_instalment;
         if payment.key.is_none() && !(may_be_known && rule!(OutsidePaymentsRecorded)) {
             return Ok(IgnoreReason::NotOurs.receipt());
         }

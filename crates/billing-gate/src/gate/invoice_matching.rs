@@ -8,6 +8,8 @@ use billing_core::{Bill, CustomerId, InvoiceId};
 use billing_proto::{Failure, v1};
 
 use super::Gate;
+use super::instalments::charged_as_whole;
+use super::payer_match::PayerMatch;
 use crate::id_list::{is_punctuated, listed_ids};
 use crate::port::LedgerPort;
 use crate::provider::Payment;
@@ -22,6 +24,8 @@ pub(super) struct PaymentTarget {
     pub others: Vec<InvoiceId>,
     /// The provider's id of the paying customer. An invoice that is submitted later may name it.
     pub provider_customer: Option<CustomerId>,
+    /// How the paying customer compares with the invoice's payer.
+    pub payer: PayerMatch,
 }
 
 impl PaymentTarget {
@@ -36,6 +40,7 @@ impl PaymentTarget {
             recorded,
             others,
             provider_customer: None,
+            payer: PayerMatch::NotCompared,
         }
     }
 }
@@ -143,12 +148,19 @@ pub(super) async fn named_by_both(
 impl NamedCharge {
     /// If the charge names different ids under the two metadata keys, asks the ledger about both.
     /// Then sets `invoice` to the invoice that the charge pays, or to a list of both. Clears the
-    /// second id, so a repeated call does nothing.
+    /// second id, so a repeated call does nothing. An instalment that the ledger has recorded on
+    /// its whole invoice stays there.
     pub async fn choose_invoice(&mut self, ledger: &impl LedgerPort) -> Result<(), Failure> {
         if let Some(second) = self.second_invoice.take()
             && let Some(named) = named_by_both(ledger, self.named(), &second).await?
         {
             self.charge.invoice = Some(named);
+        }
+        if let Some(instalment) = self.instalment.as_ref().filter(|_| !self.is_by_billingd()) {
+            let ids = [self.reference(), self.id.as_str()];
+            if let Some(whole) = charged_as_whole(ledger, instalment, &ids).await? {
+                self.charge.invoice = Some(whole);
+            }
         }
         Ok(())
     }

@@ -13,8 +13,10 @@ use billing_proto::v1;
 use futures::future::{try_join, try_join_all};
 
 use super::Gate;
+use super::instalments::charged_as_whole;
 use super::invoice_matching::named_by_both;
 use super::lists::{LOOK_BACK_S, ListedPayments, NotListed, PAGE_SIZES, PaymentKind, first_page};
+use crate::instalment_id::whole_invoice;
 use crate::port::{LedgerPort, read_or_empty};
 use crate::provider::{CallContext, Payment, ProviderAnswer, RetryAdvice, SafeCall};
 use crate::recorded::debt;
@@ -103,10 +105,10 @@ impl Gate {
         let ((mut found, direct), (mut payer_ids, former)) = Box::pin(requests).await?;
         payer_ids.extend([bill.customer.to_string(), customer.to_owned()]);
         // A search ignores case, and may be for other invoices too.
+        let whole = whole_invoice(bill.invoice.as_str());
+        let is_bill = |id: String| id == bill.invoice.as_str() || Some(&id) == whole.as_ref();
         found.retain(|payment| {
-            let names_bill = payment.invoice == bill.invoice.as_str()
-                || payment.second_invoice.as_ref() == Some(&bill.invoice);
-            names_bill
+            payment.named_ids().any(is_bill)
                 && payment.paid_by.is_among(&payer_ids)
                 && payment.created >= self.search_from(bill)
         });
@@ -223,7 +225,8 @@ pub(super) fn or_unknown_customer(listed: ListedPayments) -> ListedPayments {
 }
 
 /// Joins the customer's list with the payments found elsewhere. A payment that is in both keeps the
-/// list's state, which is newer. A payment that names two ids gets the invoice that it pays.
+/// list's state, which is newer. A payment that names two ids gets the invoice that it pays, and
+/// so does an instalment that the ledger has under its whole invoice.
 pub(super) async fn merge_payments(
     ledger: &impl LedgerPort,
     listed: ListedPayments,
@@ -238,6 +241,12 @@ pub(super) async fn merge_payments(
             && let Some(named) = named_by_both(ledger, &payment.invoice, second).await?
         {
             payment.invoice = named.to_string();
+        }
+        if let Some(instalment) = payment.instalment.as_ref().filter(|_| !payment.by_billingd)
+            && let Some(whole) =
+                charged_as_whole(ledger, instalment, &[payment.id.as_str()]).await?
+        {
+            payment.invoice = whole.to_string();
         }
     }
     Ok(payments)

@@ -8,6 +8,7 @@ use billing_core::{Bill, ObjectId};
 use billing_env::BootTime;
 use parking_lot::Mutex;
 
+use crate::instalment_id::whole_invoice;
 use crate::provider::{Payment, PaymentState};
 
 /// Each listing overlaps the one before, because the provider may list two payments of the same
@@ -43,8 +44,9 @@ struct CustomerPayments {
 }
 
 impl CustomerPayments {
-    /// Returns the payments that name the bill. Adds those of other programs whose text contains
-    /// the bill's id, or that are large enough to cover the bill too.
+    /// Returns the payments that name the bill, or the invoice of which it is an instalment. Adds
+    /// those of other programs whose text contains that id, or that are large enough to cover the
+    /// bill too. A payment may come twice.
     fn of_bill(&self, bill: &Bill) -> Vec<&Payment> {
         let invoice = bill.invoice.as_str();
         let naming = |text: &str| {
@@ -53,11 +55,14 @@ impl CustomerPayments {
                 .into_iter()
                 .flat_map(BTreeMap::values)
         };
+        let whole = whole_invoice(invoice);
         let mut payments: Vec<_> = naming(invoice).collect();
+        payments.extend(whole.iter().flat_map(|whole| naming(whole)));
         for text in self.paid_outside.iter().filter(|text| *text != invoice) {
             let outside = naming(text).filter(|payment| !payment.by_billingd);
             let amounts = outside.clone().map(|payment| payment.amount_minor);
-            if text.contains(invoice) || amounts.fold(0, u64::saturating_add) >= bill.amount.get() {
+            let may_list = text.contains(invoice) || whole.iter().any(|id| text.contains(id));
+            if may_list || amounts.fold(0, u64::saturating_add) >= bill.amount.get() {
                 payments.extend(outside);
             }
         }
@@ -84,9 +89,13 @@ impl PaymentsCache {
             return wanted;
         };
         // An ended payment never changes. The gate reads refunds and disputes without this cache.
+        // An operator may add the instalment to a payment of the whole invoice.
+        let whole = whole_invoice(bill.invoice.as_str());
         let may_change = |payment: &&Payment| match payment.state {
             PaymentState::Ended => false,
-            PaymentState::Charged(_) => payment.invoice == bill.invoice.as_str(),
+            PaymentState::Charged(_) => {
+                payment.invoice == bill.invoice.as_str() || whole.as_ref() == Some(&payment.invoice)
+            }
             PaymentState::Processing
             | PaymentState::AwaitsCustomer
             | PaymentState::AwaitsTransfer
@@ -123,9 +132,7 @@ impl PaymentsCache {
         cached.complete_from = cached.complete_from.min(from);
         for payment in listed {
             cached.newest = cached.newest.max(payment.created);
-            let second = payment.second_invoice.as_ref().map(ToString::to_string);
-            let first = Some(payment.invoice.clone()).filter(|text| !text.is_empty());
-            for text in first.into_iter().chain(second) {
+            for text in payment.named_ids() {
                 if !payment.by_billingd {
                     cached.paid_outside.insert(text.clone());
                 }

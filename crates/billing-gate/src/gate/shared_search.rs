@@ -85,7 +85,9 @@ impl Gate {
     /// alone, because no other charge has joined or the answer is not complete.
     pub(super) async fn search_with_others(&self, invoice: &InvoiceId) -> Option<Vec<Payment>> {
         let keys = 1 + usize::from(self.search_settings.invoice_key.is_some());
-        let search = self.searches.join(invoice, CLAUSES_MAX / keys);
+        // The search for an instalment also asks for its whole invoice.
+        let ids = 1 + usize::from(!self.search_settings.instalment_keys.is_empty());
+        let search = self.searches.join(invoice, CLAUSES_MAX / (keys * ids));
         let found = search.found.get_or_init(|| self.send_shared(&search));
         found.await.clone()
     }

@@ -20,6 +20,7 @@ use crate::transactions::{
     ReturnKind, ReturnState, TransactionList, TransactionsAnswer, TransactionsPage,
     TransactionsQuery,
 };
+use crate::webhooks::{PaymentChange, RelatedObject};
 
 /// How many ranges of time the gate lists concurrently.
 const LISTINGS_MAX: usize = 8;
@@ -165,6 +166,16 @@ impl Gate {
     pub async fn find_open_object(&self, id: &ObjectId) -> Result<Option<OpenObject>, BooksError> {
         let page = self.read_page(TransactionsQuery::Object(id.clone())).await;
         Ok(page?.objects.pop())
+    }
+
+    /// Reads the object of a thin event, and returns what the event says about a payment. None: it
+    /// changes no invoice, or the account has no such object.
+    pub(super) async fn read_related(
+        &self,
+        object: RelatedObject,
+    ) -> Result<Option<PaymentChange>, BooksError> {
+        let query = TransactionsQuery::Related(object);
+        Ok(self.read_page(query).await?.change)
     }
 
     /// Asks the provider to cancel a payment object, then looks it up and returns whether it has

@@ -18,6 +18,7 @@ use http::header::{HeaderMap, HeaderValue};
 use self::ProviderCall::{Money, Safe};
 use super::params::ChargeParams;
 use crate::http::{HttpRequest, HttpResponse, path_segment};
+use crate::instalment_id::whole_invoice;
 use crate::pace::SEARCH;
 use crate::payers::Payer;
 use crate::secret::SecretKey;
@@ -503,12 +504,28 @@ pub struct Payment {
     pub invoice: String,
     /// A different id under the second metadata key.
     pub second_invoice: Option<InvoiceId>,
+    /// The id of the instalment that its metadata names, even if it was charged under another id.
+    pub instalment: Option<InvoiceId>,
     pub paid_by: PaidBy,
     /// Made by a billingd cluster: this one, or another on the same account.
     pub by_billingd: bool,
     /// The requested amount, in ISO 4217's minor unit. 0: unreadable.
     pub amount_minor: u64,
     pub state: PaymentState,
+}
+
+impl Payment {
+    /// Returns the invoice of which the payment is an instalment.
+    pub fn whole_invoice(&self) -> Option<String> {
+        whole_invoice(self.instalment.as_ref()?.as_str())
+    }
+
+    /// Returns each text under which the payment can concern an invoice. One may be a list of ids.
+    pub fn named_ids(&self) -> impl Iterator<Item = String> + use<> {
+        let first = Some(self.invoice.clone()).filter(|text| !text.is_empty());
+        let second = self.second_invoice.as_ref().map(InvoiceId::to_string);
+        [first, second, self.whole_invoice()].into_iter().flatten()
+    }
 }
 
 /// Whether a listed payment has moved money, or still may.

@@ -7,6 +7,7 @@ mod keyed_http;
 mod params;
 mod stripe;
 
+use crate::config::LookSettings;
 use crate::profile::{Api, Profile, ProfileError};
 
 pub(crate) use interface::{CUSTOMER_DELETED, bounded_detail, decline_code};
@@ -17,22 +18,22 @@ pub use interface::{
 };
 pub use params::{ChargeKind, ChargeParams};
 pub use stripe::{
-    BadDetail, BadSecrets, ChargeDetails, MetadataKey, amount_from_stripe, test_mode,
+    BadDetail, BadSecrets, ChargeDetails, MetadataKey, MetadataKeys, amount_from_stripe, test_mode,
 };
 
-/// Creates the provider for the profile's API. `name` is the profile's name, for errors. `key` is a
-/// second metadata key that names an invoice. Fails if the API is not Stripe's and the profile's
-/// table `http` is missing or invalid.
+/// Creates the provider for the profile's API. `name` is the profile's name, for errors. `looks`
+/// has further metadata keys that name an invoice. Fails if the API is not Stripe's and the
+/// profile's table `http` is missing or invalid.
 pub fn for_profile(
     name: &str,
     profile: &Profile,
-    key: Option<MetadataKey>,
+    looks: Option<&LookSettings>,
 ) -> Result<Box<dyn Provider>, ProfileError> {
     Ok(match profile.api {
         Api::PaymentIntents | Api::Charges => Box::new(stripe::Stripe {
             has_intents: profile.api == Api::PaymentIntents,
             api_version: profile.api_version.clone(),
-            keys: stripe::InvoiceKeys(key),
+            keys: looks.map(stripe::InvoiceKeys::from).unwrap_or_default(),
         }),
         // A JSON API may copy Stripe's response headers, as the sandbox's does.
         Api::KeyedHttp | Api::None => {

@@ -388,6 +388,19 @@ impl LedgerPort for Released<'_> {
 }
 
 #[tokio::test]
+async fn a_ledger_that_cannot_ask_neither_counts_nor_charges_over_another_customers_payment() {
+    let (world, _, gate) = invoiced(false).await;
+    let stranger = world.customer("").await;
+    pay(&world, &stranger, 1500, "").await;
+    let held = world.lease("inv-1");
+    gate.charge(&Released(&world.desk), &held, &held.bill, None)
+        .await;
+    world.assert_reason("inv-1", &stranger);
+    assert_ne!(world.status("inv-1"), Status::Paid);
+    assert_eq!(world.amounts(), [1500]);
+}
+
+#[tokio::test]
 async fn a_port_without_balances_charges_and_hands_a_part_payment_to_an_operator() {
     for (paid, expected, at_provider) in [
         (0, "charged: PAID", 1500),

@@ -99,6 +99,22 @@ async fn the_search_and_an_event_agree_on_which_payment_counts() {
 }
 
 #[tokio::test]
+async fn the_search_and_an_event_ask_about_another_customers_payment() {
+    for api in ["payment_intents", "charges"] {
+        let (world, gate) = shop(0, None).await;
+        let payment = pay(&world, api, "cus_ben order_id=inv-1").await;
+        let by_event = world.restored();
+        gate.record_payment(&by_event.desk, &payment)
+            .await
+            .expect("read");
+        world.run(&gate, "inv-1").await;
+        let statuses = [&world, &by_event].map(|ledger| ledger.status("inv-1"));
+        assert_eq!(statuses, [Review; 2], "{api}");
+        assert_eq!(world.total("charges"), 1);
+    }
+}
+
+#[tokio::test]
 async fn a_payment_that_names_two_debts_pays_one_and_stops_the_other() {
     for (first, then) in [("inv-2", "inv-3"), ("inv-3", "inv-2")] {
         let (world, gate) = shop(0, None).await;

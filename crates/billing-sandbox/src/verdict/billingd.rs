@@ -25,7 +25,7 @@ impl Billingd {
     /// The future returns the address of the worker's HTTP API, once it can charge.
     pub fn start(
         port: u16,
-        metadata_key: Option<&str>,
+        metadata_flag: Option<(&str, String)>,
     ) -> Result<(Billingd, impl Future<Output = Result<String>> + use<>)> {
         let [billingctl] = billing_env::find_programs(["billingctl"])
             .map_err(|missing| anyhow!("{}: {}", missing.what, missing.next))?;
@@ -34,7 +34,7 @@ impl Billingd {
         let supervisor = Command::new(billingctl)
             .args(["dev", "--free-ports", "--exit-with-parent", "-o", "jsonl"])
             .args(["--provider-url", &format!("http://127.0.0.1:{port}")])
-            .args(metadata_key.map(|key| format!("--invoice-metadata-key={key}")))
+            .args(metadata_flag.map(|(flag, keys)| format!("{flag}={keys}")))
             .arg("--data")
             .arg(folder.path().join("data"))
             .env_clear()

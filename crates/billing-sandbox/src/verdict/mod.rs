@@ -43,6 +43,16 @@ pub struct Args {
     /// order_id [default: the key of --invoice-from metadata.KEY].
     #[arg(long, value_name = "KEY", requires = "through_billingd")]
     invoice_metadata_key: Option<String>,
+    /// The worker's setting of this name: several metadata keys that together name an invoice, such
+    /// as invoice_id,installment_id. They are also the default of --invoice-from.
+    #[arg(
+        long,
+        value_name = "KEY,KEY",
+        value_delimiter = ',',
+        requires = "through_billingd",
+        conflicts_with = "invoice_metadata_key"
+    )]
+    invoice_metadata_keys: Vec<String>,
     /// The fields of a payment that identify its invoice: metadata.KEY, description, customer,
     /// amount [default: metadata.invoice_id, or a similar key].
     #[arg(long, value_name = "FIELD,...", value_delimiter = ',')]
@@ -80,14 +90,29 @@ pub struct Args {
 }
 
 impl Args {
-    /// The key that the worker reads beside `invoice_id`.
-    fn worker_metadata_key(&self) -> Option<&str> {
+    /// The worker's flag and value for the keys that it reads beside `invoice_id`.
+    fn worker_metadata_flag(&self) -> Option<(&'static str, String)> {
+        if !self.invoice_metadata_keys.is_empty() {
+            return Some((
+                "--invoice-metadata-keys",
+                self.invoice_metadata_keys.join(","),
+            ));
+        }
         match (&self.invoice_metadata_key, self.invoice_from.as_slice()) {
             (Some(key), _) | (None, [InvoiceField::Metadata(key)]) if key != "invoice_id" => {
-                Some(key)
+                Some(("--invoice-metadata-key", key.clone()))
             }
             _ => None,
         }
+    }
+
+    /// The fields of a payment that identify its invoice. Empty: `invoice_id`, or a similar key.
+    fn invoice_fields(&self) -> Vec<InvoiceField> {
+        if !self.invoice_from.is_empty() {
+            return self.invoice_from.clone();
+        }
+        let keys = self.invoice_metadata_keys.iter().cloned();
+        keys.map(InvoiceField::Metadata).collect()
     }
 
     fn expires_keys(&self) -> bool {

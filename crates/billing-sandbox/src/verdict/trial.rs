@@ -194,15 +194,11 @@ impl<'a> Trial<'a> {
 
     async fn start_billingd(&mut self) -> Result<()> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let key = self.args.worker_metadata_key();
-        if let Some(key) = key {
-            progress(
-                Caller::Worker,
-                0,
-                &format!("runs with --invoice-metadata-key {key}"),
-            );
+        let metadata_flag = self.args.worker_metadata_flag();
+        if let Some((flag, keys)) = &metadata_flag {
+            progress(Caller::Worker, 0, &format!("runs with {flag} {keys}"));
         }
-        let (billingd, address) = Billingd::start(listener.local_addr()?.port(), key)?;
+        let (billingd, address) = Billingd::start(listener.local_addr()?.port(), metadata_flag)?;
         self.billingd = Some(billingd);
         let proxy = proxy::accept(listener, None, self.request_sender.clone());
         self.worker_proxy.spawn(proxy);
@@ -452,7 +448,7 @@ impl<'a> Trial<'a> {
         // The worker's search for earlier payments would fill the histories of other invoices.
         let is_search = caller == Caller::Worker && body["data"].is_array();
         for payment in Payment::all_in(&body).filter(|_| !is_search) {
-            let Some(invoice) = payment.invoice(&self.args.invoice_from) else {
+            let Some(invoice) = payment.invoice(&self.args.invoice_fields()) else {
                 ensure!(
                     payment.charge().is_none(),
                     "a charge names no invoice: choose its fields with --invoice-from. It has {}",

@@ -25,6 +25,7 @@ impl RunningCall {
     /// is paid, but by no payment of that amount.
     pub async fn charge(mut self, call: ChargeCall) -> Result<Charged, ApiError> {
         self.check_metadata_names_no_other_invoice(&call)?;
+        let call = Box::pin(self.name_instalment(call)).await?;
         let id = &call.debt.invoice;
         let mut invoice = self.read(id).await?;
         if call.exact_amount && Box::pin(self.record_deposits(&invoice, &call.debt)).await? {

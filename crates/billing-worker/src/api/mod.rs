@@ -15,6 +15,7 @@ mod debt;
 mod error;
 mod events;
 mod exact;
+mod instalments;
 mod next_step;
 mod pay_now;
 mod queue;

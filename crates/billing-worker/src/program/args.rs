@@ -12,8 +12,8 @@ use billing_client::{Client, ClientBuilder};
 use billing_core::LedgerId;
 use billing_env::loopback_or_insecure;
 use billing_gate::{
-    Api, Endpoint, GateConfig, LookSettings, MetadataKey, Payer, Payers, Profile, SHIPPED,
-    SecretKey,
+    Api, Endpoint, GateConfig, LookSettings, MetadataKey, MetadataKeys, Payer, Payers, Profile,
+    SHIPPED, SecretKey,
 };
 use billing_sheets::{Encoding, Mapping, Options};
 use billing_tls::{ClientFlags, ClientVariables};
@@ -164,6 +164,16 @@ pub struct ProviderArgs {
     /// read first. Give all workers, reconcile and recover the same key.
     #[arg(long, env = "BILLING_WORKER_INVOICE_METADATA_KEY", value_name = "KEY")]
     invoice_metadata_key: Option<MetadataKey>,
+    /// Several keys of Stripe's metadata that together name an invoice, such as
+    /// invoice_id,installment_id. Put first the key that has named it so far. Give all workers,
+    /// reconcile and recover the same keys.
+    #[arg(
+        long,
+        env = "BILLING_WORKER_INVOICE_METADATA_KEYS",
+        value_name = "KEY,KEY",
+        conflicts_with = "invoice_metadata_key"
+    )]
+    invoice_metadata_keys: Option<MetadataKeys>,
     /// File with the provider's secret key [default: the variable BILLING_PROVIDER_KEY].
     #[arg(long, env = "BILLING_WORKER_PROVIDER_KEY_FILE", value_name = "FILE")]
     provider_key_file: Option<PathBuf>,
@@ -326,6 +336,10 @@ impl ProviderArgs {
     pub fn looks(&self) -> LookSettings {
         let mut looks = LookSettings::default();
         looks.invoice_key.clone_from(&self.invoice_metadata_key);
+        if let Some(keys) = &self.invoice_metadata_keys {
+            looks.invoice_key.clone_from(&keys.invoice);
+            looks.instalment_keys.clone_from(&keys.instalment);
+        }
         looks.skip_search = self.skip_search;
         looks.skip_charges_api = self.skip_charges_api;
         looks

@@ -57,6 +57,7 @@ const SHARED_FLAGS: &[&str] = &[
     "account",
     "profiles",
     "invoice_metadata_key",
+    "invoice_metadata_keys",
 ];
 
 /// The fields of `Args` that the help lists first.

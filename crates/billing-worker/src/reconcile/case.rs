@@ -7,7 +7,8 @@
 use billing_core::{IdempotencyKey, InvoiceId, InvoiceStatus, Money};
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::{
-    ChargeState, OpenObject, PaidBy, ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
+    ChargeState, OpenObject, PaidBy, PayerMatch, ProviderCharge, ProviderReturn, ReturnKind,
+    ReturnState,
 };
 use billing_source::Row;
 use jiff::Timestamp;
@@ -31,6 +32,9 @@ pub struct InvoiceCase {
     pub payer_ids: Vec<String>,
     /// The oldest first.
     pub charges: Vec<ChargeWithReturns>,
+    /// The charges that name the invoice, and that another customer has made or may have made. They
+    /// are in no sum: see `other_customers.rs`.
+    pub by_others: Vec<ChargeWithReturns>,
     /// The recorded payments that are not among `charges`.
     pub unmatched: Vec<(String, Unmatched)>,
     /// The unpaid objects that this ledger may have created.
@@ -47,6 +51,7 @@ pub struct InvoiceCase {
 pub struct ChargeWithReturns {
     pub charge: ProviderCharge,
     pub paid_by: PaidBy,
+    pub payer: PayerMatch,
     pub returns: Vec<ProviderReturn>,
     pub is_debit: bool,
 }

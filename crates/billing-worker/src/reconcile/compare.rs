@@ -11,7 +11,9 @@ use billing_client::{Client, Failure, Rejection};
 use billing_core::{InvoiceId, InvoiceStatus, ProviderAccount, Reference, rule};
 use billing_env::MonoTime;
 use billing_explain::facts::InvoiceFacts;
-use billing_gate::{Gate, NamedCharge, OpenObject, ProviderCharge, ReturnKind};
+use billing_gate::{
+    Gate, NamedCharge, OpenObject, PayerMatch, ProviderCharge, ReturnKind, StatedPayer,
+};
 use billing_source::{RowState, Source};
 use futures::{StreamExt, TryStreamExt, stream};
 
@@ -207,6 +209,7 @@ impl Comparison<'_> {
         self.books.charges_of(id).map(|named| ChargeWithReturns {
             charge: named.charge.clone(),
             paid_by: named.paid_by.clone(),
+            payer: PayerMatch::NotCompared,
             returns: self.books.returns_of(named),
             is_debit: named.is_debit,
         })
@@ -239,7 +242,8 @@ impl Comparison<'_> {
         for _ in 0..REPAIR_ROUNDS {
             if self.options.fix && self.repair(id, &case, &mut is_fresh, &mut fixed).await? {
                 let ledger = self.read_invoice(id).await?;
-                case = self.join(id, ledger, case.charges, case.objects).await?;
+                let charges = [case.charges, case.by_others].concat();
+                case = self.join(id, ledger, charges, case.objects).await?;
             }
             if is_fresh || self.agrees(&case) {
                 break;
@@ -353,7 +357,12 @@ impl Comparison<'_> {
         for _ in 0..CHECKS_MAX {
             let mut charges = Vec::<ChargeWithReturns>::new();
             let mut objects = Vec::new();
-            let mut payments: Vec<_> = known.charges.iter().map(|known| &known.charge.id).collect();
+            let mut payments: Vec<_> = known
+                .charges
+                .iter()
+                .chain(&known.by_others)
+                .map(|known| &known.charge.id)
+                .collect();
             for object in &known.objects {
                 objects.extend(self.gate.find_open_object(&object.id).await?);
                 // It may have been paid since it was listed.
@@ -393,6 +402,7 @@ impl Comparison<'_> {
             is_debit: named.is_debit,
             charge: named.charge,
             paid_by: named.paid_by,
+            payer: PayerMatch::NotCompared,
         })
     }
 
@@ -455,23 +465,10 @@ impl Comparison<'_> {
         self.remove_moved(&ledger, &mut charges).await?;
         let is_unknown = ledger.bill.is_none();
         let has_source = ledger.source.is_some();
-        let mut payer_ids = self.gate.payer_ids(ledger.message());
+        let payer_ids = self.gate.payer_ids(ledger.message());
         let mut row = None;
         if let Some(source) = self.source.filter(|_| is_unknown && !charges.is_empty()) {
             row = source.rows(&[id.as_str()]).await?.pop();
-        }
-        // Only the row may have the provider's id of the customer.
-        let has_other_payer = charges
-            .iter()
-            .any(|known| !known.paid_by.is_among(&payer_ids));
-        if let Some(source) = self.source.filter(|_| has_source && has_other_payer)
-            && let Some(row) = source.rows(&[id.as_str()]).await?.pop()
-            && row
-                .debt
-                .iter()
-                .all(|debt| payer_ids.contains(&debt.customer.to_string()))
-        {
-            payer_ids.extend(row.provider_customer);
         }
         let is_share = |known: &ChargeWithReturns| {
             ledger
@@ -528,13 +525,74 @@ impl Comparison<'_> {
             ledger,
             payer_ids,
             charges,
+            by_others: Vec::new(),
             unmatched,
             objects,
             row,
             booked: booked.unwrap_or_default(),
         };
         self.remove_deposits(id, &mut case).await?;
+        self.compare_payers(id, &mut case).await?;
+        case.set_aside_other_customers();
         Ok(case)
+    }
+
+    /// Compares the customer of each charge that this ledger has not made with the invoice's payer.
+    /// Adds the id that the invoice's row has for that payer to `payer_ids`.
+    async fn compare_payers(&self, id: &InvoiceId, case: &mut InvoiceCase) -> anyhow::Result<()> {
+        let ledger = &case.ledger;
+        let charges = &case.charges;
+        // Only the row may have the provider's id of the customer.
+        let needs_row = charges
+            .iter()
+            .any(|known| known.paid_by.may_be_other_than(&case.payer_ids));
+        let source = self.source.filter(|_| ledger.source.is_some() && needs_row);
+        let mut in_row = None;
+        if let Some(source) = source
+            && let Some(row) = source.rows(&[id.as_str()]).await?.pop()
+            && row
+                .debt
+                .iter()
+                .all(|debt| case.payer_ids.contains(&debt.customer.to_string()))
+        {
+            in_row = row.provider_customer;
+        }
+        case.payer_ids.extend(in_row.clone());
+        let ours = charges.iter().find(|known| self.judge.is_ours(known));
+        let stated = match (&ledger.bill, ours, &case.row) {
+            (Some(bill), ..) => source.map(|_| StatedPayer {
+                customer: bill.customer.as_str(),
+                provider_id: in_row.as_deref(),
+            }),
+            (None, Some(ours), _) => ours.charge.customer.as_ref().map(|customer| StatedPayer {
+                customer: customer.as_str(),
+                provider_id: ours.paid_by.at_provider(),
+            }),
+            // The account's other sales are never recorded.
+            (None, None, _) if self.judge.lost_since.is_none() && !ledger.awaits_debt() => {
+                return Ok(());
+            }
+            (None, None, row) => row.as_ref().and_then(|row| {
+                Some(StatedPayer {
+                    customer: row.debt.as_ref().ok()?.customer.as_str(),
+                    provider_id: row.provider_customer.as_deref(),
+                })
+            }),
+        };
+        let mut compared = Vec::new();
+        for known in charges {
+            compared.push(if self.judge.is_ours(known) {
+                PayerMatch::NotCompared
+            } else {
+                self.gate
+                    .compare_payer(&known.charge, &known.paid_by, ledger.message(), stated)
+                    .await?
+            });
+        }
+        for (known, payer) in case.charges.iter_mut().zip(compared) {
+            known.payer = payer;
+        }
+        Ok(())
     }
 
     /// Removes the charges that are deposits: the database has subtracted them before it stated the
@@ -647,6 +705,13 @@ impl Comparison<'_> {
                 recorded_in_period: recorded_in_period(charge.reference())
                     || recorded_in_period(charge.id.as_str()),
                 ..Payment::of_charge(case, known)?
+            });
+        }
+        // These are in the account's totals, and belong to no invoice.
+        for known in &case.by_others {
+            payments.push(Payment {
+                charged_in_period: seconds.contains(&known.charge.created),
+                ..Payment::of_charge(&InvoiceCase::default(), known)?
             });
         }
         for (reference, why) in &case.unmatched {

@@ -61,12 +61,13 @@ impl InvoiceJudge {
 
     /// Returns all differences between the ledger and the provider, each with its next step.
     pub fn findings(&self, case: &InvoiceCase) -> Vec<Finding> {
-        let twice = paid_twice(case);
-        let is_paid_twice = twice.is_some();
-        let mut about_sums: Vec<_> = twice.into_iter().collect();
+        let mut about_sums: Vec<_> = paid_twice(case).into_iter().collect();
+        let by_others = case.undecided_payments();
+        about_sums.extend(by_others.map(|known| case.other_customer_finding(known)));
+        let has_finding = !about_sums.is_empty();
         for known in &case.charges {
             about_sums.extend(returns_differ(case, known));
-            about_sums.extend(payment_differs(case, known, is_paid_twice));
+            about_sums.extend(payment_differs(case, known, has_finding));
         }
         if about_sums.is_empty() {
             about_sums.extend(paid_by_nothing(case).or_else(|| open_question(case)));
@@ -123,6 +124,7 @@ impl InvoiceJudge {
                 || case.miscounted_returns(known).next().is_some()
         };
         case.charges.iter().filter(concerns_us).any(is_unsettled)
+            || case.undecided_payments().next().is_some()
             || paid_by_nothing(case).is_some()
             || !self.repairs(case).is_empty()
             || self.notice(case).is_some()
@@ -150,6 +152,14 @@ impl InvoiceJudge {
         let ledger = &case.ledger;
         if !self.payments_to_record(case).is_empty() || case.failed_payments().next().is_some() {
             return OperatorStep::Fix;
+        }
+        if let Some(known) = case.undecided_payments().next() {
+            let payment = known.charge.reference().to_owned();
+            let is_asked = ledger
+                .entry_of(&known.charge)
+                .is_some_and(|entry| entry.struck);
+            let question = ledger.advice().filter(|_| is_asked);
+            return question.unwrap_or(OperatorStep::IdentifyPayment { payment });
         }
         if let Some(entry) = case
             .charges
@@ -398,11 +408,12 @@ fn returns_differ(case: &InvoiceCase, known: &ChargeWithReturns) -> Option<Findi
     )))
 }
 
-/// Returns the first difference about the payment itself.
+/// Returns the first difference about the payment itself. `has_finding`: the invoice is paid twice,
+/// or another customer's payment is in question.
 fn payment_differs(
     case: &InvoiceCase,
     known: &ChargeWithReturns,
-    is_paid_twice: bool,
+    has_finding: bool,
 ) -> Option<Finding> {
     let charge = &known.charge;
     let ledger = &case.ledger;
@@ -435,8 +446,8 @@ fn payment_differs(
         let why = format!("the ledger records {}", known.money(recorded));
         return Some(finding(FindingKind::OtherAmount, &why));
     }
-    // Another finding names the payment, or a worker is about to record it.
-    if is_paid_twice || case.is_in_flight() {
+    // Another finding comes first, or a worker is about to record the payment.
+    if has_finding || case.is_in_flight() {
         return None;
     }
     let is_above_debt = charge.amount_minor > bill.amount.get();

@@ -228,9 +228,12 @@ impl ComparedInvoice for InvoiceFacts {
     }
 
     fn has_disowned(&self, charge: &ProviderCharge) -> bool {
-        self.entry_of(charge).is_some_and(|entry| {
-            matches!(entry.void_reason(), VoidReason::Struck | VoidReason::Undone)
-        })
+        self.entry_of(charge)
+            .is_some_and(|entry| match entry.void_reason() {
+                VoidReason::Struck | VoidReason::Undone => true,
+                VoidReason::OtherCustomer => !entry.doubtful,
+                _ => false,
+            })
     }
 
     fn is_unconfirmed(&self, payment: &str) -> bool {

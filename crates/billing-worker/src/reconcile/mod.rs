@@ -8,6 +8,7 @@ mod compare;
 mod judge;
 mod ledger;
 mod next_step;
+mod other_customers;
 mod period;
 mod repair;
 pub(crate) mod report;

@@ -138,7 +138,8 @@ impl Repairer<'_> {
         }
         let gate = self.gate;
         let client = self.client;
-        gate.record_charge(client, self.id, charge, &known.returns)
+        let payer = known.payer.clone();
+        gate.record_compared_charge(client, self.id, charge, &known.returns, payer)
             .await?;
         if self.judge.has_journals() && self.case.is_unknown_debit(known) {
             let entry = ledger.entry_of(charge);
@@ -207,6 +208,10 @@ impl Repairer<'_> {
             }
         }
         entry.awaited = Some(awaited);
+        let paid_by = known.payer.news(self.case.ledger.message(), charge);
+        entry.paid_by = paid_by
+            .filter(|_| self.judge.has_journals())
+            .map(Into::into);
         entry.amount_minor = charge.amount_minor.try_into()?;
         entry.currency = charge.currency.to_string();
         entry.at.get_or_insert_default().seconds = charge.created.try_into()?;

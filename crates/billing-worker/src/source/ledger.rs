@@ -52,11 +52,12 @@ impl InLedger {
             facts.payments.clear();
         }
         // The ledger does not list a debit that has failed as struck, because its object may still
-        // succeed. The database must lose its booking all the same.
+        // succeed. The database must lose its booking all the same. Another customer's payment is
+        // no loss: see `struck_in`.
         for entry in facts.entries.iter().filter(|entry| entry.is_receipt()) {
             let is_listed =
                 facts.has_payment(entry.id.as_str()) || facts.has_struck_payment(entry.id.as_str());
-            if entry.struck && !is_listed {
+            if entry.struck && !is_listed && !entry.is_of_other_customer() {
                 facts.struck_payments.push(entry.id.clone());
             }
         }
@@ -155,7 +156,23 @@ impl StatedInvoice {
         let is_disputed = self.is_partly_disputed() && self.is_payment_named_in(row);
         row.state == RowState::Paid
             && !self.has_status(InvoiceStatus::Paid)
-            && (is_disputed || row.names_any(&strings(&self.facts.struck_payments)))
+            && (is_disputed || row.names_any(&self.struck_in(row)))
+    }
+
+    /// Returns the ids of the payments that the row must not have. Another customer's payment is
+    /// among them only if it has counted for a time, and a worker has booked it then.
+    pub fn struck_in(&self, row: &Row) -> Vec<String> {
+        let is_booked = |id: &String| row.booked.contains(id) || row.reference.as_ref() == Some(id);
+        let of_others = self
+            .facts
+            .entries
+            .iter()
+            .filter(|entry| entry.is_of_other_customer())
+            .map(|entry| entry.id.to_string())
+            .filter(is_booked);
+        of_others
+            .chain(strings(&self.facts.struck_payments))
+            .collect()
     }
 
     /// Whether the invoice is paid, and the row's reference is not the payment that a worker would

@@ -211,13 +211,17 @@ impl RowCheck {
 }
 
 impl RowPayers for Source {
+    fn reads(&self, source: &str) -> bool {
+        source == self.database.source_name()
+    }
+
     fn provider_customer<'a>(
         &'a self,
         source: &'a str,
         debt: &'a v1::Invoice,
     ) -> BoxFuture<'a, Result<Option<String>, String>> {
         Box::pin(async move {
-            if source != self.database.source_name() {
+            if !self.reads(source) {
                 return Ok(None);
             }
             let rows = self.database.rows(&[&debt.invoice_id]).await;

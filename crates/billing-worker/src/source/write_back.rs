@@ -270,6 +270,7 @@ impl<'a> WriteBack<'a> {
             let Some(mut result) = recorded.result(now_ms) else {
                 continue;
             };
+            result.struck = recorded.struck_in(&row);
             setup.was_written = cause == WriteCause::Vanished;
             let named = result.payment().map(|payment| payment.reference.clone());
             if let Some(reference) = named.filter(|_| !recorded.is_payment_named_in(&row)) {

@@ -55,6 +55,10 @@ pub struct Dev {
     /// order_id.
     #[arg(long, value_name = "KEY", conflicts_with = "nodes_only")]
     pub invoice_metadata_key: Option<String>,
+    /// Pass this setting to the worker: several metadata keys that together name an invoice, such
+    /// as invoice_id,installment_id.
+    #[arg(long, value_name = "KEY,KEY", conflicts_with_all = ["nodes_only", "invoice_metadata_key"])]
+    pub invoice_metadata_keys: Option<String>,
     /// Also end when the process that started billingctl ends.
     #[arg(long)]
     pub exit_with_parent: bool,

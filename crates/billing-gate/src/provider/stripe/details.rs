@@ -3,15 +3,19 @@
 
 use std::collections::BTreeMap;
 
+use billing_core::InvoiceId;
 use billing_core::limits::DETAILS_BYTES_MAX;
 use form_urlencoded::Serializer;
 
-use super::metadata::{MetadataKey, OWN_CUSTOMER, OWN_KEYS};
+use super::metadata::{MetadataKey, OWN_CUSTOMER, OWN_INVOICE, OWN_KEYS};
 use crate::provider::params::ChargeParams;
 
 /// An application may set this key itself. The gate then writes the ledger's customer under
 /// `OWN_CUSTOMER`.
 const CUSTOMER_ID: &str = "metadata[customer_id]";
+/// For an instalment, this key keeps the whole invoice. The gate then writes the ledger's id under
+/// `OWN_INVOICE`.
+const INVOICE_ID: &str = "metadata[invoice_id]";
 /// Stripe allows 50 keys, and the gate sets three.
 const METADATA_KEYS_MAX: usize = 47;
 /// Stripe's limits, in characters.
@@ -47,6 +51,17 @@ impl ChargeDetails {
     /// limits. Also fails if the details exceed `DETAILS_BYTES_MAX` in all, but keeps the value
     /// then.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), BadDetail> {
+        self.set_allowing(&[CUSTOMER_ID], name, value)
+    }
+
+    /// Lets the payment of an instalment keep the id of its whole invoice under `invoice_id`, as
+    /// the job has sent it. A worker that knows no instalments then finds the payment too.
+    pub(crate) fn keep_invoice_id(&mut self, invoice: &InvoiceId) -> Result<(), BadDetail> {
+        self.set_allowing(&[INVOICE_ID], INVOICE_ID, invoice.as_str())
+    }
+
+    /// Adds a parameter as `set` does. `allowed` has the reserved names that it accepts.
+    fn set_allowing(&mut self, allowed: &[&str], name: &str, value: &str) -> Result<(), BadDetail> {
         let bad = |why: &str| BadDetail {
             name: name.to_owned(),
             why: why.to_owned(),
@@ -66,7 +81,7 @@ impl ChargeDetails {
             ("receipt_email", ..) if value.is_empty() || value.contains('@') => 254,
             ("receipt_email", ..) => return Err(bad("must be an email address")),
             ("statement_descriptor" | "statement_descriptor_suffix", ..) => 22,
-            (_, Some(key), _) if OWN_KEYS.contains(&key) && name != CUSTOMER_ID => {
+            (_, Some(key), _) if OWN_KEYS.contains(&key) && !allowed.contains(&name) => {
                 return Err(bad("is set by billingd: choose another key"));
             }
             (_, Some(key), _) => {
@@ -123,7 +138,7 @@ impl ChargeDetails {
     pub(crate) fn decode(form: &str) -> Result<ChargeDetails, BadDetail> {
         let mut details = ChargeDetails::default();
         for (name, value) in form_urlencoded::parse(form.as_bytes()) {
-            details.set(&name, &value)?;
+            details.set_allowing(&[CUSTOMER_ID, INVOICE_ID], &name, &value)?;
         }
         Ok(details)
     }
@@ -132,7 +147,8 @@ impl ChargeDetails {
     /// fingerprint (the hash of its parameters). Sets `by_application`.
     ///
     /// A detail replaces the gate's parameter of the same name, but the gate's `customer_id` moves
-    /// to `OWN_CUSTOMER`. A list of payment method types turns the automatic choice off.
+    /// to `OWN_CUSTOMER`, and its `invoice_id` to `OWN_INVOICE`. A list of payment method types
+    /// turns the automatic choice off.
     pub(crate) fn add_to(&self, params: &mut ChargeParams) {
         let has_types = self.0.keys().any(|name| name.starts_with(METHOD_TYPES));
         let mut create = Serializer::new(String::new());
@@ -143,6 +159,8 @@ impl ChargeDetails {
                 create.append_pair(&name, &value);
             } else if name == CUSTOMER_ID {
                 create.append_pair(&format!("metadata[{OWN_CUSTOMER}]"), &value);
+            } else if name == INVOICE_ID {
+                create.append_pair(&format!("metadata[{OWN_INVOICE}]"), &value);
             }
         }
         params.create = create.extend_pairs(&self.0).finish();
@@ -171,7 +189,7 @@ mod tests {
             "confirm=true",
             "customer=cus_2",
             "transfer_data[destination]=acct_1",
-            "metadata[invoice_id]=inv-2",
+            "metadata[billingd_invoice_id]=inv-2",
             "metadata[billingd_customer_id]=cus_2",
             "capture_method=manual",
             "metadata[a][b]=1",

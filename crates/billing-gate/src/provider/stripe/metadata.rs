@@ -1,12 +1,14 @@
 //! Reads which invoice and customer a payment names in its metadata. Lists, searches,
 //! reconciliation and webhook events all use it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
 use billing_core::{IdempotencyKey, InvoiceId};
 
 use super::api::{KEY_IN_METADATA, object_id, search_path};
+use crate::config::LookSettings;
+use crate::instalment_id::{instalment_id, whole_invoice};
 use crate::provider::interface::{Payment, PaymentState};
 use crate::transactions::PaidBy;
 
@@ -14,8 +16,16 @@ const INVOICE: &str = "invoice_id";
 const CUSTOMER: &str = "customer_id";
 /// The key with the ledger's customer if the application uses `customer_id` itself.
 pub(super) const OWN_CUSTOMER: &str = "billingd_customer_id";
+/// The key with the ledger's id of an instalment. `invoice_id` then has the whole invoice.
+pub(super) const OWN_INVOICE: &str = "billingd_invoice_id";
 /// The gate sets these, and finds its payments by them.
-pub(super) const OWN_KEYS: [&str; 4] = [INVOICE, CUSTOMER, OWN_CUSTOMER, KEY_IN_METADATA];
+pub(super) const OWN_KEYS: [&str; 5] = [
+    INVOICE,
+    OWN_INVOICE,
+    CUSTOMER,
+    OWN_CUSTOMER,
+    KEY_IN_METADATA,
+];
 
 /// A key of Stripe's metadata that billingd does not set, such as `order_id`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,9 +53,48 @@ impl FromStr for MetadataKey {
     }
 }
 
-/// The keys that name an invoice: `invoice_id`, and perhaps one more.
+/// Several keys of Stripe's metadata that together name an invoice, as in
+/// `invoice_id,installment_id`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MetadataKeys {
+    /// The first key, which names the whole invoice. None: it is `invoice_id`.
+    pub invoice: Option<MetadataKey>,
+    /// The other keys, which name the instalment.
+    pub instalment: Vec<MetadataKey>,
+}
+
+impl FromStr for MetadataKeys {
+    type Err = String;
+
+    fn from_str(list: &str) -> Result<MetadataKeys, String> {
+        let names: Vec<_> = list.split(',').map(str::trim).collect();
+        let is_unique = names.iter().collect::<BTreeSet<_>>().len() == names.len();
+        match &names[..] {
+            [first, further @ ..] if is_unique && !further.is_empty() => Ok(MetadataKeys {
+                invoice: (*first != INVOICE).then(|| first.parse()).transpose()?,
+                instalment: further.iter().map(|key| key.parse()).collect::<Result<_, _>>()?,
+            }),
+            _ => Err("name two or more different keys, the invoice's first, such as invoice_id,installment_id".to_owned()),
+        }
+    }
+}
+
+/// The keys that name an invoice: `invoice_id`, perhaps a second one, and the keys of instalments.
 #[derive(Default)]
-pub struct InvoiceKeys(pub Option<MetadataKey>);
+pub struct InvoiceKeys {
+    second: Option<MetadataKey>,
+    instalment: Vec<MetadataKey>,
+}
+
+impl From<&LookSettings> for InvoiceKeys {
+    fn from(looks: &LookSettings) -> InvoiceKeys {
+        InvoiceKeys {
+            second: looks.invoice_key.clone(),
+            instalment: looks.instalment_keys.clone(),
+        }
+    }
+}
 
 /// The invoice, the customer and the attempt that a payment names.
 pub(super) struct PaymentMetadata {
@@ -53,6 +102,8 @@ pub(super) struct PaymentMetadata {
     pub invoice: String,
     /// Another program has put a different id under the second key.
     pub second_invoice: Option<InvoiceId>,
+    /// Differs from `invoice` if a ledger has charged the instalment under its whole invoice's id.
+    pub instalment: Option<InvoiceId>,
     /// Set if a billingd cluster has made the payment.
     pub key: Option<IdempotencyKey>,
     pub paid_by: PaidBy,
@@ -60,43 +111,93 @@ pub(super) struct PaymentMetadata {
 
 impl InvoiceKeys {
     /// Reads the invoice, the customer and the idempotency key from a payment's metadata.
-    /// `customer` is Stripe's field of that name. The invoice is `invoice_id`, or else the value of
-    /// the second key. The idempotency key counts only if it has the form of a ledger's key for
-    /// that invoice.
+    /// `customer` is Stripe's field of that name.
+    ///
+    /// A ledger's payment names the invoice for which it was made. Any other names its instalment,
+    /// or else `invoice_id`, or else the value of the second key. The idempotency key counts only
+    /// if it has the form of a ledger's key for that invoice.
     pub(super) fn names(
         &self,
         metadata: &BTreeMap<String, String>,
         customer: Option<&str>,
     ) -> PaymentMetadata {
         let get = |key: &str| metadata.get(key).filter(|text| !text.is_empty());
-        let mut invoices = self
-            .iter()
+        let mut ids: Vec<_> = [OWN_INVOICE]
+            .into_iter()
+            .chain(self.iter())
             .filter_map(get)
-            .map(|id| InvoiceId::respell(id.trim()));
-        let invoice = invoices.next().unwrap_or_default();
+            .map(|id| InvoiceId::respell(id.trim()))
+            .collect();
         // Other programs use the same field, so the key must be a ledger's key of this invoice.
         let key = get(KEY_IN_METADATA)
             .and_then(|key| IdempotencyKey::parse(key).ok())
-            .filter(|key| key.invoice.as_str() == invoice);
-        let second = invoices.find(|second| *second != invoice && key.is_none());
+            .filter(|key| ids.first().is_some_and(|id| key.invoice.as_str() == id));
+        let instalment = self.instalment(metadata, &ids, key.is_some());
+        if key.is_some() {
+            ids.truncate(1);
+        } else if let Some(instalment) = &instalment {
+            // The whole invoice is no second debt. An id that is an instalment's already may be
+            // one.
+            let whole = whole_invoice(instalment.as_str());
+            ids.retain(|id| Some(id) != whole.as_ref() || whole_invoice(id).is_some());
+            ids.insert(0, instalment.to_string());
+        }
+        let invoice = ids.first().cloned().unwrap_or_default();
+        let second = ids.iter().find(|second| **second != invoice);
         let named = get(OWN_CUSTOMER).or(get(CUSTOMER));
         PaymentMetadata {
-            invoice,
             second_invoice: second.and_then(|id| id.parse().ok()),
+            invoice,
+            instalment,
             key,
             paid_by: PaidBy::new(named.map(String::as_str), customer),
         }
     }
 
-    /// Returns the path and query of a search for payments that name one of the invoices.
+    /// Returns the id of the instalment that a payment names. `ids` are its values under the keys
+    /// for an invoice, with that of the second key last. `by_ledger`: the first is a ledger's id.
+    fn instalment(
+        &self,
+        metadata: &BTreeMap<String, String>,
+        ids: &[String],
+        by_ledger: bool,
+    ) -> Option<InvoiceId> {
+        let first = ids.first()?;
+        let as_written = whole_invoice(first).and_then(|_| first.parse().ok());
+        if metadata.contains_key(OWN_INVOICE) {
+            return as_written;
+        }
+        if self.instalment.is_empty() {
+            return None;
+        }
+        let values: Option<Vec<&str>> = self
+            .instalment
+            .iter()
+            .map(|key| Some(metadata.get(key.as_str())?.trim()).filter(|value| !value.is_empty()))
+            .collect();
+        match values {
+            Some(values) if !(by_ledger && as_written.is_some()) => {
+                instalment_id(ids.last()?, &values).ok()
+            }
+            Some(_) | None => as_written,
+        }
+    }
+
+    /// Returns the path and query of a search for payments that name one of the invoices, or the
+    /// whole invoice of an instalment among them.
     pub(super) fn search_path(&self, path: &str, invoices: &[InvoiceId], limit: u32) -> String {
-        search_path(path, &self.iter().collect::<Vec<_>>(), invoices, limit)
+        let mut ids: Vec<_> = invoices.iter().map(InvoiceId::to_string).collect();
+        if !self.instalment.is_empty() {
+            let wholes = invoices.iter().filter_map(|id| whole_invoice(id.as_str()));
+            ids.extend(wholes.filter(|whole| !whole.is_empty()));
+        }
+        search_path(path, &self.iter().collect::<Vec<_>>(), &ids, limit)
     }
 
     fn iter(&self) -> impl Iterator<Item = &str> {
         [INVOICE]
             .into_iter()
-            .chain(self.0.iter().map(MetadataKey::as_str))
+            .chain(self.second.iter().map(MetadataKey::as_str))
     }
 }
 
@@ -114,6 +215,7 @@ impl PaymentMetadata {
             created,
             invoice: self.invoice,
             second_invoice: self.second_invoice,
+            instalment: self.instalment,
             paid_by: self.paid_by,
             by_billingd: self.key.is_some(),
             amount_minor: amount_minor.unwrap_or(0),

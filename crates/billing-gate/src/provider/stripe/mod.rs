@@ -47,7 +47,7 @@ use crate::webhooks::WebhookFormat;
 pub use amount::from_stripe as amount_from_stripe;
 pub use api::hints;
 pub use details::{BadDetail, ChargeDetails};
-pub use metadata::{InvoiceKeys, MetadataKey};
+pub use metadata::{InvoiceKeys, MetadataKey, MetadataKeys};
 pub use signature::BadSecrets;
 
 const INTENTS: &str = "/v1/payment_intents";

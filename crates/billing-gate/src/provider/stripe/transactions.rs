@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use super::amount::from_stripe;
 use super::api::{KEY_IN_METADATA, RawList, error_text, id_of, object_id};
 use super::declines::RawEnvelope;
+use super::events::change_of_related;
 use super::metadata::InvoiceKeys;
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::id_list::as_one_id;
@@ -139,11 +140,14 @@ pub(super) fn request(query: &TransactionsQuery) -> Option<HttpRequest> {
         TransactionsQuery::Object(id) => {
             format!("/v1/payment_intents/{}", path_segment(id.as_str()))
         }
+        TransactionsQuery::Related(object) => {
+            format!("/v1/{}s/{}", object.kind, path_segment(object.id.as_str()))
+        }
     }))
 }
 
 /// Parses the response to a query. The error says why the response proves nothing. Stripe's own 404
-/// for a charge, a PaymentIntent or the list of disputes gives an empty page. A 400 gives
+/// for a single object or the list of disputes gives an empty page. A 400 gives
 /// `Rejected`.
 pub(super) fn interpret(
     query: &TransactionsQuery,
@@ -165,12 +169,18 @@ pub(super) fn interpret(
         (StatusCode::OK, TransactionsQuery::Charge(id)) => {
             single(id, response, keys).map(TransactionsAnswer::Page)
         }
-
-        (StatusCode::NOT_FOUND, TransactionsQuery::Charge(_) | TransactionsQuery::Object(_))
-            if by_stripe() =>
-        {
-            Ok(TransactionsAnswer::Page(TransactionsPage::default()))
+        (StatusCode::OK, TransactionsQuery::Related(related)) => {
+            Ok(TransactionsAnswer::Page(TransactionsPage {
+                change: change_of_related(related, &response.json()?, keys)?,
+                ..TransactionsPage::default()
+            }))
         }
+        (
+            StatusCode::NOT_FOUND,
+            TransactionsQuery::Charge(_)
+            | TransactionsQuery::Object(_)
+            | TransactionsQuery::Related(_),
+        ) if by_stripe() => Ok(TransactionsAnswer::Page(TransactionsPage::default())),
         // A test provider may list no disputes. Nothing then shows who has won.
         (StatusCode::NOT_FOUND, TransactionsQuery::Page(query))
             if query.list == TransactionList::Returns(ReturnKind::Dispute) && by_stripe() =>
@@ -380,23 +390,26 @@ fn charge(
         is_debit: raw.is_debit(),
         was_disputed: raw.disputed,
         second_invoice: names.second_invoice,
+        instalment: names.instalment,
     }))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::LazyLock;
+
     use serde_json::{Value, json};
 
     use super::*;
 
-    const KEYS: &InvoiceKeys = &InvoiceKeys(None);
+    static KEYS: LazyLock<InvoiceKeys> = LazyLock::new(InvoiceKeys::default);
 
     fn answer(
         query: TransactionsQuery,
         status: u16,
         body: impl ToString,
     ) -> Option<TransactionsAnswer> {
-        interpret(&query, &HttpResponse::with(status, body.to_string()), KEYS).ok()
+        interpret(&query, &HttpResponse::with(status, body.to_string()), &KEYS).ok()
     }
 
     /// Reads a successful charge with these changes.
@@ -463,7 +476,7 @@ mod tests {
                 page(
                     TransactionList::Charges,
                     &HttpResponse::with(200, body),
-                    KEYS
+                    &KEYS
                 )
                 .is_err(),
                 "{body}"
@@ -514,7 +527,9 @@ mod tests {
                 "amount_refunded": 300, "refunded": false, "metadata": {},
             });
             let raw = serde_json::from_value(raw).expect("readable");
-            let charge = charge(&raw, None, KEYS).expect("valid").expect("succeeded");
+            let charge = charge(&raw, None, &KEYS)
+                .expect("valid")
+                .expect("succeeded");
             assert_eq!(charge.own_returns(vec![refund.clone()]).len(), refunds);
         }
     }

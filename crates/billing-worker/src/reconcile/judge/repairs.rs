@@ -106,7 +106,35 @@ impl InvoiceJudge {
                 action: RepairAction::Record(known),
                 changes: self.entries_to_change(case, known),
             })
+            .chain(self.other_customers_to_record(case))
             .filter(|repair| !repair.changes.is_empty())
+            .collect()
+    }
+
+    /// Returns a repair for each undecided payment by another customer. The ledger hears of its
+    /// customer, so that it asks or stops asking, and of its refunds and lost disputes.
+    fn other_customers_to_record<'a>(&self, case: &'a InvoiceCase) -> Vec<Repair<'a>> {
+        let repair = |known: &'a ChargeWithReturns| {
+            let charge = &known.charge;
+            let mut changes = Vec::new();
+            if let Some(customer) = known.payer.news(case.ledger.message(), charge) {
+                let money = known.money(charge.amount_minor);
+                let what = format!("recorded that {} has paid {money}", customer.provider_id);
+                let change = case.finding(FindingKind::NotPaid, &[charge.reference()], what);
+                changes.push(change.about(money));
+            }
+            for returned in case.unrecorded_returns(known) {
+                let money = known.money(returned.amount_minor);
+                let what = format!("recorded that {money} went back");
+                let change = case.finding(FindingKind::Returned, &[returned.id.as_str()], what);
+                changes.push(change.about(money));
+            }
+            let action = RepairAction::Record(known);
+            Repair { action, changes }
+        };
+        case.undecided_payments()
+            .filter(|known| self.has_journals() && self.fits_mode(case, known))
+            .map(repair)
             .collect()
     }
 

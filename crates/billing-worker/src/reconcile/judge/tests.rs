@@ -5,7 +5,7 @@
 
 use anyhow::{Context, Result};
 use billing_core::Currency;
-use billing_gate::{OpenObject, PaidBy, ProviderCharge, ProviderReturn, ReturnState};
+use billing_gate::{OpenObject, PaidBy, PayerMatch, ProviderCharge, ProviderReturn, ReturnState};
 
 use super::*;
 
@@ -226,6 +226,7 @@ fn read_provider(text: &str, case: &mut InvoiceCase) -> Result<()> {
             }
             _ => case.charges.push(ChargeWithReturns {
                 paid_by: PaidBy::default(),
+                payer: PayerMatch::NotCompared,
                 charge: ProviderCharge {
                     id: word.parse()?,
                     object: None,

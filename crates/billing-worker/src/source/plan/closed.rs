@@ -210,6 +210,8 @@ impl<'a> InvoiceAndRow<'a> {
         } = self;
         let counts_outside = !row.is_void() && self.outside_payments_fit();
         let mut report = self.report(invoice.debt.minor(), |entry| match entry.kind {
+            // A closed row says nothing about another customer's payment, unless it lists it.
+            _ if entry.is_of_other_customer() => is_listed(row, entry),
             EntryKind::Payment | EntryKind::Transfer if entry.struck => self.may_still_count(entry),
             EntryKind::Payment | EntryKind::Transfer if entry.own => self.shows_our_payment(entry),
             EntryKind::Payment | EntryKind::Transfer => {

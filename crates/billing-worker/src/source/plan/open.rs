@@ -211,8 +211,9 @@ impl InvoiceAndRow<'_> {
         let invoice = self.invoice;
         let entries = &invoice.facts.entries;
         let counts = |entry: &EntryFacts| self.open_amount_counts(entry);
-        let returned = total(entries.iter().filter(|entry| entry.struck))
-            + invoice.facts.sums().disputed.cast_signed();
+        let is_loss = |entry: &&EntryFacts| entry.struck && !entry.is_of_other_customer();
+        let returned =
+            total(entries.iter().filter(is_loss)) + invoice.facts.sums().disputed.cast_signed();
         let dropped = invoice.received(|payment| payment.counted_by_source && !counts(payment));
         // The row may rise above the stated debt by what the bank took back of outside payments.
         // The stated 50 may already have been 80 less a deposit of 30.

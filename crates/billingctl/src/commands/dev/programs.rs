@@ -57,6 +57,7 @@ pub struct Programs {
     sandbox: PathBuf,
     key: String,
     metadata_key: Option<String>,
+    metadata_keys: Option<String>,
 }
 
 impl Programs {
@@ -79,6 +80,7 @@ impl Programs {
             sandbox,
             key,
             metadata_key: args.invoice_metadata_key.clone(),
+            metadata_keys: args.invoice_metadata_keys.clone(),
         })
     }
 
@@ -152,6 +154,9 @@ impl Programs {
         }
         if let Some(key) = &self.metadata_key {
             command.arg(format!("--invoice-metadata-key={key}"));
+        }
+        if let Some(keys) = &self.metadata_keys {
+            command.arg(format!("--invoice-metadata-keys={keys}"));
         }
         command
     }
