@@ -28,6 +28,7 @@ mod membership;
 mod metrics;
 mod month;
 mod node_setup;
+mod other_customers;
 mod package;
 mod page;
 mod pauses;

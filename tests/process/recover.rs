@@ -155,6 +155,40 @@ async fn a_jobs_payment_is_found_by_its_own_key_and_the_providers_customer() -> 
 }
 
 #[tokio::test]
+async fn instalments_are_recovered_and_another_customers_payment_is_a_question() -> Result<()> {
+    let mut test = TestBed::restorable().await?;
+    test.charge_again().await?;
+    let debt = |id| [invoice(id, "cus_ana", 500)];
+    for id in ["a~1", "a~2"] {
+        test.cluster.submit(debt(id)).await?;
+    }
+    back_up(&test.cluster).await?;
+    for customer in ["cus_ana", "cus_other"] {
+        test.post("/_config/customers", &format!("id={customer}"))
+            .await?;
+    }
+    for (part, customer) in (1..).zip(["cus_ana", "cus_other", "cus_ana", "cus_other"]) {
+        let metadata = format!("metadata[invoice_id]=a&metadata[part]={part}");
+        let form =
+            format!("amount=500&currency=eur&customer={customer}&source=tok_visa&{metadata}");
+        test.post("/v1/charges", &form).await?;
+    }
+    test.restore().await?;
+    test.worker("--invoice-metadata-keys invoice_id,part recover")?
+        .expect(1, &["cus_other"])?;
+    for id in ["a~3", "a~4"] {
+        test.cluster.submit(debt(id)).await?;
+    }
+    test.expect_balances(&[
+        "a~1 PAID",
+        "a~2 REVIEW due=500",
+        "a~3 PAID",
+        "a~4 REVIEW due=500",
+    ])
+    .await
+}
+
+#[tokio::test]
 async fn an_invoice_waits_for_a_debit_of_the_lost_day_until_it_ends() -> Result<()> {
     let mut test = TestBed::restorable().await?;
     test.submit(&["begun", "fails"]).await?;

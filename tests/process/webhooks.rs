@@ -180,6 +180,25 @@ fn object_id(event: &Value) -> &str {
     event["data"]["object"]["id"].as_str().unwrap_or_default()
 }
 
+/// The thin form of a snapshot event.
+fn thin(event: &Value) -> Value {
+    let object = &event["data"]["object"];
+    let kind = object["object"].as_str().unwrap_or_default();
+    json!({
+        "id": "evt_test_1",
+        "object": "v2.core.event",
+        "type": format!("v1.{}", event["type"].as_str().unwrap_or_default()),
+        "livemode": false,
+        "context": null,
+        "created": "2026-01-01T10:00:00.000Z",
+        "related_object": {
+            "id": object["id"],
+            "type": kind,
+            "url": format!("/v1/{kind}s/{}", object_id(event)),
+        },
+    })
+}
+
 /// The event with another value in one field of its object.
 fn with(event: &Value, field: &str, value: Value) -> Value {
     let mut event = event.clone();
@@ -422,6 +441,141 @@ async fn a_payment_counts_if_only_the_row_knows_its_customer_at_stripe() -> Resu
     }
     let paid_twice = test.cluster.client.get_invoice("inv-2", false).await?;
     assert_eq!(paid_twice.status(), Status::Review);
+    Ok(())
+}
+
+#[tokio::test]
+async fn another_customers_payment_is_a_question_and_never_returns_after_the_answer() -> Result<()>
+{
+    for (method, status) in [
+        (SECURE_CARD, Status::Failed),
+        ("pm_card_visa", Status::Paid),
+    ] {
+        let mut test = TestBed::start("stripe", method, status).await?;
+        test.stripe("/_config/customers", "id=cus_2").await?;
+        let fields = format!("customer=cus_2&metadata[invoice_id]={INVOICE}");
+        let event = test.pay_the_shop(4_200, &fields).await?;
+        test.check(&event, "200 recorded", Status::Review).await?;
+        let client = &test.cluster.client;
+        let read = client.get_balance(INVOICE, false).await?;
+        assert_eq!(read.balance.context("no balance")?.to_refund_minor, 0);
+        let note = test.invoice().await?.note;
+        assert!(note.contains("cus_1") && note.contains("cus_2"), "{note}");
+        client
+            .strike_payment(INVOICE, object_id(&event), "another shop's")
+            .await?;
+        for again in [&event, &thin(&event)] {
+            test.check(again, "200 ignored", status).await?;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn thin_events_record_payments_refunds_and_disputes() -> Result<()> {
+    for (profile, kind) in [
+        ("stripe", SUCCEEDED),
+        ("stripe-charges", "charge.succeeded"),
+    ] {
+        let mut test = TestBed::start(profile, DEBIT, Status::Waiting).await?;
+        let success = thin(&test.event(kind).await?);
+        test.check(&success, "200 recorded", Status::Paid).await?;
+        test.check(&success, "200 ignored", Status::Paid).await?;
+        let names = format!("metadata[invoice_id]={INVOICE}");
+        let second = test.pay_the_shop(4_200, &names).await?;
+        test.check(&thin(&second), "200 recorded", Status::Review)
+            .await?;
+        let form = format!("payment_intent={}", object_id(&second));
+        test.stripe("/v1/refunds", &form).await?;
+        let refund = thin(&test.event("refund.created").await?);
+        test.check(&refund, "200 recorded", Status::Paid).await?;
+        let same_refund = thin(&test.event("charge.refunded").await?);
+        test.check(&same_refund, "200 ignored", Status::Paid)
+            .await?;
+        let returned = thin(&test.return_debit().await?);
+        test.check(&returned, "200 recorded", Status::Failed)
+            .await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn thin_events_end_an_attempt_only_as_stripe_shows_it() -> Result<()> {
+    let mut test = TestBed::start("stripe", FAILING_DEBIT, Status::Waiting).await?;
+    let failure = thin(&test.event(FAILED).await?);
+    test.check(&failure, "200 recorded", Status::Pending)
+        .await?;
+
+    let mut test = TestBed::start("stripe", ENDLESS_DEBIT, Status::Waiting).await?;
+    let running = test.event("payment_intent.processing").await?;
+    let mut early = thin(&running);
+    for kind in [SUCCEEDED, "payment_intent.canceled"] {
+        early["type"] = json!(format!("v1.{kind}"));
+        test.check(&early, "200 ignored", Status::Waiting).await?;
+    }
+    let cancel = format!("/v1/payment_intents/{}/cancel", object_id(&running));
+    test.stripe(&cancel, "").await?;
+    test.check(&early, "200 recorded", Status::Pending).await
+}
+
+#[tokio::test]
+async fn a_thin_event_names_only_an_object_of_the_workers_own_account() -> Result<()> {
+    let mut test = TestBed::start("stripe", DEBIT, Status::Waiting).await?;
+    let success = thin(&test.event(SUCCEEDED).await?);
+    let changed = |field: &str, value: Value| {
+        let mut event = success.clone();
+        event[field] = value;
+        event
+    };
+    let object = &success["related_object"];
+    let mut connected = changed("context", json!("acct_1"));
+    connected["related_object"]["id"] = json!("pi_of_that_account");
+    for (event, answer) in [
+        (changed("livemode", json!(true)), "400"),
+        (changed("related_object", Value::Null), "400"),
+        (changed("related_object", json!({"id": "pi_1/x?y"})), "400"),
+        (
+            changed("type", json!("v2.core.event_destination.ping")),
+            "200 ignored",
+        ),
+        (
+            changed("type", json!("v1.billing.meter.no_meter_found")),
+            "200 ignored",
+        ),
+        (connected, "200 ignored"),
+    ] {
+        test.check(&event, answer, Status::Waiting).await?;
+    }
+    let other_url = json!({"id": object["id"], "url": "/v1/customers/cus_1"});
+    let event = changed("related_object", other_url);
+    test.check(&event, "200 recorded", Status::Paid).await
+}
+
+#[tokio::test]
+async fn an_event_pays_the_instalment_that_its_keys_name() -> Result<()> {
+    let bed = common::TestBed::start(&["--create-payers", "all"]).await?;
+    bed.cluster.submit([invoice(INVOICE, "ana", 4_200)]).await?;
+    let settings = bed.write("worker.toml", "invoice_metadata_keys = 'invoice_id,part'")?;
+    let mut test = TestBed::with_worker(bed, &["--config", &settings])?;
+    test.wait_for(Status::Paid).await?;
+    common::billingctl(&test.cluster, "cluster pause-charges --reason test", 0, &[]).await?;
+    let ids = ["a~1", "a~2", "a~3"];
+    test.cluster
+        .submit(ids.map(|id| invoice(id, "ana", 500)))
+        .await?;
+    let first = test.pay_the_shop(500, "metadata[invoice_id]=a&metadata[part]=1");
+    let first = first.await?;
+    let third = test.pay_the_shop(500, "metadata[invoice_id]=a&metadata[part]=3");
+    for event in [first, thin(&third.await?)] {
+        test.check(&event, "200 recorded", Status::Paid).await?;
+    }
+    for (id, status) in ids
+        .into_iter()
+        .zip([Status::Paid, Status::Pending, Status::Paid])
+    {
+        let read = test.cluster.client.get_invoice(id, false).await?;
+        assert_eq!(read.status(), status, "{id}");
+    }
     Ok(())
 }
 

@@ -4,6 +4,7 @@ mod access;
 mod charges;
 mod debts;
 mod fields;
+mod instalments;
 mod manual;
 mod pay_now;
 mod returns;

@@ -1,0 +1,139 @@
+//! A job charges an invoice in instalments, and two metadata keys name each.
+
+use super::*;
+
+const KEYS: [&str; 2] = ["--invoice-metadata-keys", "invoice_id,part"];
+const DEBT: &str = "amount=1000&currency=eur&customer=cus_42&confirm=true&off_session=true&payment_method=pm_card_visa";
+
+/// The form of a payment of 10 euros. `metadata` has words such as `part=1`.
+fn form(metadata: &str) -> String {
+    let fields = metadata.split(' ').filter_map(|word| word.split_once('='));
+    fields.fold(DEBT.to_owned(), |form, (key, value)| {
+        format!("{form}&metadata[{key}]={value}")
+    })
+}
+
+impl TestBed {
+    /// The job's call at one of the workers.
+    async fn job_at(&self, worker: usize, metadata: &str) -> Result<Response> {
+        let request = Request::new("POST /v1/payment_intents").form(&form(metadata));
+        repeated(&self.addresses[worker], &request).await
+    }
+
+    /// Returns the PaymentIntent with which the worker answers the job.
+    async fn paid_at(&self, worker: usize, metadata: &str) -> Result<Value> {
+        let answer = self.job_at(worker, metadata).await?;
+        Ok(answer.is(200, json!({"status": "succeeded"}))["id"].clone())
+    }
+
+    async fn assert_refused(&self, worker: usize, metadata: &str, words: &str) -> Result<()> {
+        let answer = self.job_at(worker, metadata).await?;
+        let is_refused = answer.status == 400 && answer.body.contains(words);
+        ensure!(is_refused, "{metadata}: {answer}");
+        Ok(())
+    }
+
+    /// The job as it ran before billingd. Returns the PaymentIntent.
+    async fn job_at_stripe(&self, metadata: &str) -> Result<Value> {
+        let form = form(metadata);
+        Ok(self
+            .provider
+            .call("POST /v1/payment_intents", &form)
+            .await?["id"]
+            .clone())
+    }
+
+    /// Worker 0 reads only `invoice_id`, and worker 1 also `part`.
+    async fn with_both_workers() -> Result<TestBed> {
+        let mut test = TestBed::start(&[]).await?;
+        test.add_worker(&KEYS).await?;
+        Ok(test)
+    }
+}
+
+#[tokio::test]
+async fn each_instalment_is_charged_once_with_the_jobs_own_metadata() -> Result<()> {
+    let mut test = TestBed::without_workers(1, &[]).await?;
+    test.add_worker(&KEYS).await?;
+    test.add_worker(&["--invoice-metadata-keys", "order_id,year,month"])
+        .await?;
+    for (worker, metadata, id) in [
+        (0, "invoice_id=a part=1", "a~1"),
+        (0, "invoice_id=a part=2", "a~2"),
+        (0, "invoice_id=b~c part=d", "b%257Ec~d"),
+        (0, "invoice_id=b part=c~d", "b~c%257Ed"),
+        (0, "invoice_id=whole", "whole"),
+        (1, "order_id=7 year=2026 month=1", "7~2026~1"),
+        (1, "order_id=7 year=2026 month=2", "7~2026~2"),
+    ] {
+        let payment = test.paid_at(worker, metadata).await?;
+        assert_eq!(test.paid_at(worker, metadata).await?, payment);
+        let at_stripe = test.intent(&payment).await?;
+        for (key, value) in metadata.split(' ').filter_map(|word| word.split_once('=')) {
+            assert_eq!(at_stripe["metadata"][key], value, "{at_stripe}");
+        }
+        let invoice = test.call(&format!("GET /v1/invoices/{id}")).await?;
+        invoice.is(200, json!({"status": "paid"}));
+    }
+    test.assert_refused(1, "order_id=7 month=3", "metadata[year]")
+        .await?;
+    test.assert_refused(0, "part=3", "invoice_id").await?;
+    test.assert_refused(0, "invoice_id=a", "instalment").await?;
+    assert_eq!(test.provider.charged().await?, 7);
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_instalment_that_was_paid_before_the_switch_is_not_charged_again() -> Result<()> {
+    let test = TestBed::with_both_workers().await?;
+    let through_billingd = test.paid_at(0, "invoice_id=a part=1").await?;
+    let by_old_job = test.job_at_stripe("invoice_id=b part=1").await?;
+    for (id, first) in [("a", through_billingd), ("b", by_old_job)] {
+        for _ in 0..2 {
+            let second = test.paid_at(1, &format!("invoice_id={id} part=2")).await?;
+            assert_ne!(second, first);
+            let again = test.paid_at(1, &format!("invoice_id={id} part=1")).await?;
+            assert_eq!(again, first);
+        }
+        assert_eq!(test.books(id).await?.0, [1000, 1000]);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_payment_without_its_instalment_stops_the_call_until_it_names_one() -> Result<()> {
+    let test = TestBed::with_both_workers().await?;
+    let through_billingd = test.paid_at(0, "invoice_id=a").await?;
+    let by_old_job = test.job_at_stripe("invoice_id=b").await?;
+    for (id, first) in [("a", through_billingd), ("b", by_old_job)] {
+        let payment = first.as_str().context("no id")?;
+        let part = |number| format!("invoice_id={id} part={number}");
+        for number in [1, 2] {
+            test.assert_refused(1, &part(number), payment).await?;
+        }
+        assert_eq!(test.books(id).await?.0, [1000]);
+        let update = format!("POST /v1/payment_intents/{payment}");
+        test.provider.call(&update, "metadata[part]=1").await?;
+        assert_eq!(test.paid_at(1, &part(1)).await?, first);
+        assert_ne!(test.paid_at(1, &part(2)).await?, first);
+        assert_eq!(test.books(id).await?.0, [1000, 1000]);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_worker_without_the_keys_charges_no_instalment_again() -> Result<()> {
+    let test = TestBed::with_both_workers().await?;
+    test.paid_at(1, "invoice_id=a part=1").await?;
+    test.assert_refused(0, "invoice_id=a part=1", "--invoice-metadata-keys")
+        .await?;
+    assert_eq!(test.books("a").await?.0, [1000]);
+    for number in 0..10 {
+        let id = format!("race-{number}");
+        let metadata = format!("invoice_id={id} part=1");
+        tokio::try_join!(test.job_at(0, &metadata), test.job_at(1, &metadata))?;
+        test.paid_at(1, &metadata).await?;
+        assert_eq!(test.books(&id).await?.0, [1000], "{id}");
+    }
+    Ok(())
+}
