@@ -17,8 +17,9 @@ fn strangers_payment(invoice: &str) -> String {
 /// Returns the test bed, and the flag with Ana's id at Stripe.
 async fn start() -> Result<(TestBed, String)> {
     let test = TestBed::start(&["--create-payers", "all"]).await?;
-    let payers = test.write_payers(&["ana,cus_ana,pm_card_visa"])?;
-    Ok((test, format!("--payers {payers}")))
+    test.write_payers(&["ana,cus_ana,pm_card_visa"])?;
+    let settings = test.write("worker.toml", "payers = 'payers.csv'")?;
+    Ok((test, format!("--config {settings}")))
 }
 
 impl TestBed {

@@ -175,7 +175,7 @@ async fn instalments_are_recovered_and_another_customers_payment_is_a_question()
     }
     test.restore().await?;
     test.worker("--invoice-metadata-keys invoice_id,part recover")?
-        .expect(1, &["cus_other"])?;
+        .expect(0, &["a~2  charged 5.00 EUR to cus_other"])?;
     for id in ["a~3", "a~4"] {
         test.cluster.submit(debt(id)).await?;
     }

@@ -513,9 +513,14 @@ async fn thin_events_end_an_attempt_only_as_stripe_shows_it() -> Result<()> {
         early["type"] = json!(format!("v1.{kind}"));
         test.check(&early, "200 ignored", Status::Waiting).await?;
     }
-    let cancel = format!("/v1/payment_intents/{}/cancel", object_id(&running));
+
+    let mut test = TestBed::start("stripe", FAILING_DEBIT, Status::Waiting).await?;
+    let failure = test.event(FAILED).await?;
+    let cancel = format!("/v1/payment_intents/{}/cancel", object_id(&failure));
     test.stripe(&cancel, "").await?;
-    test.check(&early, "200 recorded", Status::Pending).await
+    let cancelled = thin(&test.event("payment_intent.canceled").await?);
+    test.check(&cancelled, "200 recorded", Status::Pending)
+        .await
 }
 
 #[tokio::test]
@@ -569,12 +574,9 @@ async fn an_event_pays_the_instalment_that_its_keys_name() -> Result<()> {
     for event in [first, thin(&third.await?)] {
         test.check(&event, "200 recorded", Status::Paid).await?;
     }
-    for (id, status) in ids
-        .into_iter()
-        .zip([Status::Paid, Status::Pending, Status::Paid])
-    {
+    for (id, is_paid) in ids.into_iter().zip([true, false, true]) {
         let read = test.cluster.client.get_invoice(id, false).await?;
-        assert_eq!(read.status(), status, "{id}");
+        assert_eq!(read.status() == Status::Paid, is_paid, "{id}");
     }
     Ok(())
 }

@@ -79,7 +79,8 @@ async fn each_instalment_is_charged_once_with_the_jobs_own_metadata() -> Result<
         .await?;
     test.assert_refused(0, "part=3", "invoice_id").await?;
     test.assert_refused(0, "invoice_id=a", "instalment").await?;
-    assert_eq!(test.provider.charged().await?, 7);
+    let books = test.provider.books().await?.invoices;
+    assert_eq!(books.values().flatten().count(), 7);
     Ok(())
 }
 

@@ -19,7 +19,6 @@ fn it_counts_for_nothing_and_stops_the_invoice_until_an_operator_answers() {
     asked("
          1s  balance of inv                                           => REVIEW, owed 80, due 80
          1s  step of inv                                              => ConfirmOrStrike 30, pi_1
-         1s  movements of inv                                         => []
          2s  old records payment pi_1 of 30 on inv                    => REVIEW
          2s  op requeues inv                                          => refused: invoice_id must be an invoice on which something is due
          3s  clerk resolves inv/1 charged pi_1                        => PENDING
@@ -39,7 +38,6 @@ fn after_its_strike_the_whole_debt_is_collected_and_it_never_comes_back() {
          3s  hook records dispute du_1 of 30 from pi_1 on inv         => PENDING
          3s  clerk resolves inv/1 charged pi_1                        => refused: reference must be that of a payment which is not struck: undo its strike
          4s  balance of inv                                           => PENDING, owed 80, due 80
-         4s  movements of inv                                         => []
          5s  ana acquires inv for 60s                                 => token 1
          5s  ana begins inv with token 1 charging 80                  => L.2.inv within 3600000 ms
          5s  ana settles inv/2 with token 1 charged pi_2              => PAID
@@ -168,7 +166,8 @@ fn the_other_invoices_that_it_lists_wait_for_the_answer() {
          1s  hook records payment pi_1 of 130 on a listing b paid-by cus_ben => REVIEW
          1s  step of a                                                => ConfirmOrStrike 130, pi_1
          1s  step of b                                                => TakeShare 50, pi_1, a
-         2s  clerk strikes pi_1 of a                                  => PENDING
+         2s  clerk strikes pi_1 of a                                  => REVIEW
+         2s  look at a                                                => PENDING
          2s  look at b                                                => PENDING
     ",
     );

@@ -9,10 +9,15 @@ use crate::world::{VISA, World};
 
 const BY_DEBIT: &str = "confirm=true&payment_method=pm_usBankAccount_processing";
 
+/// In place of a customer's id.
+const GUEST: &str = "";
+
 async fn pay(world: &World, customer: &str, named: &str, amount: u64, how: &str) -> String {
     let named: String = form_urlencoded::byte_serialize(named.as_bytes()).collect();
-    let form = format!("amount={amount}&currency=eur&customer={customer}&{how}");
-    let form = format!("{form}&metadata[invoice_id]={named}");
+    let mut form = format!("amount={amount}&currency=eur&{how}&metadata[invoice_id]={named}");
+    if customer != GUEST {
+        form += &format!("&customer={customer}");
+    }
     world.create("/v1/payment_intents", &form).await
 }
 
@@ -22,13 +27,12 @@ async fn an_id_of_any_text_is_charged_and_found_as_typed() {
         let (world, customer, _) = invoiced(false).await;
         let proxy = Proxy::start(&world, Script::Forward).await;
         let gate = proxy.gate(&world, profile, &customer, VISA);
-        // Only the search finds the payments of this customer.
-        let former = world.customer("").await;
+        // Only the search finds a guest's payments.
         for open in ["RE 2026/17", "Nº 17", r#"a" OR "b\ &+%20"#, "inv-1, 2"] {
             let paid = format!("{open} b");
             world.submit(open);
             world.submit(&paid);
-            pay(&world, &former, &paid, 1500, BY_CARD).await;
+            pay(&world, GUEST, &paid, 1500, BY_CARD).await;
             world.check_paid_once(&gate, open).await;
             world.check(&gate, &paid, "charged earlier: PAID").await;
         }
@@ -78,11 +82,10 @@ async fn a_listed_invoice_that_is_stated_later_is_not_charged() {
 #[tokio::test]
 async fn an_event_records_a_guests_list_of_which_one_invoice_is_known() {
     let (world, _, gate) = invoiced(false).await;
-    let guest = world.customer("").await;
-    let of_another_program = pay(&world, &guest, "shop|inv-1", 1500, BY_CARD).await;
+    let of_another_program = pay(&world, GUEST, "shop|inv-1", 1500, BY_CARD).await;
     let _ = gate.record_payment(&world.desk, &of_another_program).await;
     assert_ne!(world.status("inv-1"), Status::Paid);
-    let payment = pay(&world, &guest, "inv-1 & later", 2000, BY_CARD).await;
+    let payment = pay(&world, GUEST, "inv-1 & later", 2000, BY_CARD).await;
     let receipt = gate.record_payment(&world.desk, &payment).await;
     assert!(matches!(receipt, Ok(Receipt::Recorded)), "{receipt:?}");
     assert_eq!(world.status("inv-1"), Status::Review);
@@ -132,8 +135,7 @@ async fn the_last_search_for_a_payer_records_payments_and_names_a_running_one() 
     };
     assert_eq!(search("cus_unknown").await, PayerPayments::Nothing);
     assert_eq!(search(&customer).await, PayerPayments::Nothing);
-    let guest = world.customer("").await;
-    pay(&world, &guest, "inv-1", 100, BY_CARD).await;
+    pay(&world, GUEST, "inv-1", 100, BY_CARD).await;
     pay(&world, &customer, "inv-1", 300, BY_CARD).await;
     assert_eq!(search(&customer).await, PayerPayments::Recorded);
     assert_eq!(world.view("inv-1").balance.due, 1100);
