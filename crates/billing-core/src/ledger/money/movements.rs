@@ -110,8 +110,8 @@ fn steps(journal: &[Fact]) -> Vec<usize> {
 }
 
 /// Whether the ledger has followed a debt or a payment's customer with a conclusion: the amount of
-/// an entry that came before the debt, or that a payment counts. The two facts are one step, because
-/// that entry was never for the whole debt, and that payment was never void.
+/// an entry that came before the debt, or that a payment counts. The two facts are one step,
+/// because that entry was never for the whole debt, and that payment was never void.
 fn is_one_step(fact: &Fact, next: &Fact) -> bool {
     (matches!(fact.kind, FactKind::Debt { .. }) || is_about_payer(fact))
         && (matches!(next.kind, FactKind::Corrected { .. }) || is_about_payer(next))

@@ -1,5 +1,5 @@
-//! Compares the customer of another program's payment with the invoice's payer. A payment by another
-//! customer is in the journal, but counts only once an operator says so.
+//! Compares the customer of another program's payment with the invoice's payer. A payment by
+//! another customer is in the journal, but counts only once an operator says so.
 //!
 //! For example, two shops share a provider account, and both have an order 1041. Ben's 30 for the
 //! other shop must not lower Ana's 80. But Ben may also be her employer, so only a person knows.
@@ -21,7 +21,8 @@ use crate::reply::Reply;
 
 impl Ledger {
     /// Records a payment with its customer. For an id without a debt it waits, and the statement of
-    /// the debt decides. Also compares a payment that an earlier report has left without a customer.
+    /// the debt decides. Also compares a payment that an earlier report has left without a
+    /// customer.
     pub(crate) fn record_customer_payment(
         &mut self,
         report: &RecordCustomerPayment,
