@@ -27,6 +27,8 @@ mod manual;
 mod membership;
 mod metrics;
 mod month;
+mod needs;
+mod new_methods;
 mod node_setup;
 mod other_customers;
 mod package;

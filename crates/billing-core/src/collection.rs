@@ -152,6 +152,15 @@ pub enum UnpaidCause {
 }
 
 impl UnpaidCause {
+    /// Whether the customer's bank was asked, and has declined the payment method.
+    #[must_use]
+    pub(crate) fn is_bank_decline(self) -> bool {
+        matches!(
+            self,
+            Self::Declined | Self::LackOfFunds | Self::AuthenticationNeeded | Self::MethodCondemned
+        )
+    }
+
     /// Whether another payment method may succeed where this one has not.
     #[must_use]
     pub fn concerns_method(self) -> bool {
@@ -179,13 +188,15 @@ pub struct Unpaid {
     pub cause: UnpaidCause,
     /// The first of the reports in a row with this cause.
     pub since: WallTime,
+    /// The first of the reports in a row that have neither used up a retry nor called for a person.
+    pub(crate) held_up_since: Option<WallTime>,
 }
 
 /// The payment methods that have not paid an invoice whose workers try a new method by themselves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TriedMethods {
     pub methods: Vec<MethodId>,
-    /// The time of the newest decline.
+    /// The time of a bank's newest decline, or of the first refusal of the newest method.
     pub declined_at: WallTime,
 }
 
@@ -206,7 +217,7 @@ pub struct CollectionView {
     /// None: the invoice is finished, or its id is only leased.
     pub case: Option<Collection>,
     pub unpaid: Option<Unpaid>,
-    /// When an operator last asked for another attempt.
+    /// When an operator last retried it after a loss, or with a blocked or condemned method.
     pub retried_at: Option<WallTime>,
     /// Set while [`crate::RetryWithNewMethod`] can restart the invoice.
     pub tried_methods: Option<TriedMethods>,

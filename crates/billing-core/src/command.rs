@@ -27,7 +27,7 @@ pub use journal::{
 };
 pub use orders::{
     CUSTOMER_FINGERPRINT, ORDER_FINGERPRINT_PREFIX, OpenCustomerAttempt, PaymentDetails,
-    RequestAmount, RequestCharge, UNKNOWN_CUSTOMER,
+    ReportRepeat, RequestAmount, RequestCharge, UNKNOWN_CUSTOMER,
 };
 
 /// One change to the ledger. docs/internals/ledger.md has the rules. The log stores a variant by
@@ -104,6 +104,10 @@ pub enum Command {
     /// Writes to the audit log which of these invoices have begun to need a person. The leader
     /// proposes it by itself.
     AnnounceNeeds(Vec<InvoiceId>),
+    /// Like [`Command::RequestAmount`] for the submitted amount. First lowers the debt to that
+    /// amount, if a job may. The sender has just searched for the invoice's payments.
+    RequestLowerAmount(Box<RequestCharge>),
+    ReportRepeat(Box<ReportRepeat>),
     RecordCustomerPayment(Box<RecordCustomerPayment>),
 }
 
@@ -647,6 +651,10 @@ impl RetryWaits {
     #[must_use]
     pub fn after(&self, failed_before: u32) -> Option<RetryInMs> {
         self.0.get(usize::try_from(failed_before).ok()?).copied()
+    }
+
+    pub(crate) fn last(&self) -> Option<RetryInMs> {
+        self.0.last().copied()
     }
 }
 

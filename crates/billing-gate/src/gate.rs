@@ -5,10 +5,12 @@
 //! The parts, in the order of a charge:
 //!
 //! - `objects.rs` charges through single-use payment objects, such as Stripe's PaymentIntents.
-//!   `keys.rs` charges with idempotency keys alone.
+//!   `keys.rs` charges with idempotency keys alone. `unanswered.rs` ends an attempt whose
+//!   confirmation has got a server error.
 //! - `payment_search.rs` searches for earlier payments of the invoice, and `earlier.rs` acts on
 //!   them. `invoice_matching.rs` decides which invoice such a payment is for, `instalments.rs`
 //!   whether it may be the same money under another id, and `payer_match.rs` who has made it.
+//! - `blocked_methods.rs` stops a payment method that one of those payments has condemned.
 //! - `exchange.rs` sends every request.
 //! - `settle.rs` reports the outcome to the ledger, and `unpaid.rs` the cause if it is no payment.
 //!
@@ -17,7 +19,7 @@
 //! - `entries.rs` records payments, refunds and disputes, and `events.rs` handles webhook events.
 //! - `closing.rs` cancels payments that must no longer succeed.
 //! - `orders.rs` carries out an application's charge requests, and `customer.rs` lets the customer
-//!   pay in a form.
+//!   pay in a form. `jobs.rs` serves an application that does its own retries.
 //! - `transactions.rs` lists the account's charges, refunds and disputes.
 //!
 //! A *bill* is an invoice with the amount that is due. A *payer* is a customer's id at the
@@ -25,6 +27,7 @@
 //! and limits. An attempt is *taken over* if another lease holder may have used its key.
 
 mod account_list;
+mod blocked_methods;
 mod closing;
 mod customer;
 mod earlier;
@@ -33,8 +36,11 @@ pub(crate) mod events;
 mod exchange;
 mod instalments;
 mod invoice_matching;
+mod jobs;
 mod keys;
 mod lists;
+mod method_history;
+mod new_methods;
 mod objects;
 mod orders;
 mod payer_match;
@@ -45,6 +51,7 @@ mod returns;
 mod settle;
 mod shared_search;
 mod transactions;
+mod unanswered;
 mod unpaid;
 mod waits;
 
@@ -67,7 +74,10 @@ pub use self::instalments::InstalmentError;
 pub use self::orders::NoDefaultMethod;
 pub use self::payer_match::{PayerMatch, StatedPayer};
 
+use self::blocked_methods::ChosenMethod;
+use self::orders::ChargeOrder;
 use self::unpaid::Postponement;
+use self::waits::WAIT_MIN;
 use crate::config::{GateConfig, GateError, LookSettings, terms};
 use crate::http::Connections;
 use crate::https_proxy::HttpsProxy;
@@ -79,7 +89,7 @@ use crate::payers::{Payer, PayerChoice, Payers};
 use crate::port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort};
 use crate::profile::Api;
 use crate::provider::{
-    self, CallContext, ChargeDetails, ChargeParams, Provider, ProviderAnswer, Refusal, SafeCall,
+    self, CallContext, ChargeParams, Provider, ProviderAnswer, Refusal, SafeCall,
 };
 use crate::webhooks::WebhookSender;
 
@@ -114,6 +124,8 @@ pub struct Gate {
     searches: shared_search::SharedSearches,
     terms: Terms,
     refusals: refusals::RecentRefusals,
+    /// None: the gate's worker retries no invoice with a new payment method.
+    new_methods: Option<new_methods::NewMethods>,
 }
 
 /// Why [`Gate::check_provider`] has failed.
@@ -170,6 +182,8 @@ enum Finding {
     NothingFound,
     /// The attempt's object is cancelled and can never be paid.
     Cancelled(ObjectId),
+    /// The same, and the inner finding ends the attempt: its decline, or the lack of an answer.
+    AfterCancellation(ObjectId, Box<Finding>),
     /// The outcome is unknown for this reason, so the attempt stays in doubt.
     Unclear(String),
     /// The lease may be lost, so the gate reports nothing.
@@ -185,7 +199,8 @@ struct ChargeJob<'a, L> {
     params: &'a ChargeParams,
     /// The provider's id of the customer, if the payer has one.
     customer: Option<&'a str>,
-
+    /// None: the job sends no payment method.
+    method: Option<ChosenMethod<'a>>,
     attempt: &'a Attempt,
     /// The end of the send window. The gate sends no charge from this time on.
     send_until: BootTime,
@@ -206,7 +221,7 @@ impl<'a, L> ChargeJob<'a, L> {
             bill,
             params,
             customer: None,
-
+            method: None,
             attempt,
             send_until: BootTime::default(),
         }
@@ -277,6 +292,7 @@ impl Gate {
             searches: shared_search::SharedSearches::default(),
             account_lists: account_list::AccountLists::default(),
             refusals: refusals::RecentRefusals::default(),
+            new_methods: None,
             search_settings: looks,
             env,
             config,
@@ -338,7 +354,8 @@ impl Gate {
         self.payer(customer).is_some()
     }
 
-    fn payer(&self, customer: &CustomerId) -> Option<Payer> {
+    /// Returns the customer's entry in the gate's [`Payers`]. Does not ask the provider.
+    pub fn payer(&self, customer: &CustomerId) -> Option<Payer> {
         self.payers.read().of(customer)
     }
 
@@ -403,7 +420,7 @@ impl Gate {
     }
 
     /// Runs one charge from the first check to the report. All public ways to charge end here.
-    /// `order` has the details of the application's charge request, if the invoice has one.
+    /// `order` is the application's charge request, if the invoice has one.
     async fn charge_as<L: LedgerPort, H: HeldLease>(
         &self,
         ledger: &L,
@@ -411,7 +428,7 @@ impl Gate {
         bill: &Bill,
         open_attempt: Option<&Attempt>,
         payer: Result<Payer, Postponement>,
-        order: Option<&ChargeDetails>,
+        order: Option<&ChargeOrder>,
     ) -> ChargeOutcome {
         let terms_with = |fingerprint| Terms {
             fingerprint: match order {
@@ -460,7 +477,10 @@ impl Gate {
             }
             (Chargeable::Blocked(obstacle), None) => {
                 let key_refused = obstacle.key_refused();
-                let postponement = Postponement::new(obstacle.kind.cause(), obstacle.why);
+                let mut postponement = Postponement::new(obstacle.kind.cause(), obstacle.why);
+                if postponement.cause == UnpaidCause::Temporary {
+                    postponement.wait = self.outage_wait(ledger, bill, WAIT_MIN).await;
+                }
                 return match self.postpone(ledger, lease, bill, postponement).await {
                     ChargeOutcome::Postponed { why } => {
                         ChargeOutcome::NotHandled { why, key_refused }
@@ -475,8 +495,8 @@ impl Gate {
                     .await;
             }
         };
-        if let Some(details) = order {
-            details.add_to(&mut params);
+        if let Some(order) = order {
+            order.details.add_to(&mut params);
         }
         let terms = terms_with(params.fingerprint());
         let begun = match (self.begin(ledger, lease, bill, &terms).await, open_attempt) {
@@ -496,6 +516,11 @@ impl Gate {
             bill,
             params: &params,
             customer: payer.provider_customer.as_deref(),
+            method: Some(ChosenMethod {
+                payer: &payer,
+                is_named_by_call: order.is_some_and(|order| order.is_named_by_call),
+                chosen_at: self.env.clock.boottime(),
+            }),
             attempt: &begun.attempt,
             send_until: begun.send_until,
         };
@@ -553,8 +578,7 @@ impl Gate {
         };
         if payer.uses_default_method() {
             match self.default_method(bill, &payer).await {
-                // The field may hold a mandate after the empty method, so keep its text.
-                Ok(method) => payer.payment_method.insert_str(0, &method),
+                Ok(method) => payer = payer.or_default_method(&method),
                 Err(not_now) => return not_now,
             }
         }
@@ -602,8 +626,9 @@ impl Gate {
                 (refusal.cause, why)
             }
             ProviderAnswer::Unclear(why) => {
-                let postponement = Postponement::new(UnpaidCause::Temporary, why);
-                return Err(Chargeable::NotYet(postponement));
+                let why = format!("cannot read the default payment method: {why}");
+                let obstacle = Obstacle::brief(ObstacleKind::CheckFailed, &why);
+                return Err(Chargeable::Blocked(obstacle));
             }
             other => {
                 let why =
@@ -729,6 +754,10 @@ impl Gate {
             (_, true) => self.continue_withdrawn(&job).await,
             (true, false) => match self.look_up_recorded(attempt, job.context()).await {
                 Finding::Confirmable(_) if !decline_counts => Finding::NothingFound,
+                Finding::Cancelled(object) if !attempt.closing => {
+                    let confirmed = unanswered::Confirmed::Unknown;
+                    self.end_cancelled(&job, object, &confirmed, why).await
+                }
                 finding => finding,
             },
             (false, false) => self.look_up_key(attempt, job.context()).await,

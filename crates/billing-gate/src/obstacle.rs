@@ -4,6 +4,10 @@ use std::time::Duration;
 
 use billing_core::{RefusalKind, UnpaidCause, refusal_kind};
 
+/// The code of an attempt in which the gate has not sent the payment method, because of a lost
+/// dispute or an earlier decline that condemns it.
+pub const METHOD_BLOCKED: &str = "method_blocked";
+
 /// Why a request was not sent or not carried out, and when to try again.
 #[derive(Debug)]
 pub(crate) struct Obstacle {
@@ -20,7 +24,7 @@ pub(crate) enum ObstacleKind {
     KeyRefused,
     /// Another payment of the invoice may still succeed.
     OtherPaymentRunning,
-    /// The gate could not check for other payments, or could not read the amount due.
+    /// The gate could not read other payments, the default payment method or the amount due.
     CheckFailed,
     /// Another payment of the invoice has succeeded, and only an operator can record it.
     OtherPaymentUnrecorded,
@@ -29,14 +33,21 @@ pub(crate) enum ObstacleKind {
     AmountChanged,
     /// The customer has not completed 3-D Secure yet.
     AwaitsCustomer,
+    /// The creation of the attempt's payment object has got no usable answer.
+    NotCreated,
+    /// The attempt's confirmation has got no usable answer, and its object is cancelled.
+    Unanswered,
     /// The provider knows the attempt's idempotency key with other parameters.
     KeyUsed,
     /// A customer attempt has ended before its payment object was recorded.
     NotPrepared,
+    /// The payment method has a lost dispute, or a decline that condemns it.
+    MethodBlocked,
 }
 
 impl ObstacleKind {
-    /// Returns the code that the ledger stores with the attempt. `refusal_kind` must know it.
+    /// Returns the code that the ledger stores with the attempt. `refusal_kind` must know it, also
+    /// that of earlier releases: their workers take an unknown code for a rejection.
     pub fn code(self) -> &'static str {
         match self {
             Self::NotConnected => "not_connected",
@@ -45,11 +56,14 @@ impl ObstacleKind {
             Self::OtherPaymentRunning | Self::CheckFailed | Self::OtherPaymentUnrecorded => {
                 "earlier_payments"
             }
+            Self::NotCreated => Self::NotPrepared.code(),
+            Self::Unanswered => Self::KeyUsed.code(),
             Self::PaymentUnassigned => "payment_unassigned",
             Self::AmountChanged => "amount_changed",
             Self::AwaitsCustomer => "awaits_customer",
             Self::KeyUsed => "key_used",
             Self::NotPrepared => "not_prepared",
+            Self::MethodBlocked => METHOD_BLOCKED,
         }
     }
 
@@ -59,14 +73,25 @@ impl ObstacleKind {
             Self::KeyRefused => UnpaidCause::AccountRefused,
             Self::OtherPaymentRunning => UnpaidCause::OtherPaymentRunning,
             Self::OtherPaymentUnrecorded | Self::PaymentUnassigned => UnpaidCause::Held,
+            Self::MethodBlocked => UnpaidCause::MethodBlocked,
             Self::AwaitsCustomer => UnpaidCause::AuthenticationNeeded,
             Self::NotConnected
             | Self::RateLimited
             | Self::CheckFailed
             | Self::AmountChanged
+            | Self::NotCreated
+            | Self::Unanswered
             | Self::KeyUsed
             | Self::NotPrepared => UnpaidCause::Temporary,
         }
+    }
+
+    /// Whether the obstacle may be a single failed request, or an outage of hours.
+    pub fn may_be_outage(self) -> bool {
+        matches!(
+            self,
+            Self::CheckFailed | Self::NotCreated | Self::Unanswered
+        )
     }
 }
 

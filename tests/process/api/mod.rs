@@ -3,11 +3,15 @@
 mod access;
 mod charges;
 mod debts;
+mod events;
 mod fields;
 mod instalments;
+mod jobs;
+mod mail;
 mod manual;
 mod pay_now;
 mod returns;
+mod server_errors;
 mod stripe;
 
 use anyhow::{Context, Result, ensure};

@@ -1,6 +1,8 @@
 //! How a debt gets paid, or why it needs a person.
 
-use crate::check::check;
+use billing_core::Config;
+
+use crate::check::{Play, check};
 
 #[test]
 fn a_due_invoice_needs_a_worker_that_can_charge_it() {
@@ -128,6 +130,74 @@ fn an_application_has_a_week_from_the_due_date_and_from_each_call() {
 }
 
 #[test]
+fn a_payment_that_never_ends_and_reports_that_use_up_no_retry_need_a_person() {
+    check(
+        "
+        from release 5
+         0s  ana starts debit with token 1 for 60s                 => L.1.debit within 3600000 ms
+         0s  ana settles debit/1 with token 1 pending 29d          => WAITING
+         0s  op submits inv                                        => submitted
+         0s  ana acquires inv for 60s                              => token 2
+         0s  ana postpones inv with token 2 until 1h because debit => PENDING
+        10d  ana acquires inv for 60s                              => token 3
+        10d  ana postpones inv with token 3 until 1h because outage => PENDING
+        10d  ana acquires inv for 60s                              => token 4
+        10d  ana postpones inv with token 4 until 20d because decline => PENDING
+        20d  leader tick                                           => done
+        20d  case of debit                                         => running
+        20d  case of inv                                           => tried at 2592000s
+        22d  leader tick                                           => done
+        22d  case of debit                                         => stalled
+        22d  case of inv                                           => stalled
+    ",
+    );
+}
+
+#[test]
+fn a_missing_method_needs_a_person_also_if_the_application_does_the_retries() {
+    check(
+        "
+        from release 5
+         0s  app requests inv of 80 by pm_1 alone                  => submitted
+         0s  ana acquires inv for 60s                              => token 1
+         0s  ana begins inv with token 1 print order: charging 80  => L.1.inv within 3600000 ms
+         0s  ana settles inv/1 with token 1 declined gone sole uncounted 1h because no-method => FAILED
+         0s  case of inv                                           => no_method
+         1s  app states inv of 85 replacing 1                      => corrected
+         1s  case of inv                                           => no_method
+    ",
+    );
+}
+
+#[test]
+fn only_an_operator_restarts_an_invoice_after_an_operators_finding() {
+    check(
+        "
+        from release 5
+         0s  ana starts inv with token 1 for 60s                   => L.1.inv within 3600000 ms
+         0s  ana settles inv/1 with token 1 declined big waits never because amount => IN_DOUBT
+         1d  op resolves inv/1 not charged                         => FAILED
+         1d  op records transfer T1 of 100 on inv                  => FAILED
+    ",
+    );
+}
+
+#[test]
+fn a_pause_needs_a_person_also_if_the_worker_names_no_account() {
+    check(
+        "
+        from release 5
+         0s  op submits inv                                        => submitted
+         0s  ana opens for 60s                                     => session for 60000 ms
+         0s  ana claims 1 as 1                                     => claimed [inv:1]
+         1s  ana releases inv with token 1                         => released
+         2s  op pauses psp                                         => done
+         2s  case of inv                                           => charges_paused
+    ",
+    );
+}
+
+#[test]
 fn a_paid_invoice_with_an_open_dispute_needs_a_person() {
     check(
         "
@@ -160,6 +230,23 @@ fn a_new_method_restarts_a_declined_invoice_once_and_for_30_days() {
         30d  ana tries pm_1 on inv                                 => FAILED
         30d  ana tries pm_2 on inv                                 => FAILED
         59d  ana tries pm_3 on inv                                 => FAILED
+    ",
+    );
+}
+
+#[test]
+fn another_look_at_a_blocked_or_removed_method_does_not_renew_the_30_days() {
+    check(
+        "
+        from release 5
+         0s  ana starts inv with token 1 for 60s                   => L.1.inv within 3600000 ms
+         0s  ana settles inv/1 with token 1 declined poor sole waits 1d because funds replacing pm_1 => PENDING
+        20d  ana acquires inv for 60s                              => token 2
+        20d  ana postpones inv with token 2 until 1d because block replacing pm_1 => PENDING
+        25d  ana acquires inv for 60s                              => token 3
+        25d  ana postpones inv with token 3 until 9d because no-method replacing pm_1 => PENDING
+        31d  ana tries pm_2 on inv                                 => PENDING
+        31d  case of inv                                           => no_method
     ",
     );
 }
@@ -209,4 +296,41 @@ fn a_transfer_makes_the_ledger_forget_a_refused_amount_and_no_other_refusal() {
          9s  app requests call of 80 by pm_1 alone                 => submitted
     ",
     );
+}
+
+#[test]
+fn a_worker_that_leaves_a_due_invoice_alone_for_a_day_counts_as_missing() {
+    check(
+        "
+        from release 5
+         2d  ana opens a session for 60s           => session for 60000 ms
+         2d  ana claims 1 as 1 at psp              => claimed []
+         2d  op submits inv due 0s                 => submitted
+        71h  ana keeps alive                       => session for 60000 ms
+        71h  case of inv                           => tried at 255600s
+         3d  ana keeps alive                       => session for 60000 ms
+         3d  case of inv                           => no_worker
+    ",
+    );
+}
+
+#[test]
+fn only_the_retry_of_an_invoice_that_shows_the_block_frees_its_method() {
+    let mut play = Play::new(Config::default(), 5, false);
+    play.bootstrap();
+    play.tell(
+        "
+         0s  op submits other                                      => submitted
+         0s  op submits inv                                        => submitted
+         0s  ana acquires other for 60s                            => token 1
+         0s  ana postpones other with token 1 until 1h because outage => PENDING
+         0s  ana acquires inv for 60s                              => token 2
+         0s  ana postpones inv with token 2 until 1h because block => PENDING
+         1s  op retries other                                      => PENDING
+         1s  op retries inv                                        => PENDING
+    ",
+    );
+    let retried_at = |id| play.view(id)?.collection?.retried_at;
+    assert_eq!(retried_at("other"), None);
+    assert!(retried_at("inv").is_some());
 }

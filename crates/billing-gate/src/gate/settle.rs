@@ -8,12 +8,14 @@ use std::time::Duration;
 
 use billing_core::limits::DEBIT_REPEATS_MAX;
 use billing_core::{
-    AttemptNumber, AttemptOutcome, Charged, Finality, IdempotencyKey, InvoiceStatus, NotCharged,
-    ObjectId, Rejection, Retry, RetryWaits, UNKNOWN_CUSTOMER, UnpaidCause, WallTime, rule,
+    AttemptNumber, AttemptOutcome, Charged, Finality, IdempotencyKey, InvoiceStatus, MethodId,
+    NotCharged, ObjectId, Rejection, Retry, RetryInMs, RetryWaits, UNKNOWN_CUSTOMER, UnpaidCause,
+    WallTime, rule,
 };
 use billing_proto::{Failure, convert};
 
 use super::entries::{FoundPayment, OwnPayment};
+use super::unanswered::report_cancellation;
 use super::unpaid::settle_step;
 use super::waits::{self, CUSTOMER_PRESENT_S};
 use super::{ChargeJob, Finding, Gate, LEDGER_TRIES_MAX, ledger_back_off};
@@ -30,8 +32,8 @@ const CHARGED_TRIES_MAX: u32 = 12;
 /// What the gate tells the ledger about an attempt.
 enum LedgerReport<'a> {
     Outcome(AttemptOutcome),
-    /// A decline or an obstacle, with its type.
-    Unpaid(AttemptOutcome, UnpaidCause),
+    /// A decline or an obstacle, with its type, and its payment method if the provider names one.
+    Unpaid(AttemptOutcome, UnpaidCause, Option<MethodId>),
     /// The attempt's payment, with the provider's record of it if the gate has read that.
     Payment(&'a Charged, Option<&'a FoundPayment>),
 }
@@ -51,6 +53,15 @@ impl Gate {
             finding => (None, finding),
         };
         let finding = match finding {
+            // The cancellation comes second. It would end the attempt by itself, without the gate's
+            // decline or wait.
+            Finding::AfterCancellation(object, finding) => {
+                let outcome = self.settle_finding(job, *finding, other).await;
+                if outcome.ended_the_lease() {
+                    report_cancellation(job, object).await;
+                }
+                return outcome;
+            }
             Finding::Unclear(_) if !rule!(SilenceIsNoDecline) => {
                 Finding::Refused(Refusal::silence(), self.finality(job, 1))
             }
@@ -147,6 +158,7 @@ impl Gate {
             // `settle` has replaced these.
             Finding::AwaitsCustomer(..)
             | Finding::AwaitsTransfer(..)
+            | Finding::AfterCancellation(..)
             | Finding::AfterOtherPayment(..) => {
                 self.settle_unclear(job, format!("unexpected finding: {finding:?}"))
                     .await
@@ -174,7 +186,11 @@ impl Gate {
             Finding::NotHandled(obstacle, Finality::None) if !obstacle.key_refused() => {
                 self.settle_unclear(job, obstacle.why).await
             }
-            Finding::NotHandled(obstacle, finality) => {
+            Finding::NotHandled(mut obstacle, finality) => {
+                if obstacle.kind.may_be_outage() {
+                    let wait = self.outage_wait(job.ledger, job.bill, obstacle.retry_in);
+                    obstacle.retry_in = wait.await;
+                }
                 let key_refused = obstacle.key_refused();
                 let settlement = AttemptOutcome::NotCharged(Box::new(NotCharged {
                     code: decline_code(obstacle.kind.code()),
@@ -182,10 +198,15 @@ impl Gate {
                     finality,
                     retry: Retry::Uncounted(waits::bounded(obstacle.retry_in)),
                 }));
-                let report = LedgerReport::Unpaid(settlement, obstacle.kind.cause());
+                let report = LedgerReport::Unpaid(settlement, obstacle.kind.cause(), None);
                 let why = obstacle.why;
+                let outcome = if obstacle.kind == ObstacleKind::MethodBlocked {
+                    ChargeOutcome::Postponed { why }
+                } else {
+                    ChargeOutcome::NotHandled { why, key_refused }
+                };
                 self.send_report(job, report, |status| {
-                    paid_by_other(status).unwrap_or(ChargeOutcome::NotHandled { why, key_refused })
+                    paid_by_other(status).unwrap_or(outcome)
                 })
                 .await
             }
@@ -248,7 +269,9 @@ impl Gate {
         if self.has_waited_for_payer(job, &refusal).await {
             refusal.retry = RetryAdvice::Stop;
         }
-        let settlement = self.not_charged(job.attempt, &refusal, finality);
+        self.note_decline(job, &refusal);
+        let schedule = self.retry_schedule(job.ledger, job.attempt, &refusal).await;
+        let settlement = self.not_charged(job.attempt, &refusal, schedule, finality);
         let account_refused = self.refusals.add(job, &refusal);
         let cause = if account_refused {
             UnpaidCause::AccountRefused
@@ -262,7 +285,8 @@ impl Gate {
             refusal.message
         };
         let code = refusal.code;
-        self.send_report(job, LedgerReport::Unpaid(settlement, cause), |status| {
+        let report = LedgerReport::Unpaid(settlement, cause, refusal.method);
+        self.send_report(job, report, |status| {
             if account_refused {
                 ChargeOutcome::NotHandled {
                     why: format!(
@@ -287,10 +311,10 @@ impl Gate {
         &self,
         attempt: &Attempt,
         refusal: &Refusal,
+        schedule: Vec<RetryInMs>,
         finality: Finality,
     ) -> AttemptOutcome {
-        let schedule = self.config.profile.retries.after(refusal.code.as_str());
-        let waits = Vec::from(schedule)
+        let waits = schedule
             .into_iter()
             .map(|wait| wait.max(waits::bounded(refusal.wait_min)));
         let after = |waits| RetryWaits::new(waits).map_or(Retry::Never, Retry::After);
@@ -440,9 +464,10 @@ impl Gate {
                         .settle(&job.bill.invoice, token, key, outcome.clone())
                         .await
                 }
-                LedgerReport::Unpaid(ref outcome, cause) => {
+                LedgerReport::Unpaid(ref outcome, cause, ref declined) => {
                     let step = settle_step(key, token, outcome.clone());
-                    let unpaid = self.unpaid_report(step, cause);
+                    let sent = job.method.and_then(|chosen| chosen.payer.method_id());
+                    let unpaid = self.unpaid_report(step, cause, sent.or(declined.clone()));
                     job.ledger.report_unpaid(unpaid).await
                 }
                 LedgerReport::Payment(charged, found) => {

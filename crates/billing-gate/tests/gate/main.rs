@@ -3,6 +3,7 @@
 //! each invoice was charged.
 
 mod balances;
+mod blocked;
 mod causes;
 mod chaos;
 mod charges;
@@ -19,6 +20,7 @@ mod races;
 mod refusals;
 mod released;
 mod searches;
+mod server_errors;
 mod several;
 mod stripe_types;
 mod tls;

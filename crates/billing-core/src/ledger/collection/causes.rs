@@ -1,6 +1,7 @@
 //! Stores why a worker has left an invoice unpaid, and when an operator or an application last asked
 //! for a charge. Opens and ends no attempt.
 
+use super::case::lasting_reason;
 use crate::collection::{Unpaid, UnpaidCause};
 use crate::command::{AttemptOutcome, Command, ReportUnpaid, Retry, SettleCharge, UnpaidStep};
 use crate::debt::{Owner, StopReason};
@@ -47,9 +48,11 @@ impl Ledger {
             // A worker requeues a CANCELLED invoice whose row is open again.
             Command::RequeueInvoice(requeue) if !was_cancelled => self.note_retry(&requeue.invoice),
             Command::StateDebt(debt) if debt.owner == Owner::Api => {
-                self.note_call(&debt.submit.invoice);
+                self.note_statement(&debt.submit.invoice);
             }
-            Command::RequestCharge(request) => self.note_call(&request.submit.invoice),
+            Command::RequestCharge(request) | Command::RequestLowerAmount(request) => {
+                self.note_call(&request.submit.invoice);
+            }
             Command::RequestAmount(exact) => self.note_call(&exact.request.submit.invoice),
             _ => {}
         }
@@ -102,10 +105,15 @@ impl Ledger {
         let wall = self.wall_earliest();
         self.on_open_debt(id, |_, invoice| {
             let changed = invoice.change();
-            let is_same = (changed.extension.unpaid).is_some_and(|unpaid| unpaid.cause == cause);
-            if !is_same {
-                changed.extension.unpaid = Some(Unpaid { cause, since: wall });
-            }
+            let before = changed.extension.unpaid;
+            let same = before.filter(|unpaid| unpaid.cause == cause);
+            let held_up_since = before.and_then(|unpaid| unpaid.held_up_since);
+            let is_passing = lasting_reason(cause).is_none();
+            changed.extension.unpaid = Some(Unpaid {
+                cause,
+                since: same.map_or(wall, |unpaid| unpaid.since),
+                held_up_since: is_passing.then_some(held_up_since.unwrap_or(wall)),
+            });
             changed.note_tried_method(cause, method, wall);
         });
     }
@@ -122,6 +130,10 @@ impl Ledger {
             };
             attempt.extension.cause = cause.or(attempt.extension.cause);
             let attempt = attempt.clone();
+            // An attempt stores only a decline that uses up a retry.
+            if let Some(unpaid) = &mut invoice.change().extension.unpaid {
+                unpaid.held_up_since = None;
+            }
             let due = invoice.balance().due;
             let asked = invoice
                 .amount_of_attempt(&attempt)
@@ -132,12 +144,28 @@ impl Ledger {
         });
     }
 
+    /// An operator's retry frees a blocked method only if the invoice has shown the reason. A retry
+    /// of all invoices after a refused key must not send a stolen card.
     fn note_retry(&mut self, id: &InvoiceId) {
         let wall = self.wall_earliest();
         self.on_open_debt(id, |_, invoice| {
-            let extension = &mut invoice.change().extension;
-            extension.retried_at = Some(wall);
-            extension.unpaid = None;
+            let changed = invoice.change();
+            let cause = changed.extension.unpaid.take().map(|unpaid| unpaid.cause);
+            let is_about_method = matches!(
+                cause,
+                Some(UnpaidCause::MethodBlocked | UnpaidCause::MethodCondemned)
+            );
+            if is_about_method || changed.has_lost_money() {
+                changed.extension.retried_at = Some(wall);
+            }
+        });
+    }
+
+    /// A statement asks for no charge, so the cause stands.
+    fn note_statement(&mut self, id: &InvoiceId) {
+        let wall = self.wall_earliest();
+        self.on_open_debt(id, |_, invoice| {
+            invoice.change().extension.called_at = Some(wall);
         });
     }
 
@@ -166,6 +194,7 @@ impl Invoice {
         self.extension.tried_methods = None;
         self.extension.retried_at = None;
         self.extension.called_at = None;
+        self.extension.recent_declines = None;
     }
 }
 

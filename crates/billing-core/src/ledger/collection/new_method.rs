@@ -61,19 +61,23 @@ impl Invoice {
         let follows_default = |order: &Order| {
             order.is_default && !order.caller_retries && order.stage == OrderStage::Answered
         };
-        let last_proof = self.attempts.last().and_then(|last| last.proof.as_ref());
         let awaits = is_declined
             && is_idle
             && tried.declined_at.ms_until(wall) < NEW_METHOD_AWAITED_MS
             && tried.methods.len() < TRIED_METHODS_MAX
             && self.extension.order.as_deref().is_none_or(follows_default)
-            && !matches!(last_proof, Some(Proof::Person { .. }))
             && !self.needs_operator_to_restart();
         awaits.then_some(tried)
     }
 
-    /// Whether a dispute, a strike or its row has left every restart of the invoice to an operator.
+    /// Whether a dispute, a strike, an operator's "not charged" or its row has left every restart
+    /// of the invoice to an operator.
     pub(crate) fn needs_operator_to_restart(&self) -> bool {
+        // An outside payment has an attempt number, and no terms.
+        let newest = self.attempts.iter().rfind(|own| own.terms.is_some());
+        if newest.is_some_and(|attempt| matches!(attempt.proof, Some(Proof::Person { .. }))) {
+            return true;
+        }
         let account = self.account();
         let row = self.extension.row.as_ref();
         account.has_lost_money()
@@ -82,8 +86,11 @@ impl Invoice {
             || row.is_some_and(|row| row.closed_by.is_some() || row.closing.is_some())
     }
 
-    /// Notes a method that has not paid. A decline without one ends the wait for a new method,
-    /// because its sender does not try any.
+    /// Notes a method that has not paid. A bank's decline without one ends the wait for a new
+    /// method, because its sender does not try any.
+    ///
+    /// The wait begins again with a bank's decline or with another method, and not when a gate
+    /// finds once more that the same method is blocked or removed.
     pub(super) fn note_tried_method(
         &mut self,
         cause: UnpaidCause,
@@ -93,17 +100,24 @@ impl Invoice {
         if !cause.concerns_method() {
             return;
         }
-        let earlier = self.extension.tried_methods.take();
         let Some(method) = method else {
+            if cause.is_bank_decline() {
+                self.extension.tried_methods = None;
+            }
             return;
         };
-        let mut methods = earlier.map_or_else(Vec::new, |tried| tried.methods);
-        if !methods.contains(method) && methods.len() < TRIED_METHODS_MAX {
-            methods.push(method.clone());
+        let tried = self.extension.tried_methods.get_or_insert_with(|| {
+            Box::new(TriedMethods {
+                methods: Vec::new(),
+                declined_at: wall,
+            })
+        });
+        let is_new = !tried.methods.contains(method);
+        if is_new && tried.methods.len() < TRIED_METHODS_MAX {
+            tried.methods.push(method.clone());
         }
-        self.extension.tried_methods = Some(Box::new(TriedMethods {
-            methods,
-            declined_at: wall,
-        }));
+        if is_new || cause.is_bank_decline() {
+            tried.declined_at = wall;
+        }
     }
 }

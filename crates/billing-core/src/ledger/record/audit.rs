@@ -10,8 +10,8 @@ use crate::command::{Finality, Resolution};
 use crate::entry::EntryKind;
 use crate::ids::{
     Actor, AmountMinor, ClusterTime, CustomerId, DeclineCode, Detail, Evidence, FencingToken,
-    HolderId, IdempotencyKey, InvoiceId, LedgerId, ObjectId, ProviderId, Reference, RetryInMs,
-    SessionId, SourceId, WallTime,
+    HolderId, IdempotencyKey, InvoiceId, LedgerId, MetadataName, ObjectId, ProviderId, Reference,
+    RetryInMs, SessionId, SourceId, WallTime,
 };
 use crate::journal_view::ActionKind;
 use crate::money::Money;
@@ -369,6 +369,13 @@ pub enum AuditEvent {
     PersonNeeded {
         reason: PersonReason,
     },
+    /// A job's call has got a payment whose metadata differs from the call's under these keys.
+    RepeatDiffered {
+        payment: Reference,
+        keys: Vec<MetadataName>,
+    },
+    /// An operator has compared such calls with the application's books.
+    RepeatsAccepted,
     /// This customer of the provider has made a payment, and is not known as the invoice's payer.
     OtherCustomerPaid {
         payment: Reference,
@@ -444,6 +451,8 @@ impl AuditEvent {
             | Self::RefundExplained { .. }
             | Self::NewRulesAccepted
             | Self::PersonNeeded { .. }
+            | Self::RepeatDiffered { .. }
+            | Self::RepeatsAccepted
             | Self::CustomerAttemptOpened => None,
         }
     }
@@ -512,6 +521,8 @@ impl AuditEvent {
             Self::RefundExplained { .. } => "refund explained",
             Self::NewRulesAccepted => "new rules accepted",
             Self::PersonNeeded { .. } => "needs a person",
+            Self::RepeatDiffered { .. } => "repeat differed",
+            Self::RepeatsAccepted => "repeats accepted",
         }
     }
 
@@ -649,6 +660,10 @@ impl AuditEvent {
             Self::PaymentDisowned { payment, evidence } => format!("{payment}: {evidence}"),
             Self::DisputeWon { id } => id.to_string(),
             Self::PersonNeeded { reason } => reason.as_str().to_owned(),
+            Self::RepeatDiffered { payment, keys } => {
+                let keys: Vec<_> = keys.iter().map(MetadataName::as_str).collect();
+                format!("{payment}: {}", keys.join(", "))
+            }
             Self::Undone {
                 action,
                 entry,
@@ -690,6 +705,7 @@ impl AuditEvent {
             | Self::DefaultMethodChosen
             | Self::DebtTakenBack
             | Self::NewRulesAccepted
+            | Self::RepeatsAccepted
             | Self::CustomerAttemptOpened => String::new(),
         }
     }
