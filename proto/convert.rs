@@ -120,7 +120,7 @@ wire_enums! {
         SplitPayment TakeShare KeepOrRefund ExplainRefund AwaitDispute AcceptNewRules
         CheckRepeats
     }
-    VoidReason = v1::VoidReason { Struck Undone Reversed }
+    VoidReason = v1::VoidReason { Struck Undone Reversed OtherCustomer }
     ActionKind = v1::ActionKind {
         Transfer MarkPaid CreditNote Refund Dispute Split Strike Keep Cancellation Correction Answer
         Rise VoidRow

@@ -30,6 +30,7 @@ mod month;
 mod needs;
 mod new_methods;
 mod node_setup;
+mod other_customers;
 mod package;
 mod page;
 mod pauses;

@@ -23,7 +23,9 @@ use crate::limits::RETRY_WAITS_MAX;
 pub use collection::{ReportUnpaid, RetryWithNewMethod, UnpaidStep};
 pub use debts::{CancelDebt, HoldInvoice, RecordMoney, RegisterSource, SplitPayment, StateDebt};
 pub use facts::{NamesSessions, Sender, Work};
-pub use journal::{Act, Action, CorrectEntry, PaymentNews, ReportOnPayment, UndoAction};
+pub use journal::{
+    Act, Action, CorrectEntry, PaymentNews, RecordCustomerPayment, ReportOnPayment, UndoAction,
+};
 pub use orders::{
     CUSTOMER_FINGERPRINT, ORDER_FINGERPRINT_PREFIX, OpenCustomerAttempt, PaymentDetails,
     ReportRepeat, RequestAmount, RequestCharge, UNKNOWN_CUSTOMER,
@@ -110,6 +112,7 @@ pub enum Command {
     /// amount, if a job may. The sender has just searched for the invoice's payments.
     RequestLowerAmount(Box<RequestCharge>),
     ReportRepeat(Box<ReportRepeat>),
+    RecordCustomerPayment(Box<RecordCustomerPayment>),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.

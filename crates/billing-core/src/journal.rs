@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::currency::Currency;
 use crate::day::Day;
-use crate::entry::{EntryKind, Row};
+use crate::entry::{EntryKind, PayingCustomer, Row};
 use crate::ids::{AmountMinor, AttemptNumber, InvoiceId, Reference, WallTime};
 use crate::row_question::{Rise, VoidRowAnswer};
 use crate::status::InvoiceStatus;
@@ -128,6 +128,16 @@ pub(crate) enum FactKind {
     VoidRowDecided(VoidRowAnswer),
     /// The row's present amount counts this share of a void row's payment only if it lists it.
     NotDeducted { payment: Reference },
+    /// This customer has made the payment. It may come before the entry, and replaces an earlier
+    /// fact of its kind.
+    PaidBy {
+        payment: Reference,
+        customer: Box<PayingCustomer>,
+        /// The customer is a present or former payer of the invoice.
+        is_payer: bool,
+    },
+    /// The payment is for this invoice, although another customer has made it.
+    OtherCustomerAccepted { payment: Reference },
 }
 
 /// An entry as it was first recorded.

@@ -319,6 +319,8 @@ impl Replay {
             | AuditEvent::RepeatDiffered { .. }
             | AuditEvent::RepeatsAccepted
             | AuditEvent::NewRulesAccepted
+            | AuditEvent::OtherCustomerPaid { .. }
+            | AuditEvent::PaymentDisowned { .. }
             | AuditEvent::PersonNeeded { .. }
             | AuditEvent::PaymentSplit { .. }
             | AuditEvent::SourceRegistered { .. }

@@ -247,6 +247,11 @@ command_table! {
         release: 5, work: New, calls: [],
         token: NONE, reads: **report, sessions: (),
     }
+    // The method `RecordEntry` sends it.
+    RecordCustomerPayment(report) {
+        release: 5, work: Ongoing, calls: [],
+        token: NONE, reads: report.money.record.invoice, sessions: (),
+    }
     ReportUnpaid(report) {
         release: 5, work: Ongoing, calls: ["ReportUnpaid" => Gate],
         token: report.step.command().token_needed(), reads: *report.step.invoice(), sessions: (),

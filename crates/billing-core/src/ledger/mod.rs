@@ -386,6 +386,7 @@ impl Ledger {
             }
             Command::ReportVoidRow(report) => self.report_void_row(report),
             Command::RecordMoney(money) => self.record_money(money),
+            Command::RecordCustomerPayment(report) => self.record_customer_payment(report),
             Command::SplitPayment(split) => self.split_payment(split, false),
             Command::RegisterSource(register) => self.register_source(register),
             Command::StateDebt(debt) => self.state_debt(debt),

@@ -17,6 +17,7 @@ mod error;
 mod event_details;
 mod events;
 mod exact;
+mod instalments;
 mod job_answer;
 mod job_reads;
 mod next_step;

@@ -271,6 +271,10 @@ impl Ledger {
             (_, Some(void)) if void.reason == VoidReason::Struck => {
                 self.resolve_struck(invoice, resolve, charged, void.position)?;
             }
+            (Some(line), Some(void)) if void.reason == VoidReason::OtherCustomer => {
+                self.accept_other_customer(invoice, line)?;
+                audited = None;
+            }
             (_, Some(_)) => {
                 return Err(invalid(
                     "reference",
@@ -393,6 +397,7 @@ impl Ledger {
             || invoice.extension.awaited_void_row.is_some()
             || is_asked(Question::OtherDebt)
             || is_asked(Question::MaybeSubtracted)
+            || is_asked(Question::OtherCustomer)
             || is_asked(Question::RefundPurpose)
             || account.rule_change.is_some_and(|change| change.old_due > 0)
         {

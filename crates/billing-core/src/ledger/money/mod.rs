@@ -18,6 +18,7 @@
 //! - `undo.rs`: an operator strikes, corrects or undoes.
 //! - `debts.rs` states and corrects debts. `awaited.rs` keeps what arrives before its debt.
 //! - `shares.rs` allocates one payment to several invoices. `splits.rs` has the operator's part.
+//! - `payers.rs` asks about a payment by another customer than the invoice's.
 //! - `rows.rs` follows the rows of a user's table.
 //! - `rises.rs` asks about a row that has risen, and `void_rows.rs` about a void row with money.
 //! - `orders.rs` handles the charge requests of applications, which the code calls orders.
@@ -33,6 +34,7 @@ mod entries;
 mod movements;
 mod next_step;
 mod orders;
+mod payers;
 mod refunds;
 mod returns;
 mod rises;

@@ -24,8 +24,8 @@ impl Ledger {
     /// Returns what a person must do next about the invoice, or None if it needs no decision.
     /// Outside REVIEW, that is only to state a missing debt, or to record the entries that explain
     /// a gap. In REVIEW, the order is: state the debt, resolve the attempt, accept the sums
-    /// of an upgrade, answer about a row, split a payment, decide about an entry, wait for a
-    /// dispute, refund.
+    /// of an upgrade, decide about another customer's payment, answer about a row, split a payment,
+    /// decide about an entry, wait for a dispute, refund.
     pub(crate) fn next_step(
         &self,
         invoice: &Invoice,
@@ -45,6 +45,10 @@ impl Ledger {
         }
         if account.rule_change.is_some() {
             return Some(step(NextStepKind::AcceptNewRules, None, 0));
+        }
+        if let Some(payment) = account.book.asked_payments().next() {
+            let kind = NextStepKind::ConfirmOrStrike;
+            return Some(step(kind, Some(payment.id()), payment.amount));
         }
         self.step_about_row(invoice, account)
             .or_else(|| self.step_about_shares(invoice, account))
@@ -121,6 +125,7 @@ fn step_about_entry(account: &Account) -> Option<InvoiceNextStep> {
         Question::NotSubmitted
         | Question::OtherSum
         | Question::AttemptNotOpen
+        | Question::OtherCustomer
         | Question::OtherDebt => (NextStepKind::ConfirmOrStrike, line.amount),
     };
     Some(step(kind, Some(line.id()), amount))

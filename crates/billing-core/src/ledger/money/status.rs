@@ -26,7 +26,8 @@ pub(crate) enum MoneyChangeCause {
     /// A row, a statement or an operator has answered a question. After the review, workers go on
     /// unless money was charged or lost before.
     Answer,
-    /// The invoice no longer waits for a split or an answer about a row, and goes on as before.
+    /// The invoice no longer waits for a split, or for an answer about a row or another customer's
+    /// payment. It goes on as before.
     WaitEnded,
     /// An undo or a correction. The invoice goes on as it would have without the mistake, after an
     /// hour in which the operator can finish.
@@ -145,11 +146,14 @@ impl Invoice {
 }
 
 /// Returns the payments that a gate must not record again. A failed debit is left out, because
-/// its object may still succeed.
+/// its object may still succeed. So is another customer's payment: a gate of an earlier release
+/// would ask about it before each charge, and a worker would take it for a loss.
 fn struck_ids(account: &Account) -> Vec<Reference> {
     let book = &account.book;
     let payments = book.lines.iter().filter(|line| line.kind().is_money_in());
-    let mut gone: Vec<_> = payments.filter(|line| !line.is_received()).collect();
+    let mut gone: Vec<_> = payments
+        .filter(|line| !line.is_received() && !book.is_of_other_customer(line))
+        .collect();
     gone.sort_by_key(|line| line.changed_at);
     let is_reversed = |id| {
         book.void_of(id)
@@ -232,7 +236,10 @@ impl Ledger {
                 .asked(Question::RefundPurpose)
                 .next()
                 .is_some();
+        let asked_about_payer =
+            matches!(invoice.phase, Phase::Review(_)) && invoice.asks_about_payer();
         change(self, invoice);
+        self.answer_payer_questions(invoice);
         let is_first_statement = invoice.awaits_debt() && invoice.submission.is_some();
         if is_first_statement {
             self.match_early_entries(invoice);
@@ -263,6 +270,12 @@ impl Ledger {
             cause
         };
         let is_correction = cause == MoneyChangeCause::Correction;
+        let is_payer_decided = asked_about_payer && invoice.review_reason(&account).is_none();
+        let cause = if is_payer_decided && !is_correction {
+            MoneyChangeCause::WaitEnded
+        } else {
+            cause
+        };
         if is_correction && due > 0 && (due > due_before || !was_open || was_stopped) {
             let until = self.scalars.now.plus(CORRECTION_GRACE_MS);
             invoice.change().extension.grace_until = Some(until);
@@ -448,7 +461,12 @@ impl Ledger {
             MoneyChangeCause::Payment | MoneyChangeCause::Contradiction
         ) || !matches!(invoice.phase, Phase::Review(_));
         let is_about_row = matches!(reason, ReviewReason::RowRaised | ReviewReason::VoidRow);
-        if let Some(charge) = invoice.charges.last().filter(|_| is_news && !is_about_row) {
+        // Another customer's payment does not count, so no charge of this invoice is unexpected.
+        if is_news
+            && !is_about_row
+            && let Some(charge) = invoice.charges.last()
+            && !invoice.account().questions_only_payers()
+        {
             self.raise_alarm(&invoice.id, &charge.reference, reason);
         }
         if is_news || invoice.phase != Phase::Review(reason) {
