@@ -131,27 +131,27 @@ extension! {
         grace_until: ClusterTime = 19, since 5;
         /// Set while the row asks for more than was accepted. It is no fact of the journal, which a
         /// row with daily interest would fill.
-        rise: Box<Rise> = 30, since 5;
+        rise: Box<Rise> = 20, since 5;
         /// How many higher amounts of its row the ledger has asked about.
-        rises_asked: u32 = 31, since 5;
+        rises_asked: u32 = 21, since 5;
         /// Set if the row is void: the newest invoice that may be its copy.
-        copy: InvoiceId = 32, since 5;
+        copy: InvoiceId = 22, since 5;
         /// Set while the invoice may be the copy of a void row that still has money.
-        awaited_void_row: Box<AwaitedVoidRow> = 33, since 5;
+        awaited_void_row: Box<AwaitedVoidRow> = 23, since 5;
         /// Why the last lease holder has left the invoice unpaid.
-        unpaid: Unpaid = 20, since 5;
+        unpaid: Unpaid = 24, since 5;
         /// Set if workers try a new payment method by themselves.
-        tried_methods: Box<TriedMethods> = 21, since 5;
+        tried_methods: Box<TriedMethods> = 25, since 5;
         /// When an operator last retried it after a loss, or with a blocked or condemned method.
-        retried_at: WallTime = 22, since 5;
+        retried_at: WallTime = 26, since 5;
         /// When its application last stated the debt or got an attempt.
-        called_at: WallTime = 23, since 5;
+        called_at: WallTime = 27, since 5;
         /// The need for a person that the audit log has recorded last, unless that need has ended.
-        announced: PersonReason = 24, since 5;
+        announced: PersonReason = 28, since 5;
         /// The declines that count towards the card networks' limits.
-        recent_declines: RecentDeclines = 40, since 5;
+        recent_declines: RecentDeclines = 29, since 5;
         /// Set once a job's call has got a payment with other metadata than its own.
-        repeats: Box<Repeats> = 41, since 5;
+        repeats: Box<Repeats> = 30, since 5;
         #[cfg(test)]
         test_text: String = 1_000_001, since 2;
         #[cfg(test)]
