@@ -113,7 +113,7 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
         Action::AcceptRise => (
             "Accept the higher amount",
             "You confirm that the customer owes this amount, as after a late fee. The invoice goes \
-             on as before, and billingd charges what is open. A failed invoice is not retried.",
+             on as before, and billingd charges the open amount. A failed one is not retried.",
         ),
         Action::MoveToCopy => (
             "Move the money",

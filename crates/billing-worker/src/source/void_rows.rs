@@ -117,7 +117,7 @@ async fn list(source: &Source, customer: &str, count: usize) -> Result<Vec<Invoi
 }
 
 /// Reads the rows of this source's other invoices that have recent money or may still get some, and
-/// returns those that are void.
+/// returns the void rows among them.
 async fn void_rows_among(
     source: &Source,
     invoices: &[InvoiceFacts],
