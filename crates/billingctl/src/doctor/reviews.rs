@@ -17,29 +17,38 @@ const NAMED_MAX: usize = 3;
 pub type Reviews = Result<Vec<InvoiceFacts>, String>;
 
 /// Whether a check of this file gives the invoice's step. An open dispute, and a question about a
-/// row, a job or a payer, are no alarm: `needs.rs` warns of them.
+/// row, a job or a payer, are no alarm: `needs.rs` warns of them. But the step about a row or a
+/// payer comes before the step about an unexpected payment, and must not hide that alarm.
 pub fn has_check(invoice: &InvoiceFacts) -> bool {
     use NextStepKind::{
-        AcceptNewRules, CheckDispute, ConfirmOrStrike, ExplainRefund, KeepOrRefund, ListPayment,
-        RecordLostEntries, Refund, ResolveAttempt, SplitPayment, StateDebt, TakeShare,
+        AcceptNewRules, AcceptRise, AwaitVoidRow, CheckDispute, ConfirmOrStrike, DecideVoidRow,
+        ExplainRefund, KeepOrRefund, ListPayment, RecordLostEntries, Refund, ResolveAttempt,
+        SplitPayment, StateDebt, TakeShare,
     };
+    if invoice.api_status() != InvoiceStatus::Review {
+        return false;
+    }
     let step = invoice.step().unwrap_or_default();
-    invoice.api_status() == InvoiceStatus::Review
-        && matches!(
-            step.kind,
-            AcceptNewRules
-                | CheckDispute
-                | ConfirmOrStrike
-                | ExplainRefund
-                | KeepOrRefund
-                | ListPayment
-                | RecordLostEntries
-                | Refund
-                | ResolveAttempt
-                | SplitPayment
-                | StateDebt
-                | TakeShare
-        )
+    match step.kind {
+        AcceptRise | AwaitVoidRow | DecideVoidRow => has_unexpected_payment(invoice),
+        ConfirmOrStrike if invoice.other_customer(&step).is_some() => {
+            has_unexpected_payment(invoice)
+        }
+        // The ledger asks this about a payment from outside only after a job has lowered the debt.
+        StateDebt => invoice.entry(step.entry_id()).is_none_or(|entry| entry.own),
+        AcceptNewRules | CheckDispute | ConfirmOrStrike | ExplainRefund | KeepOrRefund
+        | ListPayment | RecordLostEntries | Refund | ResolveAttempt | SplitPayment | TakeShare => {
+            true
+        }
+        _ => false,
+    }
+}
+
+/// Whether more was paid than is owed, or an entry that counts is in question. The sum to refund
+/// cannot tell, because a question about a row hides it.
+fn has_unexpected_payment(invoice: &InvoiceFacts) -> bool {
+    invoice.net_paid_minor() > invoice.sums().owed.cast_signed()
+        || invoice.standing_entries().any(|entry| entry.doubtful)
 }
 
 /// Warns of the invoices whose sums an upgrade has changed. Says nothing if there are none.
@@ -174,6 +183,47 @@ mod tests {
             let [alarms, review] = checks(&status(1), &reviews);
             assert_eq!((alarms.level, review.level), (Level::Ok, Level::Ok));
             assert_eq!(changed_sums(&reviews).is_some(), has_changed_sums);
+        }
+    }
+
+    /// Returns the level of `alarms` for an invoice of 80 whose step is about this entry.
+    fn alarm_level(kind: NextStepKind, paid_minor: i64, mut entry: v1::Entry) -> Level {
+        "pi_1".clone_into(&mut entry.entry_id);
+        let mut message = charged_twice("inv-1").into_message();
+        message.next_step = Some(v1::NextStep::new(kind, "pi_1", 8_000));
+        let balance = message.balance.get_or_insert_default();
+        balance.owed_minor = 8_000;
+        balance.paid_minor = paid_minor;
+        balance.entries.push(entry);
+        let [alarms, _] = checks(&status(1), &Ok(vec![message.into()]));
+        alarms.level
+    }
+
+    #[test]
+    fn a_question_about_a_row_or_a_payer_is_no_alarm_and_hides_none() {
+        let mut of_other = v1::Entry::default();
+        of_other.struck = true;
+        of_other.doubtful = true;
+        of_other.set_void_reason(v1::VoidReason::OtherCustomer);
+        "cus_ben".clone_into(&mut of_other.provider_customer_id);
+        for (kind, entry) in [
+            (NextStepKind::AcceptRise, v1::Entry::default()),
+            (NextStepKind::AwaitVoidRow, v1::Entry::default()),
+            (NextStepKind::DecideVoidRow, v1::Entry::default()),
+            (NextStepKind::ConfirmOrStrike, of_other),
+        ] {
+            assert_eq!(alarm_level(kind, 8_000, entry.clone()), Level::Ok);
+            assert_eq!(alarm_level(kind, 16_000, entry), Level::Fail);
+        }
+    }
+
+    #[test]
+    fn a_question_about_the_debt_is_an_alarm_only_for_our_own_payment() {
+        for (own, level) in [(false, Level::Ok), (true, Level::Fail)] {
+            let mut entry = v1::Entry::default();
+            entry.doubtful = true;
+            entry.own = own;
+            assert_eq!(alarm_level(NextStepKind::StateDebt, 9_000, entry), level);
         }
     }
 
