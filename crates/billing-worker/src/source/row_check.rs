@@ -218,7 +218,10 @@ impl RowCheck {
         let Some(void) = void_rows.iter().find(|void| void.is_running) else {
             return self.announce_charge(&planned.row, bill, lease).await;
         };
-        let why = format!("it may replace {}, whose payment still runs", void.id);
+        let why = format!(
+            "it may replace {}, whose payment is not decided yet",
+            void.id
+        );
         if has_attempt {
             return Ok(Some(PayerChoice::Withheld(why)));
         }

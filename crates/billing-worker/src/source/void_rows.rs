@@ -37,9 +37,9 @@ const SHARED_MAX: usize = 64;
 #[derive(Clone)]
 pub struct VoidRow {
     pub id: String,
-    /// Its invoice has an open attempt or a lease.
+    /// Its invoice has an open attempt, a lease, or another customer's payment in question.
     pub is_running: bool,
-    /// That attempt can take days, as a debit does.
+    /// The outcome can take days, as that of a debit or an operator's answer does.
     pub is_waiting: bool,
 }
 
@@ -148,7 +148,7 @@ async fn void_rows_among(
     let void_row = |(_, facts): (u64, &InvoiceFacts)| VoidRow {
         id: facts.invoice_id().to_owned(),
         is_running: is_running(facts),
-        is_waiting: facts.api_status() == v1::InvoiceStatus::Waiting,
+        is_waiting: facts.api_status() == v1::InvoiceStatus::Waiting || asks_about_payer(facts),
     };
     Ok(recent.into_iter().map(void_row).collect())
 }
@@ -165,5 +165,28 @@ fn money_time(facts: &InvoiceFacts, live: bool) -> Option<u64> {
 
 /// The holder of a lease may have read the row before it was voided.
 fn is_running(facts: &InvoiceFacts) -> bool {
-    facts.open_attempt.is_some() || facts.is_leased
+    facts.open_attempt.is_some() || facts.is_leased || asks_about_payer(facts)
+}
+
+/// Whether another customer's payment waits for an operator, who may still say that it counts.
+fn asks_about_payer(facts: &InvoiceFacts) -> bool {
+    (facts.entries.iter()).any(|entry| entry.doubtful && entry.is_of_other_customer())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_customers_payment_holds_a_copy_back_until_it_is_struck() {
+        for (is_asked, time) in [(true, Some(u64::MAX)), (false, None)] {
+            let mut entry = v1::Entry::default();
+            entry.struck = true;
+            entry.doubtful = is_asked;
+            entry.set_void_reason(v1::VoidReason::OtherCustomer);
+            let mut message = v1::InvoiceBalance::default();
+            message.balance.get_or_insert_default().entries.push(entry);
+            assert_eq!(money_time(&message.into(), true), time);
+        }
+    }
 }
