@@ -146,9 +146,11 @@ impl Gate {
         let id = bill.invoice.as_str();
         let is_paid = |payment: &Payment| matches!(payment.state, PaymentState::Charged(_));
         let of_object = listed.iter().filter(|payment| Some(&payment.id) == ours);
+        // Only a ledger's payment has paid all that was due. Another program's instalment of 40 may
+        // be a part of a bill of 120, which then includes the other instalments too.
         let of_bill = listed
             .iter()
-            .filter(|payment| payment.invoice == id && is_paid(payment));
+            .filter(|payment| payment.invoice == id && payment.by_billingd && is_paid(payment));
         let instalment = self.as_instalment(&bill.invoice).or_else(|| {
             of_object
                 .chain(of_bill)

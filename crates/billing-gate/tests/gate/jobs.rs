@@ -115,6 +115,36 @@ async fn the_search_and_an_event_ask_about_another_customers_payment() {
 }
 
 #[tokio::test]
+async fn the_rest_of_a_whole_invoice_is_not_charged_over_a_later_instalment() {
+    let (world, before_switch) = shop(0, None).await;
+    let part = |number: u32| {
+        format!(
+            "amount=750&currency=eur&customer=cus_ana&{BY_CARD}&metadata[invoice_id]=inv-1&metadata[part]={number}"
+        )
+    };
+    let first = world.create("/v1/payment_intents", &part(1)).await;
+    before_switch
+        .record_payment(&world.desk, &first)
+        .await
+        .expect("read");
+    let second = world.create("/v1/payment_intents", &part(2)).await;
+
+    let ana = Payer {
+        provider_customer: Some("cus_ana".to_owned()),
+        payment_method: VISA.to_owned(),
+    };
+    let payers = [("ana".parse().expect("an id"), ana)];
+    let mut config = world.config(VISA);
+    let mut settings = LookSettings::default();
+    config.payers = Payers::Listed(payers.into_iter().collect());
+    settings.instalment_keys = vec!["part".parse().expect("a key")];
+    let gate = Gate::with_looks(world.env.clone(), config, settings).expect("a gate");
+    world.run(&gate, "inv-1").await;
+    world.assert_reason("inv-1", &second);
+    assert_eq!(world.amounts(), [750, 750]);
+}
+
+#[tokio::test]
 async fn a_payment_that_names_two_debts_pays_one_and_stops_the_other() {
     for (first, then) in [("inv-2", "inv-3"), ("inv-3", "inv-2")] {
         let (world, gate) = shop(0, None).await;
