@@ -123,6 +123,24 @@ async fn a_payment_without_its_instalment_stops_the_call_until_it_names_one() ->
 }
 
 #[tokio::test]
+async fn a_transfer_for_the_whole_invoice_stops_the_retry_of_a_declined_instalment() -> Result<()> {
+    let test = TestBed::with_both_workers().await?;
+    let metadata = "invoice_id=a part=1";
+    let with_poor_card = form(metadata).replace("pm_card_visa", POOR);
+    let request = Request::new("POST /v1/payment_intents").form(&with_poor_card);
+    test.send(request).await?.is(402, json!({}));
+    let recorded = test.credit("a", "tr-1", "transfer", 1000).await?;
+    recorded.is(200, json!({"status": "awaiting_debt"}));
+    test.assert_refused(1, metadata, "tr-1").await?;
+    assert!(test.books("a").await?.0.is_empty());
+
+    test.state_debt("a~1", 1000, 0).await?.is(200, json!({}));
+    test.paid_at(1, metadata).await?;
+    assert_eq!(test.books("a").await?.0, [1000]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_worker_without_the_keys_charges_no_instalment_again() -> Result<()> {
     let test = TestBed::with_both_workers().await?;
     test.paid_at(1, "invoice_id=a part=1").await?;

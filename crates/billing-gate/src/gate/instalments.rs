@@ -83,7 +83,7 @@ impl Gate {
     }
 
     /// Whether the ledger has this instalment under the id of its whole invoice. Fails if that is
-    /// not clear, unless the instalment's own debt is stated.
+    /// not clear, unless the instalment's own debt is stated apart from a job's call.
     async fn stays_on_whole(
         &self,
         ledger: &impl LedgerPort,
@@ -123,8 +123,11 @@ impl Gate {
         if ordered.as_ref() == Some(instalment) && !has_payment {
             return Ok(true);
         }
+        // A declined call of the job has stated its debt without knowing of the whole invoice.
+        let is_by_job = own.order.iter().any(|order| order.may_lower_debt);
+        let is_stated = debt(&own).is_some() && !is_by_job;
         match unassigned.or_else(|| other_claim(&whole)) {
-            Some(fact) if debt(&own).is_none() => Err(InstalmentError::Unassigned(format!(
+            Some(fact) if !is_stated => Err(InstalmentError::Unassigned(format!(
                 "invoice {invoice} {fact}, which may concern this instalment. If the instalment is owed all the same, state its debt with PUT /v1/invoices/{{id}} under the id {instalment}, and repeat this call"
             ))),
             Some(_) | None => Ok(false),
