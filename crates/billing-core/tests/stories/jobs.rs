@@ -308,6 +308,16 @@ fn a_deposit_that_shows_before_the_lower_charge_stops_it_until_the_debt_is_state
 }
 
 #[test]
+fn a_job_may_have_subtracted_the_confirmed_payment_of_another_customer_too() {
+    check(&lowered(
+        "2s  hook records payment pi_a of 30 on inv paid-by cus_ben => REVIEW
+         3s  op resolves inv/2 charged pi_a                   => REVIEW
+             alarm: inv pi_a: charged with another sum than invoiced
+         3s  step of inv                                      => StateDebt 30, pi_a",
+    ));
+}
+
+#[test]
 fn a_job_lowers_no_debt_before_a_decline() {
     check(&format!(
         "

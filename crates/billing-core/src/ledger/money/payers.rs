@@ -60,7 +60,15 @@ impl Ledger {
         report: &RecordCustomerPayment,
     ) -> Result<Reply, Rejection> {
         let record = &report.money.record;
-        invoice.check_entry_limit(&invoice.account())?;
+        let account = invoice.account();
+        invoice.check_entry_limit(&account)?;
+        // The doubt becomes a question once the payment counts.
+        let doubt = if invoice.has_other_currency_than(record) {
+            Some(Doubt::OtherSum)
+        } else {
+            (invoice.is_lowered_by_job() && !account.is_given_up())
+                .then_some(Doubt::MaybeSubtracted)
+        };
         let number = invoice.next_number()?;
         let mut payment = self.posting(record);
         payment.number = Some(number);
@@ -68,9 +76,8 @@ impl Ledger {
             invoice.change().number_last = number.get();
             ledger.append_other_customer(invoice, report);
             ledger.append_fact(invoice, FactKind::Entry(Box::new(payment)));
-            if invoice.has_other_currency_than(record) {
+            if let Some(doubt) = doubt {
                 let entry = record.id.clone();
-                let doubt = Doubt::OtherSum;
                 ledger.append_fact(invoice, FactKind::Doubted { entry, doubt });
             }
         });
