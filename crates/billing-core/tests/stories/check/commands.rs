@@ -435,7 +435,7 @@ fn terms(words: &[&str]) -> Terms {
     }
 }
 
-/// Reads `records refund re_1 of 30 from pi_1 on inv-7`. A payment may name its `attempt`.
+/// Reads an entry as `entry` does, with its words `awaiting` and `listing`.
 fn money(words: &[&str], token: FencingToken) -> RecordMoney {
     RecordMoney {
         record: entry(words, token),
@@ -448,6 +448,7 @@ fn money(words: &[&str], token: FencingToken) -> RecordMoney {
     }
 }
 
+/// Reads `records refund re_1 of 30 from pi_1 on inv-7`. A payment may name its `attempt`.
 fn entry(words: &[&str], token: FencingToken) -> RecordEntry {
     let after = |word: &str| after(words, word);
     let payment = || Reference::new(after("from").unwrap()).unwrap();
