@@ -83,7 +83,7 @@ impl Gate {
     }
 
     /// Whether the ledger has this instalment under the id of its whole invoice. Fails if that is
-    /// not clear, unless the instalment's own debt is stated.
+    /// not clear, unless the instalment's own debt is stated apart from a job's call.
     async fn stays_on_whole(
         &self,
         ledger: &impl LedgerPort,
@@ -123,8 +123,11 @@ impl Gate {
         if ordered.as_ref() == Some(instalment) && !has_payment {
             return Ok(true);
         }
+        // A declined call of the job has stated its debt without knowing of the whole invoice.
+        let is_by_job = own.order.iter().any(|order| order.may_lower_debt);
+        let is_stated = debt(&own).is_some() && !is_by_job;
         match unassigned.or_else(|| other_claim(&whole)) {
-            Some(fact) if debt(&own).is_none() => Err(InstalmentError::Unassigned(format!(
+            Some(fact) if !is_stated => Err(InstalmentError::Unassigned(format!(
                 "invoice {invoice} {fact}, which may concern this instalment. If the instalment is owed all the same, state its debt with PUT /v1/invoices/{{id}} under the id {instalment}, and repeat this call"
             ))),
             Some(_) | None => Ok(false),
@@ -146,9 +149,11 @@ impl Gate {
         let id = bill.invoice.as_str();
         let is_paid = |payment: &Payment| matches!(payment.state, PaymentState::Charged(_));
         let of_object = listed.iter().filter(|payment| Some(&payment.id) == ours);
+        // Only a ledger's payment has paid all that was due. Another program's instalment of 40 may
+        // be a part of a bill of 120, which then includes the other instalments too.
         let of_bill = listed
             .iter()
-            .filter(|payment| payment.invoice == id && is_paid(payment));
+            .filter(|payment| payment.invoice == id && payment.by_billingd && is_paid(payment));
         let instalment = self.as_instalment(&bill.invoice).or_else(|| {
             of_object
                 .chain(of_bill)
