@@ -9,7 +9,8 @@ use futures::TryStreamExt;
 
 use crate::common::{back_up, restore, start_cluster};
 
-/// All invoices as the client's node has them, without the index of the read.
+/// All invoices as the client's node has them, without the index of the read. Their cases are left
+/// out too, because a restore pauses all charges.
 async fn balances(client: &Client) -> Result<Vec<v1::InvoiceBalance>> {
     let mut request = v1::ListBalancesRequest::default();
     let list = request.list.get_or_insert_default();
@@ -18,6 +19,10 @@ async fn balances(client: &Client) -> Result<Vec<v1::InvoiceBalance>> {
     let mut all: Vec<_> = client.balances(request).try_collect().await?;
     for invoice in all.iter_mut().flat_map(|shown| &mut shown.invoice) {
         invoice.applied_index = 0;
+    }
+    for collection in all.iter_mut().flat_map(|shown| &mut shown.collection) {
+        collection.set_case(v1::CollectionCase::Unspecified);
+        collection.set_reason(v1::PersonReason::Unspecified);
     }
     Ok(all)
 }

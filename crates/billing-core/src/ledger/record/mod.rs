@@ -4,12 +4,14 @@
 //! - `invoice_handle.rs` is how a rule changes an invoice. `index.rs` has the indexes.
 //! - `hashes.rs` computes the state hash, by which replicas are compared.
 //! - `snapshot.rs` writes and reads snapshots. `archive.rs` moves old invoices out of memory.
-//! - `audit.rs` defines the audit records, and `audit_log.rs` keeps them.
+//! - `audit.rs` defines the audit records, and `audit_log.rs` keeps them. `audit_words.rs` puts them
+//!   into words.
 //! - `invariants.rs` checks that the state is consistent.
 
 pub(super) mod archive;
 pub mod audit;
 pub(super) mod audit_log;
+mod audit_words;
 pub(super) mod hashes;
 pub(super) mod index;
 pub(super) mod invariants;
