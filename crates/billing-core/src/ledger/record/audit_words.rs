@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::audit::AuditEvent;
 use crate::command::Resolution;
-use crate::ids::{AmountMinor, Evidence};
+use crate::ids::{AmountMinor, Evidence, MetadataName};
 use crate::money::Money;
 use crate::row_question::VoidRowAnswer;
 
