@@ -388,6 +388,13 @@ pub fn import_method(context: &mut Context<'_>, _: &str, mut params: Params) -> 
     Ok(context.provider.create_method(id, visa, Default::default()))
 }
 
+/// Lets a saved method behave like the test method that the parameter `like` names.
+pub fn change_method(context: &mut Context<'_>, id: &str, mut params: Params) -> ApiResult {
+    let like = params.require("like")?;
+    params.finish()?;
+    context.provider.change_method(id, &like)
+}
+
 /// Lists the payment methods of the customer that the required parameter `customer` names.
 pub fn list_methods(context: &mut Context<'_>, _: &str, mut params: Params) -> ApiResult {
     let customer = params.require("customer")?;

@@ -5,7 +5,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::{Page, Provider, missing_customer, missing_method};
-use crate::cards::{MethodBehaviour, MethodTraits};
+use crate::cards::{self, MethodBehaviour, MethodTraits};
 use crate::error::{ApiError, ApiResult};
 use crate::objects::{Customer, Metadata, Method, changed_metadata};
 
@@ -179,6 +179,20 @@ impl Provider {
             .get(id)
             .map(Method::to_json)
             .ok_or_else(|| missing_method(id, StatusCode::NOT_FOUND))
+    }
+
+    /// Gives a payment method the kind and the behaviour of the test method `like`, as when a card
+    /// expires. The method keeps its id and its number.
+    pub fn change_method(&mut self, id: &str, like: &str) -> ApiResult {
+        let like = cards::by_name(like)
+            .ok_or_else(|| ApiError::invalid_value("like", "This is no test payment method."))?;
+        let method = self
+            .methods
+            .get_mut(id)
+            .ok_or_else(|| missing_method(id, StatusCode::NOT_FOUND))?;
+        method.traits.kind = like.kind;
+        method.traits.behaviour = like.behaviour;
+        Ok(method.to_json())
     }
 
     /// Removes a payment method from its customer, also as the default one. The method can never be
