@@ -74,10 +74,26 @@ impl ProviderMachine {
 
     /// Creates the customer in the sandbox, and also in the sandbox for test keys if there is one.
     pub fn add_customer(&self, id: &str) -> anyhow::Result<()> {
+        self.configure_all("/_config/customers", &format!("id={id}"))
+    }
+
+    /// Likewise creates a payment method that behaves like the test method `like`.
+    pub fn add_method(&self, id: &str, like: &str) -> anyhow::Result<()> {
+        self.configure_all("/_config/payment_methods", &format!("id={id}"))?;
+        self.change_method(id, like)
+    }
+
+    /// Lets the payment method behave like the test method `like` from now on.
+    pub fn change_method(&self, id: &str, like: &str) -> anyhow::Result<()> {
+        let path = format!("/_config/payment_methods/{id}");
+        self.configure_all(&path, &format!("like={like}"))
+    }
+
+    fn configure_all(&self, path: &str, form: &str) -> anyhow::Result<()> {
         let test_mode = self.live.iter().map(|live| &live.test_mode);
         for sandbox_handle in test_mode.chain([&self.sandbox_handle]) {
-            let made = sandbox_handle.configure("/_config/customers", &format!("id={id}"));
-            made.map_err(|refusal| anyhow!("customer {id} was not made: {refusal}"))?;
+            let done = sandbox_handle.configure(path, form);
+            done.map_err(|refusal| anyhow!("the provider refuses {path} {form}: {refusal}"))?;
         }
         Ok(())
     }
@@ -251,8 +267,11 @@ impl ObservedConnection {
             self.record.sent(&self.from, key);
         }
         let invoice = form_value(body, "metadata%5Binvoice_id%5D").unwrap_or_default();
+        let method = form_value(body, "payment_method")
+            .map(|method| format!(" method={method}"))
+            .unwrap_or_default();
         self.record.note(format_args!(
-            "provider hears {} from {} key={} {invoice}",
+            "provider hears {} from {} key={} {invoice}{method}",
             request.0,
             self.from,
             key.unwrap_or("none")

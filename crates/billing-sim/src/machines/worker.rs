@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use billing_client::Client;
@@ -53,6 +54,8 @@ pub struct Worker {
     source: Mutex<Option<SourceFiles>>,
     /// Whether the next process answers calls, and the API of the newest one.
     api: Mutex<(bool, Option<Api>)>,
+    /// No next process starts.
+    is_disabled: AtomicBool,
 }
 
 impl Worker {
@@ -62,6 +65,7 @@ impl Worker {
             gate: Mutex::new(gate),
             source: Mutex::default(),
             api: Mutex::default(),
+            is_disabled: AtomicBool::new(false),
             settings,
         }
     }
@@ -74,6 +78,11 @@ impl Worker {
     /// Sets the source of the next process.
     pub fn set_source(&self, source: Option<SourceFiles>) {
         *self.source.lock() = source;
+    }
+
+    /// Sets whether the machine runs no worker after its next restart.
+    pub fn set_disabled(&self, is_disabled: bool) {
+        self.is_disabled.store(is_disabled, Ordering::Relaxed);
     }
 
     /// Enables the API for applications, from the next process on.
@@ -89,6 +98,10 @@ impl Worker {
 
     /// Runs the worker, and restarts it after [`RESTART_AFTER`] whenever it exits.
     pub async fn run(self: Arc<Worker>) -> turmoil::Result {
+        if self.is_disabled.load(Ordering::Relaxed) {
+            self.api.lock().1 = None;
+            return std::future::pending().await;
+        }
         loop {
             let ended = self.live().await?;
             self.machine

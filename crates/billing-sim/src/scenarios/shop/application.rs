@@ -78,6 +78,8 @@ pub struct Application {
     pub forms: Vec<Form>,
     running: Vec<RunningCall>,
     calls: u64,
+    /// When it last had an answer about each debt, in unix seconds.
+    pub called_s: BTreeMap<usize, u64>,
     /// The first correction of each debt, with the revision that it replaces.
     pub corrections: BTreeMap<usize, (Statement, u32)>,
 }
@@ -261,6 +263,7 @@ impl Application {
         let mut names = Vec::new();
         for (nth, answer) in answers {
             let debt = &mut debts[nth];
+            self.called_s.insert(nth, world.true_wall_ms() / 1_000);
             let payments = Payments::read(&world.provider)?;
             let (name, is_true) = judge(&answer, debt, &payments);
             let answer_text = answer.error().map_or_else(

@@ -7,6 +7,26 @@ use serde_json::Value;
 
 use crate::machines::provider::ProviderMachine;
 
+/// The codes of the sandbox's declines that say a method is stolen, lost, closed or revoked.
+const CONDEMNING: [&str; 4] = [
+    "lost_card",
+    "stolen_card",
+    "bank_account_closed",
+    "debit_not_authorized",
+];
+
+/// One use of a payment method.
+#[derive(Debug, Clone)]
+pub struct Charge {
+    pub method: String,
+    /// In unix seconds.
+    pub created_s: u64,
+    pub has_succeeded: bool,
+    pub has_failed: bool,
+    /// Its decline has condemned the method, or the shop has lost a dispute of it.
+    pub blocks_method: bool,
+}
+
 /// A PaymentIntent in live mode.
 #[derive(Debug, Clone)]
 pub struct Payment {
@@ -31,6 +51,8 @@ pub struct Payment {
     pub open_disputes: Vec<String>,
     /// What the bank took back for good.
     pub lost: u64,
+    /// The oldest first.
+    pub charges: Vec<Charge>,
 }
 
 impl Payment {
@@ -83,6 +105,11 @@ impl Payments {
             .filter(move |payment| payment.invoice == invoice)
     }
 
+    /// The charges of all PaymentIntents.
+    pub fn charges(&self) -> impl Iterator<Item = &Charge> {
+        self.0.iter().flat_map(|payment| &payment.charges)
+    }
+
     pub fn find(&self, id: &str) -> Option<&Payment> {
         self.0.iter().find(|payment| payment.id == id)
     }
@@ -99,6 +126,15 @@ fn payment(intent: &Value, parts: &[&Value]) -> Payment {
     };
     let is_debit = |part: &&Value| {
         part["status"] == "succeeded" && part["payment_method_details"]["type"] == "us_bank_account"
+    };
+    let lost = sum("dispute", "lost");
+    let charge = |part: &&Value| Charge {
+        method: text(&part["payment_method"]).to_owned(),
+        created_s: part["created"].as_u64().unwrap_or_default(),
+        has_succeeded: part["status"] == "succeeded",
+        has_failed: part["status"] == "failed",
+        blocks_method: CONDEMNING.contains(&text(&part["outcome"]["reason"]))
+            || (part["status"] == "succeeded" && lost > 0),
     };
     let mut invoices = text(&intent["metadata"]["invoice_id"]).split(',');
     Payment {
@@ -119,7 +155,12 @@ fn payment(intent: &Value, parts: &[&Value]) -> Payment {
             .filter(|part| part["object"] == "dispute" && part["status"] == "under_review")
             .map(|dispute| text(&dispute["id"]).to_owned())
             .collect(),
-        lost: sum("dispute", "lost"),
+        lost,
+        charges: parts
+            .iter()
+            .filter(|part| part["object"] == "charge")
+            .map(charge)
+            .collect(),
     }
 }
 

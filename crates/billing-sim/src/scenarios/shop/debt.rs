@@ -12,6 +12,13 @@ use crate::replay::SeenRecord;
 
 /// The reason that the operator gives. It tells an operator's cancellation from a worker's.
 pub const BY_OPERATOR: &str = "the operator has decided so";
+/// Unlike [`BY_OPERATOR`], this reason changes no true debt.
+pub const AS_ADVISED: &str = "billingd has advised it";
+
+/// Whether the operator has given this reason, and not a worker or the ledger.
+pub fn is_by_operator(reason: Option<&Evidence>) -> bool {
+    reason.is_some_and(|reason| [BY_OPERATOR, AS_ADVISED].contains(&reason.as_str()))
+}
 
 /// How a debt reaches the ledger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,8 +70,12 @@ pub struct Debt {
     pub refunded_by_hand: u64,
     /// The transfers that the shop has reported to billingd, even if billingd refused them.
     pub reported: BTreeSet<String>,
-    /// The price, which the shop may lower in its table.
+    /// The price, which the shop may lower or raise in its table.
     pub total: u64,
+    /// The late fees that the shop has added to the row. `total` includes them.
+    pub fees: u64,
+    /// The shop has voided this paid row, and issued it again as `sibling`.
+    pub was_reissued: bool,
     /// In unix seconds.
     pub due_s: u64,
     pub payer: Payer,
@@ -78,6 +89,14 @@ pub struct Debt {
     /// The customer's payment method works, and no actor has interfered with the invoice. Then
     /// billingd must collect it without an operator.
     pub undisturbed: bool,
+    /// No actor has interfered with the invoice, except that its payment method has changed.
+    pub only_method_changed: bool,
+    /// The payment methods that the customer has had. The last one is that of `payer`.
+    pub methods: Vec<String>,
+    /// The shop has deleted the customer of `payer` at the provider.
+    pub is_customer_deleted: bool,
+    /// The same has happened at any time.
+    pub was_customer_deleted: bool,
     /// The most that the customer has ever had paid too much.
     pub overpaid_most: u64,
     /// The sum of goodwill refunds: those for which there was no overpayment. billingd may or may
@@ -172,6 +191,12 @@ impl Debt {
     /// The customer and amount that the shop currently sends to billingd.
     pub fn statement(&self) -> &Statement {
         &self.statements[self.wanted]
+    }
+
+    /// Notes that an actor has interfered, so that the invoice may need an operator.
+    pub fn disturb(&mut self) {
+        self.undisturbed = false;
+        self.only_method_changed = false;
     }
 
     /// Updates the true debt if the record shows that a ledger has accepted a newer statement.
@@ -310,7 +335,7 @@ impl Debt {
     /// were not struck or refunded. Payments at the provider do not lower it.
     ///
     /// The stated amount is that of the last statement in the records. For a row, or if the records
-    /// have none, it is that of the shop's first statement.
+    /// have none, it is that of the shop's first statement, with the late fees.
     pub fn rest_after(&self, records: &[SeenRecord]) -> u64 {
         let (mut recorded, _) = self.requests_in(records);
         let mut refunds = Vec::new();
@@ -356,6 +381,7 @@ impl Debt {
             .filter(|_| self.way != Way::Row)
             .unwrap_or(&self.statements[0])
             .amount
+            .saturating_add(self.fees)
             .saturating_sub(amounts.sum::<u64>().saturating_sub(given_back))
     }
 

@@ -13,6 +13,7 @@ use billing_core::{AuditEvent, IdempotencyKey, ObjectId};
 use super::application::Form;
 use super::books::{Payments, text};
 use super::debt::{Debt, DebtSums, Way, statement_in};
+use super::methods::Methods;
 use super::table::Table;
 use crate::properties::broken;
 use crate::world::World;
@@ -27,6 +28,8 @@ struct Confirmation {
     key: IdempotencyKey,
     amount: u64,
     customer: String,
+    /// `None`: the request repeats an earlier one with its key.
+    method: Option<String>,
 }
 
 /// The property `charges_what_is_owed`: no worker asks the provider for more than was owed under
@@ -35,6 +38,7 @@ struct Confirmation {
 pub struct ChargesWhatIsOwed {
     lines_read: usize,
     waiting: VecDeque<Confirmation>,
+    keys_heard: BTreeSet<String>,
 }
 
 impl ChargesWhatIsOwed {
@@ -57,7 +61,10 @@ impl ChargesWhatIsOwed {
             let path = format!("/v1/payment_intents/{intent}");
             let intent = world.provider.execute("GET", &path, "")?;
             let amount = intent["amount"].as_u64();
+            let is_first = self.keys_heard.insert(key.to_owned());
+            let method = line.split_once(" method=").filter(|_| is_first);
             self.waiting.push_back(Confirmation {
+                method: method.map(|(_, method)| method.to_owned()),
                 at,
                 worker: worker.to_owned(),
                 key: IdempotencyKey::parse(key)?,
@@ -70,8 +77,9 @@ impl ChargesWhatIsOwed {
 
     /// Checks the queued confirmations that are at least [`RECORDS_READ_AFTER`] old. Each may ask
     /// for no more than was owed at some moment since its lease was granted. For a debt of the API,
-    /// it must also name the stated customer. Returns how many it has checked.
-    pub fn check(&mut self, world: &World, debts: &[Debt]) -> Result<u64> {
+    /// it must also name the stated customer. [`Methods::check_use`] judges its payment method.
+    /// Returns how many it has checked.
+    pub fn check(&mut self, world: &World, debts: &[Debt], methods: &Methods) -> Result<u64> {
         let mut judged = 0;
         let is_ready = |sent: &Confirmation| sent.at + RECORDS_READ_AFTER <= world.elapsed();
         while self.waiting.front().is_some_and(is_ready)
@@ -97,6 +105,9 @@ impl ChargesWhatIsOwed {
                     sent.worker, sent.customer, sent.amount, sent.at
                 );
                 return Err(broken("charges_what_is_owed", Some(invoice), what));
+            }
+            if let Some(method) = &sent.method {
+                methods.check_use(method, invoice, granted, &world.records()[..begun])?;
             }
             judged += 1;
         }
@@ -203,9 +214,9 @@ impl Ending<'_> {
         )
     }
 
-    /// Checks a debt after the operator's last step: no payment form is still payable, every
-    /// overpayment is refunded, and the final status fits the true debt. Returns the exemptions
-    /// that it needs to pass.
+    /// Checks a debt once the operator has answered every question: no payment form is still
+    /// payable, every overpayment is refunded, and the status fits the true debt. Returns the
+    /// exemptions that it needs to pass.
     pub fn check_end(&self) -> Result<Vec<Exemption>> {
         let mut needed = Vec::new();
         if self.secret_ends(None).is_some() {
@@ -231,21 +242,34 @@ impl Ending<'_> {
         Ok(needed)
     }
 
-    fn require(&self, property: &str, wrong: Option<String>) -> Result<()> {
+    /// Fails with `property` if `wrong` names a fault.
+    pub fn require(&self, property: &str, wrong: Option<String>) -> Result<()> {
         let Some(wrong) = wrong else { return Ok(()) };
         let status = self.status();
         let step = self.step();
         let truth = &self.truth;
         let due = self.balance().due_minor;
         let to_refund = self.balance().to_refund_minor;
+        let case = (self.collection()).map(|collection| (collection.case(), collection.reason()));
         let step = step.map(|step| (step.kind(), &step.entry_id, step.amount_minor));
         let what = format!(
-            "{wrong}: {status:?} with {due} due, {to_refund} to refund and the step {step:?}, and truly {truth:?}"
+            "{wrong}: {status:?} with {due} due, {to_refund} to refund, the step {step:?} and the case {case:?}, and truly {truth:?}"
         );
         Err(broken(property, Some(&self.debt.id), what))
     }
 
-    fn step(&self) -> Option<&v1::NextStep> {
+    /// How billingd says the invoice gets paid.
+    pub fn collection(&self) -> Option<&v1::Collection> {
+        self.in_ledger.as_ref()?.collection.as_ref()
+    }
+
+    /// Why billingd says the invoice needs a person.
+    pub fn person_reason(&self) -> Option<v1::PersonReason> {
+        self.in_ledger.as_ref()?.person_reason()
+    }
+
+    /// The ledger's question about the invoice.
+    pub fn step(&self) -> Option<&v1::NextStep> {
         self.in_ledger.as_ref()?.next_step.as_ref()
     }
 
@@ -426,11 +450,16 @@ impl Ending<'_> {
                 (by_us && !is_closed && truth.excess_refunded == 0)
                     .then_some("billingd has collected it")?
             }
-            InvoiceStatus::Failed
+            InvoiceStatus::Pending if self.person_reason().is_none() => "it has not ended",
+            InvoiceStatus::Failed | InvoiceStatus::Pending
                 if !(truth.unpaid().max(1)..=truth.unpaid_most())
                     .contains(&self.balance().due_minor.unsigned_abs()) =>
             {
                 "another amount is owed"
+            }
+            // `collection.rs` checks the reason, and then has the invoice paid.
+            InvoiceStatus::Failed | InvoiceStatus::Pending if self.person_reason().is_some() => {
+                return None;
             }
             InvoiceStatus::Failed => {
                 let has_reason = payments().any(|payment| payment.was_declined || payment.lost > 0)

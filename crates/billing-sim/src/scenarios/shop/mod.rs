@@ -9,20 +9,23 @@ mod acts;
 mod advice;
 mod application;
 mod books;
+mod collection;
 mod debt;
 mod judge;
+mod methods;
 mod mistakes;
 mod operator;
 mod recovery;
 mod state;
 pub mod stories;
 mod table;
+mod workers;
 
 use std::time::Duration;
 
 use anyhow::Result;
 
-use self::acts::{Act, DOLLAR, METHODS, OutsideActors};
+use self::acts::{Act, DOLLAR, OutsideActors};
 use self::debt::Way;
 use self::state::{InvoiceStorage, Shop, VISIT, Webhooks};
 use crate::faults::Kind;
@@ -34,7 +37,7 @@ use crate::world::{World, WorldSettings};
 const VISITS: u64 = 14;
 const DEBTS_MAX: usize = 8;
 /// The trace ends with a count of each act and of these, also if it is zero.
-const COUNTED: [&str; 28] = [
+const COUNTED: &[&str] = &[
     "answer paid",
     "answer processing",
     "answer declined",
@@ -49,7 +52,15 @@ const COUNTED: [&str; 28] = [
     "undisturbed",
     "ends Paid",
     "ends Cancelled",
-    "ends Failed",
+    "listed Question",
+    "listed MoneyReturned",
+    "listed Failed",
+    "listed NoMethod",
+    "listed UnknownCustomer",
+    "listed MethodBlocked",
+    "listed NoWorker",
+    "listed ApplicationSilent",
+    "paid by a new method",
     "answer stated",
     "step Refund",
     "step ListPayment",
@@ -90,6 +101,9 @@ pub fn run(world: &mut World) -> Result<()> {
     ];
     let webhooks = [Webhooks::Prompt, Webhooks::Unreliable, Webhooks::Absent];
     let mut shop = Shop::open(world, random.one_of(&keeping), random.one_of(&webhooks))?;
+    if random.below(2) == 0 {
+        shop.retry_new_methods()?;
+    }
     let mut acts = some_of(&random, acts::ALL, &[2, 3, 6]);
     acts.extend(some_of(&random, acts::OF_APPLICATION, &[0, 6, 6]));
     // Among so many acts hardly an invoice stays undisturbed, so some runs have only faults.
@@ -135,7 +149,7 @@ fn bill_someone(shop: &mut Shop, people: &mut OutsideActors) -> Result<()> {
     if shop.debts.len() >= DEBTS_MAX {
         return Ok(());
     }
-    let method = shop.random.one_of(&METHODS);
+    let method = shop.random.one_of(&methods::FIRST);
     let due_in = shop.random.one_of(&[Duration::ZERO, Duration::ZERO, DAY]);
     let mut sibling = None;
     for _ in 0..shop.random.one_of(&[1, 1, 1, 2]) {

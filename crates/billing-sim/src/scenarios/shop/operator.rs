@@ -16,16 +16,14 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use tokio::sync::oneshot;
 
-use super::debt::{BY_OPERATOR, Debt};
+use super::debt::{AS_ADVISED, BY_OPERATOR, Debt};
 use crate::machines::worker::SourceFiles;
 use crate::profile::{PROVIDER, PROVIDER_PORT, TEST_MODE_PORT};
 use crate::record::RunRecord;
 use crate::scenarios::steps::until_done;
 use crate::world::World;
 
-/// Unlike [`BY_OPERATOR`], this reason changes no true debt.
-const AS_ADVISED: &str = "billingd has advised it";
-/// Neither does this one.
+/// Like [`AS_ADVISED`], this reason changes no true debt.
 const BY_MISTAKE: &str = "the operator has the wrong invoice";
 
 /// A request about an invoice.

@@ -24,8 +24,10 @@ use super::application::Application;
 use super::books::{Payments, text};
 use super::debt::{Debt, DebtSums, Statement, Way, statement_in};
 use super::judge::{ChargesWhatIsOwed, Ending, Exemption};
+use super::methods::{Methods, VISA};
 use super::operator::{self, Operator, Request};
 use super::table::{Mapping, Table};
+use super::workers::WorkerSetup;
 use crate::faults::{Faults, Kind};
 use crate::machines::node::LEDGER;
 use crate::machines::webhook_sender::WebhookSender;
@@ -79,14 +81,6 @@ pub enum Webhooks {
     Absent,
 }
 
-/// How the operator has started the second worker. The first one is always set up rightly.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SecondWorker {
-    LikeTheFirst,
-    WithoutSource,
-    WithTestKey,
-}
-
 pub struct Shop<'w> {
     pub world: &'w mut World,
     pub random: SeededRandom,
@@ -105,7 +99,8 @@ pub struct Shop<'w> {
     pub counts: BTreeMap<String, u64>,
     /// The invoices whose lease was granted in the last step.
     pub just_leased: Vec<usize>,
-    second_worker: SecondWorker,
+    pub workers: WorkerSetup,
+    pub methods: Methods,
     /// The invoices of which a restore has lost records.
     pub lost: BTreeSet<String>,
     pub reconciliations: Vec<AbortHandle>,
@@ -155,7 +150,8 @@ impl<'w> Shop<'w> {
             fault_kinds: Vec::new(),
             counts: BTreeMap::new(),
             just_leased: Vec::new(),
-            second_worker: SecondWorker::LikeTheFirst,
+            workers: WorkerSetup::default(),
+            methods: Methods::default(),
             lost: BTreeSet::new(),
             reconciliations: Vec::new(),
             next_fault: Duration::ZERO,
@@ -266,12 +262,12 @@ impl<'w> Shop<'w> {
         self.debts[debt].standing(&self.payments, self.world.records())
     }
 
-    /// Creates a debt of `total` cents for a new customer with this payment method, or for the
-    /// customer of `sibling`. Calls [`Shop::publish`] for it. Returns its index, with which
-    /// [`Shop::state`] then sends it.
+    /// Creates a debt of `total` cents for a new customer whose payment method behaves like the
+    /// test method `method`, or for the payer of `sibling`. Calls [`Shop::publish`] for it. Returns
+    /// its index, with which [`Shop::state`] then sends it.
     pub fn bill(
         &mut self,
-        method: &str,
+        method: &'static str,
         total: u64,
         due_in: Duration,
         sibling: Option<usize>,
@@ -290,18 +286,29 @@ impl<'w> Shop<'w> {
         };
         let name = format!("buyer-{}", person + 1);
         let customer = id_at_provider(&name);
-        match sibling {
+        let (payer, methods) = match sibling {
             Some(first) => {
-                self.debts[first].sibling = Some(new);
-                self.debts[first].undisturbed = false;
+                let first = &mut self.debts[first];
+                first.sibling = Some(new);
+                first.disturb();
+                (first.payer.clone(), first.methods.clone())
             }
-            None => self.world.provider.add_customer(&customer)?,
-        }
+            None => {
+                self.world.provider.add_customer(&customer)?;
+                let saved = self.methods.save(&self.world.provider, method)?;
+                let payer = Payer {
+                    provider_customer: Some(customer.clone()),
+                    payment_method: saved.clone(),
+                };
+                (payer, vec![saved])
+            }
+        };
         (self.world).note(format_args!(
-            "the shop bills {id} to {name}: {total}, {method}, {way:?}"
+            "the shop bills {id} to {name}: {total}, {}, {way:?}",
+            self.methods.describe(&payer.payment_method)
         ));
         let (name, due_in) = match way {
-            Way::Api => (customer.clone(), Duration::ZERO),
+            Way::Api => (customer, Duration::ZERO),
             Way::File | Way::Row => (name, due_in),
         };
         self.debts.push(Debt {
@@ -322,15 +329,18 @@ impl<'w> Shop<'w> {
             reported: BTreeSet::new(),
             total,
             due_s: self.world.true_wall_ms() / 1_000 + due_in.as_secs(),
-            payer: Payer {
-                provider_customer: Some(customer),
-                payment_method: method.to_owned(),
-            },
+            fees: 0,
+            was_reissued: false,
+            payer,
             transfers: BTreeMap::new(),
             credit_notes: BTreeMap::new(),
             booked: BTreeSet::new(),
             closed_with: None,
-            undisturbed: method == "pm_card_visa" && sibling.is_none(),
+            undisturbed: method == VISA && sibling.is_none(),
+            only_method_changed: sibling.is_none(),
+            methods,
+            is_customer_deleted: false,
+            was_customer_deleted: false,
             overpaid_most: 0,
             gifts: 0,
             gift_ids: BTreeSet::new(),
@@ -393,42 +403,6 @@ impl<'w> Shop<'w> {
         Some(self.table.as_ref()?.source(program, seller))
     }
 
-    /// Restarts both workers with the correct configuration. That also ends the long pause after a
-    /// scan during which days passed.
-    pub fn mend_workers(&mut self) -> Result<()> {
-        self.second_worker = SecondWorker::LikeTheFirst;
-        self.restart_workers()
-    }
-
-    fn restart_workers(&mut self) -> Result<()> {
-        self.start_worker(1, SecondWorker::LikeTheFirst)?;
-        self.start_second_worker(self.second_worker)
-    }
-
-    /// Restarts worker 2 with this configuration, which later restarts keep.
-    pub fn start_second_worker(&mut self, how: SecondWorker) -> Result<()> {
-        self.second_worker = how;
-        self.start_worker(2, how)
-    }
-
-    fn start_worker(&mut self, number: u64, how: SecondWorker) -> Result<()> {
-        let worker = self.world.workers[&number].clone();
-        let name = &worker.machine.name;
-        let live = how != SecondWorker::WithTestKey;
-        worker.reconfigure(self.operator.gate(&self.debts, live)?);
-        worker.serve_api();
-        worker.set_source(match how {
-            SecondWorker::LikeTheFirst => self.source(name, number.min(*self.sellers().end())),
-            SecondWorker::WithoutSource => None,
-            SecondWorker::WithTestKey => self.table.as_ref().map(Table::copy).transpose()?,
-        });
-        if worker.machine.clock.is_stopped() {
-            self.world.resume_machine(name);
-        }
-        self.world.bounce_client(name);
-        Ok(())
-    }
-
     /// Advances the simulation by [`POLL_INTERVAL`]. Before that, ends and injects faults, and
     /// starts the operator's next request. Afterwards, sends webhooks, updates the true debts,
     /// handles the application's answers, and checks the new audit records and payments.
@@ -454,7 +428,7 @@ impl<'w> Shop<'w> {
         for answer in self.application.listen(self.world, &mut self.debts)? {
             self.count(answer, 1);
         }
-        let judged = self.first_property.check(self.world, &self.debts)?;
+        let judged = (self.first_property).check(self.world, &self.debts, &self.methods)?;
         self.count("payment started", judged);
         Ok(())
     }
@@ -536,6 +510,8 @@ impl<'w> Shop<'w> {
     /// and its highest overpayment. Call it after each change at the provider or in the shop.
     pub fn read_books(&mut self) -> Result<()> {
         self.payments = Payments::read(&self.world.provider)?;
+        self.methods
+            .note_blocks(&self.payments, self.world.elapsed());
         self.note_debts();
         Ok(())
     }
@@ -612,7 +588,7 @@ impl<'w> Shop<'w> {
         self.drain()?;
         let known = self.world.records().len();
         let findings = self.reconcile()?;
-        if !self.has_changed_after(known) {
+        if !(self.debts.iter()).any(|debt| self.has_changed_after(known, debt)) {
             return Ok(findings);
         }
         self.drain()?;
@@ -622,8 +598,18 @@ impl<'w> Shop<'w> {
     /// Reads each debt's invoice from the ledger, and returns it beside the true sums, the row and
     /// the `findings` of `reconcile`.
     pub fn endings(&mut self, findings: &[Finding]) -> Result<Vec<Ending<'_>>> {
+        let invoices = self.read_invoices()?;
+        self.endings_of(invoices, findings)
+    }
+
+    /// Like [`Shop::endings`], for invoices that the caller has read.
+    pub fn endings_of(
+        &self,
+        invoices: Vec<Option<v1::InvoiceBalance>>,
+        findings: &[Finding],
+    ) -> Result<Vec<Ending<'_>>> {
         let mut endings = Vec::new();
-        for (nth, in_ledger) in self.read_invoices()?.into_iter().enumerate() {
+        for (nth, in_ledger) in invoices.into_iter().enumerate() {
             let debt = &self.debts[nth];
             let table = self.table_of(nth);
             let mut named = findings
@@ -690,11 +676,11 @@ impl<'w> Shop<'w> {
         self.world.check_final_state()
     }
 
-    /// Whether a record after the first `known` ones is about a debt.
-    fn has_changed_after(&self, known: usize) -> bool {
-        self.world.records()[known..]
-            .iter()
-            .any(|seen| self.debts.iter().any(|debt| seen.is_of(&debt.id)))
+    /// Whether a record after the first `known` ones has changed the debt's invoice.
+    fn has_changed_after(&self, known: usize, debt: &Debt) -> bool {
+        self.world.records()[known..].iter().any(|seen| {
+            seen.is_of(&debt.id) && !matches!(seen.record.what, AuditEvent::PersonNeeded { .. })
+        })
     }
 
     /// Lets days pass until no invoice waits for a worker. The properties report what remains.
@@ -708,21 +694,27 @@ impl<'w> Shop<'w> {
             InvoiceStatus::Review,
         ];
         let mut quiet_visits = 0;
+        let mut listed_before = vec![None; self.debts.len()];
         for _ in 0..VISITS_MAX {
             self.skip(4 * DAY, true)?;
             let known = self.world.records().len();
             self.run_for(VISIT)?;
-            let has_changed = self.has_changed_after(known);
+            let mut has_changed = false;
             let mut has_ended = true;
             for (debt, in_ledger) in self.read_invoices()?.into_iter().enumerate() {
                 let in_ledger = in_ledger.unwrap_or_default();
+                // Workers try a PENDING invoice again and again while it waits for a person.
+                let listed = in_ledger.person_reason().filter(|_| is_pending(&in_ledger));
+                let before = std::mem::replace(&mut listed_before[debt], listed);
+                let waits = listed.is_some() && listed == before;
+                has_changed |= !waits && self.has_changed_after(known, &self.debts[debt]);
                 let is_final = in_ledger
                     .invoice
                     .map(|invoice| ended.contains(&invoice.status()));
                 if self.debts[debt].needs_call && is_final != Some(true) {
                     self.state(debt)?;
                 }
-                has_ended &= is_final != Some(false) || in_ledger.next_step.is_some();
+                has_ended &= is_final != Some(false) || in_ledger.next_step.is_some() || waits;
             }
             quiet_visits = u32::from(has_ended && !has_changed && self.application.is_idle())
                 * (quiet_visits + 1);
@@ -768,4 +760,8 @@ impl<'w> Shop<'w> {
         let job = (self.world).start_as_operator(|client| operator::read(client, invoices))?;
         self.done("the invoices are read", job)
     }
+}
+
+fn is_pending(in_ledger: &v1::InvoiceBalance) -> bool {
+    (in_ledger.invoice.as_ref()).is_some_and(|invoice| invoice.status() == InvoiceStatus::Pending)
 }

@@ -6,26 +6,26 @@ use std::time::Duration;
 
 use anyhow::Result;
 use billing_client::v1::InvoiceStatus::{self, Cancelled, Failed, Paid, Pending, Review, Waiting};
-
+use billing_client::v1::PersonReason;
 use billing_core::AuditEvent;
 
 use self::Step::{
     Backup, Bill, BillAgain, BillDueIn, BillSilently, Charged, Chores, Days, Declines, Do, Expect,
-    Part, Resume, Stall, Stop, TestKey, UseForm, Work,
+    Listed, NewCard, Part, Resume, RetryNewMethods, Stall, Stop, TestKey, UseForm, Work,
 };
-use super::acts::{Act, DEBIT, DOLLAR, OutsideActors, POOR, pay_in_form};
+use super::acts::{Act, DOLLAR, OutsideActors, pay_in_form};
+use super::methods::{DEBIT, EXPIRED, POOR, STOLEN, VISA};
 use super::state::InvoiceStorage::{
     self, Api, ApiWithOwnRetries, Columns, Files, Table, TableAndApi, TableWithPayments, TwoSellers,
 };
 use super::state::Webhooks::{self, Absent, Prompt};
-use super::state::{SecondWorker, Shop, VISIT};
+use super::state::{Shop, VISIT};
+use super::workers::SecondWorker;
 use crate::machines::webhook_sender::NEEDS_AUTHENTICATION as ASKS;
 use crate::machines::worker_name;
 use crate::profile::DAY;
 use crate::properties::broken;
 use crate::world::World;
-
-const VISA: &str = "pm_card_visa";
 
 #[derive(Debug, Clone, Copy)]
 enum Step {
@@ -34,7 +34,7 @@ enum Step {
     /// The same with a card that works, due in so many days.
     BillDueIn(u32),
     /// A second invoice, of 50, for the same customer.
-    BillAgain(&'static str),
+    BillAgain,
     /// With a card that works. The application makes no call yet.
     BillSilently,
     /// billingd has taken this many payments for the invoice.
@@ -56,6 +56,12 @@ enum Step {
     /// The second worker starts with a test key, even if the ledger is not live yet.
     TestKey,
     Expect(InvoiceStatus),
+    /// The invoice needs a person for this reason.
+    Listed(PersonReason),
+    /// The customer saves a card that works. No application calls.
+    NewCard,
+    /// The workers restart with `--retry-new-method`.
+    RetryNewMethods,
     /// The workers have recorded this many declines.
     Declines(usize),
     /// The customer pays in a form, with a card that works.
@@ -196,12 +202,12 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
     ]),
     // 38. One payment is for two invoices, and names the first.
     (Api, Prompt, &[
-        Bill(POOR), BillAgain(POOR), Work, Work, Do(Act::PayBoth), Work, Do(Act::ChangeCard), Work, Work,
+        Bill(POOR), BillAgain, Work, Work, Do(Act::PayBoth), Work, Do(Act::ChangeCard), Work, Work,
         Expect(Review), Do(Act::FollowAdvice), Expect(Paid), Charged(0),
     ]),
     // 39. It lists two rows, no webhook comes, and a restore loses the split.
     (TableWithPayments, Absent, &[
-        Bill(POOR), BillAgain(POOR), Work, Backup, Do(Act::PayBothListed), Do(Act::ChangeCard), Days(2), Work,
+        Bill(POOR), BillAgain, Work, Backup, Do(Act::PayBothListed), Do(Act::ChangeCard), Days(2), Work,
         Do(Act::FollowAdvice), Expect(Paid), Do(Act::RestoreBackup),
     ]),
     // 40. The customer presses "try again" seven times, and the schedule goes on.
@@ -304,7 +310,7 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
     ]),
     // 61. The operator gives the transfer of one invoice to the customer's other one.
     (Files, Absent, &[
-        Bill(POOR), BillAgain(POOR), Work, Do(Act::MarkPaid), Work, Expect(Paid), Do(Act::WrongSplit), Work,
+        Bill(POOR), BillAgain, Work, Do(Act::MarkPaid), Work, Expect(Paid), Do(Act::WrongSplit), Work,
         Expect(Failed), Chores, Work, Expect(Paid),
     ]),
     // 62. The shop makes a gift while a wrong transfer overpays the invoice. After the undo billingd
@@ -332,6 +338,39 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
     (TableWithPayments, Absent, &[
         Bill(POOR), Work, Part(40), Do(Act::WrongAmount), Work, Work, Chores, Work, Work, Do(Act::NewCustomer),
     ]),
+    // 67. The card expires before the due date. The operator asks for another one.
+    (Table, Absent, &[BillDueIn(1), Do(Act::ExpireCard), Days(2), Work, Work, Listed(PersonReason::Failed)]),
+    // 68. The row of a failed invoice gets a new card, which pays without an operator.
+    (Table, Absent, &[RetryNewMethods, Bill(EXPIRED), Work, Expect(Failed), Days(3), NewCard]),
+    // 69. So does the payers file, after a theft.
+    (Files, Absent, &[RetryNewMethods, Bill(STOLEN), Work, Expect(Failed), Days(3), NewCard]),
+    // 70. The customer removes the card.
+    (Files, Absent, &[BillDueIn(1), Do(Act::RemoveCard), Days(2), Work, Listed(PersonReason::NoMethod)]),
+    // 71. The shop deletes the customer.
+    (Table, Absent, &[
+        BillDueIn(1), Do(Act::DeleteCustomer), Days(2), Work, Work, Listed(PersonReason::UnknownCustomer),
+    ]),
+    // 72. The next invoice is due after a lost dispute.
+    (Files, Absent, &[
+        Bill(VISA), Work, Do(Act::LoseDispute), Chores, Do(Act::BillAgain), Work, Work,
+        Listed(PersonReason::MethodBlocked),
+    ]),
+    // 73. It is due after the bank has called the card stolen.
+    (Table, Absent, &[Bill(STOLEN), Work, Do(Act::BillAgain), Work, Work, Listed(PersonReason::MethodBlocked)]),
+    // 74. A declined row gets a late fee.
+    (TableWithPayments, Absent, &[Bill(POOR), Work, Part(5), Do(Act::LateFee), NewCard, Work]),
+    // 75. A paid row is voided, and issued again.
+    (TableWithPayments, Absent, &[Bill(VISA), Work, Work, Do(Act::Reissue), Work, Work, Charged(0)]),
+    // 76. The workers are stopped when an invoice falls due.
+    (Files, Absent, &[BillDueIn(1), Work, Do(Act::StopWorker)]),
+    // 77. They are stopped while a debit runs, which then fails.
+    (Files, Prompt, &[Bill("pm_usBankAccount_insufficientFunds"), Work, Expect(Waiting), Do(Act::StopWorker)]),
+    // 78. The worker of one seller is stopped.
+    (TwoSellers, Absent, &[Bill(POOR), Bill(POOR), Work, Do(Act::StopWorker), Chores, NewCard]),
+    // 79. A job does not call again after a decline.
+    (ApiWithOwnRetries, Absent, &[Bill(POOR), Work, Work, Days(8), Work, Listed(PersonReason::ApplicationSilent)]),
+    // 80. A late fee comes between the worker's last read of the row and the charge.
+    (TableWithPayments, Absent, &[Bill(VISA), Stall("checked"), Part(5), Do(Act::LateFee), Work, Work]),
 ];
 
 /// Runs the story whose number is the seed. Seed 1 is the first story, and the numbers wrap around.
@@ -359,7 +398,7 @@ fn take(shop: &mut Shop, people: &mut OutsideActors, step: Step) -> Result<()> {
     match step {
         Bill(method) => bill(method, 80, 0, None)?,
         BillDueIn(days) => bill(VISA, 80, days, None)?,
-        BillAgain(method) => bill(method, 50, 0, Some(debt))?,
+        BillAgain => bill(VISA, 50, 0, Some(debt))?,
         BillSilently => drop(shop.bill(VISA, 80 * DOLLAR, Duration::ZERO, None)?),
         Charged(wanted) => {
             let payments = shop.payments.of(&shop.debts[debt].id);
@@ -414,6 +453,16 @@ fn take(shop: &mut Shop, people: &mut OutsideActors, step: Step) -> Result<()> {
                     shop,
                     format!("it was declined {found} times, not {wanted}"),
                 ));
+            }
+        }
+        NewCard => shop.replace_method(debt, VISA)?,
+        RetryNewMethods => shop.retry_new_methods()?,
+        Listed(wanted) => {
+            let invoice = shop.read_invoices()?.swap_remove(debt);
+            let reason = invoice.and_then(|invoice| invoice.person_reason());
+            if reason != Some(wanted) {
+                let what = format!("it is listed for {reason:?}, not {wanted:?}");
+                return Err(failed(shop, what));
             }
         }
         Expect(status) => {

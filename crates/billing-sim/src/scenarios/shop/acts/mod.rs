@@ -8,6 +8,8 @@
 //! billingd may go by. To *mend* a worker is to restart it with the correct configuration. `VISIT`
 //! is the time that workers need to scan and charge after the clock has skipped ahead.
 
+mod payers;
+mod rows;
 mod wrong;
 
 use anyhow::Result;
@@ -15,30 +17,23 @@ use billing_client::v1::EntryKind;
 use billing_core::{AttemptNumber, AuditEvent};
 use tokio::sync::oneshot;
 
+use self::rows::{book, close_row};
 use super::advice::OperatorSession;
 use super::books::{Payment, text};
+use super::collection::{self, Collector};
 use super::debt::{Share, Statement, Way, is_stated};
+use super::methods::{DEBIT, POOR};
 use super::mistakes::OpenMistake;
 use super::operator::Request;
 use super::recovery::restore_cluster;
-use super::state::{SecondWorker, Shop, VISIT};
+use super::state::{Shop, VISIT};
+use super::workers::SecondWorker;
 use crate::machines::webhook_sender::NEEDS_AUTHENTICATION;
 
 use crate::profile::DAY;
 use crate::scenarios::restore::take_backup;
 use crate::scenarios::steps::until_done;
 
-/// The payment methods of the customers.
-pub const METHODS: [&str; 8] = [
-    "pm_card_visa",
-    POOR,
-    POOR,
-    NEEDS_AUTHENTICATION,
-    NEEDS_AUTHENTICATION,
-    DEBIT,
-    "pm_usBankAccount_insufficientFunds",
-    "pm_card_visa_chargeDeclinedLostCard",
-];
 /// What customers enter in a payment form.
 const IN_FORM: [&str; 6] = [
     "pm_card_visa",
@@ -48,8 +43,6 @@ const IN_FORM: [&str; 6] = [
     DEBIT,
     "pm_usBankAccount_insufficientFunds",
 ];
-pub const POOR: &str = "pm_card_visa_chargeDeclinedInsufficientFunds";
-pub const DEBIT: &str = "pm_usBankAccount";
 /// Amounts are multiples of this.
 pub const DOLLAR: u64 = 100;
 
@@ -74,7 +67,23 @@ acts! {
     /// The customer passes 3-D Secure on a declined payment of billingd.
     CompleteChallenge,
     AbandonChallenge,
+    /// The customer saves a payment method that works.
     ChangeCard,
+    ExpireCard,
+    /// The customer reports the card as stolen.
+    LoseCard,
+    /// The customer removes the card at the provider.
+    RemoveCard,
+    /// The shop deletes the customer at the provider.
+    DeleteCustomer,
+    /// The shop bills the customer a second time, as in the next month.
+    BillAgain,
+    /// The shop raises an unpaid row.
+    LateFee,
+    /// The shop voids a paid row, and issues it again under a new number.
+    Reissue,
+    /// The workers of the invoice exit, and the operator notices that only days later.
+    StopWorker,
     /// The customer gets a new id at the provider, with a card that works.
     NewCustomer,
     Void,
@@ -145,10 +154,23 @@ impl Act {
                 | Act::Reconcile
                 | Act::Rehearse
                 | Act::StartWithoutSource
+                | Act::StopWorker
                 | Act::RestoreBackup
                 | Act::RestoreInHaste
                 | Act::FollowAdvice
         )
+    }
+
+    fn changes_only_method(self) -> bool {
+        matches!(
+            self,
+            Act::ChangeCard | Act::ExpireCard | Act::LoseCard | Act::RemoveCard
+        )
+    }
+
+    /// Whether the customer pays on the shop's page, which needs the customer at the provider.
+    fn pays_on_page(self) -> bool {
+        matches!(self, Act::PayOnPage | Act::PayPartOnPage)
     }
 
     /// Whether the application or the operator relies on what billingd shows of the invoice. While
@@ -158,6 +180,8 @@ impl Act {
             self,
             Act::ChangeCard
                 | Act::NewCustomer
+                | Act::BillAgain
+                | Act::Reissue
                 | Act::Reopen
                 | Act::MarkPaid
                 | Act::Cancel
@@ -197,6 +221,7 @@ enum FollowUp {
         status: &'static str,
     },
     MendSecondWorker,
+    NoticeStoppedWorker,
     NoticeMistake,
     FirstCall {
         debt: usize,
@@ -267,20 +292,27 @@ impl OutsideActors {
         }
         if [Act::FollowAdvice, Act::RestoreBackup, Act::RestoreInHaste].contains(&act) {
             self.mend_now(shop)?;
+            self.notice_stopped_workers(shop)?;
         }
         let Some(done) = self.attempt(shop, act, debt) else {
             return Ok(false);
         };
         done?;
         let of_the_whole_shop = act.is_of_the_whole_shop();
-        shop.debts[debt].undisturbed &= of_the_whole_shop;
+        if act.changes_only_method() {
+            shop.debts[debt].undisturbed = false;
+        } else if !of_the_whole_shop {
+            shop.debts[debt].disturb();
+        }
         // Only its due date ties a row to a payment that the database has lost. A restore of the
         // ledger loses that date. So does a charge in the due second, where it looks like `now()`.
         if act == Act::RestoreDatabase || shop.counts.get("RestoreDatabase") > Some(&0) {
             for debt in &mut shop.debts {
-                let mut payments = shop.payments.of(&debt.id);
-                debt.undisturbed &= !shop.lost.contains(&debt.id)
-                    && !payments.any(|payment| payment.ours && payment.created_s == debt.due_s);
+                let is_charged_at_once = (shop.payments.of(&debt.id))
+                    .any(|payment| payment.ours && payment.created_s == debt.due_s);
+                if is_charged_at_once || shop.lost.contains(&debt.id) {
+                    debt.disturb();
+                }
             }
         }
         let invoice = if of_the_whole_shop {
@@ -317,6 +349,7 @@ impl OutsideActors {
         };
         let mut ask = None;
         let done = match act {
+            _ if act.pays_on_page() && shop.debts[debt].is_customer_deleted => return None,
             Act::PayOnPage => self.pay_on_page(shop, debt, unpaid?),
             Act::PayPartOnPage => self.pay_on_page(shop, debt, part_of(shop, unpaid?)?),
             Act::Transfer | Act::TransferPart => {
@@ -345,18 +378,19 @@ impl OutsideActors {
                 })?;
                 challenge(shop, &intent.id, act == Act::CompleteChallenge)
             }
-            Act::ChangeCard => {
-                unpaid?;
-                let method = shop.random.one_of(&["pm_card_visa", "pm_card_amex", DEBIT]);
-                [debt].into_iter().chain(sibling).try_for_each(|debt| {
-                    shop.debts[debt].payer.payment_method = method.to_owned();
-                    republish(shop, debt)?;
-                    if way == Way::Api {
-                        shop.state(debt)
-                    } else {
-                        Ok(())
-                    }
-                })
+            Act::ChangeCard => payers::change_card(shop, debt)?,
+            Act::ExpireCard | Act::LoseCard | Act::RemoveCard => {
+                payers::spoil_card(shop, debt, act)?
+            }
+            Act::DeleteCustomer => payers::delete_customer(shop, debt)?,
+            Act::NewCustomer => payers::new_customer(shop, debt)?,
+            Act::BillAgain => payers::bill_again(shop, debt)?,
+            Act::LateFee => rows::add_late_fee(shop, debt, row_open?)?,
+            Act::Reissue => self.reissue(shop, debt)?,
+            Act::StopWorker if shop.lacks_worker(debt) => return None,
+            Act::StopWorker => {
+                self.chores.push(FollowUp::NoticeStoppedWorker);
+                shop.stop_workers(debt)
             }
             Act::CallAgain | Act::CallWithOtherAmount | Act::TryAgain if way != Way::Api => {
                 return None;
@@ -419,25 +453,6 @@ impl OutsideActors {
                     .pay_now(shop.world, debt, &shop.debts[debt])
             }
             Act::PayInForm => pay_in_form(shop, debt, shop.random.one_of(&IN_FORM))?,
-            Act::NewCustomer if sibling.is_some() => return None,
-            // Before its first call billingd has no list of the former id, and the search lags.
-            Act::NewCustomer if way == Way::Api && !is_stated(shop.world.records(), &id) => {
-                return None;
-            }
-            Act::NewCustomer if way == Way::Api => {
-                unpaid?;
-                self.papers += 1;
-                let mut next = shop.debts[debt].statement().clone();
-                next.customer = format!("cus_new_{}", self.papers);
-                shop.debts[debt].payer.payment_method = "pm_card_visa".to_owned();
-                let added = shop.world.provider.add_customer(&next.customer);
-                added.and(correct(shop, debt, next)?)
-            }
-            Act::NewCustomer => {
-                unpaid?;
-                self.papers += 1;
-                new_customer(shop, debt, format!("cus_new_{}", self.papers))
-            }
             Act::Void | Act::Delete => {
                 row_open?;
                 close_row(shop, debt, act == Act::Delete)
@@ -455,6 +470,7 @@ impl OutsideActors {
                 shop.debts[debt].total -= part_of(shop, row_open?)?;
                 shop.publish(debt)
             }
+            Act::Reopen if shop.debts[debt].was_reissued => return None,
             Act::Reopen if truth.cancelled => {
                 // A worker with a source says that the application must repeat its call.
                 shop.debts[debt].needs_call |= way == Way::Api && shop.table.is_some();
@@ -611,8 +627,23 @@ impl OutsideActors {
         Ok(())
     }
 
-    /// Ends the run. Ends the faults and does all chores. Then lets the workers finish, checks each
-    /// debt and takes the operator's next steps, until no step is left. Ends with [`Shop::close`].
+    /// If a worker is stopped: ends the faults, checks that billingd lists its invoices, and starts
+    /// it.
+    fn notice_stopped_workers(&mut self, shop: &mut Shop) -> Result<()> {
+        if !shop.workers.is_any_stopped() {
+            return Ok(());
+        }
+        self.mend_now(shop)?;
+        let fault_kinds = std::mem::take(&mut shop.fault_kinds);
+        shop.end_faults()?;
+        collection::check_stopped_workers(shop)?;
+        shop.fault_kinds = fault_kinds;
+        shop.start_stopped_workers()
+    }
+
+    /// Ends the run. Ends the faults and does all chores. Then lets the workers finish, and checks
+    /// each debt. The operator answers the questions, and then takes the steps of the other
+    /// invoices that need a person, until no step is left. Ends with [`Shop::close`].
     pub fn close(mut self, mut shop: Shop) -> Result<()> {
         shop.fault_kinds.clear();
         shop.end_faults()?;
@@ -625,12 +656,14 @@ impl OutsideActors {
         }
         shop.end_faults()?;
         let mut sitting = OperatorSession::default();
+        let mut collector = Collector::new(&shop);
         loop {
             let findings = shop.settle()?;
             for ending in shop.endings(&findings)? {
                 ending.check_settled()?;
             }
-            if !sitting.follow(&mut shop, &findings)? {
+            collector.check(&mut shop, &findings)?;
+            if !sitting.follow(&mut shop, &findings)? && !collector.follow(&mut shop, &findings)? {
                 return shop.close(&findings);
             }
         }
@@ -674,6 +707,7 @@ impl OutsideActors {
                 }
                 FollowUp::FirstCall { debt } => shop.state(debt)?,
                 FollowUp::NoticeMistake => self.mistake.iter_mut().for_each(OpenMistake::notice),
+                FollowUp::NoticeStoppedWorker => self.notice_stopped_workers(shop)?,
                 FollowUp::MendSecondWorker => {
                     shop.start_second_worker(SecondWorker::LikeTheFirst)?
                 }
@@ -728,7 +762,7 @@ fn call(shop: &mut Shop, debt: usize, too_much: u64, after: Option<AttemptNumber
 }
 
 /// The shop sends another statement, in the same way as the first one.
-fn correct(shop: &mut Shop, nth: usize, next: Statement) -> Option<Result<()>> {
+pub fn correct(shop: &mut Shop, nth: usize, next: Statement) -> Option<Result<()>> {
     let debt = &mut shop.debts[nth];
     if debt.way == Way::Row || debt.sibling.is_some() || debt.statements.contains(&next) {
         return None;
@@ -817,51 +851,4 @@ pub fn pay_in_form(shop: &mut Shop, debt: usize, method: &str) -> Option<Result<
     ));
     shop.count("form accepted", is_accepted.into());
     Some(shop.read_books())
-}
-
-fn new_customer(shop: &mut Shop, debt: usize, customer: String) -> Result<()> {
-    let provider = &shop.world.provider;
-    provider.add_customer(&customer)?;
-    let path = "/v1/payment_methods/pm_card_visa/attach";
-    let card = provider.execute("POST", path, &format!("customer={customer}"))?;
-    let payer = &mut shop.debts[debt].payer;
-    payer.payment_method = text(&card["id"]).to_owned();
-    payer.provider_customer = Some(customer);
-    republish(shop, debt)
-}
-
-/// Publishes a new payer. A closed row stays as it is.
-fn republish(shop: &mut Shop, debt: usize) -> Result<()> {
-    match shop.debts[debt].closed_with {
-        None => shop.publish(debt),
-        Some(_) => Ok(()),
-    }
-}
-
-fn close_row(shop: &mut Shop, debt: usize, deletes: bool) -> Result<()> {
-    let Some(table) = &mut shop.table else {
-        return Ok(());
-    };
-    let id = shop.debts[debt].id.clone();
-    shop.debts[debt].closed_with = Some(table.booked(&id)?);
-    if deletes {
-        table.change(format!("DELETE FROM invoices WHERE id = '{id}'"))
-    } else {
-        shop.publish(debt)
-    }
-}
-
-/// The shop books money on its row, or corrects its own booking. Returns false if the row does not
-/// owe that much, or there is no table.
-fn book(shop: &mut Shop, nth: usize, reference: &str, amount: u64) -> Result<bool> {
-    let Some(table) = shop.table_of(nth) else {
-        return Ok(false);
-    };
-    let debt = &shop.debts[nth];
-    let is_new = !table.booked(&debt.id)?.contains(reference);
-    let fits = is_new && (1..=table.open(&debt.id)?).contains(&amount);
-    if !(fits || debt.booked.contains(reference)) {
-        return Ok(false);
-    }
-    shop.book(nth, reference).map(|_| true)
 }

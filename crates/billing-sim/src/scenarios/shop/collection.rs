@@ -1,0 +1,375 @@
+//! The judge of the rule that every debt is collected, or a person is told. It checks what billingd
+//! says about each unpaid debt, lets the operator take each listed step, and then requires that
+//! every debt is paid. No exemption applies here.
+//!
+//! A *case* is billingd's word on how an invoice gets paid. An invoice is *listed* if its case is
+//! that it needs a person.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::Result;
+use billing_client::v1::{self, CollectionCase, InvoiceStatus, PersonReason};
+use billing_client::{Client, Failure};
+use billing_core::AuditEvent;
+use billing_worker::reconcile::Finding;
+
+use super::debt::{Debt, Way};
+use super::judge::Ending;
+use super::methods::VISA;
+use super::operator::Request;
+use super::state::{Shop, VISIT};
+use crate::profile::DAY;
+use crate::properties::broken;
+use crate::scenarios::steps::until_done;
+
+const DAY_S: u64 = DAY.as_secs();
+/// An application that has not called for this long is silent.
+const APPLICATION_AWAITED_S: u64 = 7 * DAY_S;
+/// For this long after a decline, `--retry-new-method` tries a new method.
+const NEW_METHOD_AWAITED_S: u64 = 30 * DAY_S;
+/// After the faults have healed, the workers have had two visits within this time.
+const TWO_VISITS_S: u64 = 9 * DAY_S;
+
+/// billingd's three views of the unfinished invoices, at one moment.
+struct Overview {
+    /// One for each debt. `None`: the ledger does not have that invoice.
+    invoices: Vec<Option<v1::InvoiceBalance>>,
+    listed: Vec<v1::InvoiceBalance>,
+    groups: Vec<v1::CollectionGroup>,
+}
+
+/// The number of invoices and the sum due, for each case and reason.
+type Tally = BTreeMap<(CollectionCase, PersonReason), (u64, i64)>;
+
+impl Overview {
+    /// Reads the views again until no invoice has changed meanwhile.
+    fn read(shop: &mut Shop) -> Result<Overview> {
+        let ids: Vec<_> = shop.debts.iter().map(|debt| debt.id.clone()).collect();
+        let read = async move |client: Client| -> Result<Overview, Failure> {
+            let ids: Vec<_> = ids.iter().map(String::as_str).collect();
+            loop {
+                let before = client.get_balances(&ids, false).await?;
+                let list = v1::ListCollectionRequest::default();
+                let listed = client.list_collection(list).await?.invoices;
+                let report = client.collection_report(false).await?;
+                let invoices = client.get_balances(&ids, false).await?;
+                if before.iter().map(summary).eq(invoices.iter().map(summary)) {
+                    return Ok(Overview {
+                        invoices,
+                        listed,
+                        groups: report.unwrap_or_default().groups,
+                    });
+                }
+            }
+        };
+        let job = (shop.world).start_as_operator(move |client| until_done(client, read))?;
+        shop.done("the list is read", job)
+    }
+
+    /// The property `views_agree`: the list and the report follow from the invoices' own cases.
+    fn check_agreement(&self) -> Result<()> {
+        let mut own = Tally::new();
+        for (case, due) in self.invoices.iter().filter_map(summary) {
+            let (count, sum) = own.entry(case).or_default();
+            *count += 1;
+            *sum += due;
+        }
+        let reported: Tally = self
+            .groups
+            .iter()
+            .map(|group| {
+                let due = group.due.iter().map(|due| due.amount_minor).sum();
+                ((group.case(), group.reason()), (group.count, due))
+            })
+            .collect();
+        if own != reported {
+            let what = format!("the invoices say {own:?}, and the report {reported:?}");
+            return Err(broken("views_agree", None, what));
+        }
+        let needing: BTreeSet<_> = self.invoices.iter().flatten().filter_map(need).collect();
+        let listed: BTreeSet<_> = self.listed.iter().filter_map(need).collect();
+        if needing != listed || listed.len() != self.listed.len() {
+            let what = format!("the invoices say {needing:?}, and the list {listed:?}");
+            return Err(broken("views_agree", None, what));
+        }
+        Ok(())
+    }
+
+    /// The property `needs_are_announced`: the newest `PersonNeeded` of each listed invoice has the
+    /// listed reason.
+    fn check_announcements(&self, shop: &Shop) -> Result<()> {
+        for (id, reason) in self.listed.iter().filter_map(need) {
+            let announced = (shop.world.records().iter().rev())
+                .filter(|seen| seen.is_of(id))
+                .find_map(|seen| match seen.record.what {
+                    AuditEvent::PersonNeeded { reason } => Some(v1::PersonReason::from(reason)),
+                    _ => None,
+                });
+            if announced != Some(reason) {
+                let what = format!("it is listed for {reason:?}, and announced for {announced:?}");
+                return Err(broken("needs_are_announced", Some(id), what));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The case, the reason and the amount due of an unfinished invoice.
+fn summary(invoice: &Option<v1::InvoiceBalance>) -> Option<((CollectionCase, PersonReason), i64)> {
+    let invoice = invoice.as_ref()?;
+    let collection = invoice.collection.as_ref()?;
+    let due = (invoice.balance.as_ref()).map_or(0, |balance| balance.due_minor);
+    let case = collection.case();
+    (case != CollectionCase::Unspecified).then(|| ((case, collection.reason()), due))
+}
+
+/// The id and the reason of a listed invoice.
+fn need(invoice: &v1::InvoiceBalance) -> Option<(&str, PersonReason)> {
+    let id = &invoice.invoice.as_ref()?.invoice.as_ref()?.invoice_id;
+    Some((id, invoice.person_reason()?))
+}
+
+/// The property `stopped_worker_is_noticed`. Lets more time pass than any retry waits. Within a
+/// further hour, billingd must list and announce each due invoice of the stopped workers.
+///
+/// The ledger learns of rows, calls and payments only from workers, so this judges the invoices
+/// that it has as unfinished. [`Collector`] judges every debt once the workers run again.
+pub fn check_stopped_workers(shop: &mut Shop) -> Result<()> {
+    const LOOKS_MAX: u32 = 6;
+    const LOOK_EVERY: Duration = Duration::from_secs(600);
+    shop.skip(4 * DAY, false)?;
+    let mut looks = 0;
+    loop {
+        shop.run_for(VISIT / 2)?;
+        let overview = Overview::read(shop)?;
+        overview.check_agreement()?;
+        let checked = check_lack_of_workers(shop, &overview)
+            .and_then(|()| overview.check_announcements(shop));
+        looks += 1;
+        if checked.is_ok() || looks > LOOKS_MAX {
+            count_listed(shop, &overview);
+            return checked;
+        }
+        shop.skip(LOOK_EVERY, false)?;
+    }
+}
+
+fn check_lack_of_workers(shop: &Shop, overview: &Overview) -> Result<()> {
+    for (nth, invoice) in overview.invoices.iter().enumerate() {
+        let Some(((case, reason), _)) = summary(invoice) else {
+            continue;
+        };
+        let debt = &shop.debts[nth];
+        let is_right = if shop.lacks_worker(nth) {
+            match case {
+                CollectionCase::NeedsPerson => true,
+                CollectionCase::NotDue => debt.due_s > now_s(shop),
+                CollectionCase::AwaitsApplication => debt.way == Way::Api,
+                CollectionCase::Running => has_running_payment(shop, debt),
+                _ => false,
+            }
+        } else {
+            reason != PersonReason::NoWorker
+        };
+        if !is_right {
+            let stopped = shop.lacks_worker(nth);
+            let what = format!("its case is {case:?} {reason:?}. Its worker is stopped: {stopped}");
+            return Err(broken("stopped_worker_is_noticed", Some(&debt.id), what));
+        }
+    }
+    Ok(())
+}
+
+fn count_listed(shop: &mut Shop, overview: &Overview) {
+    for (_, reason) in overview.listed.iter().filter_map(need) {
+        shop.count(&format!("listed {reason:?}"), 1);
+    }
+}
+
+fn now_s(shop: &Shop) -> u64 {
+    shop.world.true_wall_ms() / 1_000
+}
+
+fn has_running_payment(shop: &Shop, debt: &Debt) -> bool {
+    (shop.payments.of(&debt.id)).any(|payment| payment.is_running())
+}
+
+/// Judges the cases after the faults have healed, and takes the operator's steps.
+pub struct Collector {
+    /// When the faults had healed, in unix seconds.
+    healed_s: u64,
+    /// The steps so far. One step for a reason must be enough.
+    taken: BTreeSet<(usize, CollectionCase, PersonReason)>,
+}
+
+impl Collector {
+    /// Call it when the faults have healed.
+    pub fn new(shop: &Shop) -> Collector {
+        Collector {
+            healed_s: now_s(shop),
+            taken: BTreeSet::new(),
+        }
+    }
+
+    /// Checks the case of each debt, after the workers have finished.
+    pub fn check(&self, shop: &mut Shop, findings: &[Finding]) -> Result<()> {
+        let overview = Overview::read(shop)?;
+        overview.check_agreement()?;
+        count_listed(shop, &overview);
+        let mut paid_by_new_method = 0;
+        let endings = shop.endings_of(overview.invoices.clone(), findings)?;
+        for (nth, ending) in endings.iter().enumerate() {
+            ending.require("cases_are_true", untrue_case(shop, nth, ending))?;
+            if self.taken.is_empty() && self.new_method_must_pay(shop, ending.debt) {
+                let is_paid = ending.status() == InvoiceStatus::Paid;
+                let wrong = (!is_paid).then(|| "the new card has not paid".to_owned());
+                ending.require("new_method_pays", wrong)?;
+                paid_by_new_method += 1;
+            }
+        }
+        shop.count("paid by a new method", paid_by_new_method);
+        overview.check_announcements(shop)
+    }
+
+    /// Whether `--retry-new-method` must collect the debt without an operator: only its method has
+    /// changed, its card works now, and workers have run soon enough after the last decline.
+    fn new_method_must_pay(&self, shop: &Shop, debt: &Debt) -> bool {
+        let card = &debt.payer.payment_method;
+        let declined_s = shop
+            .payments
+            .of(&debt.id)
+            .flat_map(|payment| &payment.charges)
+            .filter(|charge| charge.has_failed)
+            .map(|charge| charge.created_s)
+            .max()
+            .unwrap_or(debt.due_s);
+        shop.workers.retry_new_method
+            && debt.only_method_changed
+            && debt.way != Way::Api
+            && debt.methods.len() > 1
+            && shop.methods.is_card(card)
+            && shop.methods.works(card)
+            && !shop.lost.contains(&debt.id)
+            && self.healed_s + TWO_VISITS_S < declined_s + NEW_METHOD_AWAITED_S
+    }
+
+    /// Takes the step of each unfinished invoice, and returns whether there was one. If there was
+    /// none, every debt must be paid. Call it when the operator has answered all questions.
+    pub fn follow(&mut self, shop: &mut Shop, findings: &[Finding]) -> Result<bool> {
+        let mut steps = Vec::new();
+        for (nth, ending) in shop.endings(findings)?.iter().enumerate() {
+            ending.check_end()?;
+            let wrong = match summary(&ending.in_ledger) {
+                Some(((case, reason), _)) if self.taken.insert((nth, case, reason)) => {
+                    steps.push((nth, reason, ending.status()));
+                    None
+                }
+                Some(_) => Some("its step has not led to payment"),
+                None => (ending.truth.unpaid() > 0).then_some("it is not paid"),
+            };
+            ending.require("every_debt_is_paid", wrong.map(str::to_owned))?;
+        }
+        for &(debt, reason, status) in &steps {
+            take_step(shop, debt, reason, status)?;
+        }
+        shop.wait_for_operator()?;
+        Ok(!steps.is_empty())
+    }
+}
+
+/// Reports a case that the provider's books or the shop's own data contradict.
+fn untrue_case(shop: &Shop, nth: usize, ending: &Ending) -> Option<String> {
+    let debt = ending.debt;
+    let collection = ending.collection().cloned().unwrap_or_default();
+    let now_s = now_s(shop);
+    let is_due = debt.due_s <= now_s;
+    let wrong = match collection.case() {
+        CollectionCase::NotDue => is_due.then_some("it is due"),
+        CollectionCase::Running => (!has_running_payment(shop, debt)).then_some("no payment runs"),
+        CollectionCase::Scheduled => {
+            let at_s = collection.next_attempt_at.unwrap_or_default().seconds;
+            (at_s < now_s.cast_signed() - 60).then_some("no worker has tried it at that time")
+        }
+        CollectionCase::AwaitsApplication => {
+            (!is_application_active(shop, nth)).then_some("no application will call")
+        }
+        CollectionCase::NeedsPerson => (!has_cause(shop, nth, ending, collection.reason()))
+            .then_some("nothing has happened that gives this reason"),
+        _ => (is_due && ending.truth.unpaid() > 0)
+            .then_some("it is owed, and billingd neither collects nor lists it"),
+    };
+    wrong.map(str::to_owned)
+}
+
+/// Whether the debt is an application's, which has called about it within a week or is about to.
+fn is_application_active(shop: &Shop, nth: usize) -> bool {
+    let debt = &shop.debts[nth];
+    let called_s = shop.application.called_s.get(&nth);
+    let has_called = called_s.is_some_and(|at| now_s(shop) < at + APPLICATION_AWAITED_S);
+    debt.way == Way::Api && (has_called || debt.needs_call)
+}
+
+/// Whether the truth has a cause for this reason. Without this check, a program that listed every
+/// invoice would pass.
+fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> bool {
+    let debt = ending.debt;
+    let payments = || shop.payments.of(&debt.id);
+    let has_loss = payments().any(|payment| payment.lost > 0) || ending.truth.excess_refunded > 0;
+    match reason {
+        // `Ending::check_advice` checks the cause of each question.
+        PersonReason::Question => ending.step().is_some(),
+        PersonReason::OpenDispute => payments().any(|payment| !payment.open_disputes.is_empty()),
+        PersonReason::MoneyReturned => has_loss,
+        PersonReason::Failed => has_loss || payments().any(|payment| payment.was_declined),
+        PersonReason::NoMethod => debt.methods.iter().any(|id| shop.methods.is_removed(id)),
+        PersonReason::UnknownCustomer => debt.was_customer_deleted,
+        PersonReason::MethodBlocked => (shop.payments.charges())
+            .any(|charge| charge.blocks_method && debt.methods.contains(&charge.method)),
+        PersonReason::NoWorker => shop.lacks_worker(nth),
+        PersonReason::ApplicationSilent => debt.way == Way::Api,
+        // The other reasons end with the faults.
+        _ => false,
+    }
+}
+
+/// Does what billingd's advice for this reason says.
+fn take_step(
+    shop: &mut Shop,
+    nth: usize,
+    reason: PersonReason,
+    status: InvoiceStatus,
+) -> Result<()> {
+    let debt = &shop.debts[nth];
+    let id = &debt.id;
+    (shop.world).note(format_args!("step of the list for {id}: {reason:?}"));
+    // Only time passes for an invoice that is not listed, and a question has had its answer.
+    let waits = [
+        PersonReason::Unspecified,
+        PersonReason::Question,
+        PersonReason::OpenDispute,
+    ];
+    if waits.contains(&reason) {
+        return Ok(());
+    }
+    if debt.way == Way::Api {
+        if reason == PersonReason::MoneyReturned {
+            shop.ask(nth, Request::Retry);
+            return Ok(());
+        }
+        shop.save_method(nth, VISA)?;
+        return shop.state(nth);
+    }
+    // An operator may send a blocked method that works, or ask the customer for another one.
+    let keeps_method = shop.methods.works(&debt.payer.payment_method)
+        && (reason != PersonReason::MethodBlocked || shop.random.below(2) == 0);
+    if debt.is_customer_deleted {
+        shop.replace_customer(nth)?;
+    } else if !keeps_method {
+        shop.replace_method(nth, VISA)?;
+    }
+    if keeps_method || status == InvoiceStatus::Failed {
+        shop.ask(nth, Request::Retry);
+    }
+    Ok(())
+}

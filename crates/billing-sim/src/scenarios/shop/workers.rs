@@ -1,0 +1,112 @@
+//! How the operator starts and stops the shop's two workers.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+
+use super::debt::Way;
+use super::state::Shop;
+use super::table::Table;
+
+/// How the operator has started the second worker. The first one is always set up rightly.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub enum SecondWorker {
+    #[default]
+    LikeTheFirst,
+    WithoutSource,
+    WithTestKey,
+}
+
+/// How the workers are set up. A restart keeps it.
+#[derive(Default)]
+pub struct WorkerSetup {
+    second: SecondWorker,
+    /// The numbers of the workers that stay down until the operator starts them.
+    stopped: BTreeSet<u64>,
+    /// They run with `--retry-new-method`.
+    pub retry_new_method: bool,
+}
+
+impl WorkerSetup {
+    pub fn is_any_stopped(&self) -> bool {
+        !self.stopped.is_empty()
+    }
+}
+
+impl Shop<'_> {
+    /// The numbers of the workers that can charge the debt.
+    fn workers_of(&self, debt: usize) -> Vec<u64> {
+        let debt = &self.debts[debt];
+        if debt.way == Way::Row && *self.sellers().end() > 1 {
+            vec![debt.seller]
+        } else {
+            self.world.workers.keys().copied().collect()
+        }
+    }
+
+    /// Whether all workers that can charge the debt are stopped.
+    pub fn lacks_worker(&self, debt: usize) -> bool {
+        let workers = self.workers_of(debt);
+        workers
+            .iter()
+            .all(|number| self.workers.stopped.contains(number))
+    }
+
+    /// Stops the workers that can charge the debt. Only [`Shop::start_stopped_workers`] ends that.
+    pub fn stop_workers(&mut self, debt: usize) -> Result<()> {
+        let numbers = self.workers_of(debt);
+        self.workers.stopped.extend(numbers);
+        self.restart_workers()
+    }
+
+    /// Restarts the workers with `--retry-new-method`.
+    pub fn retry_new_methods(&mut self) -> Result<()> {
+        self.workers.retry_new_method = true;
+        self.world
+            .note(format_args!("the workers retry new methods"));
+        self.restart_workers()
+    }
+
+    pub fn start_stopped_workers(&mut self) -> Result<()> {
+        self.workers.stopped.clear();
+        self.mend_workers()
+    }
+
+    /// Restarts both workers with the correct configuration. That also ends the long pause after a
+    /// scan during which days passed.
+    pub fn mend_workers(&mut self) -> Result<()> {
+        self.workers.second = SecondWorker::LikeTheFirst;
+        self.restart_workers()
+    }
+
+    /// Restarts both workers, so that they read their files again.
+    pub fn restart_workers(&mut self) -> Result<()> {
+        self.start_worker(1, SecondWorker::LikeTheFirst)?;
+        self.start_second_worker(self.workers.second)
+    }
+
+    /// Restarts worker 2 with this configuration, which later restarts keep.
+    pub fn start_second_worker(&mut self, how: SecondWorker) -> Result<()> {
+        self.workers.second = how;
+        self.start_worker(2, how)
+    }
+
+    fn start_worker(&mut self, number: u64, how: SecondWorker) -> Result<()> {
+        let worker = self.world.workers[&number].clone();
+        let name = &worker.machine.name;
+        let live = how != SecondWorker::WithTestKey;
+        worker.reconfigure(self.operator.gate(&self.debts, live)?);
+        worker.serve_api();
+        worker.set_disabled(self.workers.stopped.contains(&number));
+        worker.set_source(match how {
+            SecondWorker::LikeTheFirst => self.source(name, number.min(*self.sellers().end())),
+            SecondWorker::WithoutSource => None,
+            SecondWorker::WithTestKey => self.table.as_ref().map(Table::copy).transpose()?,
+        });
+        if worker.machine.clock.is_stopped() {
+            self.world.resume_machine(name);
+        }
+        self.world.bounce_client(name);
+        Ok(())
+    }
+}
