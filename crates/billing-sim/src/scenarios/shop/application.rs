@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 
 use super::books::Payments;
 use super::debt::{Debt, Statement};
+use super::methods::Methods;
 use crate::machines::worker::Worker;
 use crate::properties::broken;
 use crate::random::SeededRandom;
@@ -250,7 +251,12 @@ impl Application {
     /// (`answers_are_true`). Takes the next step that each answer names, which may start another
     /// call or change the debt. Keeps the payment forms. Returns the kind of each answer, for the
     /// counts.
-    pub fn listen(&mut self, world: &World, debts: &mut [Debt]) -> Result<Vec<&'static str>> {
+    pub fn listen(
+        &mut self,
+        world: &World,
+        debts: &mut [Debt],
+        methods: &Methods,
+    ) -> Result<Vec<&'static str>> {
         let mut answers = Vec::new();
         self.running
             .retain_mut(|call| match call.answer.try_recv() {
@@ -275,7 +281,8 @@ impl Application {
                 let what = format!("the provider's books contradict this {name}: {answer_text}");
                 return Err(broken("answers_are_true", Some(&debt.id), what));
             }
-            self.take_next_step(world, nth, debt, &answer)?;
+            let has_removed_method = debt.methods.iter().any(|id| methods.is_removed(id));
+            self.take_next_step(world, nth, debt, &answer, has_removed_method)?;
             if let CallResult::Form(Ok((secret, attempt))) = answer {
                 let debt = nth;
                 self.forms.push(Form {
@@ -296,6 +303,7 @@ impl Application {
         nth: usize,
         debt: &mut Debt,
         answer: &CallResult,
+        has_removed_method: bool,
     ) -> Result<()> {
         match (answer, answer.error().map(|error| error.next_step)) {
             (CallResult::Form(_), _)
@@ -307,6 +315,7 @@ impl Application {
                 self.charge(world, nth, debt, 0, None)?;
             }
             (_, None | Some(CallerAdvice::UseOtherMethod)) => debt.needs_call = false,
+            (_, Some(CallerAdvice::FixRequest)) if has_removed_method => debt.needs_call = false,
             (_, Some(CallerAdvice::CheckAmount)) => {
                 self.partly_paid.insert(nth);
                 self.charge(world, nth, debt, 0, None)?;

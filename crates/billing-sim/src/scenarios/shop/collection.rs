@@ -262,7 +262,7 @@ impl Collector {
             ending.check_end()?;
             let wrong = match summary(&ending.in_ledger) {
                 Some(((case, reason), _)) if self.taken.insert((nth, case, reason)) => {
-                    steps.push((nth, reason, ending.status()));
+                    steps.push((nth, reason));
                     None
                 }
                 Some(_) => Some("its step has not led to payment"),
@@ -270,11 +270,15 @@ impl Collector {
             };
             ending.require("every_debt_is_paid", wrong.map(str::to_owned))?;
         }
-        for &(debt, reason, status) in &steps {
-            take_step(shop, debt, reason, status)?;
+        if steps.is_empty() {
+            return Ok(false);
+        }
+        for (debt, reason) in steps {
+            take_step(shop, debt, reason)?;
         }
         shop.wait_for_operator()?;
-        Ok(!steps.is_empty())
+        shop.run_for(VISIT)?;
+        Ok(true)
     }
 }
 
@@ -334,12 +338,7 @@ fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> 
 }
 
 /// Does what billingd's advice for this reason says.
-fn take_step(
-    shop: &mut Shop,
-    nth: usize,
-    reason: PersonReason,
-    status: InvoiceStatus,
-) -> Result<()> {
+fn take_step(shop: &mut Shop, nth: usize, reason: PersonReason) -> Result<()> {
     let debt = &shop.debts[nth];
     let id = &debt.id;
     (shop.world).note(format_args!("step of the list for {id}: {reason:?}"));
@@ -368,8 +367,6 @@ fn take_step(
     } else if !keeps_method {
         shop.replace_method(nth, VISA)?;
     }
-    if keeps_method || status == InvoiceStatus::Failed {
-        shop.ask(nth, Request::Retry);
-    }
+    shop.ask(nth, Request::Retry);
     Ok(())
 }

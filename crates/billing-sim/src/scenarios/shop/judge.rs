@@ -13,7 +13,7 @@ use billing_core::{AuditEvent, IdempotencyKey, ObjectId};
 use super::application::Form;
 use super::books::{Payments, text};
 use super::debt::{Debt, DebtSums, Way, statement_in};
-use super::methods::Methods;
+use super::methods::{Block, Methods};
 use super::table::Table;
 use crate::properties::broken;
 use crate::world::World;
@@ -28,8 +28,8 @@ struct Confirmation {
     key: IdempotencyKey,
     amount: u64,
     customer: String,
-    /// `None`: the request repeats an earlier one with its key.
-    method: Option<String>,
+    /// The block of its payment method. A repeat with the same key reaches no bank, and has none.
+    block: Option<Block>,
 }
 
 /// The property `charges_what_is_owed`: no worker asks the provider for more than was owed under
@@ -45,7 +45,7 @@ impl ChargesWhatIsOwed {
     /// Reads the workers' new confirmations of PaymentIntents from the trace, and queues them for
     /// [`Self::check`]. Skips the PaymentIntents that could no longer be paid in `before`, the
     /// provider's payments before these requests.
-    pub fn listen(&mut self, world: &World, before: &Payments) -> Result<()> {
+    pub fn listen(&mut self, world: &World, before: &Payments, methods: &Methods) -> Result<()> {
         let lines = world.record.lines_after(self.lines_read);
         self.lines_read += lines.len();
         for (at, line) in lines {
@@ -64,7 +64,7 @@ impl ChargesWhatIsOwed {
             let is_first = self.keys_heard.insert(key.to_owned());
             let method = line.split_once(" method=").filter(|_| is_first);
             self.waiting.push_back(Confirmation {
-                method: method.map(|(_, method)| method.to_owned()),
+                block: method.and_then(|(_, method)| methods.block(method)),
                 at,
                 worker: worker.to_owned(),
                 key: IdempotencyKey::parse(key)?,
@@ -77,9 +77,9 @@ impl ChargesWhatIsOwed {
 
     /// Checks the queued confirmations that are at least [`RECORDS_READ_AFTER`] old. Each may ask
     /// for no more than was owed at some moment since its lease was granted. For a debt of the API,
-    /// it must also name the stated customer. [`Methods::check_use`] judges its payment method.
+    /// it must also name the stated customer. [`Block::check_use`] judges its payment method.
     /// Returns how many it has checked.
-    pub fn check(&mut self, world: &World, debts: &[Debt], methods: &Methods) -> Result<u64> {
+    pub fn check(&mut self, world: &World, debts: &[Debt]) -> Result<u64> {
         let mut judged = 0;
         let is_ready = |sent: &Confirmation| sent.at + RECORDS_READ_AFTER <= world.elapsed();
         while self.waiting.front().is_some_and(is_ready)
@@ -106,8 +106,8 @@ impl ChargesWhatIsOwed {
                 );
                 return Err(broken("charges_what_is_owed", Some(invoice), what));
             }
-            if let Some(method) = &sent.method {
-                methods.check_use(method, invoice, granted, &world.records()[..begun])?;
+            if let Some(block) = &sent.block {
+                block.check_use(invoice, granted, &world.records()[..begun])?;
             }
             judged += 1;
         }

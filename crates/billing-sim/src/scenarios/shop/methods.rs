@@ -40,13 +40,45 @@ pub const FIRST: [&str; 11] = [
     EXPIRED,
 ];
 
-/// Since when a method is blocked.
-struct Block {
-    /// When the shop first saw it in the provider's books.
+/// A blocked method.
+#[derive(Clone)]
+pub struct Block {
+    method: String,
+    /// When the shop first saw the block in the provider's books.
     seen_at: Duration,
     /// The date of the charge that was declined or disputed, in unix seconds. The provider does not
     /// say when a dispute was lost.
     charged_s: u64,
+}
+
+impl Block {
+    /// Checks a worker's request with this method, under a lease that was granted at `granted`. If
+    /// the method was blocked by then, `records` must show that an operator or a call has asked for
+    /// this invoice's charge since.
+    pub fn check_use(
+        &self,
+        invoice: &str,
+        granted: Duration,
+        records: &[SeenRecord],
+    ) -> Result<()> {
+        let is_asked = records
+            .iter()
+            .filter(|seen| seen.is_of(invoice) && seen.record.wall.0 / 1_000 >= self.charged_s)
+            .any(|seen| match &seen.record.what {
+                AuditEvent::Requeued { reason } | AuditEvent::RetriedNow { reason } => {
+                    is_by_operator(reason.as_ref())
+                }
+                what => *what == AuditEvent::ChargeRequested,
+            });
+        if is_asked || granted <= self.seen_at {
+            return Ok(());
+        }
+        let what = format!(
+            "a worker sends {} on its own, which is blocked since {:?}",
+            self.method, self.seen_at
+        );
+        Err(broken("blocked_methods_rest", Some(invoice), what))
+    }
 }
 
 /// All saved methods, by their ids.
@@ -117,40 +149,16 @@ impl Methods {
         self.blocks.retain(|method, _| blocked.contains_key(method));
         for (method, charged_s) in blocked {
             self.blocks.entry(method.clone()).or_insert(Block {
+                method: method.clone(),
                 seen_at: now,
                 charged_s,
             });
         }
     }
 
-    /// Checks a worker's request with this method, under a lease that was granted at `granted`. If
-    /// the method was blocked by then, `records` must show that an operator or a call has asked for
-    /// this invoice's charge since.
-    pub fn check_use(
-        &self,
-        method: &str,
-        invoice: &str,
-        granted: Duration,
-        records: &[SeenRecord],
-    ) -> Result<()> {
-        let Some(block) = (self.blocks.get(method)).filter(|block| block.seen_at < granted) else {
-            return Ok(());
-        };
-        let is_asked = records
-            .iter()
-            .filter(|seen| seen.is_of(invoice) && seen.record.wall.0 / 1_000 >= block.charged_s)
-            .any(|seen| match &seen.record.what {
-                AuditEvent::Requeued { reason } | AuditEvent::RetriedNow { reason } => {
-                    is_by_operator(reason.as_ref())
-                }
-                what => *what == AuditEvent::ChargeRequested,
-            });
-        if is_asked {
-            return Ok(());
-        }
-        let since = block.seen_at;
-        let what = format!("a worker sends {method} on its own, which is blocked since {since:?}");
-        Err(broken("blocked_methods_rest", Some(invoice), what))
+    /// The method's block, if it has one now.
+    pub fn block(&self, id: &str) -> Option<Block> {
+        self.blocks.get(id).cloned()
     }
 }
 

@@ -418,17 +418,17 @@ impl<'w> Shop<'w> {
         let was_busy = !self.operator.is_idle();
         self.operator.work(self.world, &mut self.debts)?;
         self.world.run_for(POLL_INTERVAL)?;
-        self.first_property.listen(self.world, &self.payments)?;
+        (self.first_property).listen(self.world, &self.payments, &self.methods)?;
         let has_records = self.read_records()?;
         if self.send_events()? {
             self.read_books()?;
         } else if has_records || was_busy {
             self.note_debts();
         }
-        for answer in self.application.listen(self.world, &mut self.debts)? {
+        for answer in (self.application).listen(self.world, &mut self.debts, &self.methods)? {
             self.count(answer, 1);
         }
-        let judged = (self.first_property).check(self.world, &self.debts, &self.methods)?;
+        let judged = self.first_property.check(self.world, &self.debts)?;
         self.count("payment started", judged);
         Ok(())
     }
