@@ -125,3 +125,20 @@ async fn a_deleted_customer_can_be_read_and_not_charged() {
     let refused = client.post("/v1/payment_intents", &form).await;
     assert_eq!(refused.refusal(), (400, "resource_missing"));
 }
+
+#[tokio::test]
+async fn a_saved_card_can_expire_under_its_id() {
+    let client = TestClient::new().await;
+    client.post("/_config/payment_methods", "id=pm_7").await;
+    let charge = "amount=900&currency=eur&payment_method=pm_7&confirm=true";
+    let paid = client.post("/v1/payment_intents", charge).await;
+    assert_eq!(paid.text("/status"), "succeeded");
+
+    let path = "/_config/payment_methods/pm_7";
+    let unknown = client.post(path, "like=pm_card_unknown").await;
+    assert_eq!(unknown.text("/error/param"), "like");
+    let expired = "like=pm_card_chargeDeclinedExpiredCard";
+    assert_eq!(client.post(path, expired).await.text("/card/last4"), "4242");
+    let declined = client.post("/v1/payment_intents", charge).await;
+    assert_eq!(declined.text("/error/code"), "expired_card");
+}

@@ -54,6 +54,8 @@ pub struct Worker {
     source: Mutex<Option<SourceFiles>>,
     /// Whether the next process answers calls, and the API of the newest one.
     api: Mutex<(bool, Option<Api>)>,
+    /// The next process runs with `--retry-new-method`.
+    retry_new_method: AtomicBool,
     /// No next process starts.
     is_disabled: AtomicBool,
 }
@@ -65,6 +67,7 @@ impl Worker {
             gate: Mutex::new(gate),
             source: Mutex::default(),
             api: Mutex::default(),
+            retry_new_method: AtomicBool::new(false),
             is_disabled: AtomicBool::new(false),
             settings,
         }
@@ -78,6 +81,11 @@ impl Worker {
     /// Sets the source of the next process.
     pub fn set_source(&self, source: Option<SourceFiles>) {
         *self.source.lock() = source;
+    }
+
+    /// Sets `--retry-new-method` for the next process.
+    pub fn set_retry_new_method(&self, is_on: bool) {
+        self.retry_new_method.store(is_on, Ordering::Relaxed);
     }
 
     /// Sets whether the machine runs no worker after its next restart.
@@ -137,6 +145,7 @@ impl Worker {
             source.poll = SCAN_EVERY;
             config.source = Some(source);
         }
+        config.retry_new_method = self.retry_new_method.load(Ordering::Relaxed);
         config.api = self.api.lock().0;
         let worker = billing_worker::Worker::new(config, env)?;
         self.api.lock().1 = worker.handle().api;

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
-use billing_client::v1::{self, EntryKind, NextStepKind};
+use billing_client::v1::{self, EntryKind, NextStepKind, VoidRowAnswer};
 use billing_worker::reconcile::{Finding, OperatorStep};
 
 use super::debt::Way;
@@ -165,6 +165,12 @@ impl InvoiceReview<'_, '_> {
             }
             NextStepKind::RecordLostEntries => self.record_transfers(),
             NextStepKind::SplitPayment | NextStepKind::TakeShare => self.split(step)?,
+            NextStepKind::AcceptRise => self.ask(Request::AcceptRise(amount)),
+            NextStepKind::DecideVoidRow => self.decide_void_row(debt),
+            NextStepKind::AwaitVoidRow => {
+                let void = self.shop.debts[debt].sibling.context("no sibling")?;
+                self.decide_void_row(void);
+            }
             _ => return Err(self.cannot_take(step)),
         }
         Ok(())
@@ -178,6 +184,7 @@ impl InvoiceReview<'_, '_> {
         match step {
             OperatorStep::Strike { entry_id } => self.ask(Request::Strike(entry_id.clone())),
             OperatorStep::RepeatCorrection => self.shop.restate(debt, self.in_ledger.revision)?,
+            OperatorStep::DecideVoidRow if is_given_up => self.decide_void_row(debt),
             OperatorStep::RestoreRow => self.shop.publish(debt)?,
             OperatorStep::CheckVoidRow if excess > 0 => self.refund("", excess)?,
             OperatorStep::BookPayment | OperatorStep::CheckVoidRow => {
@@ -318,6 +325,40 @@ impl InvoiceReview<'_, '_> {
         Ok(has_changed)
     }
 
+    /// Moves the money of a void row to its copy, if that still lacks it. Otherwise the customer
+    /// gets it back, unless the shop has kept payments of that row.
+    fn decide_void_row(&mut self, void: usize) {
+        let debt = &self.shop.debts[void];
+        let copy = debt.sibling.filter(|_| debt.was_reissued);
+        let share = copy.and_then(|copy| self.shop.debts[copy].share.as_ref());
+        if let Some((copy, payment)) = copy.zip(share.map(|share| share.payment.clone())) {
+            self.move_share(void, copy, &payment, u64::MAX);
+        }
+        let debt = &self.shop.debts[void];
+        let has_moved = debt.moved.values().any(|amount| *amount > 0);
+        let (answer, to) = match copy {
+            Some(copy) if has_moved => (VoidRowAnswer::Move, self.shop.debts[copy].id.clone()),
+            _ if self.shop.standing(void).price == 0 => (VoidRowAnswer::Refund, String::new()),
+            _ => (VoidRowAnswer::Archived, String::new()),
+        };
+        self.shop.count(&format!("void row {answer:?}"), 1);
+        self.shop.ask(void, Request::DecideVoidRow { answer, to });
+    }
+
+    /// Notes in the true debts that `to` gets its share of the payment of `from`: at most `most`,
+    /// and no more than is unpaid. Returns the amount moved, which a repeat does not change.
+    fn move_share(&mut self, from: usize, to: usize, payment: &str, most: u64) -> u64 {
+        let unpaid = self.shop.standing(to).unpaid();
+        let debts = &mut self.shop.debts;
+        if let Some(share) = debts[to].share.take_if(|share| share.payment == payment) {
+            let amount = share.amount.min(unpaid).min(most);
+            debts[from].moved.insert(payment.to_owned(), amount);
+            debts[to].transfers.insert(payment.to_owned(), amount);
+            debts[to].reported.insert(payment.to_owned());
+        }
+        debts[from].moved.get(payment).copied().unwrap_or(0)
+    }
+
     /// Gives the other invoice its share of a payment, up to the amount unpaid there. For example,
     /// the customer has paid 130 and meant 50 of it for the other invoice.
     fn split(&mut self, step: &v1::NextStep) -> Result<()> {
@@ -328,20 +369,10 @@ impl InvoiceReview<'_, '_> {
         };
         let payment = step.entry_id.clone();
         let unpaid = self.shop.standing(to).unpaid();
-        let debts = &mut self.shop.debts;
-        if let Some(share) = debts[to].share.take_if(|share| share.payment == payment) {
-            let amount = share
-                .amount
-                .min(unpaid)
-                .min(step.amount_minor.unsigned_abs());
-            debts[from].moved.insert(payment.clone(), amount);
-            debts[to].transfers.insert(payment.clone(), amount);
-            debts[to].reported.insert(payment.clone());
-        }
-        let amount = debts[from].moved.get(&payment).copied().unwrap_or(0);
+        let amount = self.move_share(from, to, &payment, step.amount_minor.unsigned_abs());
         let split = Request::Split {
             payment,
-            to: debts[to].id.clone(),
+            to: self.shop.debts[to].id.clone(),
             amount,
         };
         self.shop.ask(from, split);

@@ -168,6 +168,8 @@ impl Exemption {
 /// One debt as billingd shows it, beside the truth, after billingd has heard all that it can.
 pub struct Ending<'a> {
     pub debt: &'a Debt,
+    /// The customer's other debt.
+    pub sibling: Option<&'a Debt>,
     pub truth: DebtSums,
     pub payments: &'a Payments,
     /// What billingd tells the operator. `None`: the ledger does not have the invoice.
@@ -336,6 +338,14 @@ impl Ending<'_> {
             NextStepKind::AwaitDispute => {
                 (self.payments.of(&debt.id)).any(|payment| payment.open_disputes.contains(id))
             }
+            // A row also rises when the shop takes a booked payment out of it.
+            NextStepKind::AcceptRise => {
+                debt.way == Way::Row && (debt.fees > 0 || has_loss || debt.had_mistake)
+            }
+            NextStepKind::DecideVoidRow => debt.closed_with.is_some() && debt.sibling.is_some(),
+            NextStepKind::AwaitVoidRow => self.sibling.is_some_and(|other| {
+                other.closed_with.is_some() && other.id == step.other_invoice_id
+            }),
             // No run has an upgrade.
             NextStepKind::AcceptNewRules => false,
             // Stripe can always say how an attempt has ended.

@@ -66,6 +66,11 @@ const COUNTED: &[&str] = &[
     "step ListPayment",
     "step ExplainRefund",
     "step AwaitDispute",
+    "step AcceptRise",
+    "void row Move",
+    "void row Refund",
+    "void row Archived",
+    "fee accepted by the file",
     "undo Transfer",
     "undo MarkPaid",
     "undo CreditNote",
@@ -103,6 +108,9 @@ pub fn run(world: &mut World) -> Result<()> {
     let mut shop = Shop::open(world, random.one_of(&keeping), random.one_of(&webhooks))?;
     if random.below(2) == 0 {
         shop.retry_new_methods()?;
+    }
+    if random.below(2) == 0 {
+        shop.accept_small_fees()?;
     }
     let mut acts = some_of(&random, acts::ALL, &[2, 3, 6]);
     acts.extend(some_of(&random, acts::OF_APPLICATION, &[0, 6, 6]));

@@ -77,6 +77,13 @@ pub enum Request {
         id: String,
         was_gift: bool,
     },
+    /// Says that the row's higher amount is owed.
+    AcceptRise(u64),
+    /// Says what becomes of the money of a void row. `to` is empty unless it moves.
+    DecideVoidRow {
+        answer: v1::VoidRowAnswer,
+        to: String,
+    },
 }
 
 impl Request {
@@ -178,6 +185,15 @@ impl Request {
             Request::ExplainRefund { id, was_gift } => {
                 let explain = v1::ExplainRefundAction::new(invoice, id, *was_gift);
                 act(Action::ExplainRefund(explain)).await
+            }
+            Request::AcceptRise(amount) => {
+                let accept = v1::AcceptRiseAction::new(invoice, amount.cast_signed());
+                act(Action::AcceptRise(accept)).await
+            }
+            Request::DecideVoidRow { answer, to } => {
+                let mut decision = v1::DecideVoidRowAction::new(invoice, *answer);
+                decision.to_invoice_id.clone_from(to);
+                act(Action::DecideVoidRow(decision)).await
             }
             Request::RequeueAsAdvised => {
                 client.requeue_invoice(invoice, AS_ADVISED).await.map(drop)

@@ -57,7 +57,12 @@ pub fn restore_cluster(
     shop.run_for(VISIT)?;
     workers_have_waited(shop, kept_len)?;
     let mut requests = shop.operator.made.split_off(requests_kept);
-    let has_splits = (requests.iter()).any(|(_, request)| matches!(request, Request::Split { .. }));
+    let has_splits = (requests.iter()).any(|(_, request)| {
+        matches!(
+            request,
+            Request::Split { .. } | Request::DecideVoidRow { .. }
+        )
+    });
     let is_ready = recover(shop)? && !has_splits;
     repeat_corrections(shop)?;
     ensure!(is_ready || recover(shop)?, "recover does not get ready");

@@ -497,6 +497,10 @@ impl<'w> Shop<'w> {
                 AuditEvent::Undone { action, .. } => {
                     *self.counts.entry(format!("undo {action:?}")).or_default() += 1;
                 }
+                AuditEvent::RiseAccepted { by_limit: true, .. } => {
+                    let event = "fee accepted by the file".to_owned();
+                    *self.counts.entry(event).or_default() += 1;
+                }
                 AuditEvent::EntryCorrected { .. } => {
                     *self.counts.entry("correction".to_owned()).or_default() += 1;
                 }
@@ -627,6 +631,7 @@ impl<'w> Shop<'w> {
             let replayed = self.world.replay().invoice(&debt.id);
             endings.push(Ending {
                 debt,
+                sibling: debt.sibling.map(|sibling| &self.debts[sibling]),
                 truth: self.standing(nth),
                 payments: &self.payments,
                 in_ledger,

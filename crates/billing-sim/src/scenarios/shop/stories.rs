@@ -10,8 +10,9 @@ use billing_client::v1::PersonReason;
 use billing_core::AuditEvent;
 
 use self::Step::{
-    Backup, Bill, BillAgain, BillDueIn, BillSilently, Charged, Chores, Days, Declines, Do, Expect,
-    Listed, NewCard, Part, Resume, RetryNewMethods, Stall, Stop, TestKey, UseForm, Work,
+    AcceptSmallFees, Backup, Bill, BillAgain, BillDueIn, BillSilently, Charged, Chores, Days,
+    Declines, Do, Expect, Listed, NewCard, Part, Resume, RetryNewMethods, Stall, Stop, TestKey,
+    UseForm, Work,
 };
 use super::acts::{Act, DOLLAR, OutsideActors, pay_in_form};
 use super::methods::{DEBIT, EXPIRED, POOR, STOLEN, VISA};
@@ -60,6 +61,8 @@ enum Step {
     Listed(PersonReason),
     /// The customer saves a card that works. No application calls.
     NewCard,
+    /// The workers restart with a `billing.toml` that accepts a rise of 20.
+    AcceptSmallFees,
     /// The workers restart with `--retry-new-method`.
     RetryNewMethods,
     /// The workers have recorded this many declines.
@@ -371,6 +374,28 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
     (ApiWithOwnRetries, Absent, &[Bill(POOR), Work, Work, Days(8), Work, Listed(PersonReason::ApplicationSilent)]),
     // 80. A late fee comes between the worker's last read of the row and the charge.
     (TableWithPayments, Absent, &[Bill(VISA), Stall("checked"), Part(5), Do(Act::LateFee), Work, Work]),
+    // 81. `billing.toml` accepts a late fee, and a new card pays it without an operator.
+    (Columns, Absent, &[
+        AcceptSmallFees, Bill(POOR), Work, Part(5), Do(Act::LateFee), NewCard, Work, Days(2), Work, Work,
+        Expect(Paid),
+    ]),
+    // 82. It does not accept the rise after a deposit that the bank has taken back.
+    (TableWithPayments, Absent, &[
+        AcceptSmallFees, BillDueIn(9), Part(10), Do(Act::PayPartOnPage), Days(5), Chores, Do(Act::ExpireCard),
+        Days(5), Work, Work, Do(Act::LoseDispute), Chores, Chores, Work,
+    ]),
+    // 83. The shop reissues a paid row, and then voids the copy too.
+    (Table, Absent, &[Bill(VISA), Work, Work, Do(Act::Reissue), Work, Work, Do(Act::Void)]),
+    // 84. It keeps the deposit of a void row, and bills the customer again.
+    (TableWithPayments, Prompt, &[
+        Bill(POOR), Work, Do(Act::PayPartOnPage), Days(5), Chores, Work, Do(Act::Void), Work, Do(Act::BillAgain),
+        Work, Work, Listed(PersonReason::Question),
+    ]),
+    // 85. A restore loses the answer that has moved the money to the copy.
+    (TableWithPayments, Absent, &[
+        Bill(VISA), Work, Work, Backup, Do(Act::Reissue), Work, Work, Do(Act::FollowAdvice), Expect(Paid),
+        Do(Act::RestoreBackup), Work, Work, Charged(0),
+    ]),
 ];
 
 /// Runs the story whose number is the seed. Seed 1 is the first story, and the numbers wrap around.
@@ -456,6 +481,7 @@ fn take(shop: &mut Shop, people: &mut OutsideActors, step: Step) -> Result<()> {
             }
         }
         NewCard => shop.replace_method(debt, VISA)?,
+        AcceptSmallFees => shop.accept_small_fees()?,
         RetryNewMethods => shop.retry_new_methods()?,
         Listed(wanted) => {
             let invoice = shop.read_invoices()?.swap_remove(debt);

@@ -53,6 +53,8 @@ pub struct Table {
     mapping: Mapping,
     /// The seller whose file has a `name`.
     pub named_seller: Option<u64>,
+    /// `billing.toml` accepts a rise of up to 20 dollars without an operator.
+    pub accepts_small_fees: bool,
     /// The invoices of which a restore has lost what billingd had written.
     pub lost_results: BTreeSet<String>,
     /// The shop's own SQL statements since the backup. `None`: there is no backup.
@@ -69,6 +71,7 @@ impl Table {
             connection,
             mapping,
             named_seller: None,
+            accepts_small_fees: false,
             lost_results: BTreeSet::new(),
             since_backup: None,
         })
@@ -121,8 +124,13 @@ impl Table {
             Mapping::Columns => COLUMNS,
             Mapping::Queries | Mapping::QueriesWithPayments => &queries,
         };
+        let fees = if self.accepts_small_fees {
+            "accept_rise_up_to = ['20.00 USD']"
+        } else {
+            ""
+        };
         SourceFiles {
-            mapping: format!("{text}\n[database]\nsqlite = '{}'", file.display()),
+            mapping: format!("{fees}\n{text}\n[database]\nsqlite = '{}'", file.display()),
             state_file: file.with_file_name(format!("{program}.state")),
         }
     }

@@ -67,6 +67,16 @@ impl Shop<'_> {
         self.restart_workers()
     }
 
+    /// Lets `billing.toml` accept small late fees, if the shop has a table.
+    pub fn accept_small_fees(&mut self) -> Result<()> {
+        let Some(table) = &mut self.table else {
+            return Ok(());
+        };
+        table.accepts_small_fees = true;
+        (self.world).note(format_args!("billing.toml accepts small fees"));
+        self.restart_workers()
+    }
+
     pub fn start_stopped_workers(&mut self) -> Result<()> {
         self.workers.stopped.clear();
         self.mend_workers()
@@ -97,6 +107,7 @@ impl Shop<'_> {
         let live = how != SecondWorker::WithTestKey;
         worker.reconfigure(self.operator.gate(&self.debts, live)?);
         worker.serve_api();
+        worker.set_retry_new_method(self.workers.retry_new_method);
         worker.set_disabled(self.workers.stopped.contains(&number));
         worker.set_source(match how {
             SecondWorker::LikeTheFirst => self.source(name, number.min(*self.sellers().end())),
