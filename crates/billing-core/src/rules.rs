@@ -290,6 +290,12 @@ mod switch {
         RequestsSpareSchedule,
         /// The decline of a withdrawn attempt decides about the next attempt.
         WithdrawnDeclineCounts,
+
+        // Customers.
+        /// A worker sends no method on its own after a lost dispute or a condemning decline.
+        BlockedMethodNotSent,
+        /// A row waits for an operator while a void row of its customer still has money.
+        VoidRowStopsCopy,
     }
 
     #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -4,7 +4,7 @@
 //!
 //! A *job* is one charge under a lease. A *finding* is what the gate has learned about its attempt.
 
-use billing_core::{AuditEvent, Finality, UnpaidCause};
+use billing_core::{AuditEvent, Finality, UnpaidCause, rule};
 use billing_env::BootTime;
 use billing_proto::{convert, v1};
 
@@ -67,7 +67,8 @@ impl Gate {
         job: &ChargeJob<'_, impl LedgerPort>,
         last: Option<&Refusal>,
     ) -> Result<(), Finding> {
-        let Some(why) = self.why_blocked(job).await? else {
+        let why = self.why_blocked(job).await?;
+        let Some(why) = why.filter(|_| rule!(BlockedMethodNotSent)) else {
             return Ok(());
         };
         if let Some(refusal) = own_decline(job, &Confirmed::before_send(job), last.cloned()).await {

@@ -18,6 +18,7 @@ use crate::limits::ENTRIES_MAX;
 use crate::rejection::{Bound, Rejection, invalid};
 use crate::reply::Reply;
 use crate::row_question::{AwaitedVoidRow, VoidRowAnswer};
+use crate::rule;
 
 /// A payment, and how much of it another invoice gets in all.
 type MovedPart = (Reference, u64);
@@ -52,7 +53,7 @@ impl Ledger {
                 void.change().extension.copy = Some(report.copy.clone());
             }
         });
-        if !stops_copy {
+        if !(stops_copy && rule!(VoidRowStopsCopy)) {
             return Ok(UNCHANGED);
         }
         self.with_existing_invoice(&report.copy, |ledger, copy| {
