@@ -97,9 +97,19 @@ pub fn restore_cluster(
     Ok(())
 }
 
-/// States the debts that were corrected, and those that a split needs. The others can wait.
+/// States the debts that were corrected, and those that a split or a move needs. The others can
+/// wait.
 fn repeat_corrections(shop: &mut Shop) -> Result<()> {
     for (nth, in_ledger) in shop.read_invoices()?.into_iter().enumerate() {
+        // No worker reports the copy of a void row before charges are allowed, or once it is paid.
+        let void = shop.debts[nth].sibling.map(|void| &shop.debts[void]);
+        let has_moved_money =
+            void.is_some_and(|void| void.was_reissued && void.moved.values().any(|sum| *sum > 0));
+        if has_moved_money && in_ledger.is_none() {
+            let mut invoice = shop.invoice(nth);
+            invoice.amount_minor = shop.debts[nth].total.cast_signed();
+            shop.ask(nth, Request::Submit(invoice));
+        }
         let debt = &mut shop.debts[nth];
         debt.wanted = debt.accepted;
         if debt.accepted > 0 || debt.sibling.is_some() {
