@@ -114,8 +114,10 @@ impl InvoiceAndRow<'_> {
             _ => !is_unbooked || facts.receipts().all(|payment| !payment.own),
         };
         let asks_for_loss = has_opened && facts.sums().disputed > 0;
-        // A fee of 5 may have come while our 80 were on their way.
+        // A fee of 5 may have come while our 80 were on their way. A row from which a worker
+        // has taken them out, as after a strike that is undone by now, only asks for them again.
         let has_risen = row.fence.is_some()
+            && row.returns.is_empty()
             && !invoice.has_loss()
             && facts.sums().refunded == 0
             && debt.minor() > self.amount_max();
