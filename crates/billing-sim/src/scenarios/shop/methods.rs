@@ -193,8 +193,13 @@ impl Shop<'_> {
         let debt = &mut self.debts[nth];
         let customer = format!("cus_new_{nth}_{}", debt.methods.len());
         self.world.provider.add_customer(&customer)?;
+        let owner = format!("customer={customer}");
         debt.payer.provider_customer = Some(customer);
         debt.is_customer_deleted = false;
-        self.replace_method(nth, VISA)
+        self.replace_method(nth, VISA)?;
+        // The provider then refuses the card for a PaymentIntent of the former customer.
+        let card = &self.debts[nth].payer.payment_method;
+        let path = format!("/v1/payment_methods/{card}/attach");
+        self.world.provider.execute("POST", &path, &owner).map(drop)
     }
 }

@@ -97,7 +97,7 @@ pub fn restore_cluster(
     Ok(())
 }
 
-/// States the debts that were corrected, and those that a split or a move needs. The others can
+/// States each debt that was corrected, or that a split or a move needs. The other debts can
 /// wait.
 fn repeat_corrections(shop: &mut Shop) -> Result<()> {
     for (nth, in_ledger) in shop.read_invoices()?.into_iter().enumerate() {
