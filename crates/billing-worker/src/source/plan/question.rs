@@ -20,7 +20,7 @@ pub fn lowered_row_advice(due: &str) -> String {
 /// advice.
 pub fn paid_void_row_advice(id: &str) -> String {
     format!(
-        "say what becomes of its money: billingctl invoice answer {} with --move-to and the invoice that replaces it, with --refund, or with --archived",
+        "say what becomes of its money: billingctl invoice answer {} with --move-to and the invoice that replaces it, with --refund, or with --archived. If a restore has lost the replacing invoice, submit it with its total first, and refund nothing",
         quoted(id)
     )
 }
