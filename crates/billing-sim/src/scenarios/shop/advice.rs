@@ -9,6 +9,7 @@ use billing_client::v1::{self, EntryKind, NextStepKind, VoidRowAnswer};
 use billing_worker::reconcile::{Finding, OperatorStep};
 
 use super::debt::Way;
+use super::judge::asks_about_payer;
 use super::operator::Request;
 use super::state::{Shop, VISIT};
 use super::table::Table;
@@ -136,6 +137,10 @@ impl InvoiceReview<'_, '_> {
             }),
             // The bank decides later, and a new step follows.
             NextStepKind::AwaitDispute => {}
+            // It is the same person with another id. If it is too much, a refund is advised next.
+            NextStepKind::ConfirmOrStrike if asks_about_payer(&self.entries(), entry) => {
+                self.confirm(entry)?;
+            }
             NextStepKind::ConfirmOrStrike if excess == 0 => self.confirm(entry)?,
             NextStepKind::ConfirmOrStrike if excess < amount => self.refund(entry, excess)?,
             NextStepKind::ConfirmOrStrike => {

@@ -13,7 +13,7 @@ use billing_core::{AuditEvent, IdempotencyKey, ObjectId};
 use super::application::Form;
 use super::books::{Payments, text};
 use super::debt::{Debt, DebtSums, Way, statement_in};
-use super::methods::{Block, Methods};
+use super::methods::{Block, Methods, NEW_CUSTOMER};
 use super::table::Table;
 use crate::properties::broken;
 use crate::world::World;
@@ -165,6 +165,15 @@ impl Exemption {
     pub const ALL: [Self; 3] = [Self::HiddenTransfer, Self::LostResult, Self::LostSecret];
 }
 
+/// Whether the entry `id` is another customer's payment, which counts only if an operator says so.
+pub fn asks_about_payer(entries: &[v1::Entry], id: &str) -> bool {
+    entries.iter().any(|entry| {
+        entry.entry_id == id
+            && entry.doubtful
+            && entry.void_reason() == v1::VoidReason::OtherCustomer
+    })
+}
+
 /// One debt as billingd shows it, beside the truth, after billingd has heard all that it can.
 pub struct Ending<'a> {
     pub debt: &'a Debt,
@@ -304,6 +313,7 @@ impl Ending<'_> {
         let id = &step.entry_id;
         let payment = self.payments.find(&step.entry_id);
         let has_loss = self.payments.of(&debt.id).any(|payment| payment.lost > 0);
+        let is_outside = payment.map_or(debt.transfers.contains_key(id), |paid| !paid.ours);
         let has_cause = match step.kind() {
             NextStepKind::Refund => step.amount_minor > 0,
             NextStepKind::ListPayment => {
@@ -315,7 +325,19 @@ impl Ending<'_> {
             }
             NextStepKind::CheckDispute => debt.way == Way::Row && has_loss,
             NextStepKind::SplitPayment | NextStepKind::TakeShare => debt.sibling.is_some(),
-            NextStepKind::StateDebt => self.was_lost || debt.needs_call || debt.way == Way::Row,
+            NextStepKind::StateDebt => {
+                // A job has lowered 80 to 50, and may have subtracted this deposit.
+                let is_lowered = (debt.statements[..debt.accepted].iter())
+                    .any(|earlier| earlier.amount > debt.statements[debt.accepted].amount);
+                let may_be_subtracted = debt.way == Way::Api && is_lowered && is_outside;
+                self.was_lost || debt.needs_call || debt.way == Way::Row || may_be_subtracted
+            }
+            // The ledger does not know the ids that the customer has had at the provider.
+            NextStepKind::ConfirmOrStrike if asks_about_payer(&self.balance().entries, id) => {
+                let has_new_id = (debt.payer.provider_customer.iter())
+                    .any(|customer| customer.starts_with(NEW_CUSTOMER));
+                is_outside && has_new_id && (debt.way != Way::Api || self.was_lost)
+            }
             NextStepKind::ConfirmOrStrike => {
                 // A credit note of 51 has waited for a debt that is then stated with 22.
                 let credited: u64 = debt.credit_notes.values().sum();
@@ -328,7 +350,6 @@ impl Ending<'_> {
             }
             NextStepKind::RecordLostEntries => self.was_lost,
             NextStepKind::KeepOrRefund => {
-                let is_outside = payment.map_or(debt.transfers.contains_key(id), |paid| !paid.ours);
                 is_outside && (self.truth.cancelled || debt.closed_with.is_some())
             }
             // Without an overpayment, real or typed, every refund was a gift.

@@ -17,6 +17,8 @@ use crate::machines::webhook_sender::NEEDS_AUTHENTICATION;
 use crate::properties::broken;
 use crate::replay::SeenRecord;
 
+/// How a customer's later ids at the provider begin.
+pub const NEW_CUSTOMER: &str = "cus_new_";
 pub const VISA: &str = "pm_card_visa";
 pub const POOR: &str = "pm_card_visa_chargeDeclinedInsufficientFunds";
 pub const EXPIRED: &str = "pm_card_chargeDeclinedExpiredCard";
@@ -191,7 +193,7 @@ impl Shop<'_> {
     /// Gives the customer of a row or a file a new id at the provider, and a card that works.
     pub fn replace_customer(&mut self, nth: usize) -> Result<()> {
         let debt = &mut self.debts[nth];
-        let customer = format!("cus_new_{nth}_{}", debt.methods.len());
+        let customer = format!("{NEW_CUSTOMER}{nth}_{}", debt.methods.len());
         self.world.provider.add_customer(&customer)?;
         let owner = format!("customer={customer}");
         debt.payer.provider_customer = Some(customer);

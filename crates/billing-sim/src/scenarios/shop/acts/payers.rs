@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::{Act, DOLLAR, correct};
 use crate::scenarios::shop::debt::{Way, is_stated};
-use crate::scenarios::shop::methods::{EXPIRED, REMOVED, STOLEN, VISA, WORKING};
+use crate::scenarios::shop::methods::{EXPIRED, NEW_CUSTOMER, REMOVED, STOLEN, VISA, WORKING};
 use crate::scenarios::shop::state::Shop;
 
 /// No act adds a debt beyond this number.
@@ -67,7 +67,7 @@ pub fn new_customer(shop: &mut Shop, nth: usize) -> Option<Result<()>> {
         return None;
     }
     let mut next = debt.statement().clone();
-    next.customer = format!("cus_new_{nth}_{}", debt.methods.len());
+    next.customer = format!("{NEW_CUSTOMER}{nth}_{}", debt.methods.len());
     let added = (shop.world.provider.add_customer(&next.customer))
         .and_then(|()| shop.save_method(nth, VISA));
     Some(added.and(correct(shop, nth, next)?))
