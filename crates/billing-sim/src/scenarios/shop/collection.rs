@@ -1,6 +1,6 @@
 //! The judge of the rule that every debt is collected, or a person is told. It checks what billingd
 //! says about each unpaid debt, lets the operator take each listed step, and then requires that
-//! every debt is paid. No exemption applies here.
+//! every debt is paid. It adds no exemption of its own.
 //!
 //! A *case* is billingd's word on how an invoice gets paid. An invoice is *listed* if its case is
 //! that it needs a person.
