@@ -88,9 +88,10 @@ fn global_entries<'a>(
             .filter(|word| word.starts_with("--") && named.contains(word));
         let Some(flag) = flag else { continue };
         line += &format!(" {flag}");
-        if words.next().is_some_and(|word| word.starts_with('<')) {
+        if let Some(value) = words.next().filter(|word| word.starts_with('<')) {
+            let example = if value == "<KEY,KEY>" { "a,b" } else { "1" };
             let default = bracket(&entry, "[default: ").filter(|default| !default.contains(' '));
-            line += &format!("={}", default.unwrap_or("1"));
+            line += &format!("={}", default.unwrap_or(example));
         }
         global.push((section, entry));
     }
