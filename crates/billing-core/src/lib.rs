@@ -32,6 +32,7 @@ pub mod reply;
 pub mod row_question;
 pub mod rules;
 mod status;
+mod unpaid_cause;
 
 pub use collection::{
     Collection, CollectionFilter, CollectionView, PersonReason, TriedMethods, Unfinished, Unpaid,

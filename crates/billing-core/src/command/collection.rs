@@ -4,8 +4,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Command, PostponeInvoice, SettleCharge};
-use crate::collection::UnpaidCause;
 use crate::ids::{InvoiceId, MethodId};
+use crate::unpaid_cause::UnpaidCause;
 
 /// A settlement without a payment, or a postponement, with its typed cause.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

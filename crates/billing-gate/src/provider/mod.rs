@@ -35,11 +35,15 @@ pub fn for_profile(
         Api::PaymentIntents | Api::Charges => Box::new(stripe::Stripe {
             has_intents: profile.api == Api::PaymentIntents,
             api_version: profile.api_version.clone(),
-            keys: looks.map(stripe::InvoiceKeys::from).unwrap_or_default(),
+            keys: looks.map(invoice_keys).unwrap_or_default(),
         }),
         // A JSON API may copy Stripe's response headers, as the sandbox's does.
         Api::KeyedHttp | Api::None => {
             Box::new(keyed_http::KeyedHttp::new(name, profile, stripe::hints)?)
         }
     })
+}
+
+fn invoice_keys(looks: &LookSettings) -> stripe::InvoiceKeys {
+    stripe::InvoiceKeys::new(looks.invoice_key.clone(), looks.instalment_keys.clone())
 }

@@ -293,7 +293,10 @@ impl Ledger {
         invoice.change().notes_mut().reason = ended.reason.clone();
         let (retry_in, counted) = match &ended.retry {
             Retry::Never => (None, true),
-            Retry::After(waits) => (self.next_wait(invoice, waits), true),
+            Retry::After(waits) if self.has(Addition::DeclineWindows) => {
+                (self.next_wait(invoice, waits), true)
+            }
+            Retry::After(waits) => (invoice.scheduled_wait(waits), true),
             Retry::Uncounted(wait) => (Some(*wait), false),
         };
         let decline = counted.then(|| Decline {
@@ -324,6 +327,20 @@ impl Ledger {
             }
             let next = NextAttempt { retry_in, counted };
             self.end_without_charge(invoice, AttemptState::Declined, proof, Some(next));
+        }
+    }
+
+    /// Notes a decline in the invoice's charge request, if the attempt has used its method.
+    fn note_decline(
+        &self,
+        invoice: &mut InvoiceHandle,
+        ended: &NotCharged,
+        retry_in: Option<RetryInMs>,
+        counted: bool,
+    ) {
+        let is_stored = self.store_decline(invoice, ended, retry_in, counted);
+        if is_stored && counted && self.has(Addition::DeclineWindows) {
+            self.count_decline(invoice);
         }
     }
 

@@ -14,6 +14,7 @@ mod records;
 mod release_2;
 mod release_3;
 mod release_4;
+mod requests;
 
 use super::Ledger;
 use crate::command::Command;

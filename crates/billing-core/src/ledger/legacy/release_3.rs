@@ -24,7 +24,7 @@ impl Ledger {
                 check_bounds(report)?;
                 self.on_invoice_or_new(&report.submit.invoice, &**report, Self::take_over_row)
             }
-            Command::RequestCharge(request) if !self.takes_request(request)? => Ok(UNCHANGED),
+            Command::RequestCharge(request) if !self.takes_request_v4(request)? => Ok(UNCHANGED),
             Command::RequestCharge(request) => {
                 self.with_invoice_or_new(&request.submit.invoice, |ledger, invoice| {
                     if invoice.submission.is_none() {

@@ -14,14 +14,13 @@ use crate::extension::InvoiceExtension;
 use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, FencingToken, Priority, RetryInMs};
 use crate::ledger::attempt::attempts::CLOSING_OBJECT_MS;
 use crate::ledger::attempt::invoices::check_same_bill;
-use crate::ledger::legacy::Addition;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase, Proof};
 use crate::ledger::{Ledger, UNCHANGED};
 use crate::limits::{
     CUSTOMER_ATTEMPT_MS, CUSTOMER_ATTEMPTS_A_DAY_MAX, DAY_MS, DEBIT_REPEATS_MAX,
-    EARLY_ATTEMPTS_MAX, METHOD_DECLINES_MAX, REQUEST_DECLINES_MAX, RETRY_WAITS_MAX,
+    EARLY_ATTEMPTS_MAX, METHOD_DECLINES_MAX, RETRY_WAITS_MAX,
 };
 use crate::order::{BeforeCustomer, MethodDecline, Order, OrderStage, OrderView};
 use crate::rejection::{Rejection, invalid};
@@ -136,8 +135,7 @@ impl Ledger {
             && invoice.unresolved_attempt().is_none()
             && !invoice.is_requested();
         let is_declined = |attempt: &Attempt| attempt.decline.is_some();
-        self.has(Addition::LowerRequests)
-            && extension.stated_by_request.is_some()
+        extension.stated_by_request.is_some()
             && extension.only_amount.is_some()
             && is_idle
             && invoice.attempts.iter().any(is_declined)
@@ -165,7 +163,11 @@ impl Ledger {
 
     /// Whether a known invoice needs a new attempt for this request. It does not if it has the
     /// answer already, or an attempt that will bring one.
-    fn needs_attempt(&self, invoice: &Invoice, request: &RequestCharge) -> Result<bool, Rejection> {
+    pub(crate) fn needs_attempt(
+        &self,
+        invoice: &Invoice,
+        request: &RequestCharge,
+    ) -> Result<bool, Rejection> {
         let now = self.scalars.now;
         let id = &invoice.id;
         if let Some(submission) = &invoice.submission
@@ -222,13 +224,8 @@ impl Ledger {
         if declines.any(stands) && rule!(RequestGetsRecordedDecline) {
             return Ok(false);
         }
-        let is_used_up = if self.has(Addition::DeclineWindows) {
-            let recent = invoice.extension.recent_declines.as_ref();
-            recent.is_some_and(|recent| !recent.allow(&request.method, now))
-        } else {
-            invoice.retries >= REQUEST_DECLINES_MAX
-        };
-        if is_used_up {
+        let recent = invoice.extension.recent_declines.as_ref();
+        if recent.is_some_and(|recent| !recent.allow(&request.method, now)) {
             let invoice = id.clone();
             return Err(Rejection::AttemptsUsedUp { invoice });
         }
@@ -447,21 +444,21 @@ impl Ledger {
     }
 
     /// Stores the decline of the unresolved attempt with the requested payment method, so that a
-    /// repeated request gets the decline and no new attempt. Its wait lasts until the card
-    /// networks' limits allow one. Does nothing if the attempt did not use that method.
-    pub(crate) fn note_decline(
+    /// repeated request gets the decline and no new attempt. Does nothing, and returns false, if the
+    /// attempt did not use that method.
+    pub(crate) fn store_decline(
         &self,
         invoice: &mut InvoiceHandle,
         ended: &NotCharged,
         retry_in: Option<RetryInMs>,
         counted: bool,
-    ) {
+    ) -> bool {
         let Some(attempt) = invoice
             .unresolved_attempt()
             .filter(|attempt| attempt.follows_order())
             .map(|attempt| attempt.number)
         else {
-            return;
+            return false;
         };
         let extension = &mut invoice.change().extension;
         let Some(order) = extension
@@ -469,15 +466,10 @@ impl Ledger {
             .as_mut()
             .filter(|order| order.charges_its_method())
         else {
-            return;
+            return false;
         };
         let now = self.scalars.now;
-        let mut retry_at = retry_in.map(|wait| now.plus(wait.get()));
-        if counted && self.has(Addition::DeclineWindows) {
-            let recent = extension.recent_declines.get_or_insert_default();
-            recent.add(&order.method, now);
-            retry_at = retry_at.map(|at| at.max(recent.allowed_from(&order.method)));
-        }
+        let retry_at = retry_in.map(|wait| now.plus(wait.get()));
         if order.declines.len() >= METHOD_DECLINES_MAX {
             let oldest = order.declines.iter().position(|decline| !decline.counted);
             order.declines.remove(oldest.unwrap_or(0));
@@ -490,6 +482,21 @@ impl Ledger {
             counted,
             retry_at,
         });
+        true
+    }
+
+    /// Counts the decline that `store_decline` has just stored towards the card networks' limits. Its
+    /// wait then lasts until those limits allow another attempt.
+    pub(crate) fn count_decline(&self, invoice: &mut InvoiceHandle) {
+        let extension = &mut invoice.change().extension;
+        let order = extension.order.as_mut();
+        let Some(decline) = order.and_then(|order| order.declines.last_mut()) else {
+            return;
+        };
+        let recent = extension.recent_declines.get_or_insert_default();
+        recent.add(&decline.method, self.scalars.now);
+        let allowed_from = recent.allowed_from(&decline.method);
+        decline.retry_at = decline.retry_at.map(|at| at.max(allowed_from));
     }
 
     /// Returns the wait after a decline of the unresolved attempt, or None if no attempt follows.
@@ -498,9 +505,7 @@ impl Ledger {
     /// repeats, within the card networks' limits. The short schedule of a bank debit does stop it.
     pub(crate) fn next_wait(&self, invoice: &Invoice, waits: &RetryWaits) -> Option<RetryInMs> {
         let order = invoice.extension.order.as_deref();
-        let goes_on = order.is_some_and(|order| order.caller_retries)
-            && !is_for_debit(waits)
-            && self.has(Addition::DeclineWindows);
+        let goes_on = order.is_some_and(|order| order.caller_retries) && !is_for_debit(waits);
         invoice
             .scheduled_wait(waits)
             .or(waits.last().filter(|_| goes_on))
@@ -553,7 +558,7 @@ impl Invoice {
     /// click repeats the first wait, so all scheduled retries remain. Such attempts do count after
     /// 15 declines, which is the card networks' limit, and in a schedule of at most two waits, such
     /// as a bank debit's.
-    fn scheduled_wait(&self, waits: &RetryWaits) -> Option<RetryInMs> {
+    pub(crate) fn scheduled_wait(&self, waits: &RetryWaits) -> Option<RetryInMs> {
         let early = self.extension.early_attempts.unwrap_or_default();
         let is_limit = is_for_debit(waits) || self.retries as usize >= RETRY_WAITS_MAX;
         let spared = if is_limit {

@@ -8,10 +8,12 @@ use crate::ids::{
     ProviderId, Reference, WallTime,
 };
 use crate::ledger::Ledger;
+use crate::ledger::legacy::Addition;
 use crate::ledger::record::audit::{AuditRecord, ChainHash};
 use crate::ledger::record::index::is_listed;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::{ALL_PROVIDERS, PAGE_MAX};
+use crate::order::OrderView;
 use crate::recent::merge_sorted;
 use crate::rejection::Rejection;
 use crate::reply::{
@@ -511,7 +513,10 @@ impl Ledger {
             object: invoice.payable_object().map(|object| object.id.clone()),
             closing_object: invoice.object_to_close().is_some(),
             attempt_outdated: invoice.has_withdrawn_attempt() && !money.is_cancelled,
-            order: self.order_view(invoice),
+            order: self.order_view(invoice).map(|order| OrderView {
+                may_lower_debt: order.may_lower_debt && self.has(Addition::LowerRequests),
+                ..order
+            }),
             stated: invoice.stated(),
             awaits_debt: invoice.awaits_debt(),
             stop_reason: money.stop_reason,

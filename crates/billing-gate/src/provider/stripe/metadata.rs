@@ -7,7 +7,6 @@ use std::str::FromStr;
 use billing_core::{IdempotencyKey, InvoiceId};
 
 use super::api::{KEY_IN_METADATA, object_id, search_path};
-use crate::config::LookSettings;
 use crate::instalment_id::{instalment_id, whole_invoice};
 use crate::provider::interface::{Payment, PaymentState};
 use crate::transactions::PaidBy;
@@ -87,15 +86,6 @@ pub struct InvoiceKeys {
     instalment: Vec<MetadataKey>,
 }
 
-impl From<&LookSettings> for InvoiceKeys {
-    fn from(looks: &LookSettings) -> InvoiceKeys {
-        InvoiceKeys {
-            second: looks.invoice_key.clone(),
-            instalment: looks.instalment_keys.clone(),
-        }
-    }
-}
-
 /// The invoice, the customer and the attempt that a payment names.
 pub(super) struct PaymentMetadata {
     /// May be a list. Empty: none.
@@ -110,6 +100,11 @@ pub(super) struct PaymentMetadata {
 }
 
 impl InvoiceKeys {
+    /// `second` names an invoice as `invoice_id` does, and `instalment` an instalment of it.
+    pub fn new(second: Option<MetadataKey>, instalment: Vec<MetadataKey>) -> InvoiceKeys {
+        InvoiceKeys { second, instalment }
+    }
+
     /// Reads the invoice, the customer and the idempotency key from a payment's metadata.
     /// `customer` is Stripe's field of that name.
     ///

@@ -405,7 +405,8 @@ impl Ledger {
             .map_or(request.submit.amount.get(), |invoice| {
                 invoice.balance_v4().due
             });
-        if !self.takes_request(request)? || only_amount.is_some_and(|amount| amount.get() != due) {
+        if !self.takes_request_v4(request)? || only_amount.is_some_and(|amount| amount.get() != due)
+        {
             return Ok(UNCHANGED);
         }
         self.on_invoice_or_new(id, request, |ledger, invoice, request| {
