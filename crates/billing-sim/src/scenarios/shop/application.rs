@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 
 use super::books::Payments;
 use super::debt::{Debt, Statement};
+use super::methods::Methods;
 use crate::machines::worker::Worker;
 use crate::properties::broken;
 use crate::random::SeededRandom;
@@ -78,6 +79,8 @@ pub struct Application {
     pub forms: Vec<Form>,
     running: Vec<RunningCall>,
     calls: u64,
+    /// When it last had an answer about each debt, in unix seconds.
+    pub called_s: BTreeMap<usize, u64>,
     /// The first correction of each debt, with the revision that it replaces.
     pub corrections: BTreeMap<usize, (Statement, u32)>,
 }
@@ -248,7 +251,12 @@ impl Application {
     /// (`answers_are_true`). Takes the next step that each answer names, which may start another
     /// call or change the debt. Keeps the payment forms. Returns the kind of each answer, for the
     /// counts.
-    pub fn listen(&mut self, world: &World, debts: &mut [Debt]) -> Result<Vec<&'static str>> {
+    pub fn listen(
+        &mut self,
+        world: &World,
+        debts: &mut [Debt],
+        methods: &Methods,
+    ) -> Result<Vec<&'static str>> {
         let mut answers = Vec::new();
         self.running
             .retain_mut(|call| match call.answer.try_recv() {
@@ -261,6 +269,7 @@ impl Application {
         let mut names = Vec::new();
         for (nth, answer) in answers {
             let debt = &mut debts[nth];
+            self.called_s.insert(nth, world.true_wall_ms() / 1_000);
             let payments = Payments::read(&world.provider)?;
             let (name, is_true) = judge(&answer, debt, &payments);
             let answer_text = answer.error().map_or_else(
@@ -272,7 +281,8 @@ impl Application {
                 let what = format!("the provider's books contradict this {name}: {answer_text}");
                 return Err(broken("answers_are_true", Some(&debt.id), what));
             }
-            self.take_next_step(world, nth, debt, &answer)?;
+            let has_removed_method = debt.methods.iter().any(|id| methods.is_removed(id));
+            self.take_next_step(world, nth, debt, &answer, has_removed_method)?;
             if let CallResult::Form(Ok((secret, attempt))) = answer {
                 let debt = nth;
                 self.forms.push(Form {
@@ -293,6 +303,7 @@ impl Application {
         nth: usize,
         debt: &mut Debt,
         answer: &CallResult,
+        has_removed_method: bool,
     ) -> Result<()> {
         match (answer, answer.error().map(|error| error.next_step)) {
             (CallResult::Form(_), _)
@@ -304,6 +315,7 @@ impl Application {
                 self.charge(world, nth, debt, 0, None)?;
             }
             (_, None | Some(CallerAdvice::UseOtherMethod)) => debt.needs_call = false,
+            (_, Some(CallerAdvice::FixRequest)) if has_removed_method => debt.needs_call = false,
             (_, Some(CallerAdvice::CheckAmount)) => {
                 self.partly_paid.insert(nth);
                 self.charge(world, nth, debt, 0, None)?;

@@ -13,6 +13,7 @@ use billing_core::{AuditEvent, IdempotencyKey, ObjectId};
 use super::application::Form;
 use super::books::{Payments, text};
 use super::debt::{Debt, DebtSums, Way, statement_in};
+use super::methods::{Block, Methods, NEW_CUSTOMER};
 use super::table::Table;
 use crate::properties::broken;
 use crate::world::World;
@@ -27,6 +28,8 @@ struct Confirmation {
     key: IdempotencyKey,
     amount: u64,
     customer: String,
+    /// The block of its payment method. A repeat with the same key reaches no bank, and has none.
+    block: Option<Block>,
 }
 
 /// The property `charges_what_is_owed`: no worker asks the provider for more than was owed under
@@ -35,13 +38,14 @@ struct Confirmation {
 pub struct ChargesWhatIsOwed {
     lines_read: usize,
     waiting: VecDeque<Confirmation>,
+    keys_heard: BTreeSet<String>,
 }
 
 impl ChargesWhatIsOwed {
     /// Reads the workers' new confirmations of PaymentIntents from the trace, and queues them for
     /// [`Self::check`]. Skips the PaymentIntents that could no longer be paid in `before`, the
     /// provider's payments before these requests.
-    pub fn listen(&mut self, world: &World, before: &Payments) -> Result<()> {
+    pub fn listen(&mut self, world: &World, before: &Payments, methods: &Methods) -> Result<()> {
         let lines = world.record.lines_after(self.lines_read);
         self.lines_read += lines.len();
         for (at, line) in lines {
@@ -57,7 +61,10 @@ impl ChargesWhatIsOwed {
             let path = format!("/v1/payment_intents/{intent}");
             let intent = world.provider.execute("GET", &path, "")?;
             let amount = intent["amount"].as_u64();
+            let is_first = self.keys_heard.insert(key.to_owned());
+            let method = line.split_once(" method=").filter(|_| is_first);
             self.waiting.push_back(Confirmation {
+                block: method.and_then(|(_, method)| methods.block(method)),
                 at,
                 worker: worker.to_owned(),
                 key: IdempotencyKey::parse(key)?,
@@ -70,7 +77,8 @@ impl ChargesWhatIsOwed {
 
     /// Checks the queued confirmations that are at least [`RECORDS_READ_AFTER`] old. Each may ask
     /// for no more than was owed at some moment since its lease was granted. For a debt of the API,
-    /// it must also name the stated customer. Returns how many it has checked.
+    /// it must also name the stated customer. [`Block::check_use`] judges its payment method.
+    /// Returns how many it has checked.
     pub fn check(&mut self, world: &World, debts: &[Debt]) -> Result<u64> {
         let mut judged = 0;
         let is_ready = |sent: &Confirmation| sent.at + RECORDS_READ_AFTER <= world.elapsed();
@@ -97,6 +105,9 @@ impl ChargesWhatIsOwed {
                     sent.worker, sent.customer, sent.amount, sent.at
                 );
                 return Err(broken("charges_what_is_owed", Some(invoice), what));
+            }
+            if let Some(block) = &sent.block {
+                block.check_use(invoice, granted, &world.records()[..begun])?;
             }
             judged += 1;
         }
@@ -154,9 +165,20 @@ impl Exemption {
     pub const ALL: [Self; 3] = [Self::HiddenTransfer, Self::LostResult, Self::LostSecret];
 }
 
+/// Whether the entry `id` is another customer's payment, which counts only if an operator says so.
+pub fn asks_about_payer(entries: &[v1::Entry], id: &str) -> bool {
+    entries.iter().any(|entry| {
+        entry.entry_id == id
+            && entry.doubtful
+            && entry.void_reason() == v1::VoidReason::OtherCustomer
+    })
+}
+
 /// One debt as billingd shows it, beside the truth, after billingd has heard all that it can.
 pub struct Ending<'a> {
     pub debt: &'a Debt,
+    /// The customer's other debt.
+    pub sibling: Option<&'a Debt>,
     pub truth: DebtSums,
     pub payments: &'a Payments,
     /// What billingd tells the operator. `None`: the ledger does not have the invoice.
@@ -203,9 +225,9 @@ impl Ending<'_> {
         )
     }
 
-    /// Checks a debt after the operator's last step: no payment form is still payable, every
-    /// overpayment is refunded, and the final status fits the true debt. Returns the exemptions
-    /// that it needs to pass.
+    /// Checks a debt once the operator has answered every question: no payment form is still
+    /// payable, every overpayment is refunded, and the status fits the true debt. Returns the
+    /// exemptions that it needs to pass.
     pub fn check_end(&self) -> Result<Vec<Exemption>> {
         let mut needed = Vec::new();
         if self.secret_ends(None).is_some() {
@@ -231,21 +253,34 @@ impl Ending<'_> {
         Ok(needed)
     }
 
-    fn require(&self, property: &str, wrong: Option<String>) -> Result<()> {
+    /// Fails with `property` if `wrong` names a fault.
+    pub fn require(&self, property: &str, wrong: Option<String>) -> Result<()> {
         let Some(wrong) = wrong else { return Ok(()) };
         let status = self.status();
         let step = self.step();
         let truth = &self.truth;
         let due = self.balance().due_minor;
         let to_refund = self.balance().to_refund_minor;
+        let case = (self.collection()).map(|collection| (collection.case(), collection.reason()));
         let step = step.map(|step| (step.kind(), &step.entry_id, step.amount_minor));
         let what = format!(
-            "{wrong}: {status:?} with {due} due, {to_refund} to refund and the step {step:?}, and truly {truth:?}"
+            "{wrong}: {status:?} with {due} due, {to_refund} to refund, the step {step:?} and the case {case:?}, and truly {truth:?}"
         );
         Err(broken(property, Some(&self.debt.id), what))
     }
 
-    fn step(&self) -> Option<&v1::NextStep> {
+    /// How billingd says the invoice gets paid.
+    pub fn collection(&self) -> Option<&v1::Collection> {
+        self.in_ledger.as_ref()?.collection.as_ref()
+    }
+
+    /// Why billingd says the invoice needs a person.
+    pub fn person_reason(&self) -> Option<v1::PersonReason> {
+        self.in_ledger.as_ref()?.person_reason()
+    }
+
+    /// The ledger's question about the invoice.
+    pub fn step(&self) -> Option<&v1::NextStep> {
         self.in_ledger.as_ref()?.next_step.as_ref()
     }
 
@@ -278,6 +313,7 @@ impl Ending<'_> {
         let id = &step.entry_id;
         let payment = self.payments.find(&step.entry_id);
         let has_loss = self.payments.of(&debt.id).any(|payment| payment.lost > 0);
+        let is_outside = payment.map_or(debt.transfers.contains_key(id), |paid| !paid.ours);
         let has_cause = match step.kind() {
             NextStepKind::Refund => step.amount_minor > 0,
             NextStepKind::ListPayment => {
@@ -289,7 +325,19 @@ impl Ending<'_> {
             }
             NextStepKind::CheckDispute => debt.way == Way::Row && has_loss,
             NextStepKind::SplitPayment | NextStepKind::TakeShare => debt.sibling.is_some(),
-            NextStepKind::StateDebt => self.was_lost || debt.needs_call || debt.way == Way::Row,
+            NextStepKind::StateDebt => {
+                // A job has lowered 80 to 50, and may have subtracted this deposit.
+                let is_lowered = (debt.statements[..debt.accepted].iter())
+                    .any(|earlier| earlier.amount > debt.statements[debt.accepted].amount);
+                let may_be_subtracted = debt.way == Way::Api && is_lowered && is_outside;
+                self.was_lost || debt.needs_call || debt.way == Way::Row || may_be_subtracted
+            }
+            // The ledger does not know the ids that the customer has had at the provider.
+            NextStepKind::ConfirmOrStrike if asks_about_payer(&self.balance().entries, id) => {
+                let has_new_id = (debt.payer.provider_customer.iter())
+                    .any(|customer| customer.starts_with(NEW_CUSTOMER));
+                is_outside && has_new_id && (debt.way != Way::Api || self.was_lost)
+            }
             NextStepKind::ConfirmOrStrike => {
                 // A credit note of 51 has waited for a debt that is then stated with 22.
                 let credited: u64 = debt.credit_notes.values().sum();
@@ -302,7 +350,6 @@ impl Ending<'_> {
             }
             NextStepKind::RecordLostEntries => self.was_lost,
             NextStepKind::KeepOrRefund => {
-                let is_outside = payment.map_or(debt.transfers.contains_key(id), |paid| !paid.ours);
                 is_outside && (self.truth.cancelled || debt.closed_with.is_some())
             }
             // Without an overpayment, real or typed, every refund was a gift.
@@ -312,6 +359,14 @@ impl Ending<'_> {
             NextStepKind::AwaitDispute => {
                 (self.payments.of(&debt.id)).any(|payment| payment.open_disputes.contains(id))
             }
+            // A row also rises when the shop takes a booked payment out of it.
+            NextStepKind::AcceptRise => {
+                debt.way == Way::Row && (debt.fees > 0 || has_loss || debt.had_mistake)
+            }
+            NextStepKind::DecideVoidRow => debt.closed_with.is_some() && debt.sibling.is_some(),
+            NextStepKind::AwaitVoidRow => self.sibling.is_some_and(|other| {
+                other.closed_with.is_some() && other.id == step.other_invoice_id
+            }),
             // No run has an upgrade.
             NextStepKind::AcceptNewRules => false,
             // Stripe can always say how an attempt has ended.
@@ -426,11 +481,16 @@ impl Ending<'_> {
                 (by_us && !is_closed && truth.excess_refunded == 0)
                     .then_some("billingd has collected it")?
             }
-            InvoiceStatus::Failed
+            InvoiceStatus::Pending if self.person_reason().is_none() => "it has not ended",
+            InvoiceStatus::Failed | InvoiceStatus::Pending
                 if !(truth.unpaid().max(1)..=truth.unpaid_most())
                     .contains(&self.balance().due_minor.unsigned_abs()) =>
             {
                 "another amount is owed"
+            }
+            // `collection.rs` checks the reason, and then has the invoice paid.
+            InvoiceStatus::Failed | InvoiceStatus::Pending if self.person_reason().is_some() => {
+                return None;
             }
             InvoiceStatus::Failed => {
                 let has_reason = payments().any(|payment| payment.was_declined || payment.lost > 0)

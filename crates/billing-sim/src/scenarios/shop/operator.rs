@@ -16,16 +16,14 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use tokio::sync::oneshot;
 
-use super::debt::{BY_OPERATOR, Debt};
+use super::debt::{AS_ADVISED, BY_OPERATOR, Debt};
 use crate::machines::worker::SourceFiles;
 use crate::profile::{PROVIDER, PROVIDER_PORT, TEST_MODE_PORT};
 use crate::record::RunRecord;
 use crate::scenarios::steps::until_done;
 use crate::world::World;
 
-/// Unlike [`BY_OPERATOR`], this reason changes no true debt.
-const AS_ADVISED: &str = "billingd has advised it";
-/// Neither does this one.
+/// Like [`AS_ADVISED`], this reason changes no true debt.
 const BY_MISTAKE: &str = "the operator has the wrong invoice";
 
 /// A request about an invoice.
@@ -78,6 +76,13 @@ pub enum Request {
     ExplainRefund {
         id: String,
         was_gift: bool,
+    },
+    /// Says that the row's higher amount is owed.
+    AcceptRise(u64),
+    /// Says what becomes of the money of a void row. `to` is empty unless it moves.
+    DecideVoidRow {
+        answer: v1::VoidRowAnswer,
+        to: String,
     },
 }
 
@@ -180,6 +185,15 @@ impl Request {
             Request::ExplainRefund { id, was_gift } => {
                 let explain = v1::ExplainRefundAction::new(invoice, id, *was_gift);
                 act(Action::ExplainRefund(explain)).await
+            }
+            Request::AcceptRise(amount) => {
+                let accept = v1::AcceptRiseAction::new(invoice, amount.cast_signed());
+                act(Action::AcceptRise(accept)).await
+            }
+            Request::DecideVoidRow { answer, to } => {
+                let mut decision = v1::DecideVoidRowAction::new(invoice, *answer);
+                decision.to_invoice_id.clone_from(to);
+                act(Action::DecideVoidRow(decision)).await
             }
             Request::RequeueAsAdvised => {
                 client.requeue_invoice(invoice, AS_ADVISED).await.map(drop)
