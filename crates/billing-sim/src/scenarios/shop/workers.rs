@@ -44,12 +44,13 @@ impl Shop<'_> {
         }
     }
 
-    /// Whether all workers that can charge the debt are stopped.
+    /// Whether each worker that could charge the debt is stopped, or runs without its table.
     pub fn lacks_worker(&self, debt: usize) -> bool {
-        let workers = self.workers_of(debt);
-        workers
-            .iter()
-            .all(|number| self.workers.stopped.contains(number))
+        let second_lacks_table =
+            self.debts[debt].way == Way::Row && self.workers.second == SecondWorker::WithoutSource;
+        self.workers_of(debt).iter().all(|number| {
+            self.workers.stopped.contains(number) || (*number == 2 && second_lacks_table)
+        })
     }
 
     /// Stops the workers that can charge the debt. Only [`Shop::start_stopped_workers`] ends that.
