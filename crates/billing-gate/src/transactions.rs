@@ -339,7 +339,7 @@ pub struct TransactionsPage {
     /// For `TransactionsQuery::Charge`: the charge exists, has moved no money, and never will.
     pub has_failed: bool,
     /// For `TransactionsQuery::Related`: what the event says about a payment.
-    pub change: Option<PaymentChange>,
+    pub change: Option<Box<PaymentChange>>,
     /// Set if there is another page: the id and creation time of this page's last item.
     pub more_after: Option<(ObjectId, u64)>,
 }

@@ -174,7 +174,7 @@ impl Gate {
         object: RelatedObject,
     ) -> Result<Option<PaymentChange>, BooksError> {
         let query = TransactionsQuery::Related(object);
-        Ok(self.read_page(query).await?.change)
+        Ok(self.read_page(query).await?.change.map(|change| *change))
     }
 
     /// Asks the provider to cancel a payment object, then looks it up and returns whether it has

@@ -82,19 +82,16 @@ impl Ledger {
         let has_room = groups.len() < WORKER_GROUPS_MAX;
         let own = (groups.iter_mut())
             .find(|group| group.account.as_ref() == account && group.source.as_ref() == source);
-        match own {
-            Some(group) => {
-                if group.sessions.len() < WORKER_SESSIONS_MAX && !group.sessions.contains(&session)
-                {
-                    group.sessions.push(session);
-                }
+        if let Some(group) = own {
+            if group.sessions.len() < WORKER_SESSIONS_MAX && !group.sessions.contains(&session) {
+                group.sessions.push(session);
             }
-            None if has_room => groups.push(WorkerGroup {
+        } else if has_room {
+            groups.push(WorkerGroup {
                 account: account.cloned(),
                 source: source.cloned(),
                 sessions: vec![session],
-            }),
-            None => {}
+            });
         }
     }
 }

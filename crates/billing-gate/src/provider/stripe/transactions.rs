@@ -172,7 +172,7 @@ pub(super) fn interpret(
         }
         (StatusCode::OK, TransactionsQuery::Related(related)) => {
             Ok(TransactionsAnswer::Page(TransactionsPage {
-                change: change_of_related(related, &response.json()?, keys)?,
+                change: change_of_related(related, &response.json()?, keys)?.map(Box::new),
                 ..TransactionsPage::default()
             }))
         }
