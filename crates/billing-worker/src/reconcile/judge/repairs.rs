@@ -192,12 +192,6 @@ impl InvoiceJudge {
                 .collect();
             return self.is_ours(known) || payer.is_none() || known.paid_by.is_among(&ids);
         }
-        // So does a row in which a worker has booked this payment, even if the row is closed.
-        let reference = Some(known.charge.reference());
-        if (case.row.iter()).any(|row| row.fence.is_some() && row.reference.as_deref() == reference)
-        {
-            return true;
-        }
         let may_be_stated = match &case.row {
             Some(row) => row.owed || row.state == RowState::Missing,
             // An id that lists several invoices is never stated. If 130 waited for an invoice
