@@ -14,11 +14,13 @@ mod debt;
 mod judge;
 mod methods;
 mod mistakes;
+mod new_methods;
 mod operator;
 mod recovery;
 mod state;
 pub mod stories;
 mod table;
+mod worker_setup;
 mod workers;
 
 use std::time::Duration;

@@ -27,7 +27,7 @@ use super::judge::{ChargesWhatIsOwed, Ending, Exemption};
 use super::methods::{Methods, VISA};
 use super::operator::{self, Operator, Request};
 use super::table::{Mapping, Table};
-use super::workers::WorkerSetup;
+use super::worker_setup::WorkerSetup;
 use crate::faults::{Faults, Kind};
 use crate::machines::node::LEDGER;
 use crate::machines::webhook_sender::WebhookSender;

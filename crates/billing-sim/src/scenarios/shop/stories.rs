@@ -21,7 +21,7 @@ use super::state::InvoiceStorage::{
 };
 use super::state::Webhooks::{self, Absent, Prompt};
 use super::state::{Shop, VISIT};
-use super::workers::SecondWorker;
+use super::worker_setup::SecondWorker;
 use crate::machines::webhook_sender::NEEDS_AUTHENTICATION as ASKS;
 use crate::machines::worker_name;
 use crate::profile::DAY;

@@ -1,37 +1,11 @@
 //! How the operator starts and stops the shop's two workers.
 
-use std::collections::BTreeSet;
-
 use anyhow::Result;
 
 use super::debt::Way;
 use super::state::Shop;
 use super::table::Table;
-
-/// How the operator has started the second worker. The first one is always set up rightly.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub enum SecondWorker {
-    #[default]
-    LikeTheFirst,
-    WithoutSource,
-    WithTestKey,
-}
-
-/// How the workers are set up. A restart keeps it.
-#[derive(Default)]
-pub struct WorkerSetup {
-    second: SecondWorker,
-    /// The numbers of the workers that stay down until the operator starts them.
-    stopped: BTreeSet<u64>,
-    /// They run with `--retry-new-method`.
-    pub retry_new_method: bool,
-}
-
-impl WorkerSetup {
-    pub fn is_any_stopped(&self) -> bool {
-        !self.stopped.is_empty()
-    }
-}
+use super::worker_setup::SecondWorker;
 
 impl Shop<'_> {
     /// The numbers of the workers that can charge the debt.

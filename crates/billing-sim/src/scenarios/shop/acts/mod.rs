@@ -27,7 +27,7 @@ use super::mistakes::OpenMistake;
 use super::operator::Request;
 use super::recovery::restore_cluster;
 use super::state::{Shop, VISIT};
-use super::workers::SecondWorker;
+use super::worker_setup::SecondWorker;
 use crate::machines::webhook_sender::NEEDS_AUTHENTICATION;
 
 use crate::profile::DAY;

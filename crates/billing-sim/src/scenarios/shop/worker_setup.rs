@@ -1,0 +1,28 @@
+//! How the operator has set up the shop's two workers.
+
+use std::collections::BTreeSet;
+
+/// How the operator has started the second worker. The first one is always set up rightly.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub enum SecondWorker {
+    #[default]
+    LikeTheFirst,
+    WithoutSource,
+    WithTestKey,
+}
+
+/// How the workers are set up. A restart keeps it.
+#[derive(Default)]
+pub struct WorkerSetup {
+    pub second: SecondWorker,
+    /// The numbers of the workers that stay down until the operator starts them.
+    pub stopped: BTreeSet<u64>,
+    /// They run with `--retry-new-method`.
+    pub retry_new_method: bool,
+}
+
+impl WorkerSetup {
+    pub fn is_any_stopped(&self) -> bool {
+        !self.stopped.is_empty()
+    }
+}
