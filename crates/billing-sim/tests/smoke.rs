@@ -82,7 +82,7 @@ fn every_kind_of_event_occurs_in_the_shop() -> Result<()> {
     /// These had all kinds together. When a change gives them other events, more seeds follow.
     const SEEDS: [u64; 9] = [59, 18, 1, 5, 10, 3023, 3019, 12, 3008];
     /// Few seeds leave an invoice undisturbed, or have the rarer undos, questions and reasons.
-    const STORIES: [u64; 13] = [45, 60, 61, 62, 63, 68, 71, 72, 75, 79, 81, 83, 84];
+    const STORIES: [u64; 14] = [39, 45, 60, 61, 62, 63, 68, 71, 72, 75, 79, 81, 83, 84];
     let folder = tempfile::tempdir()?;
     let mut counts = BTreeMap::<String, u64>::new();
     let trace = folder.path().join("trace");
