@@ -11,6 +11,8 @@ use billing_gate::{
     ReturnState,
 };
 use billing_source::Row;
+
+use crate::source::plan::has_booked_payment;
 use jiff::Timestamp;
 
 use super::ledger::ComparedInvoice;
@@ -364,4 +366,13 @@ impl Payment {
             recorded_in_period: false,
         }
     }
+}
+
+/// Whether a worker has marked the row as paid by this charge. The ledger then had the invoice and
+/// the payment, so the charge is no deposit from before the debt.
+pub fn is_result_of(row: Option<&Row>, charge: &ProviderCharge) -> bool {
+    let reference = row
+        .filter(|row| has_booked_payment(row))
+        .and_then(|row| row.reference.as_deref());
+    reference.is_some_and(|reference| charge.has_reference(reference))
 }

@@ -19,7 +19,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 
 use super::audit::{RecordedPayments, Restore};
 use super::books::{ProviderLists, invoice_of};
-use super::case::{ChargeWithReturns, InvoiceCase, Unmatched, names};
+use super::case::{ChargeWithReturns, InvoiceCase, Unmatched, is_result_of, names};
 use super::judge::{InvoiceJudge, RepairAction};
 use super::ledger::ComparedInvoice;
 use super::repair::Repairer;
@@ -625,6 +625,7 @@ impl Comparison<'_> {
             charge.idempotency_key.is_none()
                 && !ledger.counts(charge)
                 && !is_recordable
+                && !(self.options.fix && is_result_of(case.row.as_ref(), charge))
                 && last_charged.is_none_or(|charged| charge.created < charged)
         };
         if let Some(source) = self.source.filter(|_| charges.iter().any(may_be_deposit)) {

@@ -11,7 +11,7 @@ use billing_gate::{ChargeState, ReturnKind, listed_ids};
 use billing_source::RowState;
 
 use super::InvoiceJudge;
-use crate::reconcile::case::{ChargeWithReturns, InvoiceCase};
+use crate::reconcile::case::{ChargeWithReturns, InvoiceCase, is_result_of};
 use crate::reconcile::ledger::ComparedInvoice;
 use crate::reconcile::report::{Finding, FindingKind};
 
@@ -191,6 +191,10 @@ impl InvoiceJudge {
                 .chain(ours.paid_by.at_provider())
                 .collect();
             return self.is_ours(known) || payer.is_none() || known.paid_by.is_among(&ids);
+        }
+        // So does a row that a worker has closed with this payment.
+        if is_result_of(case.row.as_ref(), &known.charge) {
+            return true;
         }
         let may_be_stated = match &case.row {
             Some(row) => row.owed || row.state == RowState::Missing,
