@@ -286,7 +286,13 @@ impl InvoiceReview<'_, '_> {
     /// No worker reads a closed row. The operator submits its invoice with all that the row counts.
     fn state_debt(&mut self) -> Result<()> {
         let debt = &self.shop.debts[self.debt];
-        if debt.way != Way::Row || self.shop.row_open(self.debt)? > Some(0) {
+        // No worker states a debt from a row that was paid by another program's lost payment, so the
+        // operator takes the advice's other way, and submits the invoice.
+        let entries = self.entries();
+        let is_left_by_workers = entries.iter().all(|entry| !entry.own)
+            && (entries.iter()).any(|entry| entry.kind() == EntryKind::Dispute);
+        let is_row_open = debt.way == Way::Row && self.shop.row_open(self.debt)? > Some(0);
+        if debt.way != Way::Row || (is_row_open && !is_left_by_workers) {
             return self.shop.state(self.debt);
         }
         let mut invoice = self.shop.invoice(self.debt);
