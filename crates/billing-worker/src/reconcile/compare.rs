@@ -622,10 +622,11 @@ impl Comparison<'_> {
             || (is_unknown && last_charged.is_some() && self.judge.can_await_debts());
         let is_recordable = self.options.fix && (ledger.source.is_some() || is_awaited || is_lost);
         let may_be_deposit = |ChargeWithReturns { charge, .. }: &ChargeWithReturns| {
+            let is_result = self.options.fix && is_result_of(case.row.as_ref(), charge);
             charge.idempotency_key.is_none()
                 && !ledger.counts(charge)
                 && !is_recordable
-                && !(self.options.fix && is_result_of(case.row.as_ref(), charge))
+                && !is_result
                 && last_charged.is_none_or(|charged| charge.created < charged)
         };
         if let Some(source) = self.source.filter(|_| charges.iter().any(may_be_deposit)) {
