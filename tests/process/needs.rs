@@ -86,7 +86,8 @@ async fn check_all_agree(test: &TestBed, needs: &Needs<'_>) -> Result<()> {
             "{warning}"
         );
 
-        let (_, rest) = (overview.split_once(&format!("<li data-key=\"{reason}\">")))
+        let (_, rest) = overview
+            .split_once(&format!("<li data-key=\"{reason}\">"))
             .with_context(|| format!("the overview lacks {reason}"))?;
         let (line, _) = rest.split_once("</li>").context("no end of the line")?;
         let count = format!("\"count\">{}<", ids.len());

@@ -77,7 +77,8 @@ impl Config {
         let mut rises: Vec<(Currency, AmountMinor)> = Vec::new();
         for sum in sums {
             let wrong = |rule: &str| setup_error!("accept_rise_up_to: {sum:?}: {rule}");
-            let (number, currency) = (sum.split_once(' '))
+            let (number, currency) = sum
+                .split_once(' ')
                 .and_then(|(number, code)| Some((number, Currency::new(code).ok()?)))
                 .ok_or_else(|| wrong("write an amount and its currency, such as 10.00 EUR"))?;
             if rises.iter().any(|(known, _)| *known == currency) {
