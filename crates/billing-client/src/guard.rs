@@ -68,7 +68,8 @@ pub(crate) enum Owner {
 /// Check [`is_valid`](LeaseGuard::is_valid), or wait for [`lost`](LeaseGuard::lost), before each
 /// step that no other worker may do at the same time. Send [`token`](LeaseGuard::token) along with
 /// each write that must not be done by an earlier holder: the receiver refuses tokens lower than
-/// the highest it has seen.
+/// the highest it has seen. When the work has ended, [`confirm`](LeaseGuard::confirm) tells
+/// whether the lease has lasted.
 ///
 /// Dropping the guard gives the lease back in the background. An open charge attempt stays open,
 /// and the next holder continues it. Before the process exits, await
@@ -419,6 +420,11 @@ impl LeaseGuard {
     /// Marks the lease as lost from now on, in this process only.
     pub(crate) fn end(&self, loss: Loss) {
         self.deadline.end(loss);
+    }
+
+    /// The TTL at the grant.
+    pub(crate) fn ttl(&self) -> Duration {
+        self.ttl
     }
 
     pub(crate) fn client(&self) -> &Client {

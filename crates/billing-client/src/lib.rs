@@ -69,6 +69,7 @@ mod cluster;
 mod collection;
 mod deadline;
 mod debts;
+mod ending;
 mod guard;
 mod invoices;
 mod journal;
