@@ -59,7 +59,7 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts `command` in its own process group, so that a Ctrl-C in the terminal reaches only us
+    /// Starts `command` in a session of its own, without our terminal. So Ctrl-C reaches only us,
     /// and we can stop the child in order. The kernel kills the child when the thread that started
     /// it ends, even when we are killed with SIGKILL.
     pub fn start(
@@ -68,7 +68,7 @@ impl Process {
         output: &Output,
     ) -> Result<Process> {
         let name = name.into();
-        command.stdin(Stdio::null()).process_group(0);
+        command.stdin(Stdio::null());
         // A node's default HTTP port may be a port that another test has drawn. A flag wins over
         // this variable, and older releases ignore it.
         if !command.get_envs().any(|(name, _)| name == HTTP_LISTEN) {
@@ -95,7 +95,7 @@ impl Process {
                 command.stdout(Stdio::null()).stderr(Stdio::null());
             }
         }
-        die_with_parent(&mut command);
+        detach_and_die_with_parent(&mut command);
         let child = command
             .spawn()
             .with_context(|| format!("cannot start {name}: {:?}", command.get_program()))?;
@@ -232,11 +232,12 @@ impl Drop for Process {
 }
 
 #[allow(unsafe_code)]
-fn die_with_parent(command: &mut Command) {
-    // SAFETY: between fork and exec the closure makes one system call; it touches neither our
+fn detach_and_die_with_parent(command: &mut Command) {
+    // SAFETY: between fork and exec the closure makes two system calls; it touches neither our
     // memory nor a lock.
     unsafe {
         command.pre_exec(|| {
+            rustix::process::setsid()?;
             rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
             Ok(())
         });
