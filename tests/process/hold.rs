@@ -1,18 +1,25 @@
 //! `billingctl lease acquire ... -- COMMAND`: the command's environment and exit code, and the end
 //! of its descendants before the next holder starts.
 
-use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command, time::Duration};
+use std::{
+    fs,
+    os::unix::{fs::PermissionsExt, process::ExitStatusExt},
+    path::Path,
+    process::Command,
+    time::Duration,
+};
 
 use anyhow::{Context, Result, ensure};
+use billing_client::{AcquireOptions, AttemptOutcome, FencingToken, Loss, Terms};
 use billing_testkit::harness::{
-    Cluster, Direction, HoldingProxy, Output, Process, Signal, TIMEOUT, binary, free_ports, mount,
-    private_mounts, run, wait_for, wait_until,
+    Cluster, Direction, HoldingProxy, Output, Process, Signal, TIMEOUT, binary, free_ports,
+    invoice, mount, private_mounts, run, wait_for, wait_until,
 };
 use rustix::process::{Pid, kill_process, kill_process_group};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
-use crate::common::{billingctl, command, end_sessions, one_node, start_cluster};
+use crate::common::{back_up, billingctl, command, end_sessions, one_node, restore, start_cluster};
 
 /// Starts a child without an environment, and an orphan in a session of its own. Both ignore
 /// SIGTERM. Then writes the ids of the shell and of both to the file `ids`.
@@ -24,6 +31,8 @@ trap 'echo terminated >> signals; exit 7' TERM
 echo $PPID > watchdog
 echo $$ $child $orphan > ids.new; mv ids.new ids
 ";
+/// Writes the token to the file `token`, and waits for the file `go`.
+const UNTIL_GO: &str = "echo $BILLING_TOKEN > token; until [ -e go ]; do sleep 0.1; done";
 const LOST: &str = "failed: the lease on job was lost (";
 
 /// One node, whose folder is the working folder of all commands.
@@ -100,6 +109,28 @@ impl Site {
         Ok(true)
     }
 
+    fn go(&self) -> Result<()> {
+        Ok(fs::write(self.folder.path().join("go"), "")?)
+    }
+
+    /// Submits the invoice `job`, and pays it with the token that [`UNTIL_GO`] has written.
+    async fn pay_as_command(&self) -> Result<()> {
+        let client = &self.cluster.client;
+        let token = FencingToken(self.wait_for_file("token").await?.parse()?);
+        let invoices = [invoice("job", "cus-1", 8_000)];
+        client.submit_invoices(invoices, |_| {}).await?;
+        let terms = Some((&Terms::default()).into());
+        let key = client
+            .begin_charge("job", token, terms)
+            .await?
+            .attempt
+            .idempotency_key;
+        let paid = AttemptOutcome::charged("ch_1")?;
+        client.settle_charge("job", token, &key, &paid).await?;
+        ensure!(!self.is_held().await?);
+        Ok(())
+    }
+
     async fn is_held(&self) -> Result<bool> {
         Ok(self.cluster.client.get_lease("job", false).await?.is_some())
     }
@@ -164,6 +195,10 @@ async fn without_the_lease_no_command_runs_and_the_exit_code_can_be_chosen() -> 
     let held = "refused: invoice job is held by ben for another ";
     acquire("-- touch ran", 1, held).await?;
     acquire("--conflict-exit-code 0 -- touch ran", 0, held).await?;
+    let mut quiet = site.hold("quiet", "--quiet", "touch ran")?;
+    quiet.expect_exit(1, &[]).await?;
+    assert_eq!(quiet.printed(), "");
+    acquire("--quiet --ttl 1h -- touch ran", 1, "ttl").await?;
     acquire("--conflict-exit-code 75 --wait 1s", 75, held).await?;
     acquire("--conflict-exit-code 75 --ttl 1h", 1, "ttl").await?;
     ensure!(!site.folder.path().join("ran").exists());
@@ -379,6 +414,156 @@ async fn a_forced_release_stops_the_command_within_the_ttl() -> Result<()> {
     let gone = async || Ok(site.survivors().is_empty());
     wait_until("the family has ended", Duration::from_secs(20), gone).await?;
     first.expect_exit(2, &[LOST, "ended by the cluster"]).await
+}
+
+#[tokio::test]
+async fn a_forced_release_just_before_the_exit_is_a_loss_even_with_quiet() -> Result<()> {
+    let site = Site::start().await?;
+    let mut first = site.hold_family("--ttl 5m --quiet", UNTIL_GO).await?;
+    site.cluster.client.force_release("job", "test").await?;
+    billingctl(&site.cluster, "lease acquire job", 0, &[]).await?;
+    site.go()?;
+    first
+        .expect_exit(2, &[LOST, "sh exited after that"])
+        .await?;
+    assert_eq!(site.survivors(), [""; 0]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_commands_own_payment_is_no_loss() -> Result<()> {
+    // The first command exits before billingctl checks the lease, and the second one afterwards.
+    for (flags, rest) in [("--ttl 5m", "true"), ("--ttl 15s", "sleep 5")] {
+        let site = Site::start().await?;
+        let mut first = site.hold("first", flags, &format!("{UNTIL_GO}; {rest}"))?;
+        site.pay_as_command().await?;
+        site.go()?;
+        first.expect_exit(0, &[]).await?;
+        assert_eq!(first.printed(), "");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_repeated_or_unanswered_release_is_no_loss() -> Result<()> {
+    let mut site = Site::start().await?;
+    let mut first = site.hold("first", "--ttl 5m", UNTIL_GO)?;
+    let token = site.wait_for_file("token").await?;
+    billingctl(&site.cluster, &format!("lease release job {token}"), 0, &[]).await?;
+    site.go()?;
+    first.expect_exit(0, &[]).await?;
+
+    let script = "echo on; until [ -e stop ]; do sleep 0.1; done";
+    let mut next = site.hold("next", "--ttl 5m --timeout 3s", script)?;
+    next.wait_for_words("on").await?;
+    site.cluster.kill(1)?;
+    fs::write(site.folder.path().join("stop"), "")?;
+    next.expect_exit(0, &["was not released"]).await
+}
+
+#[tokio::test]
+async fn a_rust_holder_learns_of_a_forced_release_behind_many_later_leases() -> Result<()> {
+    let site = Site::start().await?;
+    let client = &site.cluster.client;
+    let options = AcquireOptions::default();
+    let paying = client.acquire("inv-7", "first", options).await?;
+    let invoices = [invoice("inv-7", "cus-1", 8_000)];
+    client.submit_invoices(invoices, |_| {}).await?;
+    let attempt = paying.begin_charge(Terms::default()).await?;
+    attempt.settle(AttemptOutcome::charged("ch_1")?).await?;
+    assert_eq!(paying.confirm().await, Ok(()));
+
+    let released = client.acquire("job", "first", options).await?;
+    client.release_lease("job", released.token()).await?;
+    let forced = client.acquire("job", "first", options).await?;
+    assert_eq!(forced.confirm().await, Ok(()));
+    client.force_release("job", "test").await?;
+    // These fill more than a page of the history.
+    for _ in 0..60 {
+        let later = client.acquire("job", "next", options).await?;
+        later.release().await?;
+    }
+    assert_eq!(released.confirm().await, Ok(()));
+    ensure!(matches!(forced.confirm().await, Err(Loss::Ended(_))));
+    ensure!(!forced.is_valid());
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_wait_outlasts_a_cluster_that_is_down_and_then_grants_nothing() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut options = one_node(folder.path());
+    options.bootstrap_flags = vec!["--ttl-max=10s".to_owned()];
+    let cluster = Cluster::start(options).await?;
+    let mut site = Site { cluster, folder };
+    back_up(&site.cluster).await?;
+    site.cluster.kill(1)?;
+    let down = ["no node answers"];
+    billingctl(
+        &site.cluster,
+        "lease acquire job --wait 1s -- true",
+        2,
+        &down,
+    )
+    .await?;
+    let mut early = site.hold("early", "--wait forever --ttl 10s", "exit 8")?;
+    let mut quiet = site.hold("quiet", "--wait forever --ttl 10s --quiet", "exit 9")?;
+    let mut stopped = site.hold("stopped", "--wait forever", "exit 10")?;
+    let line = "billingctl lease acquire other --wait forever --ttl 10s";
+    let mut plain = site.spawn("plain", command(line)?)?;
+    for waiter in [&mut early, &mut stopped, &mut plain] {
+        waiter.wait_for_words("waiting for the cluster: ").await?;
+    }
+    early.signal(Signal::USR1)?;
+    stopped.signal(Signal::TERM)?;
+    stopped.expect_exit(128 + 15, &[]).await?;
+
+    // A restored cluster grants no lease until its longest TTL has passed.
+    let _restored = restore(&site.cluster, "restored").await?;
+    early.expect_exit(8, &[]).await?;
+    plain.expect_exit(0, &["other"]).await?;
+    quiet.expect_exit(9, &[]).await?;
+    assert_eq!(early.printed().lines().count(), 1);
+    assert_eq!(quiet.printed(), "");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_user_signal_is_no_interruption() -> Result<()> {
+    let site = Site::start().await?;
+    let rest = "trap 'exit 6' USR1; echo on; wait";
+    let mut first = site.hold_family("", rest).await?;
+    first.wait_for_words("on").await?;
+    first.signal(Signal::USR1)?;
+    first.expect_exit(6, &[]).await?;
+    let survivors = site.survivors();
+    for id in &survivors {
+        kill_process(pid(id)?, Signal::KILL)?;
+    }
+    assert_eq!(survivors.len(), 2);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_signal_ends_a_stopped_command() -> Result<()> {
+    let site = Site::start().await?;
+    let mut first = site.hold("first", "", "echo $$ > ids; exec sleep 300")?;
+    kill_process(pid(&site.wait_for_file("ids").await?)?, Signal::STOP)?;
+    first.signal(Signal::TERM)?;
+    first.expect_exit(128 + 15, &[]).await
+}
+
+#[tokio::test]
+async fn ctrl_c_ends_a_waiter_by_sigint() -> Result<()> {
+    let site = Site::start().await?;
+    billingctl(&site.cluster, "lease acquire job --ttl 5m", 0, &[]).await?;
+    let mut next = site.hold("next", "--wait forever", "true")?;
+    let waits = async || Ok(site.cluster.client.status().await?.waiters == 1);
+    wait_until("it waits", TIMEOUT, waits).await?;
+    kill_process_group(pid(&next.pid().to_string())?, Signal::INT)?;
+    let status = next.ended(TIMEOUT).await?.context("it still waits")?;
+    assert_eq!(status.signal(), Some(Signal::INT.as_raw()));
+    Ok(())
 }
 
 /// An interactive shell in a terminal.

@@ -23,6 +23,7 @@ mod full_memory;
 mod go_live;
 mod hold;
 mod kills;
+mod like_flock;
 mod manual;
 mod membership;
 mod metrics;

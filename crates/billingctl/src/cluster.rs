@@ -128,6 +128,21 @@ impl Cluster {
         }
     }
 
+    /// Whether no node accepts connections now, but one may later. False if the credentials or all
+    /// addresses are wrong: [`Cluster::client`] then fails with the reason.
+    pub async fn is_down(&self) -> bool {
+        if self.client.is_err() {
+            return false;
+        }
+        self.denials.lock().clear();
+        if self.accepts_connections().await {
+            // This fails only if the connections were tested before.
+            let _ = self.reachable.set(true);
+            return false;
+        }
+        self.denials.lock().len() < self.endpoints.len()
+    }
+
     async fn accepts_connections(&self) -> bool {
         let errors: FuturesUnordered<_> = self
             .endpoints

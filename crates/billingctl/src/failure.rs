@@ -27,6 +27,8 @@ pub enum Exit {
     Unknown,
     /// The exit code of a command that ran under a lease, or one that the user chose.
     Command(u8),
+    /// Ctrl-C has ended a command under a lease, or the wait for that lease.
+    Interrupted,
 }
 
 impl Exit {
@@ -37,6 +39,7 @@ impl Exit {
             Exit::Failed => 2,
             Exit::Unknown => 3,
             Exit::Command(code) => code,
+            Exit::Interrupted => 130,
         }
     }
 }

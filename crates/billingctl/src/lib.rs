@@ -3,7 +3,7 @@
 //!
 //! [`run`] is the whole program. Tests call it with arguments and streams of their own. For
 //! `lease acquire -- COMMAND` it starts the program again, so `main` first calls
-//! [`run_as_watchdog`].
+//! [`run_as_helper`].
 
 mod args;
 mod authority;
@@ -33,7 +33,11 @@ use clap::FromArgMatches;
 
 use crate::{args::Cli, failure::Problem, output::DeferredErrors};
 
-pub use crate::{args::command, commands::run_as_watchdog, failure::Exit};
+pub use crate::{
+    args::command,
+    commands::{die_of_sigint, run_as_helper},
+    failure::Exit,
+};
 pub use jiff::tz::TimeZone;
 
 /// The program's streams, and the properties of their terminal.

@@ -7,10 +7,10 @@ use std::{
 
 use billing_access::OperatorNet;
 use billing_env::Env;
-use billingctl::{Streams, TimeZone, run, run_as_watchdog};
+use billingctl::{Exit, Streams, TimeZone, die_of_sigint, run, run_as_helper};
 
 fn main() -> ExitCode {
-    if let Some(code) = run_as_watchdog() {
+    if let Some(code) = run_as_helper() {
         return code;
     }
     let stdout = io::stdout();
@@ -34,6 +34,9 @@ fn main() -> ExitCode {
             local_time_zone: local_time_zone(),
         },
     );
+    if exit == Exit::Interrupted {
+        die_of_sigint();
+    }
     ExitCode::from(exit.code())
 }
 

@@ -24,11 +24,14 @@ pub enum Lease {
     /// BILLING_INVOICE and BILLING_TOKEN in its environment. What it leaves running when it ends by
     /// itself stays.
     ///
-    /// Otherwise all its descendants end before the lease is released or expires. SIGINT, SIGTERM
-    /// and SIGHUP are passed on; once the command has exited, the rest gets SIGTERM, and SIGKILL
-    /// within 5 s. All get these two when the lease is lost (exit code 2) or billingctl is killed.
+    /// SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 reach the command once, and it stops
+    /// its own children. The first four are interruptions: once the command has exited, its
+    /// remaining descendants get SIGTERM, and SIGKILL within 5 s, before the lease is released.
+    ///
+    /// All descendants get these two when the lease is lost (exit code 2) or billingctl is killed.
     /// Without renewals, as after Ctrl-Z, that begins a sixth of --ttl before the lease expires, at
-    /// most 5 s. Choose a --ttl of more than twice the time of a fail-over.
+    /// most 5 s. Choose a --ttl of more than twice the time of a fail-over. A command that ends the
+    /// lease by settling its own charge goes on.
     ///
     /// Out of reach are other users' processes (sudo), other machines (ssh), and a machine that was
     /// suspended. If billingctl and its lease-watchdog are both killed, a descendant that has
@@ -102,14 +105,19 @@ pub struct Acquire {
     #[arg(long, value_name = "SPAN", value_parser = span, default_value = "30s")]
     pub ttl: Duration,
     /// How long to queue while another holder has the lease, or `forever`. First come, first
-    /// served; every 5m a waiter joins the queue anew. A wait that has begun outlasts an outage.
+    /// served; every 5m a waiter joins the queue anew. The wait also outlasts a cluster that is
+    /// down, or grants no lease yet.
     #[arg(long, value_name = "SPAN", value_parser = wait, default_value = "0s")]
     pub wait: Duration,
     /// The exit code if another holder has the lease at the end of the wait.
     #[arg(long, value_name = "CODE", default_value_t = 1)]
     pub conflict_exit_code: u8,
-    /// If the command ends sooner, stay and hold the lease until this long after the grant. A signal
-    /// ends that.
+    /// Print no message if another holder has the lease, or while waiting for the cluster. Errors
+    /// and a lost lease are still reported.
+    #[arg(long)]
+    pub quiet: bool,
+    /// If the command ends sooner, stay and hold the lease until this long after the grant. An
+    /// interruption ends that.
     #[arg(long, value_name = "SPAN", value_parser = span, requires = "command")]
     pub hold_at_least: Option<Duration>,
     /// The holder's name, which others see. Default: user@host.

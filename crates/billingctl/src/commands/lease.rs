@@ -6,7 +6,7 @@ use billing_proto::{Failure, v1};
 use super::{
     context::{Context, page_size},
     hold::{self, default_holder},
-    lease_wait::{refused, wait_in_turns},
+    lease_wait::{Wait, refused},
     watch,
 };
 use crate::{
@@ -68,21 +68,19 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
 }
 
 async fn acquire(mut context: Context<'_, '_>, acquire: Acquire) -> Result<Exit, Problem> {
-    let holder = acquire.holder.unwrap_or_else(default_holder);
+    let holder = acquire.holder.clone().unwrap_or_else(default_holder);
     let cluster = context.cluster;
     let id = &acquire.invoice_id;
-    let client = cluster.client().await?;
-    let clock = context.env.clock.clone();
-    let began = clock.monotonic();
-    let waited = || clock.monotonic().since(began);
-    let waiting = wait_in_turns(acquire.wait, waited, async |turn| {
+    let wait = Wait::begin(&context.env, &acquire);
+    let client = wait.for_node(&mut context).await?;
+    let waiting = wait.in_turns(&mut context, async |turn| {
         let options = AcquireOptions::wait(turn).ttl(acquire.ttl);
         client.acquire(id, &holder, options).await
     });
     let guard = match waiting.await {
         Ok(guard) => guard,
         Err(Failure::Rejected(rejection)) => {
-            return Err(refused(&mut context, rejection, acquire.conflict_exit_code));
+            return Err(refused(&mut context, rejection, &acquire));
         }
         Err(failure) => return Err(cluster.unanswered_acquire(id, failure).await),
     };

@@ -48,7 +48,7 @@ use crate::{
     failure::{Exit, Problem},
 };
 
-pub use self::hold::run_as_watchdog;
+pub use self::hold::{die_of_sigint, run_as_helper};
 
 pub async fn run(cli: Cli, env: Env, streams: &mut Streams<'_>) -> Result<Exit, Problem> {
     let Cli { global, noun } = cli;

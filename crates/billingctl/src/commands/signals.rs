@@ -1,59 +1,83 @@
-//! The signals that ask billingctl to end: SIGINT, SIGTERM and SIGHUP.
+//! The signals that ask billingctl to end, and the signals that it passes on to a command.
 
-use std::{fs, io};
+use std::{fs, future::poll_fn, io, iter, task::Poll};
 
-use futures::future::OptionFuture;
+use futures::FutureExt;
 use rustix::process::Signal;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{self, SignalKind};
 
 use crate::failure::Problem;
 
 /// While this exists, the signals do not end the process: the command handles them.
-pub struct Signals {
-    interrupt: tokio::signal::unix::Signal,
-    terminate: tokio::signal::unix::Signal,
-    hang_up: Option<tokio::signal::unix::Signal>,
-}
+pub struct Signals(Vec<(Signal, unix::Signal)>);
 
 impl Signals {
-    /// Starts to listen for signals. Under `nohup`, SIGHUP stays ignored.
+    /// Starts to listen for SIGINT, SIGTERM and SIGHUP. Under `nohup`, SIGHUP stays ignored.
     pub fn listen() -> Result<Signals, Problem> {
-        Signals::listen_with(!ignores_hang_up())
+        Signals::listen_for(hang_up()).map_err(cannot_listen)
     }
 
     /// Leaves SIGHUP as it is: ignored under `nohup`, and fatal otherwise.
     pub fn listen_without_hang_up() -> Result<Signals, Problem> {
-        Signals::listen_with(false)
+        Signals::listen_for([]).map_err(cannot_listen)
     }
 
-    fn listen_with(hang_up: bool) -> Result<Signals, Problem> {
-        let listen = || -> io::Result<Signals> {
-            Ok(Signals {
-                interrupt: signal(SignalKind::interrupt())?,
-                terminate: signal(SignalKind::terminate())?,
-                hang_up: hang_up.then(|| signal(SignalKind::hangup())).transpose()?,
-            })
-        };
-        listen().map_err(|error| {
-            Problem::failed(
-                format!("cannot listen for signals: {error}"),
-                "nothing was begun",
-            )
-        })
+    /// As [`Signals::listen`], and also for the further signals that a command under a lease gets.
+    pub fn listen_for_command() -> io::Result<Signals> {
+        let further = [Signal::QUIT, Signal::USR1, Signal::USR2];
+        Signals::listen_for(further.into_iter().chain(hang_up()))
     }
 
-    pub async fn next(&mut self) -> Signal {
-        let hang_up = OptionFuture::from(self.hang_up.as_mut().map(|signal| signal.recv()));
-        tokio::select! {
-            _ = self.interrupt.recv() => Signal::INT,
-            _ = self.terminate.recv() => Signal::TERM,
-            Some(_) = hang_up => Signal::HUP,
+    /// Listens for SIGINT, SIGTERM and the `further` signals.
+    fn listen_for(further: impl IntoIterator<Item = Signal>) -> io::Result<Signals> {
+        let mut listeners = Vec::new();
+        for signal in [Signal::INT, Signal::TERM].into_iter().chain(further) {
+            let kind = SignalKind::from_raw(signal.as_raw());
+            listeners.push((signal, unix::signal(kind)?));
         }
+        Ok(Signals(listeners))
+    }
+
+    /// Waits for the next signal. Cancel safe.
+    pub async fn next(&mut self) -> Signal {
+        poll_fn(|context| {
+            for (signal, listener) in &mut self.0 {
+                if listener.poll_recv(context).is_ready() {
+                    return Poll::Ready(*signal);
+                }
+            }
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// Returns the signals that have arrived and were not read yet.
+    pub async fn take_pending(&mut self) -> Vec<Signal> {
+        // tokio hands a signal on only in the next turn of its driver.
+        tokio::task::yield_now().await;
+        iter::from_fn(|| self.next().now_or_never()).collect()
     }
 }
 
+/// Whether the signal asks a process to end. Programs give SIGUSR1 and SIGUSR2 other meanings.
+pub fn is_interruption(signal: Signal) -> bool {
+    !matches!(signal, Signal::USR1 | Signal::USR2)
+}
+
+fn cannot_listen(error: io::Error) -> Problem {
+    Problem::failed(
+        format!("cannot listen for signals: {error}"),
+        "nothing was begun",
+    )
+}
+
+/// SIGHUP, unless this process ignores it.
+fn hang_up() -> Option<Signal> {
+    (!ignores_hang_up()).then_some(Signal::HUP)
+}
+
 /// Whether this process ignores SIGHUP. Its children do too, unless it listens for that signal.
-pub fn ignores_hang_up() -> bool {
+fn ignores_hang_up() -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status
         .lines()

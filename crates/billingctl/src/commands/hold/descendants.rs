@@ -41,7 +41,7 @@ impl Descendants {
     }
 
     /// Signals each descendant, parents first. Returns whether that reached one that still ran.
-    pub fn signal(&self, signal: Signal) -> bool {
+    fn signal(&self, signal: Signal) -> bool {
         let mut children = children_by_parent();
         let mut next = children.remove(&getpid().as_raw_pid()).unwrap_or_default();
         next.retain(|child| !self.spared.contains(&child.id));

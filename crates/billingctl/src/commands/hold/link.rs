@@ -1,5 +1,6 @@
-//! The messages between billingctl and its watchdog: lines of JSON on a Unix socket. The standard
-//! streams belong to the command, and to inherit another file descriptor would need unsafe code.
+//! The messages between billingctl and its watchdog or witness: lines of JSON on a Unix socket. The
+//! watchdog's standard streams belong to the command, and to inherit another file descriptor would
+//! need unsafe code.
 
 use std::{ffi::OsString, io, time::Duration};
 
@@ -9,6 +10,8 @@ use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines},
     net::{UnixListener, UnixStream},
 };
+
+use super::relay::Scope;
 
 /// The first message to the watchdog.
 #[derive(Serialize, Deserialize)]
@@ -30,8 +33,8 @@ pub struct Job {
 pub enum WatchdogCommand {
     /// The lease was extended to this time of `CLOCK_BOOTTIME`, in nanoseconds.
     ValidUntil(u64),
-    /// Sends the signal with this number to all descendants.
-    Signal(i32),
+    /// The signal with this number has arrived, and is meant for the command.
+    Signal(i32, Scope),
     /// The watchdog exits, and what the command has left running stays.
     Leave,
 }
@@ -80,6 +83,12 @@ impl Link {
     /// Connects to the socket `name`. Fails unless process `peer` listens there.
     pub async fn connect(name: &str, peer: Pid) -> io::Result<Link> {
         Link::only_to(peer, UnixStream::connect(format!("\0{name}")).await?)
+    }
+
+    /// Uses one end of a socket pair.
+    pub fn on(stream: std::os::unix::net::UnixStream) -> io::Result<Link> {
+        stream.set_nonblocking(true)?;
+        Ok(Link(BufReader::new(UnixStream::from_std(stream)?).lines()))
     }
 
     fn only_to(peer: Pid, stream: UnixStream) -> io::Result<Link> {

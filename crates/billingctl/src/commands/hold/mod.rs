@@ -1,56 +1,192 @@
 //! `billingctl lease acquire ... -- COMMAND`: holds a lease while a command runs, as `flock` does
-//! with a file. After a signal or a lost lease, all descendants end before the lease does.
+//! with a file. After an interruption or a lost lease, all descendants end before the lease does.
 //!
 //! billingctl keeps the lease alive. Its child, the [`watchdog`], is the command's parent. The
-//! [`backstop`] acts if both are killed.
+//! [`backstop`] acts if both are killed. The [`witness`] and the [`relay`] see to it that a signal
+//! reaches the command once. docs/clients/shell.md describes the result.
 
 mod backstop;
 mod descendants;
+mod helper;
 mod link;
+mod relay;
 mod supervise;
 mod watchdog;
+mod witness;
 
-use std::time::Duration;
+use std::{fs, io, process::ExitCode, time::Duration};
 
-use billing_client::{AcquireOptions, LeaseGuard, Loss, Session, SessionOptions};
-use billing_env::within;
+use billing_client::{AcquireOptions, Client, LeaseGuard, Loss, Session, SessionOptions};
+use billing_env::{RealClock, within};
+use billing_proto::Failure;
+use rustix::process::{Signal, getpid, kill_process};
 
-use self::supervise::{BY_SIGNAL, Processes, StopReason, Supervised};
+use self::{
+    supervise::{BY_SIGNAL, Processes, StopReason, Supervised},
+    witness::Arrivals,
+};
 use super::{
     context::Context,
-    lease_wait::{refused, wait_in_turns},
-    signals::Signals,
+    lease_wait::{Wait, refused},
 };
 use crate::{
     args::Acquire,
     failure::{Exit, Problem, or_rejection},
 };
 
-pub use self::watchdog::run_as_watchdog;
+pub use self::helper::die_of_sigint;
+
+/// How long a waiter that gives up tries to close its session. During an outage, Ctrl-C must not
+/// wait for all of `--timeout`.
+const WITHDRAWAL_MAX: Duration = Duration::from_secs(3);
+
+/// How the wait for the lease has ended.
+enum Waited {
+    Granted(Box<LeaseGuard>),
+    Interrupted(Signal),
+}
+
+/// An exit code, and whether it answers an interruption.
+enum Ended {
+    Uninterrupted(i32),
+    Interrupted(i32),
+}
+
+/// Runs the watchdog or another helper, if billingctl has started this process as one. Returns its
+/// exit code, or `None` at once in any other process.
+pub fn run_as_helper() -> Option<ExitCode> {
+    let mut arguments = std::env::args_os();
+    let name = arguments.next()?.into_string().ok()?;
+    match name.as_str() {
+        helper::WATCHDOG => {
+            let socket = arguments.next()?.into_string().ok()?;
+            Some(run_named(&name, watchdog::watch(&socket, &RealClock)))
+        }
+        helper::WITNESS => Some(run_named(&name, witness::report_signals())),
+        helper::INTERRUPTED => {
+            // The first process of a container survives this.
+            let _ = kill_process(getpid(), Signal::INT);
+            Some(ExitCode::from(Exit::Interrupted.code()))
+        }
+        _ => None,
+    }
+}
+
+fn run_named(name: &str, helper: impl Future<Output = io::Result<ExitCode>>) -> ExitCode {
+    // Only for `ps` and `top`, which would show "exe".
+    let _ = fs::write("/proc/self/comm", name);
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    let ran = runtime.and_then(|runtime| runtime.block_on(helper));
+    ran.unwrap_or(ExitCode::FAILURE)
+}
 
 /// Opens a session, waits for the lease, runs the command, and closes the session, which releases
 /// the lease. Returns the command's exit code, or an error if the lease was lost.
 pub async fn run(mut context: Context<'_, '_>, acquire: Acquire) -> Result<Exit, Problem> {
-    let mut signals = Signals::listen()?;
-    let holder = acquire.holder.clone().unwrap_or_else(default_holder);
+    let mut arrivals = Arrivals::listen().await.map_err(|error| {
+        let what = format!("cannot listen for signals, so the command was not run: {error}");
+        Problem::failed(what, "check that /proc is mounted")
+    })?;
+    let ended = run_in_session(&mut context, &acquire, &mut arrivals).await;
+    let has_ctrl_c = arrivals.finish(&*context.env.clock).await;
+    // Ctrl-C stops the calling script, unless the command has handled it and chosen another code.
+    Ok(match ended? {
+        Ended::Interrupted(code) if code != i32::from(Exit::Interrupted.code()) => exit(code),
+        _ if has_ctrl_c => Exit::Interrupted,
+        Ended::Uninterrupted(code) | Ended::Interrupted(code) => exit(code),
+    })
+}
+
+async fn run_in_session(
+    context: &mut Context<'_, '_>,
+    acquire: &Acquire,
+    arrivals: &mut Arrivals,
+) -> Result<Ended, Problem> {
     // The lease lasts as long as its session, which the client keeps alive.
-    let client = context.cluster.client().await?;
-    let mut session = client
-        .open_session(SessionOptions::new(holder, acquire.ttl))
-        .await?;
-    let guard = match wait_for_lease(&mut context, &acquire, &mut session, &mut signals).await {
-        Ok(guard) => guard,
-        Err(problem) => {
-            // This also withdraws the request. If it fails, the session ends by its TTL.
-            let _ = session.close().await;
-            return Err(problem);
+    let mut session = None;
+    let waited = tokio::select! {
+        guard = wait_for_lease(context, acquire, &mut session) => {
+            guard.map(Box::new).map(Waited::Granted)
         }
+        signal = arrivals.next_interruption() => Ok(Waited::Interrupted(signal)),
     };
-    let ran = hold(&mut context, &acquire, &guard, &mut signals).await;
-    // A lease that is lost, or expires meanwhile, needs no release.
-    if guard.is_valid()
-        && let Some(Err(failure)) =
-            within(&*context.env.clock, guard.remaining(), session.close()).await
+    let ended = match waited {
+        Ok(Waited::Granted(guard)) => {
+            let ended = hold(context, acquire, &guard, arrivals).await;
+            if let Some(session) = &session {
+                release(context, acquire, session, &guard).await;
+            }
+            return ended;
+        }
+        Ok(Waited::Interrupted(signal)) => Ok(Ended::Interrupted(BY_SIGNAL + signal.as_raw())),
+        Err(problem) => Err(problem),
+    };
+    if let Some(session) = session {
+        // This also withdraws the request. If it fails, the session ends by its TTL.
+        let _ = within(&*context.env.clock, WITHDRAWAL_MAX, session.close()).await;
+    }
+    ended
+}
+
+/// Waits for the lease. Leaves its session in `session`, also when it fails or is cancelled.
+async fn wait_for_lease(
+    context: &mut Context<'_, '_>,
+    acquire: &Acquire,
+    session: &mut Option<Session>,
+) -> Result<LeaseGuard, Problem> {
+    let holder = acquire.holder.clone().unwrap_or_else(default_holder);
+    let wait = Wait::begin(&context.env, acquire);
+    let client = wait.for_node(context).await?;
+    let options = SessionOptions::new(holder, acquire.ttl);
+    let waiting = wait.in_turns(context, async |mut turn: Duration| {
+        loop {
+            let session = valid_session(&client, &options, session).await?;
+            turn = turn.min(wait.left());
+            let answer = session
+                .acquire(&acquire.invoice_id, AcquireOptions::wait(turn))
+                .await;
+            // After an outage that has outlasted the TTL, a new session waits on.
+            if session.is_valid() || wait.left().is_zero() {
+                return answer;
+            }
+        }
+    });
+    or_rejection(waiting.await)?.map_err(|rejection| refused(context, rejection, acquire))
+}
+
+/// Returns the session in `slot`. Opens one first if there is none, or if it is lost.
+async fn valid_session<'s>(
+    client: &Client,
+    options: &SessionOptions,
+    slot: &'s mut Option<Session>,
+) -> Result<&'s Session, Failure> {
+    if let Some(lost) = slot.take_if(|session| !session.is_valid()) {
+        // The cluster may still count it as open, and grant it the lease.
+        let _ = lost.close().await;
+    }
+    match slot {
+        Some(session) => Ok(session),
+        None => Ok(slot.insert(client.open_session(options.clone()).await?)),
+    }
+}
+
+/// Closes the session, which releases the lease. Gives up when the session expires anyway.
+async fn release(
+    context: &mut Context<'_, '_>,
+    acquire: &Acquire,
+    session: &Session,
+    guard: &LeaseGuard,
+) {
+    if !session.is_valid() {
+        return;
+    }
+    let is_held = guard.is_valid();
+    let clock = &*context.env.clock;
+    let left = session.valid_until().since(clock.boottime());
+    if let Some(Err(failure)) = within(clock, left, session.close()).await
+        && is_held
     {
         let ttl = humantime::format_duration(acquire.ttl);
         context.say(&format!(
@@ -58,37 +194,6 @@ pub async fn run(mut context: Context<'_, '_>, acquire: Acquire) -> Result<Exit,
             acquire.invoice_id
         ));
     }
-    ran
-}
-
-async fn wait_for_lease(
-    context: &mut Context<'_, '_>,
-    acquire: &Acquire,
-    session: &mut Session,
-    signals: &mut Signals,
-) -> Result<LeaseGuard, Problem> {
-    let clock = context.env.clock.clone();
-    let began = clock.monotonic();
-    let waited = || clock.monotonic().since(began);
-    let waiting = wait_in_turns(acquire.wait, waited, async |mut turn: Duration| {
-        loop {
-            let options = AcquireOptions::wait(turn);
-            let answer = session.acquire(&acquire.invoice_id, options).await;
-            if session.is_valid() || waited() >= acquire.wait {
-                return answer;
-            }
-            // An outage has outlasted the TTL. Nothing runs yet, so a new session waits on.
-            let _ = session.close().await;
-            let renewed = SessionOptions::new(session.holder(), acquire.ttl);
-            *session = session.client().open_session(renewed).await?;
-            turn = turn.min(acquire.wait.saturating_sub(waited()));
-        }
-    });
-    let answer = tokio::select! {
-        answer = waiting => or_rejection(answer)?,
-        signal = signals.next() => return Err(Problem::Reported(exit(BY_SIGNAL + signal.as_raw()))),
-    };
-    answer.map_err(|rejection| refused(context, rejection, acquire.conflict_exit_code))
 }
 
 /// Runs the command. Returns when the lease may be released.
@@ -96,10 +201,10 @@ async fn hold(
     context: &mut Context<'_, '_>,
     acquire: &Acquire,
     guard: &LeaseGuard,
-    signals: &mut Signals,
-) -> Result<Exit, Problem> {
+    arrivals: &mut Arrivals,
+) -> Result<Ended, Problem> {
     let Some(name) = acquire.command.first().map(|name| name.to_string_lossy()) else {
-        return Ok(Exit::Done);
+        return Ok(Ended::Uninterrupted(0));
     };
     let clock = context.env.clock.clone();
     let release_from = clock.monotonic() + acquire.hold_at_least.unwrap_or_default();
@@ -109,7 +214,7 @@ async fn hold(
         let what = format!("cannot start the watchdog, so {name} was not run: {error}");
         Problem::failed(what, "check that /proc is mounted")
     })?;
-    let end = command.wait(&*clock, guard, signals).await;
+    let end = command.wait(&*clock, guard, arrivals).await;
     let processes = command.finish(&*clock, &end).await;
     if processes == Processes::OutOfReach {
         context.say(&format!(
@@ -117,19 +222,28 @@ async fn hold(
         ));
     }
     match end {
+        StopReason::ByItself(code) | StopReason::Killed(code)
+            if clock.monotonic() >= release_from =>
+        {
+            Ok(Ended::Uninterrupted(code))
+        }
         StopReason::ByItself(code) | StopReason::Killed(code) => {
             tokio::select! {
                 biased;
                 () = clock.sleep(release_from.since(clock.monotonic())) => {}
-                _ = signals.next() => {}
-                loss = guard.lost() => context.say(&format!(
-                    "the lease on {} was lost ({loss}) after {name} had exited",
-                    guard.invoice_id()
-                )),
+                _ = arrivals.next_interruption() => {}
+                _ = guard.lost() => {
+                    if let Err(loss) = guard.confirm().await {
+                        context.say(&format!(
+                            "the lease on {} was lost ({loss}) after {name} had exited",
+                            guard.invoice_id()
+                        ));
+                    }
+                }
             }
-            Ok(exit(code))
+            Ok(Ended::Uninterrupted(code))
         }
-        StopReason::Interrupted(code) => Ok(exit(code)),
+        StopReason::Interrupted(code) => Ok(Ended::Interrupted(code)),
         StopReason::NotStarted { code, error } => {
             context.say(&format!("failed: cannot run {name}: {error}"));
             Err(Problem::Reported(Exit::Command(code)))

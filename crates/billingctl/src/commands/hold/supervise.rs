@@ -5,18 +5,18 @@ use std::{fs::File, io, time::Duration};
 
 use billing_client::{LeaseGuard, Loss};
 use billing_env::{BootTime, Clock, Env, within};
-use futures::FutureExt;
-use rustix::fs::{FileType, fstat};
-use rustix::process::{Pid, Signal, getpgrp};
-use rustix::termios::tcgetpgrp;
+use rustix::process::{Pid, getpgrp};
 use tokio::process::{Child, Command};
 
 use super::{
     descendants::Descendants,
+    helper::{PROGRAM, WATCHDOG},
     link::{Job, Link, Message, Report, WatchdogCommand},
-    watchdog::{NAME, OUT_OF_REACH, PROGRAM, Schedule},
+    relay::{Arrival, Scope},
+    watchdog::{OUT_OF_REACH, Schedule},
+    witness::Arrivals,
 };
-use crate::{args::Acquire, commands::signals::Signals};
+use crate::{args::Acquire, commands::signals::is_interruption};
 
 /// A shell's exit code for a command that a signal has ended is this plus the signal's number.
 pub const BY_SIGNAL: i32 = 128;
@@ -29,16 +29,16 @@ const START_MAX: Duration = Duration::from_secs(60);
 pub enum StopReason {
     /// With this exit code. What the command has left running stays.
     ByItself(i32),
-    /// With this exit code, after billingctl got a signal.
+    /// With this exit code, after billingctl got a signal that asks it to end.
     Interrupted(i32),
-    /// With this exit code, after a signal that only the command got.
+    /// With this exit code, after another signal has killed the command.
     Killed(i32),
     NotStarted {
         code: u8,
         error: String,
     },
     Stopped(Loss),
-    /// The lease was lost first, as when the machine slept.
+    /// The lease was lost first, as after a forced release or when the machine slept.
     ExitedTooLate(Loss),
     /// The watchdog was killed, or reads no more orders.
     WatchdogGone,
@@ -63,33 +63,30 @@ pub struct Supervised {
     schedule: Schedule,
     /// The watchdog has sent [`Message::Starting`].
     started: bool,
-    in_terminal: bool,
+    /// The command has ended the lease by settling its charge, and may go on without it.
+    has_settled: bool,
 }
 
 impl Supervised {
-    /// Starts the user's command under a watchdog. In a terminal the command joins billingctl's
-    /// process group, because only the foreground group may read from it. Otherwise it gets a group
-    /// of its own.
+    /// Starts the user's command under a watchdog. With a terminal, the command joins billingctl's
+    /// process group, so that the shell's job control covers it and it can ask for a password.
+    /// Otherwise it gets a group of its own, which the backstop can kill.
     pub async fn start(
         env: &Env,
         acquire: &Acquire,
         guard: &LeaseGuard,
         stdin_is_terminal: bool,
     ) -> io::Result<Supervised> {
-        // With a pipe as stdin, a command may still ask for a password. A script's background job
-        // has the device /dev/null.
-        let is_piped = fstat(io::stdin())
-            .is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) != FileType::CharacterDevice);
-        let in_terminal = stdin_is_terminal || (is_piped && is_in_foreground());
+        let in_terminal = stdin_is_terminal || File::open("/dev/tty").is_ok();
         let command = acquire.command.split_first();
         let (program, arguments) = command.ok_or(io::ErrorKind::InvalidInput)?;
         let descendants = Descendants::adopt()?;
         let random = u128::from_le_bytes(env.random.id());
-        let socket = format!("{NAME}-{random:032x}");
+        let socket = format!("{WATCHDOG}-{random:032x}");
         let listener = Link::listen(&socket)?;
         // In a group of its own, neither Ctrl-Z nor a SIGKILL to billingctl's group reaches it.
         let mut watchdog = Command::new(PROGRAM)
-            .arg0(NAME)
+            .arg0(WATCHDOG)
             .arg(&socket)
             .env("BILLING_INVOICE", guard.invoice_id())
             .env("BILLING_TOKEN", guard.token().0.to_string())
@@ -129,7 +126,7 @@ impl Supervised {
                 valid_until_ns: guard.valid_until().0,
             },
             started: false,
-            in_terminal,
+            has_settled: false,
         })
     }
 
@@ -140,58 +137,86 @@ impl Supervised {
         &mut self,
         clock: &dyn Clock,
         guard: &LeaseGuard,
-        signals: &mut Signals,
+        arrivals: &mut Arrivals,
     ) -> StopReason {
         let mut interrupted = false;
         let ttl = self.schedule.ttl;
         let report = loop {
-            let signal = tokio::select! {
+            let is_leased = !self.has_settled;
+            let arrival = tokio::select! {
                 biased;
-                signal = signals.next() => Some(signal),
                 report = self.next_report() => break report,
-                loss = guard.lost() => return StopReason::Stopped(loss),
+                loss = guard.lost(), if is_leased => {
+                    // After an expiry there is no time to ask for the cause.
+                    if loss == Loss::Expired || guard.confirm().await.is_err() {
+                        return StopReason::Stopped(loss);
+                    }
+                    self.has_settled = true;
+                    None
+                }
+                arrival = arrivals.next() => Some(arrival),
                 () = clock.sleep(ttl / UPDATES_PER_TTL) => None,
             };
-            interrupted |= signal.is_some();
-            // Ctrl-C has reached the command already.
-            let is_key = || self.in_terminal && is_in_foreground();
-            let signal = signal.filter(|signal| !(*signal == Signal::INT && is_key()));
-            self.schedule.valid_until_ns = guard.valid_until().0;
-            let link = &mut self.link;
-            let schedule = &self.schedule;
-            let sending = async {
-                if let Some(signal) = signal {
-                    link.send(&WatchdogCommand::Signal(signal.as_raw())).await;
-                }
-                link.send(&WatchdogCommand::ValidUntil(schedule.valid_until_ns))
-                    .await;
-            };
+            interrupted |= arrival.is_some_and(|arrival| is_interruption(arrival.signal));
+            // A signal to the group has missed a command that had not started.
+            let arrival = arrival.filter(|arrival| self.started || arrival.scope == Scope::Process);
+            let is_leased = !self.has_settled;
             // The socket fills up while the watchdog is stopped.
             tokio::select! {
                 biased;
-                () = sending => {}
-                loss = guard.lost() => return StopReason::Stopped(loss),
+                () = self.update_watchdog(guard, arrival) => {}
+                loss = guard.lost(), if is_leased => return StopReason::Stopped(loss),
                 () = clock.sleep(ttl) => return StopReason::WatchdogGone,
             }
         };
-        // Ctrl-C reaches the command at the same moment, and its exit can be read first. tokio
-        // hands the signal on only in the next turn of its driver.
-        tokio::task::yield_now().await;
-        interrupted |= signals.next().now_or_never().is_some();
-        match (report, guard.loss()) {
-            (None, _) => StopReason::WatchdogGone,
-            (Some(Report::NotStarted { code, error }), _) => StopReason::NotStarted { code, error },
-            (Some(Report::Overdue), loss) => StopReason::Stopped(loss.unwrap_or(Loss::Expired)),
-            (Some(Report::Exited(_) | Report::Killed(_)), Some(loss)) => {
-                StopReason::ExitedTooLate(loss)
+        // Ctrl-C reaches the command at the same moment, and its exit can be read first.
+        interrupted |= arrivals.has_interruption().await;
+        let end = match report {
+            None => return StopReason::WatchdogGone,
+            Some(Report::NotStarted { code, error }) => {
+                return StopReason::NotStarted { code, error };
             }
-            (Some(Report::Killed(signal)), None) if interrupted => {
+            Some(Report::Overdue) => {
+                return StopReason::Stopped(guard.loss().unwrap_or(Loss::Expired));
+            }
+            Some(Report::Killed(signal)) if interrupted => {
                 StopReason::Interrupted(BY_SIGNAL + signal)
             }
-            (Some(Report::Exited(code)), None) if interrupted => StopReason::Interrupted(code),
-            (Some(Report::Killed(signal)), None) => StopReason::Killed(BY_SIGNAL + signal),
-            (Some(Report::Exited(code)), None) => StopReason::ByItself(code),
+            Some(Report::Exited(code)) if interrupted => StopReason::Interrupted(code),
+            Some(Report::Killed(signal)) => StopReason::Killed(BY_SIGNAL + signal),
+            Some(Report::Exited(code)) => StopReason::ByItself(code),
+        };
+        self.loss_before_exit(clock, guard)
+            .await
+            .map_or(end, StopReason::ExitedTooLate)
+    }
+
+    /// Tells the watchdog of a signal, if there is one, and until when the command may run.
+    async fn update_watchdog(&mut self, guard: &LeaseGuard, arrival: Option<Arrival>) {
+        self.schedule.valid_until_ns = if self.has_settled {
+            u64::MAX
+        } else {
+            guard.valid_until().0
+        };
+        if let Some(Arrival { signal, scope }) = arrival {
+            let order = WatchdogCommand::Signal(signal.as_raw(), scope);
+            self.link.send(&order).await;
         }
+        let order = WatchdogCommand::ValidUntil(self.schedule.valid_until_ns);
+        self.link.send(&order).await;
+    }
+
+    /// Returns why the lease has not lasted until the command's exit. Asks the cluster, because a
+    /// forced release may have come since the last check. Stops asking well before the watchdog
+    /// would end the processes that the command has left running.
+    async fn loss_before_exit(&self, clock: &dyn Clock, guard: &LeaseGuard) -> Option<Loss> {
+        if self.has_settled {
+            return None;
+        }
+        let known = guard.loss();
+        let limit = self.schedule.stop_at().since(clock.boottime()) / 2;
+        let confirmed = within(clock, limit, guard.confirm()).await;
+        confirmed.map_or(known, Result::err)
     }
 
     /// `None`: the watchdog is gone. Cancel safe.
@@ -236,9 +261,4 @@ impl Supervised {
             Processes::NeverStarted
         }
     }
-}
-
-/// Whether keys at the controlling terminal reach this process.
-fn is_in_foreground() -> bool {
-    File::open("/dev/tty").is_ok_and(|terminal| tcgetpgrp(terminal) == Ok(getpgrp()))
 }

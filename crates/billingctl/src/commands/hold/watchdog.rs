@@ -1,29 +1,27 @@
 //! The watchdog: a second process of this program, between billingctl and the command. It ends all
-//! descendants before the lease expires, even if billingctl is stopped or killed. It needs no
-//! network, and prints nothing.
+//! descendants before the lease expires, even if billingctl is stopped or killed. It also passes
+//! signals on to the command. It needs no network, and prints nothing.
 
 use std::{
-    fs, io,
+    io,
     os::unix::process::CommandExt,
     process::{Command, ExitCode, Stdio},
     time::Duration,
 };
 
-use billing_env::{BootTime, Clock, RealClock};
-use rustix::process::{Pid, Signal, getppid};
+use billing_env::{BootTime, Clock};
+use rustix::process::{Pid, Signal, getpgid, getppid, kill_process, kill_process_group};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{
     backstop::Backstop,
     descendants::Descendants,
+    helper::PROGRAM,
     link::{Job, Link, Message, Report, WatchdogCommand},
+    relay::{Arrival, Relay, Scope},
 };
-use crate::commands::signals::ignores_hang_up;
+use crate::commands::signals::{Signals, is_interruption};
 
-/// The name of the process. It lacks "billingctl", so that `pkill -9 billingctl` spares it.
-pub const NAME: &str = "lease-watchdog";
-/// This program, even if its file was replaced since it started.
-pub const PROGRAM: &str = "/proc/self/exe";
 /// The watchdog's exit code if descendants remain that it may not signal.
 pub const OUT_OF_REACH: u8 = 3;
 
@@ -44,7 +42,7 @@ pub struct Schedule {
 impl Schedule {
     /// When SIGTERM is due, unless the lease is extended. A keep-alive is sent after a third of the
     /// TTL, so nearly half of the TTL remains for a fail-over.
-    fn stop_at(&self) -> BootTime {
+    pub fn stop_at(&self) -> BootTime {
         self.before_expiry(self.lead())
     }
 
@@ -65,35 +63,14 @@ impl Schedule {
     }
 }
 
-/// Runs the watchdog, if billingctl has started this process as one. Returns its exit code, or
-/// `None` at once in any other process.
-pub fn run_as_watchdog() -> Option<ExitCode> {
-    let mut arguments = std::env::args_os();
-    arguments.next().filter(|name| name == NAME)?;
-    let socket = arguments.next()?.into_string().ok()?;
-    // Only for `ps` and `top`, which would show "exe".
-    let _ = fs::write("/proc/self/comm", NAME);
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    let watched = runtime.and_then(|runtime| runtime.block_on(watch(&socket, &RealClock)));
-    Some(watched.unwrap_or(ExitCode::FAILURE))
-}
-
-/// Fails only before the command starts.
-async fn watch(socket: &str, clock: &dyn Clock) -> io::Result<ExitCode> {
-    // A service manager signals all processes at once. The handlers stay when these are dropped.
-    let hang_up = (!ignores_hang_up()).then_some(Signal::HUP);
-    for ignored in [Signal::INT, Signal::QUIT, Signal::TERM]
-        .into_iter()
-        .chain(hang_up)
-    {
-        drop(signal(SignalKind::from_raw(ignored.as_raw()))?);
-    }
+/// Runs in the watchdog: gets its job at `socket`, and carries it out. Fails only before the
+/// command starts.
+pub async fn watch(socket: &str, clock: &dyn Clock) -> io::Result<ExitCode> {
+    let signals = Signals::listen_for_command()?;
     let mut link = Link::connect(socket, getppid().ok_or(io::ErrorKind::NotFound)?).await?;
     let job: Job = link.receive().await.ok_or(io::ErrorKind::UnexpectedEof)?;
     let backstop = Backstop::start(&job.marker);
-    let code = run(&job, link, backstop.as_ref(), clock).await;
+    let code = run(&job, link, signals, backstop.as_ref(), clock).await;
     if let Some(backstop) = backstop {
         backstop.dismiss();
     }
@@ -104,6 +81,7 @@ async fn watch(socket: &str, clock: &dyn Clock) -> io::Result<ExitCode> {
 async fn run(
     job: &Job,
     mut link: Link,
+    mut signals: Signals,
     backstop: Option<&Backstop>,
     clock: &dyn Clock,
 ) -> io::Result<ExitCode> {
@@ -122,6 +100,8 @@ async fn run(
         ttl: job.ttl,
         valid_until_ns: job.valid_until_ns,
     };
+    // These came before the command, so they do not show that it has got them.
+    signals.take_pending().await;
     let started = if clock.boottime() < schedule.stop_at() {
         link.send(&Message::Starting).await;
         start(job, group)
@@ -136,15 +116,19 @@ async fn run(
         }
     };
     tell_backstop(Some(command));
+    let mut is_running = true;
+    let mut relay = Relay::default();
     loop {
-        let left = schedule.stop_at().since(clock.boottime());
+        let now = clock.boottime();
+        let left = schedule.stop_at().since(now);
+        let next_signal_in = relay.due_at().map_or(Duration::MAX, |at| at.since(now));
         tokio::select! {
             biased;
             order = link.receive() => match order {
                 Some(WatchdogCommand::ValidUntil(ns)) => schedule.valid_until_ns = ns,
-                Some(WatchdogCommand::Signal(number)) => {
+                Some(WatchdogCommand::Signal(number, scope)) => {
                     if let Some(signal) = Signal::from_named_raw(number) {
-                        descendants.signal(signal);
+                        relay.note(Arrival { signal, scope }, clock.boottime());
                     }
                 }
                 Some(WatchdogCommand::Leave) => return Ok(ExitCode::SUCCESS),
@@ -156,11 +140,20 @@ async fn run(
             }
             _ = exits.recv() => {
                 if let Some(report) = reap(&mut descendants, command) {
+                    is_running = false;
                     tell_backstop(None);
                     link.send(&Message::Report(report)).await;
                 }
             }
-            () = clock.sleep(left.min(CHECK_EVERY)) => {}
+            signal = signals.next() => {
+                relay.note(Arrival { signal, scope: Scope::All }, clock.boottime());
+            }
+            () = clock.sleep(left.min(next_signal_in).min(CHECK_EVERY)) => {
+                // Another process may get the id of a command that has exited.
+                while let Some(arrival) = relay.take_due(clock.boottime()) && is_running {
+                    pass_on(arrival, job, command, group);
+                }
+            }
         }
     }
     let kill_at = schedule.kill_at(clock.boottime());
@@ -169,6 +162,26 @@ async fn run(
     } else {
         ExitCode::from(OUT_OF_REACH)
     })
+}
+
+/// Sends a signal to the processes that would have got it without billingctl, and have not got it.
+/// `group` is the process group in which the command has started.
+fn pass_on(arrival: Arrival, job: &Job, command: Pid, group: i32) {
+    let Arrival { signal, scope } = arrival;
+    // A stopped process handles an interruption only when it continues.
+    let resume = is_interruption(signal).then_some(Signal::CONT);
+    // Programs such as `timeout` move to a group of their own.
+    let is_in_group = getpgid(Some(command)).is_ok_and(|now| now.as_raw_pid() == group);
+    let own_group = Pid::from_raw(group).filter(|_| job.group.is_none());
+    // A failure means that the process has exited, or belongs to another user.
+    for signal in [signal].into_iter().chain(resume) {
+        if let (Scope::Group, Some(own_group)) = (scope, own_group) {
+            let _ = kill_process_group(own_group, signal);
+        }
+        if scope == Scope::Process || !is_in_group {
+            let _ = kill_process(command, signal);
+        }
+    }
 }
 
 /// Makes a process group, which lasts until its short-lived leader is reaped. The command must not
