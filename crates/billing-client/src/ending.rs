@@ -40,8 +40,8 @@ impl LeaseGuard {
     /// miss a forced release.
     ///
     /// Fails if the lease was force-released or has expired. The holder's own charge ends the lease
-    /// too, but is no loss, even if [`lost`](LeaseGuard::lost) has completed because of it. If no
-    /// node answers, the local deadline at the time of this call decides.
+    /// too, but is no loss, even if [`lost`](LeaseGuard::lost) has completed because of it. If the
+    /// cluster does not tell the cause, only a loss that was known before this call counts.
     pub async fn confirm(&self) -> Result<(), Loss> {
         let known = self.loss();
         if known.is_none() && !self.has_ended().await {
@@ -52,10 +52,8 @@ impl LeaseGuard {
         let reading = read_ending(self.client(), self.invoice_id(), self.token());
         let ending = within(clock, limit, reading).await.and_then(Result::ok);
         let result = match (known, ending) {
-            (_, Some(Ending::Settled))
-            | (None | Some(Loss::GivenUp), Some(Ending::Closed))
-            | (Some(Loss::GivenUp), None) => Ok(()),
-            (None | Some(Loss::GivenUp), _) => Err(self.ended_by_cluster()),
+            (None | Some(Loss::GivenUp), Some(Ending::Revoked)) => Err(self.ended_by_cluster()),
+            (None | Some(Loss::GivenUp), _) | (_, Some(Ending::Settled)) => Ok(()),
             (Some(loss), _) => Err(loss),
         };
         self.end(result.clone().err().unwrap_or(Loss::GivenUp));
@@ -96,7 +94,11 @@ async fn read_ending(
     };
     let mut records = Vec::new();
     loop {
-        let page = client.read(request.clone()).await?;
+        let page = match client.read(request.clone()).await {
+            // A restore has lost all records of the invoice.
+            Err(Failure::Rejected(Rejection::NotFound { .. })) => return Ok(Ending::Revoked),
+            page => page?,
+        };
         let has_grant = page
             .records
             .iter()
@@ -136,11 +138,14 @@ fn ending(records: &[v1::AuditRecord], token: FencingToken) -> Ending {
 mod tests {
     use super::{Ending::*, *};
 
+    /// The token, the word and the idempotency key.
+    type Record = (u64, &'static str, &'static str);
+
     #[test]
     fn only_the_outcome_of_its_own_charge_settles_a_lease() {
         let begun = (7, "begun", "key-1");
         let ended = (7, "lease ended", "");
-        let cases: [(&[(u64, &str, &str)], Ending); 10] = [
+        let cases: [(&[Record], Ending); 10] = [
             (&[begun, (7, "charged", "key-1"), ended], Settled),
             (&[begun, (7, "declined", "key-1"), ended], Settled),
             (&[begun, (0, "charged", "key-1"), ended], Settled),
