@@ -59,7 +59,7 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts `command` in a session of its own, without our terminal. So Ctrl-C reaches only us,
+    /// Starts `command` in its own process group, so that a Ctrl-C in the terminal reaches only us
     /// and we can stop the child in order. The kernel kills the child when the thread that started
     /// it ends, even when we are killed with SIGKILL.
     pub fn start(
@@ -67,7 +67,19 @@ impl Process {
         mut command: Command,
         output: &Output,
     ) -> Result<Process> {
-        let name = name.into();
+        command.process_group(0);
+        Process::spawn(name.into(), command, output)
+    }
+
+    /// As [`Process::start`], but in a session of its own, without our terminal. Not for busy
+    /// processes: with autogroups, the kernel gives each session the CPU share that all tests
+    /// together have.
+    pub fn start_in_session(name: &str, mut command: Command, output: &Output) -> Result<Process> {
+        leave_session(&mut command);
+        Process::spawn(name.to_owned(), command, output)
+    }
+
+    fn spawn(name: String, mut command: Command, output: &Output) -> Result<Process> {
         command.stdin(Stdio::null());
         // A node's default HTTP port may be a port that another test has drawn. A flag wins over
         // this variable, and older releases ignore it.
@@ -95,7 +107,7 @@ impl Process {
                 command.stdout(Stdio::null()).stderr(Stdio::null());
             }
         }
-        detach_and_die_with_parent(&mut command);
+        die_with_parent(&mut command);
         let child = command
             .spawn()
             .with_context(|| format!("cannot start {name}: {:?}", command.get_program()))?;
@@ -232,12 +244,22 @@ impl Drop for Process {
 }
 
 #[allow(unsafe_code)]
-fn detach_and_die_with_parent(command: &mut Command) {
-    // SAFETY: between fork and exec the closure makes two system calls; it touches neither our
-    // memory nor a lock.
+fn leave_session(command: &mut Command) {
+    // SAFETY: as in `die_with_parent`.
     unsafe {
         command.pre_exec(|| {
             rustix::process::setsid()?;
+            Ok(())
+        });
+    }
+}
+
+#[allow(unsafe_code)]
+fn die_with_parent(command: &mut Command) {
+    // SAFETY: between fork and exec the closure makes one system call; it touches neither our
+    // memory nor a lock.
+    unsafe {
+        command.pre_exec(|| {
             rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
             Ok(())
         });
