@@ -55,7 +55,9 @@ impl Site {
     fn spawn(&self, name: &str, mut command: Command) -> Result<Process> {
         command.current_dir(&self.folder);
         command.env("BILLINGCTL_ENDPOINTS", self.cluster.endpoint(1));
-        Process::start(name, command, &Output::File(self.folder.path().join(name)))
+        // With our terminal, a command would join billingctl's process group.
+        let output = Output::File(self.folder.path().join(name));
+        Process::start_in_session(name, command, &output)
     }
 
     /// Runs `script` in a shell under the lease on `job`.
@@ -541,6 +543,23 @@ async fn a_user_signal_is_no_interruption() -> Result<()> {
         kill_process(pid(id)?, Signal::KILL)?;
     }
     assert_eq!(survivors.len(), 2);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_signal_to_the_command_and_its_ancestors_is_not_repeated() -> Result<()> {
+    let site = Site::start().await?;
+    // It lingers, so that it would log a second copy.
+    let script = "trap 'echo TERM >> signals' TERM; echo $PPID $$ > ids
+                  until [ -e signals ]; do sleep 0.1; done; sleep 1";
+    let mut first = site.hold("first", "", script)?;
+    let ids = site.wait_for_file("ids").await?;
+    first.signal(Signal::TERM)?;
+    for id in ids.split(' ') {
+        kill_process(pid(id)?, Signal::TERM)?;
+    }
+    first.expect_exit(0, &[]).await?;
+    assert_eq!(site.read("signals"), "TERM");
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use std::{fs, os::unix::process::ExitStatusExt, process::Command};
 
 use anyhow::{Context, Result, ensure};
 use billing_testkit::{
-    harness::{Cluster, Process, Signal, TIMEOUT, binary, run, wait_for, wait_until},
+    harness::{Cluster, Output, Process, Signal, TIMEOUT, binary, run, wait_for, wait_until},
     require_command,
 };
 use futures::{StreamExt, stream};
@@ -16,10 +16,10 @@ use rustix::process::{Pid, getpgid, kill_process, kill_process_group};
 use tempfile::TempDir;
 
 use self::{
-    Act::{Group, Keys, Resume, Service, Timeout, Wrapper},
+    Act::{Group, Keys, ProgramFile, Resume, Service, Timeout, Wrapper},
     Start::{NoTerminal, Terminal},
 };
-use crate::common::{start_cluster, start_in};
+use crate::common::start_cluster;
 
 /// The script `run`, which becomes the wrapper, or the job itself if there is no wrapper.
 const RUN: &str = "echo $$ >wrapper; ulimit -c 0; exec $UNDER sh job";
@@ -69,6 +69,8 @@ enum Act {
     Group(Signal),
     /// A signal to the wrapper, and then to each other process, as from systemd.
     Service(Signal),
+    /// A signal to each process of the job that runs the wrapper's file, as from `killall PATH`.
+    ProgramFile(Signal),
     /// The time of `timeout` is over. It signals its child, and then its process group.
     Timeout,
 }
@@ -173,6 +175,14 @@ const CASES: &[Case] = &[
         acts: &[Service(Signal::TERM)],
         outcomes: ["TERM: 0", "TERM: signal 15", "TERM: 0"],
         why: FLOCK_DIES,
+    },
+    Case {
+        name: "a signal by program file reaches the job once",
+        start: NoTerminal("exec sh run"),
+        job: TRAPS,
+        acts: &[ProgramFile(Signal::TERM)],
+        outcomes: ["TERM: 0", "step: signal 15", "TERM step: 0"],
+        why: "bare, the job and its child run the same file. flock dies without its command",
     },
     Case {
         name: "timeout stops the job and its child",
@@ -309,13 +319,15 @@ impl Run {
         let mut shell = Command::new("env");
         shell
             .args(["--default-signal", "sh", "-c", line])
+            .current_dir(&folder)
             .env("UNDER", under)
             .env("BILLINGCTL_ENDPOINTS", cluster.endpoint(1))
             .env("HISTFILE", "")
             .env("PROMPT_COMMAND", "end=$?; [ -e ready ] && echo $end >end");
+        let output = Output::File(folder.path().join("output"));
         let run = Run {
             start: case.start,
-            process: start_in(&folder, "output", shell)?,
+            process: Process::start_in_session("shell", shell, &output)?,
             folder,
         };
         if let Terminal(line) = case.start {
@@ -352,8 +364,12 @@ impl Run {
             }
             Wrapper(signal) => kill_process(wrapper, signal)?,
             Group(signal) => kill_process_group(getpgid(Some(wrapper))?, signal)?,
-            Service(signal) => {
-                let others = others_in_session(wrapper)?;
+            Service(signal) | ProgramFile(signal) => {
+                let mut others = others_in_session(wrapper)?;
+                if matches!(act, ProgramFile(_)) {
+                    let file = |id: Pid| fs::read_link(format!("/proc/{id}/exe")).ok();
+                    others.retain(|other| file(*other) == file(wrapper));
+                }
                 kill_process(wrapper, signal)?;
                 for other in others {
                     // It may have exited meanwhile.

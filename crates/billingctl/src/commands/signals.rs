@@ -38,6 +38,11 @@ impl Signals {
         Ok(Signals(listeners))
     }
 
+    /// The signals for which this listens.
+    pub fn kinds(&self) -> impl Iterator<Item = Signal> {
+        self.0.iter().map(|(signal, _)| *signal)
+    }
+
     /// Waits for the next signal. Cancel safe.
     pub async fn next(&mut self) -> Signal {
         poll_fn(|context| {

@@ -1,17 +1,17 @@
-//! The messages between billingctl and its watchdog or witness: lines of JSON on a Unix socket. The
+//! The messages between billingctl and its helper processes: lines of JSON on a Unix socket. The
 //! watchdog's standard streams belong to the command, and to inherit another file descriptor would
 //! need unsafe code.
 
 use std::{ffi::OsString, io, time::Duration};
 
-use rustix::process::Pid;
+use rustix::process::{Pid, Signal};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines},
     net::{UnixListener, UnixStream},
 };
 
-use super::relay::Scope;
+use super::relay::Receiver;
 
 /// The first message to the watchdog.
 #[derive(Serialize, Deserialize)]
@@ -34,7 +34,7 @@ pub enum WatchdogCommand {
     /// The lease was extended to this time of `CLOCK_BOOTTIME`, in nanoseconds.
     ValidUntil(u64),
     /// The signal with this number has arrived, and is meant for the command.
-    Signal(i32, Scope),
+    Signal(i32, Receiver),
     /// The watchdog exits, and what the command has left running stays.
     Leave,
 }
@@ -115,5 +115,10 @@ impl Link {
     /// gone, or if the message is malformed. Cancel safe.
     pub async fn receive<T: DeserializeOwned>(&mut self) -> Option<T> {
         serde_json::from_str(&self.0.next_line().await.ok()??).ok()
+    }
+
+    /// As [`Link::receive`], for the number of a signal.
+    pub async fn receive_signal(&mut self) -> Option<Signal> {
+        Signal::from_named_raw(self.receive().await?)
     }
 }

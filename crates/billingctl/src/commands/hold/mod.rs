@@ -2,10 +2,12 @@
 //! with a file. After an interruption or a lost lease, all descendants end before the lease does.
 //!
 //! billingctl keeps the lease alive. Its child, the [`watchdog`], is the command's parent. The
-//! [`backstop`] acts if both are killed. The [`witness`] and the [`relay`] see to it that a signal
-//! reaches the command once. docs/clients/shell.md describes the result.
+//! [`backstop`] acts if both are killed. The [`relay`] sees to it that a signal reaches the command
+//! once, with reports of the [`witness`] and the [`bystander`]. docs/clients/shell.md describes the
+//! result.
 
 mod backstop;
+mod bystander;
 mod descendants;
 mod helper;
 mod link;

@@ -12,7 +12,7 @@ use super::{
     descendants::Descendants,
     helper::{PROGRAM, WATCHDOG},
     link::{Job, Link, Message, Report, WatchdogCommand},
-    relay::{Arrival, Scope},
+    relay::{Arrival, Receiver},
     watchdog::{OUT_OF_REACH, Schedule},
     witness::Arrivals,
 };
@@ -159,7 +159,8 @@ impl Supervised {
             };
             interrupted |= arrival.is_some_and(|arrival| is_interruption(arrival.signal));
             // A signal to the group has missed a command that had not started.
-            let arrival = arrival.filter(|arrival| self.started || arrival.scope == Scope::Process);
+            let arrival =
+                arrival.filter(|arrival| self.started || arrival.receiver == Receiver::Billingctl);
             let is_leased = !self.has_settled;
             // The socket fills up while the watchdog is stopped.
             tokio::select! {
@@ -198,8 +199,8 @@ impl Supervised {
         } else {
             guard.valid_until().0
         };
-        if let Some(Arrival { signal, scope }) = arrival {
-            let order = WatchdogCommand::Signal(signal.as_raw(), scope);
+        if let Some(Arrival { signal, receiver }) = arrival {
+            let order = WatchdogCommand::Signal(signal.as_raw(), receiver);
             self.link.send(&order).await;
         }
         let order = WatchdogCommand::ValidUntil(self.schedule.valid_until_ns);

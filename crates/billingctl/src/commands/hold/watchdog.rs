@@ -15,10 +15,11 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::{
     backstop::Backstop,
+    bystander::Bystander,
     descendants::Descendants,
     helper::PROGRAM,
     link::{Job, Link, Message, Report, WatchdogCommand},
-    relay::{Arrival, Relay, Scope},
+    relay::{Arrival, Receiver, Relay, Target},
 };
 use crate::commands::signals::{Signals, is_interruption};
 
@@ -87,6 +88,7 @@ async fn run(
 ) -> io::Result<ExitCode> {
     let mut exits = signal(SignalKind::child())?;
     let mut descendants = Descendants::adopt()?;
+    let mut bystander = Bystander::start(signals.kinds()).await;
     let group = job
         .group
         .or(backstop.map(|backstop| backstop.group.as_raw_pid()))
@@ -126,9 +128,9 @@ async fn run(
             biased;
             order = link.receive() => match order {
                 Some(WatchdogCommand::ValidUntil(ns)) => schedule.valid_until_ns = ns,
-                Some(WatchdogCommand::Signal(number, scope)) => {
+                Some(WatchdogCommand::Signal(number, receiver)) => {
                     if let Some(signal) = Signal::from_named_raw(number) {
-                        relay.note(Arrival { signal, scope }, clock.boottime());
+                        relay.note(Arrival { signal, receiver }, clock.boottime());
                     }
                 }
                 Some(WatchdogCommand::Leave) => return Ok(ExitCode::SUCCESS),
@@ -146,16 +148,21 @@ async fn run(
                 }
             }
             signal = signals.next() => {
-                relay.note(Arrival { signal, scope: Scope::All }, clock.boottime());
+                relay.note(Arrival { signal, receiver: Receiver::Watchdog }, clock.boottime());
+            }
+            Some(signal) = bystander.next() => {
+                relay.note(Arrival { signal, receiver: Receiver::Bystander }, clock.boottime());
             }
             () = clock.sleep(left.min(next_signal_in).min(CHECK_EVERY)) => {
                 // Another process may get the id of a command that has exited.
-                while let Some(arrival) = relay.take_due(clock.boottime()) && is_running {
-                    pass_on(arrival, job, command, group);
+                while let Some((signal, target)) = relay.take_due(clock.boottime()) && is_running {
+                    pass_on(signal, target, job, command, group);
                 }
             }
         }
     }
+    // Its shell is a descendant, and outlives SIGTERM.
+    drop(bystander);
     let kill_at = schedule.kill_at(clock.boottime());
     Ok(if descendants.end(clock, kill_at).await {
         ExitCode::SUCCESS
@@ -166,8 +173,7 @@ async fn run(
 
 /// Sends a signal to the processes that would have got it without billingctl, and have not got it.
 /// `group` is the process group in which the command has started.
-fn pass_on(arrival: Arrival, job: &Job, command: Pid, group: i32) {
-    let Arrival { signal, scope } = arrival;
+fn pass_on(signal: Signal, target: Target, job: &Job, command: Pid, group: i32) {
     // A stopped process handles an interruption only when it continues.
     let resume = is_interruption(signal).then_some(Signal::CONT);
     // Programs such as `timeout` move to a group of their own.
@@ -175,10 +181,10 @@ fn pass_on(arrival: Arrival, job: &Job, command: Pid, group: i32) {
     let own_group = Pid::from_raw(group).filter(|_| job.group.is_none());
     // A failure means that the process has exited, or belongs to another user.
     for signal in [signal].into_iter().chain(resume) {
-        if let (Scope::Group, Some(own_group)) = (scope, own_group) {
+        if let (Target::Group, Some(own_group)) = (target, own_group) {
             let _ = kill_process_group(own_group, signal);
         }
-        if scope == Scope::Process || !is_in_group {
+        if target == Target::Command || !is_in_group {
             let _ = kill_process(command, signal);
         }
     }

@@ -1,5 +1,5 @@
 //! The witness: an idle process of this program in billingctl's process group. A signal that it
-//! gets was sent to that group, and not to billingctl alone.
+//! gets was not sent to billingctl alone.
 
 use std::{
     io,
@@ -19,7 +19,7 @@ use tokio::process::{Child, Command};
 use super::{
     helper::{PROGRAM, WITNESS},
     link::Link,
-    relay::{Arrival, Scope},
+    relay::{Arrival, Receiver},
 };
 use crate::commands::signals::{Signals, is_interruption};
 
@@ -57,14 +57,14 @@ impl Arrivals {
         })
     }
 
-    /// Waits for the next signal. A signal to the group arrives twice, once for each scope. Cancel
-    /// safe.
+    /// Waits for the next signal. A signal to the group arrives twice, once for each receiver.
+    /// Cancel safe.
     pub async fn next(&mut self) -> Arrival {
         tokio::select! {
-            signal = self.signals.next() => Arrival { signal, scope: Scope::Process },
-            Some(signal) = next_report(&mut self.link) => {
+            signal = self.signals.next() => Arrival { signal, receiver: Receiver::Billingctl },
+            Some(signal) = self.link.receive_signal() => {
                 self.has_ctrl_c |= signal == Signal::INT;
-                Arrival { signal, scope: Scope::Group }
+                Arrival { signal, receiver: Receiver::Witness }
             }
         }
     }
@@ -90,7 +90,7 @@ impl Arrivals {
     pub async fn finish(mut self, clock: &dyn Clock) -> bool {
         let exit = async {
             self.link.close().await;
-            while let Some(signal) = next_report(&mut self.link).await {
+            while let Some(signal) = self.link.receive_signal().await {
                 self.has_ctrl_c |= signal == Signal::INT;
             }
             self.witness.wait().await
@@ -98,11 +98,6 @@ impl Arrivals {
         within(clock, EXIT_MAX, exit).await;
         self.has_ctrl_c
     }
-}
-
-/// `None`: the witness is gone. Cancel safe.
-async fn next_report(link: &mut Link) -> Option<Signal> {
-    Signal::from_named_raw(link.receive().await?)
 }
 
 /// Runs in the witness: reports each signal on the socket that is its stdin, until billingctl
