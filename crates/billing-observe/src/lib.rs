@@ -5,6 +5,6 @@ mod probes;
 mod scrape;
 pub mod traces;
 
-pub use listener::{Connections, HttpServer, plain_connections};
+pub use listener::{Connections, ExtraTime, HttpServer, plain_connections};
 pub use probes::probes;
 pub use scrape::Scrape;

@@ -6,7 +6,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -33,7 +33,8 @@ use tower::ServiceExt;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// A longer head gets status 431.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
-/// Time for the request's body and for its handler. After it, the client gets status 504.
+/// Time for the request's body and for its handler, unless the handler asks for [`ExtraTime`].
+/// After it, the client gets status 504.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// A connection is closed when its client reads no byte of a response for this long.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -57,6 +58,26 @@ pub fn plain_connections(listener: Box<dyn Listener>) -> Connections {
     }))
 }
 
+/// An extension of each request, for a handler whose client has asked it to wait.
+#[derive(Clone, Default)]
+pub struct ExtraTime(Arc<OnceLock<Duration>>);
+
+impl ExtraTime {
+    /// Adds `time` to the time-out of this response. Only the first call counts.
+    pub fn allow(&self, time: Duration) {
+        self.0.get_or_init(|| time);
+    }
+
+    /// The output of `handler`, or `None` after `usual` and the time that it has asked for.
+    async fn limit<F: Future>(self, usual: Duration, handler: F) -> Option<F::Output> {
+        let mut handler = pin!(handler);
+        match timeout(usual, &mut handler).await {
+            Ok(output) => Some(output),
+            Err(_) => timeout(*self.0.get()?, handler).await.ok(),
+        }
+    }
+}
+
 /// A running HTTP server. It stops in the background when it is dropped.
 pub struct HttpServer {
     address: SocketAddr,
@@ -66,9 +87,9 @@ pub struct HttpServer {
 
 impl HttpServer {
     /// Listens on `address` in a new thread, and serves `router` on the connections that `accept`
-    /// yields. Each request has its [`Origin`] as an extension. A connection beyond
-    /// `connections_max` replaces one that waits for its client. It is closed at once if a handler
-    /// runs for each of the others.
+    /// yields. Each request has its [`Origin`] and an [`ExtraTime`] as extensions. A connection
+    /// beyond `connections_max` replaces one that waits for its client. It is closed at once if a
+    /// handler runs for each of the others. A handler is dropped when its client hangs up.
     pub async fn start(
         address: &str,
         connections_max: usize,
@@ -145,14 +166,16 @@ async fn serve_connection(
 ) {
     let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(origin.clone());
+        let extra_time = ExtraTime::default();
+        request.extensions_mut().insert(extra_time.clone());
         let state = state.clone();
         state.set_busy(true);
         let request = request.map(|body| RequestBody(body, state.clone()));
-        let response = timeout(RESPONSE_TIMEOUT, router.clone().oneshot(request));
+        let response = extra_time.limit(RESPONSE_TIMEOUT, router.clone().oneshot(request));
         async move {
             let response = response.await;
             state.set_busy(false);
-            response.unwrap_or_else(|_| Ok(StatusCode::GATEWAY_TIMEOUT.into_response()))
+            response.unwrap_or_else(|| Ok(StatusCode::GATEWAY_TIMEOUT.into_response()))
         }
     });
     let mut io = TimeoutWriter::new(io);
@@ -216,6 +239,22 @@ mod tests {
         let mut text = String::new();
         let _ = timeout(HEAD_TIMEOUT * 3, io.read_to_string(&mut text)).await?;
         Ok(text)
+    }
+
+    #[tokio::test]
+    async fn a_handler_gets_the_extra_time_that_it_asks_for_and_no_more() {
+        let short = Duration::from_millis(1);
+        let slow = || tokio::time::sleep(short * 50);
+        let allowing = |time| {
+            let extra_time = ExtraTime::default();
+            extra_time.allow(time);
+            extra_time
+        };
+        assert_eq!(allowing(HEAD_TIMEOUT).limit(short, slow()).await, Some(()));
+        for extra_time in [ExtraTime::default(), allowing(short)] {
+            let endless = std::future::pending::<()>();
+            assert_eq!(extra_time.limit(short, endless).await, None);
+        }
     }
 
     #[tokio::test]

@@ -41,17 +41,7 @@ pub fn check(
     method: &Method,
     headers: &HeaderMap,
 ) -> Result<Authority, &'static str> {
-    let host: Authority = header(headers, "host")
-        .and_then(|host| host.parse().ok())
-        .ok_or("The request has no valid Host header.")?;
-    // Another site can point its own name at this node (DNS rebinding). With TLS, the browser
-    // refuses the node's certificate for that name.
-    if !options.tls && !is_own_name(options, host.host()) {
-        return Err(
-            "Without TLS, this page answers only under an IP address, localhost, \
-                    or a host name in the node's settings.",
-        );
-    }
+    let host = check_host(options, headers)?;
     let reads = matches!(*method, Method::GET | Method::HEAD);
     let scheme = if options.tls { "https" } else { "http" };
     let allowed = match header(headers, "sec-fetch-site") {
@@ -66,6 +56,23 @@ pub fn check(
     } else {
         Err("The request did not come from this page. Nothing was changed.")
     }
+}
+
+/// Returns the host and port that the client asked for. Without TLS, refuses a host name that is
+/// not this node's.
+pub fn check_host(options: &Options, headers: &HeaderMap) -> Result<Authority, &'static str> {
+    let host: Authority = header(headers, "host")
+        .and_then(|host| host.parse().ok())
+        .ok_or("The request has no valid Host header.")?;
+    // Another site can point its own name at this node (DNS rebinding). With TLS, the browser
+    // refuses the node's certificate for that name.
+    if !options.tls && !is_own_name(options, host.host()) {
+        return Err(
+            "Without TLS, this node answers only under an IP address, localhost, \
+                    or a host name in the node's settings.",
+        );
+    }
+    Ok(host)
 }
 
 fn is_own_name(options: &Options, name: &str) -> bool {

@@ -37,6 +37,7 @@ use tokio::sync::watch;
 use tonic::Status;
 
 pub use api::NodeApi;
+pub use guard::check_host;
 
 /// Whether this node reaches each other member, by node id. A missing id means "not known yet".
 pub type Reach = watch::Receiver<BTreeMap<u64, bool>>;

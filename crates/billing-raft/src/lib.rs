@@ -12,6 +12,7 @@ pub mod bounds;
 pub mod clock;
 pub mod codec;
 pub mod error;
+mod expiries;
 pub mod fail_stop;
 pub mod folders;
 pub mod free_space;

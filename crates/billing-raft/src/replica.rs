@@ -43,6 +43,9 @@ pub struct AppliedState {
     /// for more than is due. The count begins when this process starts. It is not replicated. Each
     /// such attempt is a bug.
     pub failed_self_checks: u64,
+    /// Counts the leases that expired in entries that this process proposed as the leader. So no
+    /// other node counts them too, and neither does a replay of the log.
+    pub expired_leases: u64,
     samples: VecDeque<StateHash>,
     noted: Option<u64>,
     hash_due: watch::Sender<u64>,
@@ -57,6 +60,7 @@ impl AppliedState {
             ids_used: BTreeSet::new(),
             hashes: VecDeque::new(),
             failed_self_checks: 0,
+            expired_leases: 0,
             samples: VecDeque::new(),
             noted: None,
             hash_due: watch::Sender::new(0),

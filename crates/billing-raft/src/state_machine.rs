@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 
 use super::archivist::Archivist;
 use super::error::SnapshotError;
+use super::expiries;
 use super::fail_stop::FailStop;
 use super::pieces::{self, Offload};
 use super::progress::Progress;
@@ -163,8 +164,9 @@ impl StateMachine {
 
     /// Applies one entry, queues the records that it archives, and answers the callers that wait
     /// for a lease. Logs each payment that the ledger did not expect (`alarms`), and each attempt
-    /// that it should not have begun (`failed_self_checks`).
-    fn apply_one(&self, entry: Entry) -> (LogId, BatchResults) {
+    /// that it should not have begun (`failed_self_checks`). `is_own`: this process has proposed
+    /// the entry.
+    fn apply_one(&self, entry: Entry, is_own: bool) -> (LogId, BatchResults) {
         let log_id = entry.log_id;
         let mut answers = Vec::new();
         let outcome = {
@@ -210,6 +212,9 @@ impl StateMachine {
                     }
                 }
             };
+            if is_own {
+                state.expired_leases += expiries::count(&state.ledger, audit_before);
+            }
             let audit_records = state.ledger.audit_last_index() - audit_before;
             self.schedule
                 .add_applied(replay::cost(outcome.results.len(), audit_records));
@@ -240,7 +245,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
-            let (log_id, outcome) = self.apply_one(entry);
+            let (log_id, outcome) = self.apply_one(entry, responder.is_some());
             // Published before the answer is sent, so that a client that reads after its answer
             // sees its own change.
             self.replica.publish_applied(Some(log_id.index));

@@ -1,5 +1,5 @@
 //! The HTTP port of a node: the health probes `/livez` and `/readyz` from the start of the process,
-//! and metrics and the web UI once the node runs. See docs/operate/monitor.md.
+//! and metrics, leases and the web UI once the node runs. See docs/operate/monitor.md.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -21,6 +21,7 @@ use tower::ServiceExt;
 use crate::address::{HttpListen, port_of};
 use crate::config::Config;
 use crate::exit::Fatal;
+use crate::http_leases;
 use crate::metrics;
 use crate::node::{Consistency, Node};
 use crate::open_files;
@@ -33,7 +34,7 @@ const PORT_OFFSET: u16 = 1_000;
 /// A node whose runtime runs no task for this long is not ready.
 const STALL_MAX: Duration = Duration::from_secs(2);
 const PAGE_IS_OFF: &str = "This node runs with --insecure, so it serves only /livez, /readyz and /metrics.\n\
-    To get the page, start it with --http-listen HOST:PORT. \
+    To get the page and leases over HTTP, start it with --http-listen HOST:PORT. \
     Without roles, every visitor can then read and change invoices.\n";
 
 /// The HTTP port of a node, if it has one.
@@ -44,6 +45,8 @@ pub(crate) struct Http {
     by_default: bool,
     insecure: bool,
     page: billing_page::Options,
+    /// Requests that may wait for a lease at the same time.
+    waits_max: usize,
     started: Arc<OnceLock<StartedNode>>,
 }
 
@@ -64,8 +67,8 @@ impl Http {
     ) -> Result<Http, Fatal> {
         let settings = &config.settings;
         let started = Arc::new(OnceLock::new());
+        let max = open_files::http_connections_that_fit(settings.connections_max);
         let listen = async |address: &str| {
-            let max = open_files::http_connections_that_fit(settings.connections_max);
             let clock = env.clock.clone();
             let tls = tls.cloned();
             let accept = move |listener| {
@@ -94,14 +97,16 @@ impl Http {
             env: env.clone(),
             by_default: settings.http_listen.is_none(),
             page: page_options(settings),
+            // A wait holds a connection and a call. Half of each stay free for other requests.
+            waits_max: max.min(settings.calls_max as usize) / 2,
             insecure: settings.insecure && tls.is_none(),
             started,
         })
     }
 
-    /// Serves the metrics and the web UI of a node that has started. On the default address there
-    /// are two exceptions. If a member needs that port, this closes it. With `--insecure` and no
-    /// TLS, it serves no web UI.
+    /// Serves the metrics, the leases and the web UI of a node that has started. On the default
+    /// address there are two exceptions. If a member needs that port, this closes it. With
+    /// `--insecure` and no TLS, it serves neither leases nor the web UI.
     pub(crate) fn serve(&mut self, serving: &Serving) {
         let Some(server) = &self.server else { return };
         // The membership may have nodes that the settings do not list.
@@ -115,23 +120,24 @@ impl Http {
             return;
         }
         // The firewall in front of such a cluster may not cover a port that an upgrade opens.
-        let page = if self.insecure && self.by_default {
+        let ledger_routes = if self.insecure && self.by_default {
             Router::new().fallback((StatusCode::NOT_FOUND, PAGE_IS_OFF))
         } else {
             let reach = serving.node().watch_reach();
             let count = invoice_counter(serving.node().clone());
-            billing_page::router(
+            let page = billing_page::router(
                 serving.api(),
                 reach,
                 count,
                 self.env.clone(),
                 self.page.clone(),
-            )
+            );
+            http_leases::router(serving, self.page.clone(), self.waits_max).merge(page)
         };
         self.started.get_or_init(|| StartedNode {
             readiness: serving.readiness(),
             runtime: Handle::current(),
-            routes: metrics::router(serving).merge(page),
+            routes: metrics::router(serving).merge(ledger_routes),
         });
     }
 

@@ -19,6 +19,8 @@ pub mod exit;
 pub mod fuzz;
 #[cfg(feature = "program")]
 mod http;
+#[cfg(feature = "program")]
+mod http_leases;
 pub mod join;
 mod memory;
 #[cfg(feature = "program")]

@@ -51,6 +51,11 @@ const GRPC: Page = Page {
     text: include_str!("../../../docs/clients/grpc.md"),
     charges: &[],
 };
+/// `http_leases/examples.rs` runs its clients for the shell and for Node.
+const LEASES: Page = Page {
+    text: include_str!("../../../docs/clients/leases.md"),
+    charges: &[],
+};
 
 /// The examples' invoice ids begin with this, and those of `--sample` do not.
 const EXAMPLE_PREFIX: &str = "inv-";
@@ -224,6 +229,14 @@ async fn the_examples_run_in_the_order_of_the_pages() -> Result<()> {
 #[tokio::test]
 async fn the_start_page_works_alone() -> Result<()> {
     check("", &[START]).await
+}
+
+#[tokio::test]
+async fn the_leases_page_works_alone() -> Result<()> {
+    if !require_command("jq", &["--version"]) {
+        return Ok(());
+    }
+    check("", &[LEASES]).await
 }
 
 #[tokio::test]

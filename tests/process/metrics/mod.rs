@@ -1,6 +1,6 @@
 //! Probes and metrics of real nodes and workers. Build the binaries first (`make test`).
 
-mod http;
+pub mod http;
 mod port;
 mod prometheus;
 mod values;

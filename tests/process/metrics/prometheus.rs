@@ -12,7 +12,7 @@ use billing_testkit::harness::{
     Output, Process, TIMEOUT, free_ports, invoice, invoices, run, wait_until,
 };
 use billing_testkit::http::Request;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
@@ -266,6 +266,12 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
         .await?;
     ask(&webhooks, "POST /unsigned").await?;
     get(&api, "/v1/events").await?;
+    // The second request waits until the lease of the first expires.
+    let lock = json!({"id": "lock", "holder": "ana", "ttl_ms": 2_000, "wait_ms": 60_000});
+    for _ in 0..2 {
+        let acquire = Request::new("POST /v1/leases/acquire").json(&lock);
+        acquire.send(&cluster.http_address(1)).await?.ok()?;
+    }
     for query in [
         "count(billingd_invoices{status='PAID'} == 21) == 3",
         "count(billingd_invoices{status='FAILED'} == 1) == 3",
@@ -277,6 +283,7 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
         "count(1e6 < process_resident_memory_bytes < 1e9) == 6",
         "count(billingd_certificate_expiry_timestamp_seconds > time() < 1e10) == 2",
         "sum(billingd_is_leader) == 2",
+        "sum(billingd_leases_expired_total{ledger='local'}) >= 2",
         "billingd_task_failed{task='backup'} == 1",
         "time() - billingd_task_success_timestamp_seconds{task='backup'} < 3600",
         "sum(billingd_commands_total) > 3 * 21",

@@ -25,6 +25,8 @@ spec:
     - ports: [{ port: https }]
       from:
         - namespaceSelector:
+            matchLabels: { billingd/client: "true" }
+        - namespaceSelector:
             matchLabels: { billingd/monitor: "true" }
 ---
 apiVersion: networking.k8s.io/v1

@@ -113,6 +113,16 @@ fn add_counters(scrape: &mut Scrape, node: &Node) {
         "Elected leaders that this node has seen",
         counters.leader_changes.get(),
     );
+    scrape.counter(
+        "billingd_leases_expired_total",
+        "Leases that expired while this node was the leader",
+        node.expired_leases(),
+    );
+    scrape.add(
+        "billingd_lease_wait_duration_seconds",
+        "Time that a call at this node waited in the queue of a lease",
+        counters.lease_wait_seconds.clone(),
+    );
 }
 
 fn add_disk(scrape: &mut Scrape, node: &Node) {

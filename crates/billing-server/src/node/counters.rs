@@ -4,10 +4,36 @@ use std::time::Duration;
 
 use billing_core::WallTime;
 use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
 use super::Node;
 use crate::raft::snapshot_schedule::SnapshotSchedule;
+
+/// How a call's wait for a lease has ended.
+#[derive(Clone, Copy)]
+pub(crate) enum WaitResult {
+    Granted,
+    /// Usually because its time was over.
+    Refused,
+    /// The caller has hung up, or this node has sent it to another one.
+    Abandoned,
+}
+
+impl WaitResult {
+    const ALL: [WaitResult; 3] = [Self::Granted, Self::Refused, Self::Abandoned];
+
+    fn labels(self) -> WaitLabels {
+        let result = match self {
+            Self::Granted => "granted",
+            Self::Refused => "refused",
+            Self::Abandoned => "abandoned",
+        };
+        [("result", result)]
+    }
+}
+
+type WaitLabels = [(&'static str, &'static str); 1];
 
 /// Events since the node started.
 pub(crate) struct NodeCounters {
@@ -19,16 +45,25 @@ pub(crate) struct NodeCounters {
     pub leader_changes: Counter,
     /// Complete background checks of the archive and the snapshots.
     pub damage_checks: Counter,
+    /// How long the calls at this node have stood in the queue of a lease.
+    pub lease_wait_seconds: Family<WaitLabels, Histogram>,
 }
 
 impl Default for NodeCounters {
     fn default() -> NodeCounters {
+        let lease_wait_seconds: Family<WaitLabels, Histogram> =
+            Family::new_with_constructor(|| Histogram::new(exponential_buckets(0.005, 2.0, 17)));
+        // `rate` misses the first wait of a series that did not begin at 0.
+        for result in WaitResult::ALL {
+            drop(lease_wait_seconds.get_or_create(&result.labels()));
+        }
         NodeCounters {
             commit_seconds: Histogram::new(exponential_buckets(0.000_25, 2.0, 16)),
             commands: Counter::default(),
             commit_failures: Counter::default(),
             leader_changes: Counter::default(),
             damage_checks: Counter::default(),
+            lease_wait_seconds,
         }
     }
 }
@@ -44,6 +79,12 @@ impl NodeCounters {
             self.commit_failures.inc();
         }
     }
+
+    /// Counts a call that has waited for a lease.
+    pub fn count_wait(&self, result: WaitResult, took: Duration) {
+        let waits = self.lease_wait_seconds.get_or_create(&result.labels());
+        waits.observe(took.as_secs_f64());
+    }
 }
 
 impl Node {
@@ -55,6 +96,11 @@ impl Node {
     /// check. A repeated or replayed command counts again.
     pub fn failed_self_checks(&self) -> u64 {
         self.running.node.replica.state().failed_self_checks
+    }
+
+    /// The number of leases that have expired while this node led, since it started.
+    pub fn expired_leases(&self) -> u64 {
+        self.running.node.replica.state().expired_leases
     }
 
     /// The durations of all syncs of the log.

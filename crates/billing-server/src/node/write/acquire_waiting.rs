@@ -14,6 +14,7 @@ use futures::future::join_all;
 use super::commands::Commands;
 use super::proposals::Answer;
 use crate::node::Node;
+use crate::node::counters::WaitResult;
 use crate::node::election::cut_off::NO_MAJORITY;
 use crate::node::raft_node::until_true;
 use crate::raft::error::CallError;
@@ -109,7 +110,12 @@ struct WaitingAcquire {
     actor: Actor,
     acquire: AcquireLease,
     registration: WaiterRegistration,
+    began: MonoTime,
     give_up: MonoTime,
+    /// An answer of the ledger has said that the waiter is queued.
+    queued: bool,
+    /// The result that the metrics record if the wait ends now.
+    result: WaitResult,
     /// The waiter may be in the ledger's queue, so a drop withdraws it.
     needs_withdrawal: bool,
 }
@@ -125,9 +131,13 @@ impl WaitingAcquire {
         let commands = node.running.commands.clone();
         let node = &node.running.node;
         let wait = Duration::from_millis(acquire.wait.get());
+        let began = node.env.clock.monotonic();
         Ok(WaitingAcquire {
             registration: node.replica.waiters.register(acquire.requester.slot())?,
-            give_up: node.env.clock.monotonic() + wait + node.config.call_timeout,
+            began,
+            give_up: began + wait + node.config.call_timeout,
+            queued: false,
+            result: WaitResult::Abandoned,
             needs_withdrawal: true,
             commands,
             actor,
@@ -137,6 +147,17 @@ impl WaitingAcquire {
 
     /// The final answer. `first` is the ledger's answer to the acquire itself.
     async fn answer(mut self, first: Answer) -> Answer {
+        let answer = self.wait_in_queue(first).await;
+        self.result = match answer {
+            Ok(Ok(_)) => WaitResult::Granted,
+            Ok(Err(_)) => WaitResult::Refused,
+            Err(_) => WaitResult::Abandoned,
+        };
+        answer
+    }
+
+    /// Repeats the request until an answer other than `Queued` comes.
+    async fn wait_in_queue(&mut self, first: Answer) -> Answer {
         let commands = self.commands.clone();
         let node = &commands.node;
         let mut patience = Duration::from_millis(self.acquire.wait.get()) + ASK_AGAIN_AFTER;
@@ -144,19 +165,18 @@ impl WaitingAcquire {
             patience = patience.min(Duration::from_millis(ttl.get()) / REPEATS_PER_TTL);
         }
         let mut answer = first;
-        let mut queued = false;
         loop {
             let pause = match answer {
                 Ok(Ok(Reply::Queued)) => patience,
                 // An earlier answer said that the waiter is queued, so the wait goes on.
-                Err(_) if queued => patience.min(PAUSE_AFTER_FAILURE),
+                Err(_) if self.queued => patience.min(PAUSE_AFTER_FAILURE),
                 answered => {
                     // After `Unknown` the waiter may be in the queue, so it is withdrawn.
                     self.needs_withdrawal = matches!(answered, Err(CallError::Unknown { .. }));
                     return answered;
                 }
             };
-            queued = true;
+            self.queued = true;
             if let Some(answer) = self.next_answer(pause).await {
                 self.needs_withdrawal = false;
                 return answer;
@@ -196,12 +216,17 @@ impl WaitingAcquire {
     }
 }
 
-/// Takes the waiter out of the ledger's queue when its caller goes away.
+/// Counts the wait, and takes the waiter out of the ledger's queue if its caller has gone away.
 impl Drop for WaitingAcquire {
     fn drop(&mut self) {
+        let node = &self.commands.node;
+        if self.queued {
+            let took = node.env.clock.monotonic().since(self.began);
+            node.counters.count_wait(self.result, took);
+        }
         // A stopping node sends its callers to another node. They find their place in the queue
         // there.
-        if !self.needs_withdrawal || self.commands.node.leaving.load(Ordering::Relaxed) {
+        if !self.needs_withdrawal || node.leaving.load(Ordering::Relaxed) {
             return;
         }
         let (session, seq) = self.acquire.requester.slot();

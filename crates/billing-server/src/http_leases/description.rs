@@ -1,0 +1,43 @@
+//! Completes the OpenAPI file, whose routes and schemas come from the code that serves them.
+
+use billing_env::VERSION;
+use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
+use utoipa::openapi::{Content, InfoBuilder, OpenApi, Ref, ResponseBuilder};
+
+use super::problem;
+
+const ABOUT: &str = "Leases: locks that expire. Every node of a cluster answers every request.";
+const COMMON_ERRORS: [(&str, &str); 6] = [
+    ("400", "The request is invalid."),
+    (
+        "401",
+        "The node checks roles, and does not know the caller.",
+    ),
+    ("403", "The caller lacks the role, or may be a web page."),
+    ("413", "The body has more than 4 KiB."),
+    ("415", "The body is not JSON."),
+    ("503", "Repeat the request at another node."),
+];
+
+/// Adds the title, the bearer token and the error responses that all routes have in common.
+pub fn with_common_parts(mut description: OpenApi) -> OpenApi {
+    let info = InfoBuilder::new().title("billingd leases").version(VERSION);
+    description.info = info.description(Some(ABOUT)).build();
+    let components = description.components.get_or_insert_default();
+    let bearer = SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer));
+    components.add_security_scheme("token", bearer);
+    let no_scopes: [&str; 0] = [];
+    description.security = Some(vec![SecurityRequirement::new("token", no_scopes)]);
+    let paths = description.paths.paths.values_mut();
+    for operation in paths.filter_map(|path| path.post.as_mut()) {
+        for (status, text) in COMMON_ERRORS {
+            let content = Content::new(Some(Ref::from_schema_name("Problem")));
+            let response = ResponseBuilder::new()
+                .description(text)
+                .content(problem::MEDIA_TYPE, content);
+            let responses = &mut operation.responses.responses;
+            responses.insert(status.to_owned(), response.into());
+        }
+    }
+    description
+}

@@ -1,0 +1,26 @@
+//! Keeps web pages from using leases through a visitor's browser, which can reach a loopback port
+//! and sends its client certificate without being asked. No route reads the web UI's cookie.
+
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::Response;
+use billing_page::Options;
+use http::header::ORIGIN;
+
+use super::problem::{Code, Problem};
+
+/// Refuses a request with an `Origin` header, which browsers add to every POST. Without TLS, also
+/// refuses a host name that is not this node's, as the web UI does.
+pub async fn only_programs(
+    State(options): State<Options>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    if request.headers().contains_key(ORIGIN) {
+        let why = "leases are for programs, not for web pages: send no Origin header";
+        return Err(Problem::new(Code::Forbidden, why));
+    }
+    billing_page::check_host(&options, request.headers())
+        .map_err(|why| Problem::new(Code::Forbidden, why))?;
+    Ok(next.run(request).await)
+}

@@ -1,0 +1,85 @@
+//! Reads the JSON body of a request, and writes that of a response.
+
+use axum::extract::{FromRequest, Request};
+use axum::response::{IntoResponse, Response};
+use futures::StreamExt;
+use http::StatusCode;
+use http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::bodies::invalid_field;
+use super::problem::{Code, Problem};
+
+const MEDIA_TYPE: &str = "application/json";
+/// The largest request fits even if each of its characters is written as an escape.
+const BODY_BYTES_MAX: usize = 4 * 1024;
+
+/// Returns a response with status 200 that no cache may keep.
+pub fn response(body: &impl Serialize) -> Response {
+    let headers = [(CONTENT_TYPE, MEDIA_TYPE), (CACHE_CONTROL, "no-store")];
+    match serde_json::to_string(body) {
+        Ok(text) => (headers, text + "\n").into_response(),
+        Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+    }
+}
+
+/// The body of a request: one JSON object with the fields of `T`.
+pub struct JsonBody<T>(pub T);
+
+impl<T: DeserializeOwned, S: Sync> FromRequest<S> for JsonBody<T> {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, _: &S) -> Result<JsonBody<T>, Problem> {
+        // A caller that sends `?wait=10s` would otherwise not learn that it has no effect.
+        if request.uri().query().is_some() {
+            return Err(Problem::invalid("send the fields in the body, not a query"));
+        }
+        parse(&read(request).await?).map(JsonBody)
+    }
+}
+
+async fn read(request: Request) -> Result<Vec<u8>, Problem> {
+    let is_json = request
+        .headers()
+        .get(CONTENT_TYPE)
+        .and_then(|value| value.to_str().ok()?.split(';').next())
+        .is_some_and(|named| named.trim().eq_ignore_ascii_case(MEDIA_TYPE));
+    if !is_json {
+        let why = format!("send the body with `Content-Type: {MEDIA_TYPE}`");
+        return Err(Problem::new(Code::UnsupportedMediaType, why));
+    }
+    let mut chunks = request.into_body().into_data_stream();
+    let mut body = Vec::new();
+    while let Some(chunk) = chunks.next().await {
+        let chunk = chunk.map_err(|error| Problem::invalid(error.to_string()))?;
+        if body.len() + chunk.len() > BODY_BYTES_MAX {
+            let why = format!("a body has at most {BODY_BYTES_MAX} bytes");
+            return Err(Problem::new(Code::TooLarge, why));
+        }
+        body.extend_from_slice(&chunk);
+    }
+    Ok(body)
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
+    // serde would also read a struct from a list.
+    if !body.trim_ascii_start().starts_with(b"{") {
+        return Err(Problem::invalid("the body must be a JSON object"));
+    }
+    let not_json = |error| Problem::invalid(format!("the body is not valid JSON: {error}"));
+    let mut reader = serde_json::Deserializer::from_slice(body);
+    let fields = serde_path_to_error::deserialize(&mut reader).map_err(|error| {
+        // Only serde's message tells a wrong value from a missing, unknown or duplicate field.
+        let message = error.inner().to_string();
+        if !error.inner().is_data() {
+            not_json(error.into_inner())
+        } else if message.starts_with("invalid ") {
+            invalid_field(&error.path().to_string())
+        } else {
+            Problem::invalid(message)
+        }
+    })?;
+    reader.end().map_err(not_json)?;
+    Ok(fields)
+}

@@ -1,0 +1,40 @@
+//! Leases over HTTP and JSON. Each route calls the node's gRPC services in the caller's name, so
+//! their roles and limits apply. Decides nothing about a lease. See docs/reference/http-leases.md.
+
+mod bodies;
+mod description;
+mod ending;
+mod guard;
+mod json;
+mod problem;
+mod routes;
+mod services;
+
+use axum::Router;
+use axum::middleware::from_fn_with_state;
+use axum::routing::{any, get};
+use billing_page::Options;
+
+use crate::server::Serving;
+use problem::{Code, Problem};
+use services::Services;
+
+/// Serves `/v1/leases/` and `/openapi.json`. At most `waits_max` requests wait for a lease at the
+/// same time. `options` has the host names under which the web UI answers.
+pub(crate) fn router(serving: &Serving, options: Options, waits_max: usize) -> Router {
+    let (routes, description) = routes::all().split_for_parts();
+    let description = description::with_common_parts(description);
+    let describe = move || async move { json::response(&description) };
+    let unknown_path = async || Problem::new(Code::NotFound, "/openapi.json lists the routes");
+    let unknown_method = async || {
+        let why = "the header Allow lists the methods of this route";
+        Problem::new(Code::MethodNotAllowed, why)
+    };
+    routes
+        .route("/openapi.json", get(describe))
+        .method_not_allowed_fallback(unknown_method)
+        .route("/v1/leases", any(unknown_path))
+        .route("/v1/leases/{*rest}", any(unknown_path))
+        .layer(from_fn_with_state(options, guard::only_programs))
+        .with_state(Services::new(serving, waits_max))
+}

@@ -1,0 +1,178 @@
+//! The error responses, as RFC 9457 describes them. The doc comments of `Problem` and its fields
+//! are text of the OpenAPI file.
+//!
+//! The status tells a client its next step. After 429 or 503 it repeats the request. The ledger
+//! keeps its refusal of an acquire for each repeat, so such a refusal is never one of these two,
+//! even if its cause passes.
+
+use axum::response::{IntoResponse, Response};
+use billing_core::Rejection;
+use billing_proto::Failure;
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
+use http::{HeaderValue, StatusCode};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+pub const MEDIA_TYPE: &str = "application/problem+json";
+
+/// Why a request has not succeeded. Programs decide by `status` and `code`.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Problem {
+    /// The name of the status.
+    title: &'static str,
+    /// The HTTP status.
+    status: u16,
+    /// Such as `held_by_other` or `lease_ended`. A later release may add codes.
+    #[schema(value_type = String)]
+    code: Code,
+    /// For people.
+    detail: String,
+    /// With `held_by_other`: the name of the holder.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    holder: Option<String>,
+    /// With `held_by_other`: the time until the lease expires, unless its holder renews it. With
+    /// `grants_not_yet`: the time until the cluster grants leases.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    retry_in_ms: Option<u64>,
+}
+
+/// What went wrong. Programs depend on the names, and docs/reference/http-leases.md explains them.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Code {
+    InvalidRequest,
+    Unauthorized,
+    Forbidden,
+    NotFound,
+    MethodNotAllowed,
+    HeldByOther,
+    GrantsNotYet,
+    NotLeasable,
+    RequestIdReused,
+    Refused,
+    LeaseEnded,
+    TooLarge,
+    UnsupportedMediaType,
+    TooManyWaits,
+    Unavailable,
+    OutcomeUnknown,
+}
+
+impl Code {
+    fn status(self) -> StatusCode {
+        match self {
+            Self::InvalidRequest => StatusCode::BAD_REQUEST,
+            Self::Unauthorized => StatusCode::UNAUTHORIZED,
+            Self::Forbidden => StatusCode::FORBIDDEN,
+            Self::NotFound => StatusCode::NOT_FOUND,
+            Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
+            Self::HeldByOther
+            | Self::GrantsNotYet
+            | Self::NotLeasable
+            | Self::RequestIdReused
+            | Self::Refused => StatusCode::CONFLICT,
+            Self::LeaseEnded => StatusCode::GONE,
+            Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::UnsupportedMediaType => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            Self::TooManyWaits => StatusCode::TOO_MANY_REQUESTS,
+            Self::Unavailable | Self::OutcomeUnknown => StatusCode::SERVICE_UNAVAILABLE,
+        }
+    }
+}
+
+impl Problem {
+    /// Returns the problem with this code, and with the status that belongs to it.
+    pub fn new(code: Code, detail: impl Into<String>) -> Problem {
+        let status = code.status();
+        Problem {
+            title: status.canonical_reason().unwrap_or_default(),
+            status: status.as_u16(),
+            code,
+            detail: detail.into(),
+            holder: None,
+            retry_in_ms: None,
+        }
+    }
+
+    /// Returns the problem `invalid_request`, with status 400.
+    pub fn invalid(detail: impl Into<String>) -> Problem {
+        Problem::new(Code::InvalidRequest, detail)
+    }
+}
+
+impl From<Failure> for Problem {
+    fn from(failure: Failure) -> Problem {
+        match failure {
+            Failure::Rejected(rejection) => rejection.into(),
+            Failure::NotApplied(status) => {
+                let code = match status.code() {
+                    tonic::Code::Unauthenticated => Code::Unauthorized,
+                    tonic::Code::PermissionDenied => Code::Forbidden,
+                    _ => Code::Unavailable,
+                };
+                Problem::new(code, status.message())
+            }
+            Failure::Unknown(status) => Problem::new(Code::OutcomeUnknown, status.message()),
+        }
+    }
+}
+
+impl From<Rejection> for Problem {
+    fn from(rejection: Rejection) -> Problem {
+        let detail = rejection.to_string();
+        match rejection {
+            Rejection::InvalidArgument { .. } => {
+                Problem::invalid(detail.replace("invoice_id", "id").replace("..=", " to "))
+            }
+            Rejection::HeldByOther {
+                invoice,
+                holder,
+                expires_in_ms,
+            } => Problem {
+                holder: Some(holder.to_string()),
+                retry_in_ms: Some(expires_in_ms),
+                ..Problem::new(Code::HeldByOther, format!("{invoice} is held by {holder}"))
+            },
+            Rejection::GrantsNotYet { in_ms } => Problem {
+                retry_in_ms: Some(in_ms),
+                ..Problem::new(Code::GrantsNotYet, detail)
+            },
+            Rejection::NotLeasable { .. } | Rejection::AlreadyPaid { .. } => {
+                Problem::new(Code::NotLeasable, detail)
+            }
+            Rejection::SeqReused { .. } => Problem::new(
+                Code::RequestIdReused,
+                "this request_id was used with another ttl_ms or wait_ms",
+            ),
+            Rejection::StaleToken { presented, .. } => Problem::new(
+                Code::LeaseEnded,
+                format!("token {presented} does not hold this lease"),
+            ),
+            Rejection::LeaseExpired { .. } | Rejection::LeaseEnded { .. } => {
+                Problem::new(Code::LeaseEnded, detail)
+            }
+            // A ledger without a bootstrap keeps no refusal.
+            Rejection::NotBootstrapped => Problem::new(Code::Unavailable, detail),
+            _ => Problem::new(Code::Refused, detail),
+        }
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let status = self.code.status();
+        let headers = [(CONTENT_TYPE, MEDIA_TYPE), (CACHE_CONTROL, "no-store")];
+        let body = serde_json::to_string(&self).unwrap_or_default() + "\n";
+        let mut response = (status, headers, body).into_response();
+        let (name, value) = match status {
+            StatusCode::UNAUTHORIZED => (WWW_AUTHENTICATE, "Bearer"),
+            StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => (RETRY_AFTER, "1"),
+            _ => return response,
+        };
+        let value = HeaderValue::from_static(value);
+        response.headers_mut().insert(name, value);
+        response
+    }
+}

@@ -1,0 +1,107 @@
+//! Calls the node's gRPC services in this process, in the name of one HTTP caller. Bounds the
+//! requests that wait for a lease.
+
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use billing_access::Origin;
+use billing_proto::v1::invoice_service_client::InvoiceServiceClient;
+use billing_proto::v1::lease_service_client::LeaseServiceClient;
+use billing_proto::{Failure, status};
+use billing_rpc::ClientApi;
+use http::HeaderValue;
+use http::header::AUTHORIZATION;
+use http::request::Parts;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tonic::{Request, Response, Status};
+
+use super::problem::{Code, Problem};
+use crate::node::Node;
+use crate::server::Serving;
+
+/// The state that all requests share. Cheap to clone.
+#[derive(Clone)]
+pub struct Services {
+    node: Node,
+    api: ClientApi,
+    waits: Arc<Semaphore>,
+    waits_max: usize,
+}
+
+impl Services {
+    /// Allows `waits_max` requests to wait for a lease at the same time.
+    pub fn new(serving: &Serving, waits_max: usize) -> Services {
+        Services {
+            node: serving.node().clone(),
+            api: serving.api(),
+            waits: Arc::new(Semaphore::new(waits_max)),
+            waits_max,
+        }
+    }
+}
+
+/// The sender of one request. Its bearer token or its connection's certificate identifies it.
+pub struct HttpCaller {
+    services: Services,
+    origin: Origin,
+    authorization: Option<HeaderValue>,
+}
+
+impl FromRequestParts<Services> for HttpCaller {
+    type Rejection = Problem;
+
+    async fn from_request_parts(head: &mut Parts, services: &Services) -> Result<Self, Problem> {
+        let no_origin = || Problem::new(Code::Unavailable, "the connection has no address");
+        Ok(HttpCaller {
+            services: services.clone(),
+            origin: head.extensions.get().cloned().ok_or_else(no_origin)?,
+            authorization: head.headers.get(AUTHORIZATION).cloned(),
+        })
+    }
+}
+
+impl HttpCaller {
+    /// A client for requests from [`HttpCaller::request`].
+    pub fn leases(&self) -> LeaseServiceClient<ClientApi> {
+        LeaseServiceClient::new(self.services.api.clone())
+    }
+
+    /// A client for requests from [`HttpCaller::request`].
+    pub fn invoices(&self) -> InvoiceServiceClient<ClientApi> {
+        InvoiceServiceClient::new(self.services.api.clone())
+    }
+
+    /// Adds the caller's identity to a message.
+    pub fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        request.extensions_mut().insert(self.origin.clone());
+        if let Some(value) = &self.authorization {
+            let headers = request.metadata_mut().as_mut();
+            headers.insert(AUTHORIZATION, value.clone());
+        }
+        request
+    }
+
+    /// Waits for the response to a call, but not while this node is cut off from the majority. A
+    /// call to a leader that has gone could otherwise hold its connection for a call time-out.
+    pub async fn response<T>(
+        &self,
+        call: impl Future<Output = Result<Response<T>, Status>>,
+    ) -> Result<T, Failure> {
+        tokio::select! {
+            biased;
+            response = call => Ok(response?.into_inner()),
+            why = self.services.node.cut_off() => Err(Failure::Unknown(status::outcome_unknown(why))),
+        }
+    }
+
+    /// Counts this request as a wait until the permit is dropped. Fails with status 429 at the
+    /// limit.
+    pub fn begin_wait(&self) -> Result<SemaphorePermit<'_>, Problem> {
+        self.services.waits.try_acquire().map_err(|_| {
+            let max = self.services.waits_max;
+            let why = format!("this node lets at most {max} requests wait: try another one");
+            Problem::new(Code::TooManyWaits, why)
+        })
+    }
+}

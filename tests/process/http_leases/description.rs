@@ -1,0 +1,64 @@
+//! The manual's copy of the OpenAPI file, and schemathesis against that file.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use billing_testkit::harness::run;
+use billing_testkit::http::Request;
+
+use crate::common::{python_with, run_in};
+use crate::node_setup::NodeSetup;
+
+/// A generated request could wait for minutes for the lease of an earlier one. This hook shortens
+/// valid waits, and leaves invalid ones as they are.
+const SHORT_WAITS: &str = r#"
+import schemathesis
+
+@schemathesis.hook
+def before_call(context, case, **options):
+    wait = case.body.get("wait_ms") if isinstance(case.body, dict) else None
+    if type(wait) is int and 0 < wait <= 300_000:
+        case.body["wait_ms"] = 1
+"#;
+
+#[tokio::test]
+async fn the_answers_fit_the_openapi_file() -> Result<()> {
+    let setup = NodeSetup::new()?;
+    let create = "billingctl token create --hashes hashes --name ana --roles worker";
+    let token = run_in(setup.folder(), create)?.expect(0, &[])?;
+    let flags = "--bootstrap --no-prior-charges --token-hashes hashes";
+    let _node = setup.serve(flags).await?;
+    let served = Request::new("GET /openapi.json").send(&setup.http).await?;
+    let served = serde_json::to_string_pretty(&served.ok()?.json()?)? + "\n";
+    let copy = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/openapi-leases.json");
+    if std::env::var_os("UPDATE_GOLDEN").is_some() {
+        fs::write(&copy, &served)?;
+    }
+    ensure!(
+        fs::read_to_string(&copy)? == served,
+        "run this test with UPDATE_GOLDEN=1"
+    );
+
+    let Some(python) = python_with("schemathesis") else {
+        return Ok(());
+    };
+    fs::write(setup.path("hooks.py"), SHORT_WAITS)?;
+    let token = token.trim();
+    let settings = format!("headers = {{ Authorization = \"Bearer {token}\" }}");
+    fs::write(setup.path("schemathesis.toml"), settings)?;
+    let mut command = Command::new(python);
+    command.current_dir(setup.folder());
+    let main = "from schemathesis.cli import schemathesis; schemathesis()";
+    command.args(["-c", main, "run"]).arg(&copy);
+    command.env("SCHEMATHESIS_HOOKS", "hooks");
+    command.args(["--url", &format!("http://{}", setup.http)]);
+    command.args(["--seed", "1", "--max-examples", "20"]);
+    command.args(["--phases", "examples,coverage,fuzzing"]);
+    command.args(["--suppress-health-check", "all", "--request-timeout", "60"]);
+    command.args(["--checks", "all"]);
+    // No schema knows the tokens that were granted, or counts the bytes of an id.
+    command.args(["--exclude-checks", "positive_data_acceptance"]);
+    run(&mut command)?.expect(0, &["Tested: 4"]).map(drop)
+}

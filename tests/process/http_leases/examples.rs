@@ -1,0 +1,352 @@
+//! Runs the manual's clients for the shell and for Node, as the page has them, through faults.
+//! Only the addresses of the nodes are replaced.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, Result, ensure};
+use billing_testkit::harness::{
+    Cluster, ClusterOptions, Process, Signal, TIMEOUT, VirtualNetwork, run, wait_for, wait_until,
+};
+use billing_testkit::{require, require_command};
+use serde_json::Value;
+
+use super::{acquire, call, held, lease_on, start};
+use crate::common::{code_block, start_in};
+use crate::metrics::http::wait_for_value;
+
+const PAGE: &str = include_str!("../../../docs/clients/leases.md");
+const DEFAULT_NODES: [&str; 3] = ["127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103"];
+/// The TTL in both examples.
+const TTL: Duration = Duration::from_secs(15);
+
+/// Each step of the work appends its token to a file, until the file `done` exists. In the shell, a
+/// child of the command does that.
+const SHELL_WORK: &str = r#"
+(until [ -e done ]; do echo "$LEASE_TOKEN" >>shell.steps; sleep 0.1; done) &
+wait"#;
+const NODE_WORK: &str = r#"
+import { appendFileSync, existsSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { withLease } from "./lease.mjs";
+
+await withLease("node", async ({ token, signal }) => {
+  while (!existsSync("done")) {
+    appendFileSync("node.steps", `${token}\n`);
+    await sleep(100, null, { signal });
+  }
+});"#;
+
+fn has_tools() -> bool {
+    ["bash", "curl", "jq", "node"]
+        .iter()
+        .all(|tool| require_command(tool, &["--version"]))
+}
+
+/// Saves both examples under the names that the page gives them.
+fn save_examples(folder: &Path, nodes: &[String; 3]) -> Result<()> {
+    for (name, language) in [("with-lease", "bash\n"), ("lease.mjs", "javascript\n")] {
+        let mut code = code_block(PAGE, language)?.to_owned();
+        for (default, node) in DEFAULT_NODES.iter().zip(nodes) {
+            ensure!(code.contains(default), "{name} lacks {default}");
+            code = code.replace(default, node);
+        }
+        fs::write(folder.join(name), code)?;
+    }
+    Ok(())
+}
+
+fn shell(id: &str, work: &str) -> Command {
+    let mut command = Command::new("bash");
+    command.args(["with-lease", id, "sh", "-c", work]);
+    command.env("no_proxy", "*");
+    command
+}
+
+fn node(program: &str) -> Command {
+    let mut command = Command::new("node");
+    command.args(["--input-type=module", "--eval", program]);
+    command
+}
+
+/// One of the examples while it runs. The id of its lease is the name of its process.
+struct Holder {
+    process: Process,
+    folder: PathBuf,
+    /// Its exit code after a loss.
+    loss_code: i32,
+}
+
+impl Holder {
+    fn start_both(folder: &Path, nodes: &[String; 3]) -> Result<[Holder; 2]> {
+        save_examples(folder, nodes)?;
+        let start = |name, command, loss_code| {
+            anyhow::Ok(Holder {
+                process: start_in(folder, name, command)?,
+                folder: folder.to_owned(),
+                loss_code,
+            })
+        };
+        Ok([
+            start("shell", shell("shell", SHELL_WORK), 75)?,
+            start("node", node(NODE_WORK), 1)?,
+        ])
+    }
+
+    fn steps(&self) -> PathBuf {
+        self.folder.join(format!("{}.steps", self.process.name()))
+    }
+
+    fn last_step(&self) -> Option<SystemTime> {
+        fs::metadata(self.steps()).ok()?.modified().ok()
+    }
+
+    async fn wait_for_step_after(&mut self, time: SystemTime) -> Result<()> {
+        wait_until("the work goes on", TIMEOUT, async || {
+            self.process.check_running()?;
+            Ok(self.last_step() > Some(time))
+        })
+        .await
+    }
+
+    /// Checks that `node` shows a lease with the token of the work.
+    async fn check_holds(&self, node: &str) -> Result<()> {
+        let lease = lease_on(node, self.process.name()).await?;
+        let steps = fs::read_to_string(self.steps())?;
+        let token = steps.lines().next().context("no step")?;
+        ensure!(lease["token"] == token, "{token} does not hold {lease}");
+        Ok(())
+    }
+
+    fn end_work(&self) -> Result<()> {
+        Ok(fs::write(self.folder.join("done"), "")?)
+    }
+
+    async fn expect_loss(&mut self) -> Result<()> {
+        self.process.expect_exit(self.loss_code, &[]).await
+    }
+}
+
+/// The shell's command has a process group of its own, which outlives a killed script.
+impl Drop for Holder {
+    fn drop(&mut self) {
+        let _ = self.process.signal(Signal::TERM);
+        let _ = self.end_work();
+    }
+}
+
+async fn working(folder: &Path, nodes: &[String; 3]) -> Result<[Holder; 2]> {
+    let mut holders = Holder::start_both(folder, nodes)?;
+    for holder in &mut holders {
+        holder.wait_for_step_after(SystemTime::UNIX_EPOCH).await?;
+    }
+    Ok(holders)
+}
+
+/// Calls `fault` with the leader, which is the node that both examples use. They must then work for
+/// longer than a TTL, and release their leases.
+async fn keep_their_leases(
+    cluster: &mut Cluster,
+    mut nodes: [String; 3],
+    fault: impl FnOnce(&mut Cluster, usize) -> Result<()>,
+) -> Result<()> {
+    let (leader, _) = cluster.wait_for_agreement().await?;
+    nodes.swap(0, leader - 1);
+    let mut holders = working(cluster.folder(), &nodes).await?;
+    fault(cluster, leader)?;
+    let past_the_ttl = SystemTime::now() + TTL + Duration::from_secs(1);
+    for holder in &mut holders {
+        holder.wait_for_step_after(past_the_ttl).await?;
+        holder.check_holds(&nodes[1]).await?;
+    }
+    for holder in &mut holders {
+        holder.end_work()?;
+        holder.process.expect_exit(0, &[]).await?;
+        let lease = lease_on(&nodes[1], holder.process.name()).await?;
+        assert_eq!(lease, Value::Null);
+    }
+    Ok(())
+}
+
+fn addresses(cluster: &Cluster) -> [String; 3] {
+    [1, 2, 3].map(|id| cluster.http_address(id))
+}
+
+/// The list of nodes for a cluster of one.
+fn only_node(cluster: &Cluster) -> [String; 3] {
+    [1; 3].map(|id| cluster.http_address(id))
+}
+
+fn freeze(cluster: &mut Cluster, id: usize) -> Result<()> {
+    cluster.node(id)?.signal(Signal::STOP)
+}
+
+async fn outlast(fault: fn(&mut Cluster, usize) -> Result<()>) -> Result<()> {
+    if !has_tools() {
+        return Ok(());
+    }
+    let (_folder, mut cluster) = start(3, &[]).await?;
+    let nodes = addresses(&cluster);
+    keep_their_leases(&mut cluster, nodes, fault).await
+}
+
+#[tokio::test]
+async fn they_outlast_a_killed_leader() -> Result<()> {
+    outlast(Cluster::kill).await
+}
+
+#[tokio::test]
+async fn they_outlast_a_frozen_leader() -> Result<()> {
+    outlast(freeze).await
+}
+
+/// The examples still reach that node.
+#[tokio::test]
+async fn they_outlast_a_leader_that_is_cut_off_from_the_other_nodes() -> Result<()> {
+    let lan = VirtualNetwork::create(3);
+    if !has_tools()
+        || !require("network namespaces", lan.is_ok())
+        || !require_command("nft", &["--version"])
+    {
+        return Ok(());
+    }
+    let lan = lan?;
+    let folder = tempfile::tempdir()?;
+    let mut options = ClusterOptions::new(folder.path());
+    options.hosts = lan.hosts();
+    // Each node has a network of its own, which only this test reaches.
+    let flags = ["--insecure", "--http-listen", "0.0.0.0:8101"];
+    options.flags = flags.map(String::from).to_vec();
+    let nodes = [0, 1, 2].map(|nth| format!("{}:8101", options.hosts[nth].host));
+    let mut cluster = Cluster::start(options).await?;
+    let cut_off = |_: &mut Cluster, leader| {
+        (1..=3)
+            .filter(|other| *other != leader)
+            .try_for_each(|other| {
+                lan.block_packets_from(leader, other)?;
+                lan.block_packets_from(other, leader)
+            })
+    };
+    keep_their_leases(&mut cluster, nodes, cut_off).await
+}
+
+/// Calls `fault` with every node. The work must end before the leases could expire.
+async fn stop_in_time(fault: fn(&mut Cluster, usize) -> Result<()>) -> Result<()> {
+    if !has_tools() {
+        return Ok(());
+    }
+    let (folder, mut cluster) = start(3, &[]).await?;
+    let nodes = addresses(&cluster);
+    let mut holders = working(folder.path(), &nodes).await?;
+    // A renewal between this read and the fault would move the expiry. The next one is not near.
+    let expiries = wait_for("both leases were just renewed", TIMEOUT, async || {
+        let mut expiries = Vec::new();
+        for holder in &holders {
+            let sent = SystemTime::now();
+            let lease = lease_on(&nodes[0], holder.process.name()).await?;
+            let left = lease["expires_in_ms"].as_u64().context("no lease")?;
+            expiries.push(sent + Duration::from_millis(left));
+        }
+        let fresh_after = SystemTime::now() + TTL - Duration::from_millis(1_800);
+        let are_fresh = expiries.iter().all(|expiry| *expiry > fresh_after);
+        Ok(are_fresh.then_some(expiries))
+    })
+    .await?;
+    (1..=3).try_for_each(|id| fault(&mut cluster, id))?;
+    for holder in &mut holders {
+        holder.expect_loss().await?;
+    }
+    // A child that has survived its script would go on with its steps meanwhile.
+    let latest = expiries.iter().max().context("no holder")?;
+    let left = latest.duration_since(SystemTime::now()).unwrap_or_default();
+    tokio::time::sleep(left + Duration::from_secs(1)).await;
+    for (holder, expiry) in holders.iter().zip(expiries) {
+        let name = holder.process.name();
+        ensure!(holder.last_step() < Some(expiry), "{name} worked too long");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn they_stop_in_time_when_all_nodes_are_killed() -> Result<()> {
+    stop_in_time(Cluster::kill).await
+}
+
+#[tokio::test]
+async fn they_stop_in_time_when_all_nodes_are_frozen() -> Result<()> {
+    stop_in_time(freeze).await
+}
+
+/// The work goes on until the next renewal, or ends before it.
+#[tokio::test]
+async fn they_report_a_forced_release() -> Result<()> {
+    if !has_tools() {
+        return Ok(());
+    }
+    let (_folder, cluster) = start(1, &[]).await?;
+    for ends_at_once in [false, true] {
+        let folder = tempfile::tempdir()?;
+        let mut holders = working(folder.path(), &only_node(&cluster)).await?;
+        for holder in &holders {
+            let id = holder.process.name();
+            cluster.client.force_release(id, "test").await?;
+        }
+        for holder in &mut holders {
+            if ends_at_once {
+                holder.end_work()?;
+            }
+            holder.expect_loss().await?;
+            let printed = holder.process.printed();
+            assert!(printed.contains("lease lost"), "{printed}");
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn they_wait_for_the_lease_and_pass_over_a_dead_node() -> Result<()> {
+    if !has_tools() {
+        return Ok(());
+    }
+    let (folder, mut cluster) = start(3, &[]).await?;
+    let (leader, _) = cluster.wait_for_agreement().await?;
+    let mut nodes = addresses(&cluster);
+    let follower = leader % 3 + 1;
+    nodes.swap(0, follower - 1);
+    cluster.kill(follower)?;
+    let alive = &nodes[1];
+    let mut leases = Vec::new();
+    for id in ["shell", "node"] {
+        leases.push(call(alive, "acquire", &acquire(id, "ana")).await?);
+    }
+    let mut holders = Holder::start_both(folder.path(), &nodes)?;
+    wait_for_value(alive, "lease_waiters", 2.0).await?;
+    for (holder, lease) in holders.iter_mut().zip(&leases) {
+        assert_eq!(holder.last_step(), None);
+        call(alive, "release", &held(lease)).await?;
+        holder.wait_for_step_after(SystemTime::UNIX_EPOCH).await?;
+        holder.check_holds(alive).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn they_run_as_the_page_says() -> Result<()> {
+    if !has_tools() || !require_command("shellcheck", &["--version"]) {
+        return Ok(());
+    }
+    let (folder, cluster) = start(1, &[]).await?;
+    save_examples(folder.path(), &only_node(&cluster))?;
+    let in_folder = |mut command: Command| run(command.current_dir(&folder));
+    let mut lint = Command::new("shellcheck");
+    lint.arg("with-lease");
+    in_folder(lint)?.expect(0, &[])?;
+    in_folder(shell("a \"b\"/é", "echo under $LEASE_TOKEN; exit 3"))?.expect(3, &["under "])?;
+    in_folder(shell("", "true"))?.expect(75, &["no lease", "id must be"])?;
+    let (_, usage) = PAGE.rsplit_once("```javascript").context("no program")?;
+    let (usage, _) = usage.split_once("```").context("no end")?;
+    in_folder(node(usage))?.expect(0, &["page 3 under token "])?;
+    Ok(())
+}
