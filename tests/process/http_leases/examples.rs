@@ -306,6 +306,25 @@ async fn they_report_a_forced_release() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_signal_to_the_script_stops_the_children_of_its_command() -> Result<()> {
+    if !has_tools() {
+        return Ok(());
+    }
+    let (folder, cluster) = start(1, &[]).await?;
+    let [mut script, mut other] = working(folder.path(), &only_node(&cluster)).await?;
+    script.process.signal(Signal::TERM)?;
+    let ended = script.process.ended(TIMEOUT).await?;
+    ensure!(ended.is_some(), "the script still runs");
+    // The other holder makes ten steps meanwhile.
+    let stopped = SystemTime::now();
+    other
+        .wait_for_step_after(stopped + Duration::from_secs(1))
+        .await?;
+    ensure!(script.last_step() < Some(stopped), "the work goes on");
+    Ok(())
+}
+
+#[tokio::test]
 async fn they_wait_for_the_lease_and_pass_over_a_dead_node() -> Result<()> {
     if !has_tools() {
         return Ok(());
