@@ -324,6 +324,24 @@ async fn a_signal_to_the_script_stops_the_children_of_its_command() -> Result<()
     Ok(())
 }
 
+/// Ctrl-Z reaches only the script's process group, so the command would work on without renewals.
+#[tokio::test]
+async fn the_script_ignores_ctrl_z_and_leaves_no_child_behind() -> Result<()> {
+    if !has_tools() {
+        return Ok(());
+    }
+    let (folder, cluster) = start(1, &[]).await?;
+    save_examples(folder.path(), &only_node(&cluster))?;
+    let mut suspended = start_in(folder.path(), "shell", shell("job", "kill -TSTP $PPID"))?;
+    suspended.expect_exit(0, &[]).await?;
+
+    // The child keeps the script's output open, so `run` would see its line.
+    let mut leaving = shell("job", "(sleep 20; echo survived) &");
+    let printed = run(leaving.current_dir(&folder))?.expect(0, &[])?;
+    ensure!(!printed.contains("survived"), "{printed}");
+    Ok(())
+}
+
 #[tokio::test]
 async fn they_wait_for_the_lease_and_pass_over_a_dead_node() -> Result<()> {
     if !has_tools() {
