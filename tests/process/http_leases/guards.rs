@@ -141,3 +141,21 @@ async fn a_client_certificate_counts_but_not_from_a_web_page() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn a_node_with_tls_takes_a_token_only_over_tls() -> Result<()> {
+    let setup = NodeSetup::new()?;
+    let init = "billingctl cluster init-tls --dir . --node 1=127.0.0.1";
+    run_in(setup.folder(), init)?.expect(0, &[])?;
+    let token = create_token(&setup, "ana", "worker")?;
+    let flags = "--cacert ca.crt --cert node-1.crt --key node-1.key --token-hashes hashes";
+    let _node = setup.serve(&format!("{BOOTSTRAP} {flags}")).await?;
+    let take = request("acquire", &acquire("job", "ana")).bearer(&token);
+    let plain = take.send(&setup.http).await?;
+    assert!(plain.status == 400 && plain.body.contains("https://"));
+
+    // The lease is still free. With TLS, any host name is accepted, such as that of a pod.
+    let take = take.header("Host", "billingd-0.billingd.billing.svc:8101");
+    let stream = connect_tls(&setup.http, setup.folder(), None).await?;
+    take.send_over(stream).await?.ok().map(drop)
+}

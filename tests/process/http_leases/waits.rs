@@ -7,6 +7,8 @@ use billing_client::{AcquireOptions, SessionOptions};
 use billing_testkit::harness::{TIMEOUT, wait_until};
 use billing_testkit::http::Response;
 use serde_json::Value;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
 use super::{acquire, call, held, lease_on, post, problem, request, start, with};
@@ -59,7 +61,20 @@ async fn a_caller_that_hangs_up_gets_no_lease_and_its_repeat_keeps_its_place() -
     Ok(())
 }
 
-/// Sends `count` waits to a node that takes `max` of them.
+/// Opens `count` connections that stall before their request, in its head or in its body.
+async fn stalled_connections(node: &str, count: usize) -> Result<Vec<TcpStream>> {
+    let in_body = "POST /v1/leases/acquire HTTP/1.1\r\nHost: localhost\r\n\
+        Content-Type: application/json\r\nContent-Length: 99\r\n\r\n{";
+    let mut connections = Vec::new();
+    for sent in ["", "POST /v1", in_body].into_iter().cycle().take(count) {
+        let mut connection = TcpStream::connect(node).await?;
+        connection.write_all(sent.as_bytes()).await?;
+        connections.push(connection);
+    }
+    Ok(connections)
+}
+
+/// Sends `count` waits to a node that takes `max` of them, and fills its other connections.
 async fn check_limit(flags: &[&str], count: u32, max: u32) -> Result<()> {
     let (_folder, cluster) = start(1, flags).await?;
     let node = &cluster.http_address(1);
@@ -74,6 +89,7 @@ async fn check_limit(flags: &[&str], count: u32, max: u32) -> Result<()> {
     for refused in further {
         problem(&refused.await??, 429, "too_many_waits")?;
     }
+    let _stalled = stalled_connections(node, count as usize).await?;
 
     for path in ["/livez", "/readyz", "/"] {
         get(node, path).await?;
