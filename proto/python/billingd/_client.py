@@ -1,29 +1,30 @@
-"""The client: its settings, and how it acquires and releases a lease."""
+"""The client: its settings, and the ways to ask for a lease."""
 
-import ipaddress
-import logging
-import os
-import re
-import socket
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+import asyncio
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-import grpc
+from ._channels import Channels
+from ._context import LeaseContext, is_async
+from ._lease import Lease, Request, finish_releases
+from ._nodes import Nodes
+from ._runtime import now, prepare_green_threads
 
-from ._errors import Error, HeldByOther, Refused
-from ._lease import RENEWALS_PER_TTL, Lease
-from ._nodes import Nodes, now
 
-# The longest wait of one request. A longer wait joins the queue again.
-_WAIT_S_MAX = 300
-# The request was withdrawn when a connection broke, or its lease ended before we heard of it.
-_REASONS_TO_ASK_AGAIN = ("LEASE_ENDED", "LEASE_EXPIRED", "STALE_TOKEN")
+@dataclass(frozen=True)
+class Holder:
+    """The client that held a lease when the cluster was asked."""
+
+    name: str
+    token: int
+    expires_in: float
+    """Seconds until the lease ends, unless its holder renews it."""
 
 
 class Client:
-    """Connections to the nodes of one cluster. Threads may share it; forked processes may not."""
+    """Connections to the nodes of one cluster. Threads, tasks and event loops may share it."""
 
     def __init__(
         self,
@@ -34,36 +35,30 @@ class Client:
         cert: str | Path | None = None,
         key: str | Path | None = None,
         token: str | None = None,
+        token_file: str | Path | None = None,
         timeout: float = 10,
     ) -> None:
-        """Connects at the first call, and only to `endpoints`.
+        """Connects at the first call, and only to `endpoints`. Reloads files that change.
 
         endpoints: `host:port` of every node, as a list or separated by commas.
         holder: the name that operators see. Default: process id and host.
         cacert: the CA's PEM file, which switches TLS on. `cert` and `key` identify this client.
         token: a bearer token. Without TLS, all endpoints must be loopback addresses.
+        token_file: a file with that token.
         timeout: for how many seconds an acquire or a release is retried.
         """
         listed = endpoints.split(",") if isinstance(endpoints, str) else endpoints
-        addresses = [endpoint.strip() for endpoint in listed]
-        if not addresses or not all(re.fullmatch(r"[^/,\s]+:\d+", one) for one in addresses):
-            raise ValueError(f"each endpoint must be host:port: {endpoints!r}")
-        if bool(cert) != bool(key) or (cert and not cacert):
-            raise ValueError("cert and key need each other, and cacert")
-        if token is not None:
-            token = token.strip()
-            if not re.fullmatch(r"[!-~]+", token):
-                raise ValueError("the token is empty, or has a character that no token has")
-            if not cacert and not all(map(_is_loopback, addresses)):
-                raise ValueError("without cacert, a token is sent only to loopback addresses")
-        files = [Path(file).read_bytes() if file else None for file in (cacert, key, cert)]
-        tls = grpc.ssl_channel_credentials(*files) if cacert else None
-        self._nodes = Nodes(addresses, tls, token)
-        self._holder = holder or f"{os.getpid()}@{socket.gethostname()}"
+        addresses = list(dict.fromkeys(endpoint.strip() for endpoint in listed))
+        self._nodes = Nodes(Channels(addresses, cacert, cert, key, token, token_file))
+        self._holder = holder
         self._timeout = timeout
 
     def close(self) -> None:
-        """Closes the connections. A lease that is still held is lost at its next renewal."""
+        """Finishes the releases that have begun, and closes the connections.
+
+        A lease that is still held is lost at its next renewal.
+        """
+        finish_releases(self._nodes)
         self._nodes.close()
 
     def __enter__(self) -> Self:
@@ -72,7 +67,12 @@ class Client:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    @contextmanager
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await asyncio.to_thread(self.close)
+
     def lease(
         self,
         invoice_id: str,
@@ -80,69 +80,57 @@ class Client:
         ttl: float = 30,
         wait: float = 0,
         on_lost: Callable[[], object] | None = None,
-    ) -> Iterator[Lease]:
-        """Holds the lease on an invoice, or on any other id, while the `with` block runs.
+    ) -> LeaseContext:
+        """Holds the lease on an invoice, or on any other id, during a `with` or `async with` block,
+        or during each call of the function that it decorates.
 
         ttl: for how many seconds the lease outlasts this process or its network, 1 to 300.
         wait: for how many seconds to queue while another client holds it. `math.inf`: no limit.
-        on_lost: is called once, in another thread, if the lease is lost while the block runs.
+        on_lost: is called once if the lease is lost: in the event loop if the lease was awaited,
+            and otherwise in another thread.
 
         Raises `HeldByOther`, `Refused` or `Unavailable` instead of running the block. Nothing
         interrupts the block: if the lease was lost meanwhile, its end raises `LeaseLost`.
         """
-        wait_until = now() + wait
-        while True:
-            request_id = os.urandom(16)
-            wait = max(0, wait_until - now())
-            try:
-                lease = self._acquire(invoice_id, request_id, ttl, min(wait, _WAIT_S_MAX))
-                break
-            except HeldByOther:
-                if wait <= _WAIT_S_MAX:
-                    raise
-            except Refused as refused:
-                overdue = now() > wait_until + self._timeout
-                if overdue or refused.reason not in _REASONS_TO_ASK_AGAIN:
-                    raise
-            except (Error, KeyboardInterrupt, SystemExit):
-                self._release(invoice_id, request_id)  # It may have been granted unseen.
-                raise
-        try:
-            with lease._kept(on_lost):
-                yield lease
-        finally:
-            self._release(invoice_id, request_id)
+        return LeaseContext(self._request(invoice_id, ttl, wait, on_lost))
 
-    def _acquire(self, invoice_id: str, request_id: bytes, ttl: float, wait: float) -> Lease:
-        sent_at = now()
-        token = self._nodes.call(
-            "AcquireLease",
-            sent_at + wait + self._timeout,
-            invoice_id=invoice_id,
-            holder=self._holder,
-            ttl_ms=round(ttl * 1000),
-            request_id=request_id,
-            wait_ms=round(wait * 1000),
-        ).lease.token
-        # The instant of the grant is unknown, so after a wait only a renewal tells what is left.
-        if now() - sent_at > ttl / RENEWALS_PER_TTL:
-            sent_at = now()
-            until = sent_at + self._timeout
-            self._nodes.call("RenewLease", until, invoice_id=invoice_id, token=token)
-        return Lease(self._nodes, invoice_id, token, ttl, sent_at)
+    def acquire(
+        self,
+        invoice_id: str,
+        *,
+        ttl: float = 30,
+        wait: float = 0,
+        on_lost: Callable[[], object] | None = None,
+    ) -> Lease:
+        """As `lease`, without a block. The lease is renewed until `Lease.release` is called."""
+        return Lease(self._request(invoice_id, ttl, wait, on_lost))._acquire()
 
-    def _release(self, invoice_id: str, request_id: bytes) -> None:
-        """Ends what the request was granted, and makes the cluster refuse late copies of it."""
-        try:
-            self._nodes.call("ReleaseLease", now() + self._timeout, session_id=request_id, seq=1)
-        except (Error, ValueError) as error:  # ValueError: the client is closed.
-            message = "a lease on %s may stand until its TTL ends: %s"
-            logging.getLogger("billingd").warning(message, invoice_id, error)
+    async def acquire_async(
+        self,
+        invoice_id: str,
+        *,
+        ttl: float = 30,
+        wait: float = 0,
+        on_lost: Callable[[], object] | None = None,
+    ) -> Lease:
+        """As `acquire`, without blocking the event loop. A cancellation leaves no lease behind."""
+        return await Lease(self._request(invoice_id, ttl, wait, on_lost))._acquire_async()
 
+    def holder(self, invoice_id: str) -> Holder | None:
+        """Who holds the lease. `None`: it is free. Either may have changed when this returns."""
+        prepare_green_threads()
+        lease = self._nodes.call("GetLease", now() + self._timeout, invoice_id=invoice_id).lease
+        return (
+            Holder(lease.holder, lease.token, lease.expires_in_ms / 1000) if lease.token else None
+        )
 
-def _is_loopback(endpoint: str) -> bool:
-    host = endpoint.rpartition(":")[0].strip("[]")
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
+    async def holder_async(self, invoice_id: str) -> Holder | None:
+        """As `holder`, without blocking the event loop."""
+        return await asyncio.to_thread(self.holder, invoice_id)
+
+    def _request(
+        self, invoice_id: str, ttl: float, wait: float, on_lost: Callable[[], object] | None
+    ) -> Request:
+        if on_lost and is_async(on_lost):
+            raise TypeError("on_lost is not awaited: pass a plain function, such as `task.cancel`")
+        return Request(self._nodes, self._holder, self._timeout, invoice_id, ttl, wait, on_lost)

@@ -9,7 +9,11 @@ from typing import Any
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
 _Field = descriptor_pb2.FieldDescriptorProto
-_STRING, _BYTES, _UINT64 = _Field.TYPE_STRING, _Field.TYPE_BYTES, _Field.TYPE_UINT64
+_STRING, _BYTES, _BOOL = _Field.TYPE_STRING, _Field.TYPE_BYTES, _Field.TYPE_BOOL
+_UINT32, _UINT64 = _Field.TYPE_UINT32, _Field.TYPE_UINT64
+
+# The services of the methods that are not in the LeaseService.
+SERVICES = {"GetStatus": "ClusterService", "GetInvoiceHistory": "InvoiceService"}
 
 # Number and type of each field that we use. A type in quotes is a message.
 _MESSAGES: dict[str, dict[str, tuple[int, Any]]] = {
@@ -25,8 +29,21 @@ _MESSAGES: dict[str, dict[str, tuple[int, Any]]] = {
     "RenewLeaseRequest": {"invoice_id": (1, _STRING), "token": (2, _UINT64)},
     "RenewLeaseResponse": {},
     "ReleaseLeaseRequest": {"session_id": (3, _BYTES), "seq": (4, _UINT64)},
-    "ReleaseLeaseResponse": {},
-    "Lease": {"token": (2, _UINT64)},
+    "ReleaseLeaseResponse": {"was_current": (1, _BOOL)},
+    "GetLeaseRequest": {"invoice_id": (1, _STRING)},
+    "GetLeaseResponse": {"lease": (1, "Lease")},
+    "Lease": {"token": (2, _UINT64), "holder": (3, _STRING), "expires_in_ms": (5, _UINT64)},
+    # billing/v1/invoice.proto and types.proto
+    "GetInvoiceHistoryRequest": {
+        "invoice_id": (1, _STRING),
+        "page_size": (3, _UINT32),
+        "page_token": (4, _STRING),
+    },
+    "GetInvoiceHistoryResponse": {
+        "records": (1, "repeated AuditRecord"),
+        "next_page_token": (2, _STRING),
+    },
+    "AuditRecord": {"what": (5, _STRING), "token": (7, _UINT64), "idempotency_key": (8, _STRING)},
     # google/rpc/status.proto and error_details.proto
     "Status": {"details": (3, "repeated Any")},
     "Any": {"type_url": (1, _STRING), "value": (2, _BYTES)},

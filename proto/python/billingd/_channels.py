@@ -1,0 +1,154 @@
+"""A gRPC channel to each endpoint, with the credentials that the client's files have now."""
+
+import ipaddress
+import logging
+import os
+import re
+import ssl
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+import grpc
+
+from ._runtime import now
+
+_READ_FILES_EVERY_S = 1
+_OPTIONS = [
+    # The pings end a call on a dead connection, so that the node can be asked again.
+    ("grpc.keepalive_time_ms", 5_000),
+    ("grpc.keepalive_timeout_ms", 5_000),
+    ("grpc.http2.ping_timeout_ms", 5_000),
+    ("grpc.http2.max_pings_without_data", 0),
+    # By default, gRPC leaves a node that was down alone for up to two minutes.
+    ("grpc.initial_reconnect_backoff_ms", 100),
+    ("grpc.max_reconnect_backoff_ms", 500),
+    ("grpc.enable_http_proxy", 0),
+    # With the shared pool, a forked child would write to its parent's connections.
+    ("grpc.use_local_subchannel_pool", 1),
+]
+
+
+class _Opened(NamedTuple):
+    pid: int
+    pems: list[bytes | None]
+    channels: list[grpc.Channel]
+
+
+# gRPC closes a channel that is garbage collected. A forked child must leave its parent's open.
+_inherited: list[_Opened] = []
+
+
+class Channels:
+    """Opens the channels at the first call, and again after a fork or with a new certificate."""
+
+    def __init__(
+        self,
+        endpoints: Sequence[str],
+        cacert: str | Path | None,
+        cert: str | Path | None,
+        key: str | Path | None,
+        token: str | None,
+        token_file: str | Path | None,
+    ) -> None:
+        if not endpoints or not all(re.fullmatch(r"[^/,\s]+:\d+", one) for one in endpoints):
+            raise ValueError(f"each endpoint must be host:port: {endpoints!r}")
+        if bool(cert) != bool(key) or (cert and not cacert):
+            raise ValueError("cert and key need each other, and cacert")
+        if token is not None and token_file:
+            raise ValueError("token and token_file exclude each other")
+        self.endpoints = endpoints
+        self.closed = False
+        # The program may change its working directory. Links stay, since a renewal may move them.
+        self._cacert, self._cert, self._key, self._token_file = (
+            Path(file).absolute() if file else None for file in (cacert, cert, key, token_file)
+        )
+        self._token = self._read_token() if token is None else _checked(token)
+        if self._token and not cacert and not all(map(_is_loopback, endpoints)):
+            raise ValueError("without cacert, a token is sent only to loopback addresses")
+        self._pems = self._read_pems()
+        self._read_at = now()
+        self._warning = ""
+        self._opened: _Opened | None = None
+
+    def close(self) -> None:
+        self.closed = True
+        if opened := self._own():
+            for channel in opened.channels:
+                channel.close()
+
+    def send(self, node: int, path: str, request: bytes, timeout: float) -> "grpc.Future[bytes]":
+        """Begins a call to the endpoint with this index. `ValueError`: the client is closed."""
+        if self.closed:
+            raise ValueError("the client is closed")
+        if now() - self._read_at >= _READ_FILES_EVERY_S:
+            self._reload()
+        opened = self._own()
+        if opened is None or opened.pems != self._pems:
+            # Calls on the previous channels go on, and gRPC closes those channels afterwards.
+            opened = self._opened = self._open(self._pems)
+        stub: grpc.UnaryUnaryMultiCallable[bytes, bytes] = opened.channels[node].unary_unary(path)
+        metadata = (("authorization", f"Bearer {self._token}"),) if self._token else ()
+        return stub.future(request, timeout, metadata)
+
+    def _own(self) -> _Opened | None:
+        """The channels that this process has opened."""
+        opened = self._opened
+        if opened and opened.pid != os.getpid():
+            _inherited.append(opened)
+            opened = self._opened = None
+        return opened
+
+    def _open(self, pems: list[bytes | None]) -> _Opened:
+        tls = grpc.ssl_channel_credentials(*pems) if self._cacert else None
+        channels = [
+            grpc.secure_channel(f"dns:///{endpoint}", tls, _OPTIONS)
+            if tls
+            else grpc.insecure_channel(f"dns:///{endpoint}", _OPTIONS)
+            for endpoint in self.endpoints
+        ]
+        return _Opened(os.getpid(), pems, channels)
+
+    def _read_token(self) -> str | None:
+        return _checked(self._token_file.read_text("latin-1")) if self._token_file else None
+
+    def _read_pems(self) -> list[bytes | None]:
+        """The CA, the key and the certificate, in gRPC's order."""
+        files = (self._cacert, self._key, self._cert)
+        return [file.read_bytes() if file else None for file in files]
+
+    def _reload(self) -> None:
+        """Takes changed files if they are valid. An operator replaces them one after another."""
+        self._read_at = now()
+        try:
+            self._token = self._read_token() or self._token
+            pems = self._read_pems()
+            if pems != self._pems:
+                # gRPC would accept a key that does not fit, and then fail each handshake.
+                context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+                context.load_verify_locations(self._cacert)
+                if self._cert:
+                    context.load_cert_chain(self._cert, self._key, password="")
+                if pems == self._read_pems():
+                    self._pems = pems
+            self._warning = ""
+        except (OSError, ValueError) as error:
+            if self._warning != str(error):
+                self._warning = str(error)
+                message = "the previous credentials stay in use: %s"
+                logging.getLogger("billingd").warning(message, error)
+
+
+def _checked(token: str) -> str:
+    token = token.strip()
+    if not re.fullmatch(r"[!-~]+", token):
+        raise ValueError("the token is empty, or has a character that no token has")
+    return token
+
+
+def _is_loopback(endpoint: str) -> bool:
+    host = endpoint.rpartition(":")[0].strip("[]")
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"

@@ -1,0 +1,50 @@
+"""usage: certificates.py ENDPOINT
+
+The node trusts the CA in `tls`, and not the one in `other`. The client's files change under it.
+"""
+
+import shutil
+import sys
+import unittest
+from pathlib import Path
+
+import billingd
+from support import PATIENCE, wait_until
+
+check = unittest.TestCase()
+
+
+def install(source: str, *suffixes: str) -> None:
+    for suffix in suffixes:
+        shutil.copy(f"{source}.{suffix}", f"app.{suffix}")
+
+
+def is_served() -> bool:
+    try:
+        client.holder("job")
+    except billingd.Error:
+        return False
+    return True
+
+
+shutil.copy("other/ca.crt", "ca.crt")
+install("other/ana", "crt", "key")
+with billingd.Client(
+    sys.argv[1], cacert="ca.crt", cert="app.crt", key="app.key", timeout=2
+) as client:
+    assert not is_served()
+    Path("ca.crt").write_text(Path("other/ca.crt").read_text() + Path("tls/ca.crt").read_text())
+    install("tls/ana", "crt", "key")
+    wait_until(is_served)
+with (
+    billingd.Client(
+        sys.argv[1], cacert="ca.crt", cert="app.crt", key="app.key", timeout=PATIENCE
+    ) as client,
+    client.lease("job", ttl=8) as lease,
+):
+    with check.assertLogs("billingd") as logs:
+        install("tls/worker", "crt")  # Its key is still on its way.
+        wait_until(lambda: client.holder("job") and logs.output)
+    install("tls/worker", "key")
+    assert not lease.wait_lost(8)
+print("renewed")

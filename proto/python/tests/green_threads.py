@@ -1,0 +1,87 @@
+"""Leases under gevent and eventlet. Each program has a process, since a patch cannot be undone."""
+
+import subprocess
+import sys
+import unittest
+
+from support import ENDPOINTS, PATIENCE
+
+CLIENT = f"""
+import billingd, math, time
+def connect():
+    return billingd.Client("{ENDPOINTS}", timeout={PATIENCE})
+client = connect()
+"""
+PATCH = "import gevent.monkey; gevent.monkey.patch_all()\n"
+ADAPTER = "import grpc.experimental.gevent; grpc.experimental.gevent.init_gevent()\n"
+TAKE_TURNS = """
+inside = []
+def task(client, seconds):
+    with client.lease("job", ttl=5, wait=math.inf):
+        inside.append(client)
+        time.sleep(seconds)
+        assert inside.pop() is client and not inside
+tasks = [gevent.spawn(task, client, 0.2) for _ in range(3)]
+gevent.joinall(tasks, raise_error=True)
+"""
+
+
+def run(program: str) -> None:
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=PATIENCE)
+
+
+class GreenThreads(unittest.TestCase):
+    def test_greenlets_take_turns(self) -> None:
+        for start in (PATCH + CLIENT, PATCH + ADAPTER + CLIENT, CLIENT + PATCH):
+            with self.subTest(start):
+                run(start + TAKE_TURNS)
+
+    def test_many_waiting_clients_do_not_delay_the_renewals(self) -> None:
+        program = """
+with client.lease("job", ttl=5) as lease:
+    tasks = [gevent.spawn(task, connect(), 0) for _ in range(40)]
+    assert not lease.wait_lost(7)
+gevent.joinall(tasks, raise_error=True)
+"""
+        run(PATCH + CLIENT + TAKE_TURNS + program)
+
+    def test_a_time_out_or_a_kill_leaves_no_lease(self) -> None:
+        program = """
+def hold():
+    with client.lease("killed", ttl=300, wait=math.inf):
+        time.sleep(300)
+holder = gevent.spawn(hold)
+while not client.holder("killed"):
+    pass
+with gevent.Timeout(0.5, False):
+    hold()
+holder.kill()
+assert not client.holder("killed")
+"""
+        run(PATCH + CLIENT + program)
+
+    def test_without_the_patch_a_wait_for_another_greenlet_is_refused(self) -> None:
+        program = """
+import gevent
+def wait():
+    try:
+        client.acquire("unpatched", wait=math.inf)
+    except RuntimeError as error:
+        return str(error)
+with client.lease("unpatched"):
+    assert "gevent" in gevent.spawn(wait).get()
+"""
+        run(CLIENT + program)
+
+    def test_eventlet_is_refused(self) -> None:
+        program = """
+import unittest, warnings
+warnings.simplefilter("ignore")
+import eventlet; eventlet.monkey_patch()
+for call in (client.acquire, client.holder):
+    unittest.TestCase().assertRaisesRegex(RuntimeError, "eventlet", call, "job")
+"""
+        run(CLIENT + program)
+
+
+unittest.main()
