@@ -1,37 +1,126 @@
 //! The Python client of `proto/python`, and its tests, against real nodes.
 
-use std::fs;
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use anyhow::Result;
+use billing_client::Token;
 use billing_testkit::{
-    harness::{Cluster, ClusterOptions, Output, Process, Signal, VirtualNetwork, binary},
+    harness::{
+        Cluster, ClusterOptions, NodeHost, Output, Process, Signal, VirtualNetwork, binary,
+        free_ports,
+    },
     require, require_command,
 };
 
-use crate::common::{python_with_client, start_cluster};
+use crate::common::{python_with, python_with_client, run_in, start_cluster};
 
-#[tokio::test]
-async fn the_client_passes_its_tests_with_one_node() -> Result<()> {
-    let Some(mut python) = python_with_client() else {
-        return Ok(());
-    };
-    let (folder, mut cluster) = start_cluster(1, &[]).await?;
+/// The path of a file in `proto/python/tests`.
+pub fn python_test(file: &str) -> PathBuf {
+    let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/proto/python/tests");
+    Path::new(tests).join(file)
+}
+
+/// The command that runs a file of tests. `None`: a package is missing, and the test is skipped.
+fn python_running(file: &str) -> Option<Command> {
+    python_with("grpc_reflection")?;
+    let mut python = python_with_client()?;
+    python.arg(python_test(file));
+    Some(python)
+}
+
+/// Runs the tests in the cluster's folder, and fails unless they pass.
+async fn passes(mut python: Command, cluster: &mut Cluster) -> Result<()> {
     python
-        .arg("proto/python/tests/one_node.py")
+        .current_dir(cluster.folder())
         .env("BILLINGCTL", binary("billingctl")?)
-        .env("BILLINGCTL_ENDPOINTS", cluster.endpoint(1))
+        .env("BILLINGCTL_ENDPOINTS", cluster.endpoints().join(","))
         .env("NODE_PROCESS", cluster.node(1)?.pid().to_string());
-    let output = Output::File(folder.path().join("python.log"));
+    let output = Output::File(cluster.folder().join("python.log"));
     let mut tests = Process::start("python", python, &output)?;
     tests.expect_exit(0, &["\nOK"]).await
 }
 
-/// Runs `fail_over.py`, and calls `fault` with the leader while the program holds its lease.
+async fn passes_with_one_node(file: &str) -> Result<()> {
+    let Some(python) = python_running(file) else {
+        return Ok(());
+    };
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    passes(python, &mut cluster).await
+}
+
+#[tokio::test]
+async fn the_client_passes_its_tests_with_one_node() -> Result<()> {
+    passes_with_one_node("one_node.py").await
+}
+
+#[tokio::test]
+async fn a_holder_reports_a_forced_release_and_not_its_own_payment() -> Result<()> {
+    passes_with_one_node("losses.py").await
+}
+
+#[tokio::test]
+async fn tasks_exclude_each_other_and_a_cancelled_one_leaves_no_lease() -> Result<()> {
+    passes_with_one_node("event_loop.py").await
+}
+
+#[tokio::test]
+async fn threads_decorated_functions_and_forked_children_exclude_each_other() -> Result<()> {
+    passes_with_one_node("threads.py").await
+}
+
+#[tokio::test]
+async fn gevent_works_and_eventlet_is_refused() -> Result<()> {
+    if python_with("gevent, eventlet").is_none() {
+        return Ok(());
+    }
+    passes_with_one_node("green_threads.py").await
+}
+
+#[tokio::test]
+async fn leases_go_on_while_tokens_are_distributed_and_replaced() -> Result<()> {
+    let Some(mut python) = python_running("tokens.py") else {
+        return Ok(());
+    };
+    let folder = tempfile::tempdir()?;
+    let create = "billingctl token create --hashes hashes --name ana --roles operator";
+    let created = run_in(&folder, create)?;
+    let mut options = ClusterOptions::new(folder.path());
+    options.credentials.token = Some(Token::new(&created.expect(0, &[])?)?);
+    for id in 1..=options.nodes {
+        let hashes = folder.path().join(format!("hashes-{id}"));
+        fs::copy(folder.path().join("hashes"), &hashes)?;
+        let setting = format!("BILLINGD_TOKEN_HASHES={}", hashes.display());
+        let host = NodeHost::here(["env".to_owned(), setting]);
+        options.hosts.push(host);
+    }
+    let mut cluster = Cluster::start(options).await?;
+    python.env("UNUSED_ADDRESS", format!("127.0.0.1:{}", free_ports(1)?[0]));
+    passes(python, &mut cluster).await
+}
+
+#[tokio::test]
+async fn an_endpoint_of_another_cluster_grants_no_lease() -> Result<()> {
+    let Some(mut python) = python_running("other_cluster.py") else {
+        return Ok(());
+    };
+    let (_folder, mut cluster) = start_cluster(3, &[]).await?;
+    let (_other_folder, other) = start_cluster(1, &[]).await?;
+    python.arg(other.endpoint(1));
+    passes(python, &mut cluster).await
+}
+
+/// Runs the program in `file` with the leader as its first endpoint, and calls `fault` with the
+/// leader while the program holds its lease.
 async fn keeps_its_lease(
+    file: &str,
     lan: Option<&VirtualNetwork>,
     fault: impl FnOnce(&mut Cluster, usize) -> Result<()>,
 ) -> Result<()> {
-    let Some(mut python) = python_with_client() else {
+    let Some(mut python) = python_running(file) else {
         return Ok(());
     };
     let folder = tempfile::tempdir()?;
@@ -45,29 +134,31 @@ async fn keeps_its_lease(
     let mut endpoints = cluster.endpoints();
     endpoints.swap(0, leader - 1);
     let failed = folder.path().join("failed");
-    python.args(["proto/python/tests/fail_over.py", &endpoints.join(",")]);
+    python.env("BILLINGCTL_ENDPOINTS", endpoints.join(","));
     python.arg(&failed);
     let output = Output::File(folder.path().join("python.log"));
     let mut holder = Process::start("python", python, &output)?;
     holder.wait_for_words("holding").await?;
     fault(&mut cluster, leader)?;
     fs::write(failed, "")?;
-    holder.expect_exit(0, &["kept, and handed over"]).await
+    holder.expect_exit(0, &["kept the lease"]).await
 }
 
 #[tokio::test]
 async fn a_lease_outlasts_a_killed_leader() -> Result<()> {
-    keeps_its_lease(None, Cluster::kill).await
+    keeps_its_lease("fail_over.py", None, Cluster::kill).await
 }
 
 #[tokio::test]
 async fn a_lease_outlasts_a_frozen_leader() -> Result<()> {
-    keeps_its_lease(None, |cluster, id| cluster.node(id)?.signal(Signal::STOP)).await
+    keeps_its_lease("fail_over.py", None, |cluster, id| {
+        cluster.node(id)?.signal(Signal::STOP)
+    })
+    .await
 }
 
-/// The client still reaches that node.
-#[tokio::test]
-async fn a_lease_outlasts_a_leader_that_is_cut_off_from_the_other_nodes() -> Result<()> {
+/// Cuts the leader off from the other nodes. The program still reaches it.
+async fn keeps_its_lease_through_a_cut(file: &str) -> Result<()> {
     let lan = VirtualNetwork::create(3);
     if !require("network namespaces", lan.is_ok()) || !require_command("nft", &["--version"]) {
         return Ok(());
@@ -81,5 +172,15 @@ async fn a_lease_outlasts_a_leader_that_is_cut_off_from_the_other_nodes() -> Res
                 lan.block_packets_from(other, leader)
             })
     };
-    keeps_its_lease(Some(&lan), cut_off).await
+    keeps_its_lease(file, Some(&lan), cut_off).await
+}
+
+#[tokio::test]
+async fn a_lease_outlasts_a_leader_that_is_cut_off_from_the_other_nodes() -> Result<()> {
+    keeps_its_lease_through_a_cut("fail_over.py").await
+}
+
+#[tokio::test]
+async fn the_manuals_channel_leaves_a_node_that_is_cut_off() -> Result<()> {
+    keeps_its_lease_through_a_cut("manual_channel.py").await
 }

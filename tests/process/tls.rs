@@ -21,6 +21,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::{Code, Status};
 
 use crate::common::{code_block, python_with, python_with_client, run_in};
+use crate::python::python_test;
 
 const ANA: &str = "--cacert tls/ca.crt --cert tls/ana.crt --key tls/ana.key";
 const MANUAL: &str = include_str!("../../docs/operate/tls.md");
@@ -584,6 +585,21 @@ async fn python_connects_with_a_certificate() -> Result<()> {
     let mut command = Command::new(python);
     command.args(["-c", &program, &cluster.endpoint(1)]);
     run(command.arg(site.0.path()))?.expect(0, &["ana", "operator"])?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_python_client_loads_new_certificates() -> Result<()> {
+    let Some(mut python) = python_with_client() else {
+        return Ok(());
+    };
+    let site = Site::new()?;
+    site.create_certificates("other")?;
+    let cluster = site.start(site.options("data", 1)).await?;
+    python
+        .arg(python_test("certificates.py"))
+        .env("BILLINGCTL_ENDPOINTS", cluster.endpoint(1));
+    run(python.current_dir(&site.0))?.expect(0, &["renewed"])?;
     Ok(())
 }
 

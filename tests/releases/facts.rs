@@ -11,8 +11,16 @@ use anyhow::{Context, Result, ensure};
 use crate::table::{FACTS, Release, since};
 
 /// Changes that docs/CHANGELOG.md announces: subject, released fact, today's fact.
-const ANNOUNCED: [(&str, &str, &str); 1] =
-    [("billing-worker --concurrency", "default 16", "default 64")];
+const ANNOUNCED: [(&str, &str, &str); 2] = [
+    ("billing-worker --concurrency", "default 16", "default 64"),
+    // The released annotation was that of the generator under `@contextmanager`. Callers have
+    // always got a context manager.
+    (
+        "Client.lease",
+        "returns Iterator[Lease]",
+        "returns LeaseContext",
+    ),
+];
 
 /// Facts by subject. A file has one line for each subject, with a tab before each fact.
 #[derive(Default)]

@@ -11,9 +11,16 @@ import billingd
 
 Fact = tuple[str, str]
 
-PUBLIC_SPECIAL_METHODS = ("__init__", "__enter__", "__exit__")
-# Only `Client.lease` calls it.
-PRIVATE_CONSTRUCTOR = "Lease.__init__"
+PUBLIC_SPECIAL_METHODS = (
+    "__init__",
+    "__call__",
+    "__enter__",
+    "__exit__",
+    "__aenter__",
+    "__aexit__",
+)
+# Only the package calls them.
+PRIVATE_CONSTRUCTORS = ("Lease.__init__", "LeaseContext.__init__", "Holder.__init__")
 
 
 def type_name(annotation: object) -> str:
@@ -53,7 +60,7 @@ def class_facts(name: str, public_class: type) -> Iterator[Fact]:
     for member_name, member in inspect.getmembers(public_class):
         subject = f"{name}.{member_name}"
         is_private = member_name.startswith("_") and member_name not in PUBLIC_SPECIAL_METHODS
-        if is_private or subject == PRIVATE_CONSTRUCTOR:
+        if is_private or subject in PRIVATE_CONSTRUCTORS:
             continue
         if isinstance(member, property) and member.fget:
             returned = inspect.signature(member.fget).return_annotation

@@ -5,6 +5,7 @@ import logging
 import os
 import re
 import ssl
+import weakref
 from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -14,6 +15,7 @@ import grpc
 from ._runtime import now
 
 _READ_FILES_EVERY_S = 1
+_OFF = ("0", "false", "no")
 _OPTIONS = [
     # The pings end a call on a dead connection, so that the node can be asked again.
     ("grpc.keepalive_time_ms", 5_000),
@@ -30,13 +32,24 @@ _OPTIONS = [
 
 
 class _Opened(NamedTuple):
-    pid: int
     pems: list[bytes | None]
     channels: list[grpc.Channel]
 
 
+_in_use: "weakref.WeakSet[Channels]" = weakref.WeakSet()
 # gRPC closes a channel that is garbage collected. A forked child must leave its parent's open.
-_inherited: list[_Opened] = []
+_inherited: list[_Opened | None] = []
+
+
+def _leave_channels_to_parent() -> None:
+    for channels in list(_in_use):
+        _inherited.append(channels._opened)
+        channels._opened = None
+    _in_use.clear()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_leave_channels_to_parent)
 
 
 class Channels:
@@ -73,7 +86,8 @@ class Channels:
 
     def close(self) -> None:
         self.closed = True
-        if opened := self._own():
+        _in_use.discard(self)
+        if opened := self._opened:
             for channel in opened.channels:
                 channel.close()
 
@@ -83,7 +97,7 @@ class Channels:
             raise ValueError("the client is closed")
         if now() - self._read_at >= _READ_FILES_EVERY_S:
             self._reload()
-        opened = self._own()
+        opened = self._opened
         if opened is None or opened.pems != self._pems:
             # Calls on the previous channels go on, and gRPC closes those channels afterwards.
             opened = self._opened = self._open(self._pems)
@@ -91,15 +105,13 @@ class Channels:
         metadata = (("authorization", f"Bearer {self._token}"),) if self._token else ()
         return stub.future(request, timeout, metadata)
 
-    def _own(self) -> _Opened | None:
-        """The channels that this process has opened."""
-        opened = self._opened
-        if opened and opened.pid != os.getpid():
-            _inherited.append(opened)
-            opened = self._opened = None
-        return opened
-
     def _open(self, pems: list[bytes | None]) -> _Opened:
+        if _inherited and os.environ.get("GRPC_ENABLE_FORK_SUPPORT", "").lower() in _OFF:
+            raise RuntimeError(
+                "gRPC would hang in this forked process, because GRPC_ENABLE_FORK_SUPPORT is off:"
+                " fork before the first call, or use multiprocessing's `spawn`"
+            )
+        _in_use.add(self)
         tls = grpc.ssl_channel_credentials(*pems) if self._cacert else None
         channels = [
             grpc.secure_channel(f"dns:///{endpoint}", tls, _OPTIONS)
@@ -107,7 +119,7 @@ class Channels:
             else grpc.insecure_channel(f"dns:///{endpoint}", _OPTIONS)
             for endpoint in self.endpoints
         ]
-        return _Opened(os.getpid(), pems, channels)
+        return _Opened(pems, channels)
 
     def _read_token(self) -> str | None:
         return _checked(self._token_file.read_text("latin-1")) if self._token_file else None

@@ -1,15 +1,11 @@
-"""usage: certificates.py ENDPOINT
-
-The node trusts the CA in `tls`, and not the one in `other`. The client's files change under it.
-"""
+"""A client whose files change. The node trusts the CA in `tls`, and not the CA in `other`."""
 
 import shutil
-import sys
 import unittest
 from pathlib import Path
 
 import billingd
-from support import PATIENCE, wait_until
+from support import ENDPOINTS, PATIENCE, wait_until
 
 check = unittest.TestCase()
 
@@ -30,7 +26,7 @@ def is_served() -> bool:
 shutil.copy("other/ca.crt", "ca.crt")
 install("other/ana", "crt", "key")
 with billingd.Client(
-    sys.argv[1], cacert="ca.crt", cert="app.crt", key="app.key", timeout=2
+    ENDPOINTS, cacert="ca.crt", cert="app.crt", key="app.key", timeout=2
 ) as client:
     assert not is_served()
     Path("ca.crt").write_text(Path("other/ca.crt").read_text() + Path("tls/ca.crt").read_text())
@@ -38,7 +34,7 @@ with billingd.Client(
     wait_until(is_served)
 with (
     billingd.Client(
-        sys.argv[1], cacert="ca.crt", cert="app.crt", key="app.key", timeout=PATIENCE
+        ENDPOINTS, cacert="ca.crt", cert="app.crt", key="app.key", timeout=PATIENCE
     ) as client,
     client.lease("job", ttl=8) as lease,
 ):

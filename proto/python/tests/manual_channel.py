@@ -33,4 +33,4 @@ while renewed_at < cut_at + TTL:
     else:
         renewed_at = sent_at
         time.sleep(TTL / 4)
-print("kept")
+print("kept the lease")

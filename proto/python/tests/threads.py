@@ -33,9 +33,14 @@ class Base(unittest.TestCase):
         self.inside.release()
         return number
 
-    def run_program(self, body: str) -> None:
+    def run_program(self, body: str, **variables: str) -> None:
         start = f"import billingd, os, sys\nclient = billingd.Client('{ENDPOINTS}', timeout=60)\n"
-        subprocess.run([sys.executable, "-c", start + body], check=True, timeout=PATIENCE)
+        subprocess.run(
+            [sys.executable, "-c", start + body],
+            env=os.environ | variables,
+            check=True,
+            timeout=PATIENCE,
+        )
 
 
 class Calls(Base):
@@ -177,16 +182,29 @@ except billingd.LeaseLost as lost:
     client.close()
 """)
 
+    def test_a_child_in_which_grpc_would_hang_is_refused(self) -> None:
+        program = """
+client.holder('any')
+if child := os.fork():
+    sys.exit(os.waitpid(child, 0)[1] != 0)
+try:
+    client.acquire('any')
+except RuntimeError:
+    os._exit(0)
+os._exit(1)
+"""
+        self.run_program(program, GRPC_ENABLE_FORK_SUPPORT="0")
+
     def test_children_exclude_each_other_with_an_inherited_client(self) -> None:
         fork = multiprocessing.get_context("fork")
-        self.inside = fork.Lock()  # type: ignore[assignment]
+        inside = fork.Lock()
 
         def job() -> None:
             with self.lease:
-                self.assertTrue(self.inside.acquire(False))
+                self.assertTrue(inside.acquire(block=False))
                 holder = self.client.holder(self.name)
                 assert holder and holder.name.startswith(f"{os.getpid()}@")
-                self.inside.release()
+                inside.release()
 
         children = [fork.Process(target=job, daemon=True) for _ in range(3)]
         with self.lease:

@@ -46,6 +46,10 @@ const HTTP: Page = Page {
     text: include_str!("../../../docs/clients/http.md"),
     charges: &["inv-7", "inv-8", "inv-9", "inv-10"],
 };
+const PYTHON: Page = Page {
+    text: include_str!("../../../docs/clients/python.md"),
+    charges: &[],
+};
 /// Its program reports a payment at another provider, so the sandbox must not charge that invoice.
 const GRPC: Page = Page {
     text: include_str!("../../../docs/clients/grpc.md"),
@@ -218,7 +222,7 @@ async fn check(dev_flags: &str, pages: &[Page]) -> Result<()> {
 #[tokio::test]
 async fn the_examples_run_in_the_order_of_the_pages() -> Result<()> {
     let flags = make_dev_flags(README.text).context("the README does not run `make dev`")?;
-    check(flags, &[README, START, HTTP, GRPC]).await
+    check(flags, &[README, START, HTTP, PYTHON, GRPC]).await
 }
 
 #[tokio::test]
@@ -229,6 +233,11 @@ async fn the_start_page_works_alone() -> Result<()> {
 #[tokio::test]
 async fn the_http_page_works_alone() -> Result<()> {
     check("", &[HTTP]).await
+}
+
+#[tokio::test]
+async fn the_python_page_works_alone() -> Result<()> {
+    check("", &[PYTHON]).await
 }
 
 #[tokio::test]
