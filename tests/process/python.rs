@@ -113,6 +113,26 @@ async fn an_endpoint_of_another_cluster_grants_no_lease() -> Result<()> {
     passes(python, &mut cluster).await
 }
 
+#[tokio::test]
+async fn a_client_goes_on_with_a_new_cluster_at_its_endpoints() -> Result<()> {
+    let Some(mut python) = python_running("new_cluster.py") else {
+        return Ok(());
+    };
+    let (folder, mut cluster) = start_cluster(3, &[]).await?;
+    let replaced = folder.path().join("replaced");
+    python.env("BILLINGCTL_ENDPOINTS", cluster.endpoints().join(","));
+    python.arg(&replaced);
+    let output = Output::File(folder.path().join("python.log"));
+    let mut program = Process::start("python", python, &output)?;
+    program.wait_for_words("first cluster").await?;
+    cluster.stop().await?;
+    let mut options = ClusterOptions::new(folder.path().join("new"));
+    options.ports = cluster.ports();
+    let _new = Cluster::start(options).await?;
+    fs::write(replaced, "")?;
+    program.expect_exit(0, &["second cluster"]).await
+}
+
 /// Runs the program in `file` with the leader as its first endpoint, and calls `fault` with the
 /// leader while the program holds its lease.
 async fn keeps_its_lease(

@@ -598,6 +598,7 @@ async fn the_python_client_loads_new_certificates() -> Result<()> {
     let cluster = site.start(site.options("data", 1)).await?;
     python
         .arg(python_test("certificates.py"))
+        .env("BILLINGCTL", binary("billingctl")?)
         .env("BILLINGCTL_ENDPOINTS", cluster.endpoint(1));
     run(python.current_dir(&site.0))?.expect(0, &["renewed"])?;
     Ok(())

@@ -15,7 +15,6 @@ import grpc
 from ._runtime import now
 
 _READ_FILES_EVERY_S = 1
-_OFF = ("0", "false", "no")
 _OPTIONS = [
     # The pings end a call on a dead connection, so that the node can be asked again.
     ("grpc.keepalive_time_ms", 5_000),
@@ -36,20 +35,33 @@ class _Opened(NamedTuple):
     channels: list[grpc.Channel]
 
 
-_in_use: "weakref.WeakSet[Channels]" = weakref.WeakSet()
-# gRPC closes a channel that is garbage collected. A forked child must leave its parent's open.
-_inherited: list[_Opened | None] = []
+class _Process:
+    """What this process has open in gRPC, and whether that keeps a forked child from using it."""
+
+    def __init__(self) -> None:
+        self.clients: weakref.WeakSet[Channels] = weakref.WeakSet()
+        self.calls: set[object] = set()
+        self.is_grpc_broken = False
+        # gRPC closes a channel that is garbage collected. A child must leave its parent's open.
+        self._inherited: list[object] = []
+
+    def after_fork(self) -> None:
+        # By default, gRPC prepares for a fork only while no call is under way.
+        setting = os.environ.get("GRPC_ENABLE_FORK_SUPPORT", "").lower()
+        if setting in ("0", "false", "no"):
+            self.is_grpc_broken |= bool(self.clients)
+        elif setting not in ("1", "true", "yes"):
+            self.is_grpc_broken |= bool(self.calls)
+        for channels in list(self.clients):
+            self._inherited.append(channels._opened)
+            channels._opened = None
+        self.clients.clear()
+        self.calls.clear()
 
 
-def _leave_channels_to_parent() -> None:
-    for channels in list(_in_use):
-        _inherited.append(channels._opened)
-        channels._opened = None
-    _in_use.clear()
-
-
+_process = _Process()
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_leave_channels_to_parent)
+    os.register_at_fork(after_in_child=_process.after_fork)
 
 
 class Channels:
@@ -86,7 +98,7 @@ class Channels:
 
     def close(self) -> None:
         self.closed = True
-        _in_use.discard(self)
+        _process.clients.discard(self)
         if opened := self._opened:
             for channel in opened.channels:
                 channel.close()
@@ -103,15 +115,23 @@ class Channels:
             opened = self._opened = self._open(self._pems)
         stub: grpc.UnaryUnaryMultiCallable[bytes, bytes] = opened.channels[node].unary_unary(path)
         metadata = (("authorization", f"Bearer {self._token}"),) if self._token else ()
-        return stub.future(request, timeout, metadata)
+        call = object()
+        _process.calls.add(call)
+        try:
+            future = stub.future(request, timeout, metadata)
+        except BaseException:
+            _process.calls.discard(call)
+            raise
+        future.add_done_callback(lambda _: _process.calls.discard(call))
+        return future
 
     def _open(self, pems: list[bytes | None]) -> _Opened:
-        if _inherited and os.environ.get("GRPC_ENABLE_FORK_SUPPORT", "").lower() in _OFF:
+        if _process.is_grpc_broken:
             raise RuntimeError(
-                "gRPC would hang in this forked process, because GRPC_ENABLE_FORK_SUPPORT is off:"
-                " fork before the first call, or use multiprocessing's `spawn`"
+                "gRPC may hang here, because this process was forked while its parent used gRPC:"
+                " set GRPC_ENABLE_FORK_SUPPORT=1, fork earlier, or use multiprocessing's `spawn`"
             )
-        _in_use.add(self)
+        _process.clients.add(self)
         tls = grpc.ssl_channel_credentials(*pems) if self._cacert else None
         channels = [
             grpc.secure_channel(f"dns:///{endpoint}", tls, _OPTIONS)

@@ -5,7 +5,7 @@ import unittest
 from pathlib import Path
 
 import billingd
-from support import ENDPOINTS, PATIENCE, wait_until
+from support import ENDPOINTS, PATIENCE, billingctl, wait_until
 
 check = unittest.TestCase()
 
@@ -38,9 +38,10 @@ with (
     ) as client,
     client.lease("job", ttl=8) as lease,
 ):
+    billingctl("cluster", "issue-cert", "--dir=tls", "--renew", "--name=ana", "--roles=operator")
     with check.assertLogs("billingd") as logs:
-        install("tls/worker", "crt")  # Its key is still on its way.
+        install("tls/ana", "crt")  # Its key is still on its way.
         wait_until(lambda: client.holder("job") and logs.output)
-    install("tls/worker", "key")
+    install("tls/ana", "key")
     assert not lease.wait_lost(8)
 print("renewed")

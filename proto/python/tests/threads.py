@@ -13,6 +13,7 @@ import unittest
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, contextmanager
+from pathlib import Path
 from typing import Any
 
 import billingd
@@ -38,6 +39,7 @@ class Base(unittest.TestCase):
         subprocess.run(
             [sys.executable, "-c", start + body],
             env=os.environ | variables,
+            cwd=Path(__file__).parent,
             check=True,
             timeout=PATIENCE,
         )
@@ -182,18 +184,26 @@ except billingd.LeaseLost as lost:
     client.close()
 """)
 
-    def test_a_child_in_which_grpc_would_hang_is_refused(self) -> None:
+    def test_a_child_of_a_waiting_parent_needs_grpcs_support_for_forks(self) -> None:
         program = """
-client.holder('any')
-if child := os.fork():
-    sys.exit(os.waitpid(child, 0)[1] != 0)
-try:
-    client.acquire('any')
-except RuntimeError:
+import threading, unittest, support
+lease = client.acquire('forked')
+waiter = threading.Thread(target=lambda: client.acquire('forked', wait=60).release())
+waiter.start()
+support.wait_until(support.waiters)
+if not (child := os.fork()):
+    if os.environ.get('GRPC_ENABLE_FORK_SUPPORT') == '1':
+        client.acquire('other').release()
+    else:
+        unittest.TestCase().assertRaisesRegex(RuntimeError, 'forked', client.acquire, 'other')
     os._exit(0)
-os._exit(1)
+assert os.waitpid(child, 0)[1] == 0
+lease.release()
+waiter.join()
 """
+        self.run_program(program)
         self.run_program(program, GRPC_ENABLE_FORK_SUPPORT="0")
+        self.run_program(program, GRPC_ENABLE_FORK_SUPPORT="1")
 
     def test_children_exclude_each_other_with_an_inherited_client(self) -> None:
         fork = multiprocessing.get_context("fork")
@@ -208,12 +218,9 @@ os._exit(1)
 
         children = [fork.Process(target=job, daemon=True) for _ in range(3)]
         with self.lease:
-            waiter = self.pool.submit(job)  # Its call is under way during the forks.
-            wait_until(waiters)
             for child in children:
                 child.start()
-            wait_until(lambda: waiters() == 4)
-        waiter.result(PATIENCE)
+            wait_until(lambda: waiters() == 3)
         for child in children:
             child.join(PATIENCE)
             self.assertEqual(child.exitcode, 0)

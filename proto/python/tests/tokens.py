@@ -21,11 +21,11 @@ def is_accepted(node: str, token: str) -> bool:
     return True
 
 
-def distribute(token: str, numbers: list[int], is_valid: bool = True) -> None:
+def distribute(token: str, numbers: list[int]) -> None:
     """Copies `hashes` to these nodes, and waits until they have read it."""
     for number in numbers:
         os.replace(shutil.copy("hashes", "copy"), f"hashes-{number}")
-    wait_until(lambda: all(is_accepted(NODES[one - 1], token) == is_valid for one in numbers))
+    wait_until(lambda: all(is_accepted(NODES[one - 1], token) for one in numbers))
 
 
 def create_token(name: str, numbers: list[int]) -> str:
@@ -54,8 +54,7 @@ class Tokens(unittest.TestCase):
 
     def test_a_lease_outlasts_the_replacement_of_its_token(self) -> None:
         file = Path("app.token")
-        old = create_token("old", [1, 2, 3])
-        new = create_token("new", [1, 2, 3])
+        old = create_token("shop", [1, 2, 3])
         file.write_text(old)
         with (
             billingd.Client(NODES, token_file=file, timeout=PATIENCE) as client,
@@ -64,8 +63,9 @@ class Tokens(unittest.TestCase):
             with self.assertLogs("billingd") as logs:
                 file.write_text("")
                 wait_until(lambda: client.holder("renewed") and logs.output)
-            billingctl("token", "revoke", "--hashes=hashes", "--name=old")
-            distribute(old, [1, 2, 3], is_valid=False)
+            billingctl("token", "revoke", "--hashes=hashes", "--name=shop")
+            new = create_token("shop", [1, 2, 3])
+            self.assertFalse(is_accepted(NODES[0], old))
             wait_until(lambda: lease.remaining < 13)  # The nodes have denied a renewal.
             file.write_text(new)
             wait_until(lambda: lease.lost or lease.remaining > 13)
