@@ -130,9 +130,10 @@ class Lease:
         return self.lost
 
     def release(self) -> None:
-        """Ends the lease. Raises `LeaseLost` if it was lost before. Any thread may call it, again.
+        """Ends the lease. Raises `LeaseLost` if it was lost before.
 
-        If no node answers within the client's `timeout`, the lease ends with its TTL.
+        Any thread may call it, and a second call changes nothing. If no node answers within the
+        client's `timeout`, the lease ends with its TTL.
         """
         self._give_up()
         self._report_loss()
@@ -205,7 +206,7 @@ class Lease:
         self._stop.set()
         if self._thread.ident is None:
             _running.discard(self)
-        # The garbage collector ends the block of a dropped generator: in any thread, or at the exit.
+        # The garbage collector ends a dropped generator's block in any thread, or at the exit.
         return self._thread.ident not in (None, threading.get_ident()) and not sys.is_finalizing()
 
     def _give_up(self) -> None:
@@ -291,7 +292,7 @@ class Lease:
             self._request_id = request_id  # It may have been granted unseen.
             raise
         self._request_id = request_id
-        # The instant of the grant is unknown, so after a wait only a renewal tells what is left.
+        # The instant of the grant is unknown, so after a wait only a renewal gives a deadline.
         if now() - sent_at > request.ttl / _RENEWALS_PER_TTL:
             sent_at = now()
             self._renew(sent_at + request.timeout)

@@ -82,7 +82,7 @@ class Nodes:
         self._channels.close()
 
     def call(self, method: str, until: float, stop: Stop | None = None, **fields: object) -> Any:
-        """Returns the method's response. Raises `Refused`, `Stopped`, or `Unavailable` at `until`."""
+        """Returns the response. Raises `Refused`, `Stopped`, or `Unavailable` at `until`."""
         request = CLASSES[f"{method}Request"](**fields).SerializeToString()
         stop = stop or Stop()
         while True:

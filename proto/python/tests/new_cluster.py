@@ -7,9 +7,8 @@ addresses, as a restore does, and creates FILE. The same client must use these n
 import sys
 from pathlib import Path
 
-from support import ENDPOINTS, PATIENCE, wait_until
-
 import billingd
+from support import ENDPOINTS, PATIENCE, wait_until
 
 with billingd.Client(ENDPOINTS, timeout=PATIENCE) as client:
     client.acquire("job").release()
