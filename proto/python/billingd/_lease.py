@@ -53,10 +53,8 @@ class Request:
     on_lost: Callable[[], object] | None
 
 
-# The leases whose threads run. A forked child has none of these threads.
+# The leases whose threads run, here or in the parent of this process.
 _running: set["Lease"] = set()
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_running.clear)
 
 
 @atexit.register
@@ -184,7 +182,7 @@ class Lease:
                 (other.invoice_id, other._caller) == (self.invoice_id, self._caller)
                 and (other._caller_runs_tasks or self._caller_runs_tasks)
                 and set(other._request.nodes.endpoints) & set(self._request.nodes.endpoints)
-                and not other._ended.is_set()
+                and not other.lost
             ):
                 advice = "use `async with`" if running_loop() else "call gevent.monkey.patch_all()"
                 raise RuntimeError(
@@ -350,7 +348,8 @@ class Lease:
 
         Returns whether the cluster says that the lease had ended before.
         """
-        if self._request_id is None:
+        # Under gevent this thread is a greenlet, and so it goes on in a forked child too.
+        if self._request_id is None or self._is_inherited:
             return False
         until = now() + self._request.timeout
         try:

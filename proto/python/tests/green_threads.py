@@ -60,6 +60,28 @@ assert not client.holder("killed")
 """
         run(PATCH + CLIENT + program)
 
+    def test_a_waiter_that_a_fork_has_copied_never_releases_for_the_parent(self) -> None:
+        program = """
+import os, unittest.mock
+sent, parent = [], os.getpid()
+def unanswered(method, *args, **fields):
+    sent.append(method)
+    while os.getpid() == parent:
+        time.sleep(0.01)
+    raise billingd.Unavailable("the answer went to the parent")
+def wait():
+    unittest.TestCase().assertRaises(billingd.Unavailable, client.acquire, "copied")
+with unittest.mock.patch.object(client._nodes, "call", unanswered):
+    waiter = gevent.spawn(wait)
+    while not sent:
+        time.sleep(0.01)
+    if not (child := os.fork()):
+        waiter.get()
+        os._exit(sent != ["AcquireLease"])
+    assert os.waitpid(child, 0)[1] == 0
+"""
+        run(PATCH + CLIENT + program)
+
     def test_without_the_patch_a_wait_for_another_greenlet_is_refused(self) -> None:
         program = """
 import gevent
