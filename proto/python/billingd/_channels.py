@@ -5,6 +5,7 @@ import logging
 import os
 import re
 import ssl
+import time
 import weakref
 from collections.abc import Sequence
 from pathlib import Path
@@ -15,6 +16,7 @@ import grpc
 from ._runtime import now
 
 _READ_FILES_EVERY_S = 1
+_FORK_WAITS_S_MAX = 0.5
 _OPTIONS = [
     # The pings end a call on a dead connection, so that the node can be asked again.
     ("grpc.keepalive_time_ms", 5_000),
@@ -45,6 +47,12 @@ class _Process:
         # gRPC closes a channel that is garbage collected. A child must leave its parent's open.
         self._inherited: list[object] = []
 
+    def before_fork(self) -> None:
+        """Lets renewals end, and the cancelled copies of a request that was just granted."""
+        until = now() + _FORK_WAITS_S_MAX
+        while self.calls and now() < until:
+            time.sleep(0.005)
+
     def after_fork(self) -> None:
         # By default, gRPC prepares for a fork only while no call is under way.
         setting = os.environ.get("GRPC_ENABLE_FORK_SUPPORT", "").lower()
@@ -61,7 +69,7 @@ class _Process:
 
 _process = _Process()
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_process.after_fork)
+    os.register_at_fork(before=_process.before_fork, after_in_child=_process.after_fork)
 
 
 class Channels:

@@ -205,6 +205,21 @@ waiter.join()
         self.run_program(program, GRPC_ENABLE_FORK_SUPPORT="0")
         self.run_program(program, GRPC_ENABLE_FORK_SUPPORT="1")
 
+    def test_a_fork_waits_for_a_short_call(self) -> None:
+        self.run_program("""
+import signal, threading, unittest.mock, support
+from billingd import _channels
+client.holder('short')
+with unittest.mock.patch.object(_channels, '_FORK_WAITS_S_MAX', 60):
+    with support.frozen_node():
+        threading.Thread(target=client.holder, args=['short']).start()
+        support.wait_until(lambda: _channels._process.calls)
+        os.register_at_fork(before=lambda: os.kill(int(os.environ['NODE_PROCESS']), signal.SIGCONT))
+        if not (child := os.fork()):
+            os._exit(_channels._process.is_grpc_broken)
+assert os.waitpid(child, 0)[1] == 0
+""")
+
     def test_children_exclude_each_other_with_an_inherited_client(self) -> None:
         fork = multiprocessing.get_context("fork")
         inside = fork.Lock()
