@@ -73,7 +73,7 @@ async fn threads_decorated_functions_and_forked_children_exclude_each_other() ->
 }
 
 #[tokio::test]
-async fn gevent_works_and_eventlet_is_refused() -> Result<()> {
+async fn green_threads_exclude_each_other() -> Result<()> {
     if python_with("gevent, eventlet").is_none() {
         return Ok(());
     }

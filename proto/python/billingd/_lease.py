@@ -191,7 +191,7 @@ class Lease:
                 )
 
     def _start(self) -> None:
-        prepare_green_threads()
+        prepare_green_threads(self._request.wait)
         _running.add(self)
         self._thread.start()
 

@@ -31,13 +31,13 @@ def thread_runs_other_tasks() -> bool:
     return running_loop() is not None or (is_greenlet and not _gevent_has_patched_threads())
 
 
-def prepare_green_threads() -> None:
-    """Keeps gRPC's waits from stopping all green threads, or raises `RuntimeError`."""
+def prepare_green_threads(wait: float = 0) -> None:
+    """Keeps a wait for a lease from stopping all green threads, or raises `RuntimeError`."""
     eventlet = sys.modules.get("eventlet.patcher")
-    if eventlet and eventlet.is_monkey_patched("thread"):
+    if wait > 0 and eventlet and eventlet.is_monkey_patched("thread"):
         raise RuntimeError(
-            "billingd does not work under eventlet, because gRPC would block all green threads:"
-            " use threads, asyncio or gevent"
+            "under eventlet, a wait for a lease would block all green threads and their renewals:"
+            " retry with wait=0, or use threads, asyncio or gevent"
         )
     if _gevent_has_patched_threads():
         _adapt_grpc_to_gevent()

@@ -95,15 +95,21 @@ with client.lease("unpatched"):
 """
         run(CLIENT + program)
 
-    def test_eventlet_is_refused(self) -> None:
-        program = """
-import unittest, warnings
-warnings.simplefilter("ignore")
+    def test_eventlet_works_without_a_wait(self) -> None:
+        patch = """
+import warnings; warnings.simplefilter("ignore")
 import eventlet; eventlet.monkey_patch()
-for call in (client.acquire, client.holder):
-    unittest.TestCase().assertRaisesRegex(RuntimeError, "eventlet", call, "job")
 """
-        run(CLIENT + program)
+        program = """
+import unittest
+test = unittest.TestCase()
+test.assertRaisesRegex(RuntimeError, "eventlet", client.acquire, "green", wait=1)
+with client.lease("green", ttl=5) as lease:
+    eventlet.spawn(test.assertRaises, billingd.HeldByOther, client.acquire, "green").wait()
+    assert not lease.wait_lost(6)
+assert not client.holder("green")
+"""
+        run(patch + CLIENT + program)
 
 
 unittest.main()
