@@ -6,7 +6,7 @@ import inspect
 import threading
 from collections.abc import Callable
 from concurrent import futures
-from contextlib import AsyncContextDecorator, ContextDecorator
+from contextlib import _GeneratorContextManagerBase
 from typing import Any, TypeVar, cast
 
 from ._errors import HeldByOther
@@ -73,7 +73,7 @@ class LeaseContext:
         def call(*args: object, **kwargs: object) -> object:
             with LeaseContext(self._request):
                 result = function(*args, **kwargs)
-                _refuse_later_work(function, result, inspect.isawaitable(result))
+                _refuse_later_work(function, result, may_be_awaitable=False)
                 return result
 
         @functools.wraps(function)
@@ -81,7 +81,7 @@ class LeaseContext:
             async with LeaseContext(self._request):
                 result = await function(*args, **kwargs)
                 # The finished result of a coroutine may be awaitable too, as some ORMs' rows are.
-                _refuse_later_work(function, result, inspect.iscoroutine(result))
+                _refuse_later_work(function, result, may_be_awaitable=True)
                 return result
 
         return cast(_Function, call_async if is_async(function) else call)
@@ -133,19 +133,22 @@ def _thread_or_task() -> object:
     return asyncio.current_task() if running_loop() else threading.get_ident()
 
 
-def _refuse_later_work(function: object, result: object, is_awaitable: bool) -> None:
+def _refuse_later_work(function: object, result: object, may_be_awaitable: bool) -> None:
     """Raises `TypeError` if the result is work that has not run yet, and keeps it from running."""
     if isinstance(result, asyncio.Future | futures.Future):
-        if result.done():
-            return
+        is_later_work = not result.done()
         result.cancel()
     elif inspect.iscoroutine(result) or inspect.isgenerator(result):
+        is_later_work = True
         result.close()
-    elif not (
-        is_awaitable
-        or inspect.isasyncgen(result)
-        or isinstance(result, ContextDecorator | AsyncContextDecorator)  # From `@contextmanager`.
-    ):
-        return
-    kind = type(result).__name__
-    raise TypeError(f"the {kind} from {function!r} would run without the lease: {_ADVICE}")
+    else:
+        is_later_work = (
+            inspect.isasyncgen(result)
+            or isinstance(result, _GeneratorContextManagerBase)  # From `@contextmanager`.
+            or (inspect.isawaitable(result) and not may_be_awaitable)
+        )
+    if is_later_work:
+        raise TypeError(
+            f"{function!r} has run, but the {type(result).__name__} that it returned would run"
+            f" without the lease: {_ADVICE}"
+        )

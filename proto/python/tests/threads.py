@@ -12,7 +12,7 @@ import time
 import unittest
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import ContextDecorator, asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -129,6 +129,15 @@ class Decorators(Base):
         for function in (work, Job(), functools.partial(work)):
             with self.subTest(function=function):
                 self.assertEqual(list(self.pool.map(self.lease(function), range(3))), [0, 1, 2])
+
+    def test_a_finished_result_is_returned(self) -> None:
+        class Stopwatch(ContextDecorator):
+            pass
+
+        future = self.pool.submit(int)
+        future.result()
+        for result in (Stopwatch(), future, iter([1])):
+            self.assertIs(self.lease(lambda value: value)(result), result)
 
     def test_work_that_would_run_after_the_call_is_refused(self) -> None:
         def generator() -> Iterator[None]:
