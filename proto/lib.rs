@@ -6,6 +6,7 @@ pub mod balance;
 mod collection;
 pub mod convert;
 pub mod debt;
+pub mod ending;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 pub mod journal;

@@ -8,7 +8,7 @@ import enum
 from collections.abc import Sequence
 from typing import Any
 
-from ._errors import Error
+from ._errors import Error, Refused
 from ._nodes import Nodes
 
 _PAGE_SIZE = 100
@@ -43,6 +43,9 @@ def read_ending(nodes: Nodes, invoice_id: str, token: int, until: float) -> Endi
                 page_size=_PAGE_SIZE,
                 page_token=page_token,
             )
+        except Refused as refusal:
+            # A restore has lost all records of the invoice.
+            return Ending.REVOKED if refusal.reason == "NOT_FOUND" else None
         except (Error, ValueError):  # ValueError: the client is closed.
             return None
         records += [row for row in page.records if row.token == token or row.what == "charged"]
@@ -60,6 +63,6 @@ def _ending(records: Sequence[Any], token: int) -> Ending:
     if "lease ended" not in words:
         return Ending.REVOKED
     # A webhook may record the payment before the holder does, under the holder's key.
-    keys = {record.idempotency_key for record in own} - {""}
+    keys = {record.idempotency_key for record in own if record.what in ("begun", "taken over")}
     is_paid = any(record.what == "charged" and record.idempotency_key in keys for record in records)
     return Ending.SETTLED if is_paid or words & _OUTCOMES else Ending.CLOSED

@@ -88,6 +88,13 @@ class Losses(unittest.TestCase):
             billingctl("invoice", "paid", "transfer", "--reference=bank-1")
             self.assertTrue(lease.wait_lost(PATIENCE))
 
+    def test_the_payment_of_an_earlier_holders_attempt_is_a_loss(self) -> None:
+        with self.client.lease("inherited", ttl=300) as earlier:
+            key = begin_charge(earlier)
+        with self.assertRaises(billingd.LeaseLost), self.client.lease("inherited", ttl=8) as lease:
+            settle("inherited", 0, key)
+            self.assertTrue(lease.wait_lost(PATIENCE))
+
     def test_on_lost_may_release_the_lease(self) -> None:
         def release() -> None:
             self.assertRaises(billingd.LeaseLost, lease.release)

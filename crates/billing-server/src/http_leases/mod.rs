@@ -3,7 +3,6 @@
 
 mod bodies;
 mod description;
-mod ending;
 mod guard;
 mod json;
 mod problem;

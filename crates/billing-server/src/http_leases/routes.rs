@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use axum::Extension;
 use axum::response::Response;
+use billing_core::FencingToken;
 use billing_observe::ExtraTime;
+use billing_proto::ending::{Ending, read_ending};
 use billing_proto::{Failure, v1};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -14,7 +16,6 @@ use utoipa_axum::routes;
 use super::bodies::{
     AcquireRequest, GetRequest, GetResponse, Lease, ReleaseRequest, ReleaseResponse, RenewRequest,
 };
-use super::ending;
 use super::json::{self, JsonBody};
 use super::problem::{Code, Problem};
 use super::services::{HttpCaller, Services};
@@ -85,9 +86,18 @@ async fn release(
     let mut leases = caller.leases();
     let call = leases.release_lease(caller.request(request.clone()));
     let was_current = caller.response(call).await?.was_current;
-    let lost =
-        !was_current && ending::was_lost(&caller, &request.invoice_id, request.token).await?;
+    let lost = !was_current && ending(&caller, &request).await? == Ending::Revoked;
     Ok(json::response(&ReleaseResponse { lost }))
+}
+
+/// Reads how the lease had ended before this release.
+async fn ending(caller: &HttpCaller, release: &v1::ReleaseLeaseRequest) -> Result<Ending, Failure> {
+    let read_page = |page| async move {
+        let mut invoices = caller.invoices();
+        let call = invoices.get_invoice_history(caller.request(page));
+        caller.response(call).await.map_err(Failure::of_read)
+    };
+    read_ending(&release.invoice_id, FencingToken(release.token), read_page).await
 }
 
 /// Reads the lease on an id.
