@@ -159,8 +159,8 @@ fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
         ),
         NextStepKind::StateDebt if state.is_from_outside(step.entry_id()) => format!(
             "a job has lowered the debt, and may have subtracted {entry} already; refund nothing, \
-             and state the whole debt before any payment, even if it is the same: by a PUT with \
-             the present revision"
+             and state the whole debt before any payment or credit, even if it is the same: by a \
+             PUT with the present revision"
         ),
         NextStepKind::StateDebt if !entry.is_empty() => format!(
             "{entry} took more than the debt, so a restore may have lost a correction; state the \

@@ -34,7 +34,7 @@ pub fn has_check(invoice: &InvoiceFacts) -> bool {
         ConfirmOrStrike if invoice.other_customer(&step).is_some() => {
             has_unexpected_payment(invoice)
         }
-        // The ledger asks this about a payment from outside only after a job has lowered the debt.
+        // The ledger asks this about an entry from outside only after a job has lowered the debt.
         StateDebt => invoice.entry(step.entry_id()).is_none_or(|entry| entry.own),
         AcceptNewRules | CheckDispute | ConfirmOrStrike | ExplainRefund | KeepOrRefund
         | ListPayment | RecordLostEntries | Refund | ResolveAttempt | SplitPayment | TakeShare => {

@@ -173,7 +173,11 @@ impl Ledger {
         if is_late && self.scalars.charges_allowed {
             Self::check_not_charged(invoice)?;
         }
-        let is_cancelled = invoice.phase == Phase::Cancelled || account.is_given_up();
+        // A credit note in question gives up no debt. A job may have lowered 80 to 40 for that 40.
+        let is_credit_asked = account.book.cancellation.is_none()
+            && account.asked(Question::MaybeSubtracted).next().is_some();
+        let is_cancelled =
+            invoice.phase == Phase::Cancelled || (account.is_given_up() && !is_credit_asked);
         if is_cancelled && (debt.owner == Owner::Api || !invoice.is_untouched()) {
             return Err(Rejection::WrongStatus {
                 invoice: invoice.id.clone(),

@@ -38,6 +38,12 @@ impl Invoice {
         Bound::ChargesPerInvoice.check(self.journal().len(), FACTS_MAX)
     }
 
+    /// Returns the doubt about a new entry from outside, if a job may have subtracted that entry
+    /// from the debt already.
+    pub(super) fn doubt_after_lowering(&self, account: &Account) -> Option<Doubt> {
+        (self.is_lowered_by_job() && !account.is_given_up()).then_some(Doubt::MaybeSubtracted)
+    }
+
     /// Returns what a new payment contradicts, if anything. `made_by`: the attempt that has made
     /// it, if the ledger expected it.
     fn doubt_about(
@@ -72,7 +78,7 @@ impl Invoice {
         } else if as_outcome && !is_expected && self.charges.is_empty() && !account.is_given_up() {
             Some(Doubt::AttemptNotOpen)
         } else if !payment.own {
-            (self.is_lowered_by_job() && !account.is_given_up()).then_some(Doubt::MaybeSubtracted)
+            self.doubt_after_lowering(account)
         } else if !is_as_asked {
             Some(Doubt::UnexplainedAmount)
         } else {
@@ -439,6 +445,9 @@ impl Ledger {
 
     /// A credit note is at most the amount due. If the request says that it is meant, it may also
     /// lower the paid part of the debt, and so make a sum to refund.
+    ///
+    /// After a job has lowered the debt, the note is a question. A job that asks for 50 instead of
+    /// 80 may have subtracted this credit of 30.
     fn record_credit_note(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -452,9 +461,14 @@ impl Ledger {
         note.amount = note.amount.or(AmountMinor::new(account.rest()).ok());
         self.check_credit(invoice, &account, note.amount.map(AmountMinor::get))?;
         invoice.check_entry_limit(&account)?;
+        let doubt = invoice.doubt_after_lowering(&account);
         self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
             ledger.audit_entry(invoice, &note);
             ledger.append_fact(invoice, FactKind::Entry(Box::new(note)));
+            if let Some(doubt) = doubt {
+                let entry = record.id.clone();
+                ledger.append_fact(invoice, FactKind::Doubted { entry, doubt });
+            }
         });
         invoice.status_reply()
     }

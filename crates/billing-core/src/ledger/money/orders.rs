@@ -614,7 +614,7 @@ impl Invoice {
     }
 
     /// Whether a job's lower amount is the newest version of the debt. That amount may be only the
-    /// rest after a deposit that the ledger does not know yet.
+    /// rest after a deposit or a credit note that the ledger does not know yet.
     ///
     /// For example, a job lowers 80 to 50, and a transfer of 30 is recorded later. Only the owner
     /// knows whether the customer owes 80 or 50 in all.

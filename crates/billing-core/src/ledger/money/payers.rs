@@ -66,8 +66,7 @@ impl Ledger {
         let doubt = if invoice.has_other_currency_than(record) {
             Some(Doubt::OtherSum)
         } else {
-            (invoice.is_lowered_by_job() && !account.is_given_up())
-                .then_some(Doubt::MaybeSubtracted)
+            invoice.doubt_after_lowering(&account)
         };
         let number = invoice.next_number()?;
         let mut payment = self.posting(record);
