@@ -128,9 +128,6 @@ pub fn add_json(facts: &mut Facts, subject: &str, path: &str, json: &Value, comp
             return facts.add(subject, format!("{path}: object"));
         }
         Value::Array(items) => {
-            // After the upgrade, the ledger appends this record to the history of an open question.
-            let is_released = |item: &&Value| item["what"] != "needs a person";
-            let items: Vec<_> = items.iter().filter(is_released).collect();
             let index = |index: usize| match compare {
                 Compare::Values => index.to_string(),
                 Compare::Types => String::new(),

@@ -599,11 +599,6 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
     }
     test.compare_nodes(folder.path()).await?;
 
-    // Until the upgrade is finished, the log has only the old kinds of records.
-    if release.number >= ARCHIVE {
-        test.billingctl(&released.billingctl, 1, "audit verify", "holds")?;
-    }
-
     let mut old_worker = start_old_worker(&test.provider, "old-again")?;
     let mut new_worker = test.provider.worker("new-again", &endpoints, &flags)?;
     test.restart(3, None).await?;
@@ -633,8 +628,9 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
         ("lease acquire report --holder ana --ttl 5m", "ana"),
         ("lease force-release report --reason done", "ended"),
     ] {
-        // No old version can read the record that a failed invoice needs a person.
-        let program = if line == "audit verify" {
+        // Version 0.1 cannot hash the kinds of audit records that came later.
+        let is_new_only = line == "audit verify" && release.number < ARCHIVE;
+        let program = if is_new_only {
             binary("billingctl")?
         } else {
             released.billingctl.clone()

@@ -37,7 +37,7 @@ impl Collection {
     }
 }
 
-/// Why an invoice needs a person. The audit log stores a variant by its position.
+/// Why an invoice needs a person. An invoice stores a variant by its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum PersonReason {
     /// The ledger asks about its money: see [`crate::InvoiceNextStep`].

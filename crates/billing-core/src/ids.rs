@@ -185,6 +185,14 @@ text_id!(
     /// A message of the provider or the gate, for people.
     Detail, "detail", EVIDENCE_BYTES_MAX, is_readable, "1..=1024 bytes of text without control characters"
 );
+
+impl Detail {
+    /// Takes a text that the ledger has made of stored values. Like those, it is not checked.
+    pub(crate) fn stored(text: &str) -> Self {
+        Self(Arc::from(text))
+    }
+}
+
 text_id!(
     /// The provider's code for a decline.
     DeclineCode, "code", TEXT_BYTES_MAX, is_readable, "1..=128 bytes of text without control characters"
@@ -219,6 +227,11 @@ text_id!(
 );
 
 impl InvoiceId {
+    /// Takes an id from a stored text. Like every stored value, it is not checked.
+    pub(crate) fn stored(text: &str) -> Self {
+        Self(Arc::from(text))
+    }
+
     /// Returns the text in Unicode's composed form (NFC) with plain spaces, as [`InvoiceId::new`]
     /// requires. Mends nothing else, so `new` may still refuse the result. For an id that its
     /// sender cannot correct, such as the one in a shop's payment.

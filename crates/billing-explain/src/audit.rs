@@ -179,7 +179,6 @@ fn describe(event: &AuditEvent, invoiced: Option<Currency>) -> String {
         | AuditEvent::Undone { .. }
         | AuditEvent::NewRulesAccepted
         | AuditEvent::VoidRowDecided { .. }
-        | AuditEvent::PersonNeeded { .. }
         | AuditEvent::DefaultMethodChosen
         | AuditEvent::RepeatDiffered { .. }
         | AuditEvent::RepeatsAccepted

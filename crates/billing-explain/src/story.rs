@@ -405,7 +405,6 @@ fn sentence(
         | AuditEvent::SessionClosed { .. }
         | AuditEvent::SessionExpired { .. }
         | AuditEvent::SourceRegistered { .. }
-        | AuditEvent::PersonNeeded { .. }
         | AuditEvent::UpgradeFinished { .. } => return None,
     })
 }

@@ -321,7 +321,6 @@ impl Replay {
             | AuditEvent::NewRulesAccepted
             | AuditEvent::OtherCustomerPaid { .. }
             | AuditEvent::PaymentDisowned { .. }
-            | AuditEvent::PersonNeeded { .. }
             | AuditEvent::PaymentSplit { .. }
             | AuditEvent::SourceRegistered { .. }
             | AuditEvent::DefaultMethodChosen

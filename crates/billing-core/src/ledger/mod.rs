@@ -61,6 +61,7 @@ pub use query::period::{InvoiceMovements, MovementFilter, Period};
 pub use query::reads::InvoiceFilter;
 pub use query::workload::Workload;
 pub use record::audit;
+pub use record::audit_need::PersonNeeded;
 pub use record::invariants::Broken;
 pub use record::snapshot::{Archived, BadSnapshot};
 

@@ -310,10 +310,26 @@ fn a_deposit_that_shows_before_the_lower_charge_stops_it_until_the_debt_is_state
 #[test]
 fn a_credit_note_after_a_lower_amount_stops_the_charge_until_the_debt_is_stated() {
     for (credit, answer, balance) in [
-        (30, "app states inv of 80 replacing 2 => corrected", "FAILED, owed 50, credited 30, due 50"),
-        (30, "app states inv of 50 replacing 2 => unchanged", "FAILED, owed 20, credited 30, due 20"),
-        (50, "app states inv of 80 replacing 2 => corrected", "FAILED, owed 30, credited 50, due 30"),
-        (50, "op resolves inv/2 charged cn_1   => CANCELLED", "CANCELLED, credited 50"),
+        (
+            30,
+            "app states inv of 80 replacing 2 => corrected",
+            "FAILED, owed 50, credited 30, due 50",
+        ),
+        (
+            30,
+            "app states inv of 50 replacing 2 => unchanged",
+            "FAILED, owed 20, credited 30, due 20",
+        ),
+        (
+            50,
+            "app states inv of 80 replacing 2 => corrected",
+            "FAILED, owed 30, credited 50, due 30",
+        ),
+        (
+            50,
+            "op resolves inv/2 charged cn_1   => CANCELLED",
+            "CANCELLED, credited 50",
+        ),
     ] {
         check(&lowered(&format!(
             "2s  op records credit cn_1 of {credit} on inv => REVIEW

@@ -17,6 +17,8 @@ impl Property for StaleTokenRefused {
             .iter()
             .any(|attempt| attempt.withdrawn || attempt.was_pending);
         let holders_only = match &step.record.what {
+            // The ledger announces a need by itself.
+            _ if step.record.person_needed().is_some() => false,
             // This decline ends no attempt, and can only delay the next one.
             AuditEvent::NotCharged { proven: false, .. }
                 if may_decline_late && step.record.token == FencingToken::NONE =>
@@ -64,7 +66,6 @@ impl Property for StaleTokenRefused {
             | AuditEvent::VoidRowDecided { .. }
             | AuditEvent::RefundExplained { .. }
             | AuditEvent::NewRulesAccepted
-            | AuditEvent::PersonNeeded { .. }
             | AuditEvent::PaymentSplit { .. }
             | AuditEvent::SourceRegistered { .. }
             | AuditEvent::DefaultMethodChosen

@@ -19,26 +19,28 @@ impl Event {
     /// first, and the event's record is at the position `own`.
     pub(super) fn add_details(&mut self, history: &[AuditRecord], own: usize) {
         let record = &history[own];
-        if let Some(debt) = stated_debt(&history[..=own]) {
-            self.customer = Some(debt.customer.to_string());
-            self.amount_minor = Some(debt.amount.get());
-            self.currency = Some(debt.currency.to_string());
-        }
+        self.add_debt(&history[..=own]);
         self.entry = entry_amount(history, own);
-        match (self.kind, &record.what) {
-            (EventKind::Declined, _) => {
+        match self.kind {
+            EventKind::Declined => {
                 self.reason.clone_from(&self.reference);
                 self.attempt = record.key.as_ref().map(|key| key.number.get());
                 self.next_attempt_at = next_attempt_ms(history, own).map(time);
             }
-            (EventKind::Failed, _) => {
+            EventKind::Failed => {
                 self.reason = last_refusal(&history[..own]).map(ToString::to_string);
             }
-            (EventKind::Paid, _) => self.first = is_first_paid(&history[..own]),
-            (_, AuditEvent::PersonNeeded { reason }) => {
-                self.reason = Some(reason.as_str().to_owned());
-            }
+            EventKind::Paid => self.first = is_first_paid(&history[..own]),
             _ => {}
+        }
+    }
+
+    /// Fills the customer and the amount with the debt that stands after these records.
+    pub(super) fn add_debt(&mut self, records: &[AuditRecord]) {
+        if let Some(debt) = stated_debt(records) {
+            self.customer = Some(debt.customer.to_string());
+            self.amount_minor = Some(debt.amount.get());
+            self.currency = Some(debt.currency.to_string());
         }
     }
 }

@@ -143,10 +143,10 @@ impl RunningCall {
 
     /// Returns the page without `current`, and without the fields that need a history.
     async fn read_page(&self, after: String, limit: usize) -> Result<Events, ApiError> {
-        let from = match after.split_once('-') {
-            None if after.is_empty() => Some(0),
-            Some((index, _)) => index.parse().ok().filter(|index| *index > 0),
-            None => None,
+        let from = if after.is_empty() {
+            Some(0)
+        } else {
+            cursor_index(&after)
         };
         let not_a_cursor = || ApiError::new(Reason::InvalidRequest, "after must be a cursor");
         let from = from.ok_or_else(not_a_cursor)?;
@@ -195,16 +195,24 @@ impl RunningCall {
                 page.has_more = true;
                 break;
             }
-            let sent = history.map_err(|failure| match failure {
-                Failure::Rejected(Rejection::NotFound { .. }) => history_changed(),
-                failure => failure.into(),
-            })?;
+            let sent = match history {
+                // The audit log no longer reaches back to the invoice.
+                Err(Failure::Rejected(Rejection::NotFound { .. })) => Vec::new(),
+                sent => sent?,
+            };
             let history: Vec<_> = sent.iter().map(decode).collect::<Result<_, _>>()?;
             let cursors: BTreeMap<_, _> = sent.iter().map(cursor).zip(0..).collect();
             for position in positions {
                 let event = &mut page.events[position];
-                let own = cursors.get(&event.cursor).ok_or_else(history_changed)?;
-                event.add_details(&history, *own);
+                if event.kind == EventKind::PersonNeeded {
+                    // The record of a need is in no invoice's history.
+                    let index = cursor_index(&event.cursor).ok_or_else(history_changed)?;
+                    let earlier = history.partition_point(|record| record.index < index);
+                    event.add_debt(&history[..earlier]);
+                } else {
+                    let own = cursors.get(&event.cursor).ok_or_else(history_changed)?;
+                    event.add_details(&history, *own);
+                }
             }
             is_late = self.clock().monotonic().since(began) >= HISTORIES_WITHIN;
         }
@@ -269,6 +277,12 @@ fn cursor(record: &v1::AuditRecord) -> String {
     format!("{}-{}", record.index, hex::encode(hash))
 }
 
+/// Returns the index of a cursor's record. None: the text is no cursor.
+fn cursor_index(cursor: &str) -> Option<u64> {
+    let (index, _) = cursor.split_once('-')?;
+    index.parse().ok().filter(|index| *index > 0)
+}
+
 /// An unreadable record is an error, because skipping it could hide an event for good.
 fn decode(sent: &v1::AuditRecord) -> Result<AuditRecord, ApiError> {
     AuditRecord::from_canonical(&sent.canonical, [0; 32]).map_err(|_| {
@@ -280,6 +294,7 @@ fn decode(sent: &v1::AuditRecord) -> Result<AuditRecord, ApiError> {
 /// Returns the event of an audit record, or `None` if the record is no event for applications.
 fn event(sent: &v1::AuditRecord) -> Result<Option<Event>, ApiError> {
     let record = decode(sent)?;
+    let need = record.person_needed();
     let is_by_bank = |code| refusal_kind(code, true) == RefusalKind::Bank;
     let (kind, reference) = match &record.what {
         AuditEvent::Submitted { .. } => (EventKind::Created, None),
@@ -327,7 +342,7 @@ fn event(sent: &v1::AuditRecord) -> Result<Option<Event>, ApiError> {
         AuditEvent::PutInReview { .. } => (EventKind::Review, None),
         AuditEvent::InvoiceCancelled { .. } => (EventKind::Cancelled, None),
         AuditEvent::Requeued { .. } => (EventKind::Reopened, None),
-        AuditEvent::PersonNeeded { .. } => (EventKind::PersonNeeded, None),
+        _ if need.is_some() => (EventKind::PersonNeeded, None),
         _ => return Ok(None),
     };
     let mut event = Event {
@@ -348,6 +363,10 @@ fn event(sent: &v1::AuditRecord) -> Result<Option<Event>, ApiError> {
     };
     if kind == EventKind::Created {
         event.add_details(slice::from_ref(&record), 0);
+    }
+    if let Some(need) = need {
+        event.invoice_id = need.invoice.to_string();
+        event.reason = Some(need.reason.as_str().to_owned());
     }
     Ok(Some(event))
 }

@@ -5,9 +5,9 @@
 //! cause the others, so the leader looks for those and proposes `AnnounceNeeds`.
 
 use crate::collection::{Collection, PersonReason};
-use crate::ids::{FencingToken, InvoiceId};
+use crate::ids::InvoiceId;
 use crate::ledger::Ledger;
-use crate::ledger::record::audit::AuditEvent;
+use crate::ledger::record::audit_need::PersonNeeded;
 use crate::ledger::record::state::Invoice;
 use crate::reply::Reply;
 
@@ -45,8 +45,8 @@ impl Ledger {
             self.with_existing_invoice(id, |ledger, invoice| {
                 let before = std::mem::replace(&mut invoice.change().extension.announced, reason);
                 if let Some(reason) = reason.filter(|reason| before != Some(*reason)) {
-                    let what = AuditEvent::PersonNeeded { reason };
-                    ledger.append_audit(what, Some(id), FencingToken::NONE, None);
+                    let invoice = id.clone();
+                    ledger.append_ledger_audit(PersonNeeded { invoice, reason }.event());
                 }
             });
         }

@@ -3,7 +3,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::collection::PersonReason;
 use crate::command::{Finality, Resolution};
 use crate::entry::EntryKind;
 use crate::ids::{
@@ -258,6 +257,7 @@ pub enum AuditEvent {
         amount: AmountMinor,
         currency: crate::currency::Currency,
     },
+    /// Without an invoice, it is a need: see [`AuditRecord::person_needed`].
     Postponed {
         reason: Detail,
     },
@@ -372,10 +372,6 @@ pub enum AuditEvent {
     },
     /// An operator has accepted that an upgrade changes the invoice's sums.
     NewRulesAccepted,
-    /// The invoice has begun to need a person, or needs one for another reason than before.
-    PersonNeeded {
-        reason: PersonReason,
-    },
     /// A job's call has got a payment whose metadata differs from the call's under these keys.
     RepeatDiffered {
         payment: Reference,
@@ -459,7 +455,6 @@ impl AuditEvent {
             | Self::VoidRowDecided { .. }
             | Self::RefundExplained { .. }
             | Self::NewRulesAccepted
-            | Self::PersonNeeded { .. }
             | Self::RepeatDiffered { .. }
             | Self::RepeatsAccepted
             | Self::CustomerAttemptOpened => None,

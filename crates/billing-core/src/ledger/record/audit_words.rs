@@ -75,7 +75,6 @@ impl AuditEvent {
             Self::VoidRowDecided { .. } => "void row decided",
             Self::RefundExplained { .. } => "refund explained",
             Self::NewRulesAccepted => "new rules accepted",
-            Self::PersonNeeded { .. } => "needs a person",
             Self::RepeatDiffered { .. } => "repeat differed",
             Self::RepeatsAccepted => "repeats accepted",
         }
@@ -214,7 +213,6 @@ impl AuditEvent {
             Self::OtherCustomerPaid { payment, customer } => format!("{payment} by {customer}"),
             Self::PaymentDisowned { payment, evidence } => format!("{payment}: {evidence}"),
             Self::DisputeWon { id } => id.to_string(),
-            Self::PersonNeeded { reason } => reason.as_str().to_owned(),
             Self::RepeatDiffered { payment, keys } => {
                 let keys: Vec<_> = keys.iter().map(MetadataName::as_str).collect();
                 format!("{payment}: {}", keys.join(", "))

@@ -5,12 +5,13 @@
 //! - `hashes.rs` computes the state hash, by which replicas are compared.
 //! - `snapshot.rs` writes and reads snapshots. `archive.rs` moves old invoices out of memory.
 //! - `audit.rs` defines the audit records, and `audit_log.rs` keeps them. `audit_words.rs` puts them
-//!   into words.
+//!   into words. `audit_need.rs` has the record that an invoice needs a person.
 //! - `invariants.rs` checks that the state is consistent.
 
 pub(super) mod archive;
 pub mod audit;
 pub(super) mod audit_log;
+pub(super) mod audit_need;
 mod audit_words;
 pub(super) mod hashes;
 pub(super) mod index;

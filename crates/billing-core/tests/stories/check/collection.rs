@@ -64,12 +64,11 @@ impl Play {
 
     /// Returns the needs for a person that the audit log has recorded.
     pub(super) fn needs(&self, id: &str) -> String {
-        let history = self.ledger.history(&invoice(id));
-        let reasons: Vec<_> = (history.iter())
-            .filter_map(|record| match record.what {
-                AuditEvent::PersonNeeded { reason } => Some(reason.as_str()),
-                _ => None,
-            })
+        let (records, _) = self.ledger.audit(0, limits::PAGE_MAX);
+        let reasons: Vec<_> = (records.iter())
+            .filter_map(AuditRecord::person_needed)
+            .filter(|need| need.invoice == invoice(id))
+            .map(|need| need.reason.as_str())
             .collect();
         if reasons.is_empty() {
             "none".to_owned()

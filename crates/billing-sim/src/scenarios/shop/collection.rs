@@ -11,7 +11,6 @@ use std::time::Duration;
 use anyhow::Result;
 use billing_client::v1::{self, CollectionCase, InvoiceStatus, PersonReason};
 use billing_client::{Client, Failure};
-use billing_core::AuditEvent;
 use billing_worker::reconcile::Finding;
 
 use super::debt::{Debt, Way};
@@ -101,11 +100,9 @@ impl Overview {
     fn check_announcements(&self, shop: &Shop) -> Result<()> {
         for (id, reason) in self.listed.iter().filter_map(need) {
             let announced = (shop.world.records().iter().rev())
-                .filter(|seen| seen.is_of(id))
-                .find_map(|seen| match seen.record.what {
-                    AuditEvent::PersonNeeded { reason } => Some(v1::PersonReason::from(reason)),
-                    _ => None,
-                });
+                .filter_map(|seen| seen.record.person_needed())
+                .find(|need| need.invoice.as_str() == id)
+                .map(|need| v1::PersonReason::from(need.reason));
             if announced != Some(reason) {
                 let what = format!("it is listed for {reason:?}, and announced for {announced:?}");
                 return Err(broken("needs_are_announced", Some(id), what));

@@ -683,9 +683,9 @@ impl<'w> Shop<'w> {
 
     /// Whether a record after the first `known` ones has changed the debt's invoice.
     fn has_changed_after(&self, known: usize, debt: &Debt) -> bool {
-        self.world.records()[known..].iter().any(|seen| {
-            seen.is_of(&debt.id) && !matches!(seen.record.what, AuditEvent::PersonNeeded { .. })
-        })
+        self.world.records()[known..]
+            .iter()
+            .any(|seen| seen.is_of(&debt.id))
     }
 
     /// Lets days pass until no invoice waits for a worker. The properties report what remains.
