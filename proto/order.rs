@@ -126,6 +126,7 @@ impl From<&OrderView> for v1::Order {
             account: Some((&order.account).into()),
             is_default: order.is_default,
             may_lower_debt: order.may_lower_debt,
+            stated_by_request: order.stated_by_request,
         }
     }
 }

@@ -5,6 +5,7 @@ mod dev;
 mod facts;
 mod flags;
 mod grpc;
+mod instalments;
 mod journal;
 mod leadership;
 mod openapi;

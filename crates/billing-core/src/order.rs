@@ -154,6 +154,8 @@ pub struct OrderView {
     pub declines: Vec<(MethodDecline, Option<u64>)>,
     /// [`crate::Command::RequestLowerAmount`] would lower the debt now.
     pub may_lower_debt: bool,
+    /// A charge request has created or lowered the debt, and no statement has followed.
+    pub stated_by_request: bool,
 }
 
 /// How an invoice was being collected when money or a cancellation closed it. An undo returns to

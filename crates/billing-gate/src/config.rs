@@ -2,6 +2,7 @@
 //!
 //! A *profile* is the TOML table with a provider's guarantees and limits.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -46,7 +47,7 @@ pub struct LookSettings {
     pub invoice_key: Option<MetadataKey>,
     /// Further metadata keys that name an instalment of that invoice. Each instalment is an invoice
     /// of its own in the ledger.
-    pub instalment_keys: Vec<MetadataKey>,
+    pub instalment_keys: BTreeSet<MetadataKey>,
     /// Skips the provider's search by metadata. The gate then misses a guest's payment.
     pub skip_search: bool,
     /// Skips the charges that have no PaymentIntent.

@@ -495,9 +495,7 @@ impl Gate {
                     .await;
             }
         };
-        if let Some(order) = order {
-            order.details.add_to(&mut params);
-        }
+        self.add_details(bill, order.map(|order| &order.details), &mut params);
         let terms = terms_with(params.fingerprint());
         let begun = match (self.begin(ledger, lease, bill, &terms).await, open_attempt) {
             (Ok(begun), _) => begun,

@@ -1,6 +1,6 @@
 //! Makes the id of an instalment from the values of several metadata keys, as in `inv-7~part-1`.
-//! The first value names the *whole invoice*. Ledgers store these ids, so the form must never
-//! change.
+//! The first value names the *whole invoice*, and the others follow in the order of their keys'
+//! names. Ledgers store these ids, so the form must never change.
 
 use billing_core::{InvoiceId, OutOfBounds};
 
@@ -26,6 +26,11 @@ pub(crate) fn whole_invoice(id: &str) -> Option<String> {
     let (escaped, _) = id.split_once(SEPARATOR)?;
     let unescape = |text: String, letter: &char| text.replace(&code(*letter), &letter.to_string());
     Some(ESCAPED.iter().rev().fold(escaped.to_owned(), unescape))
+}
+
+/// Returns how many keys have made this id.
+pub(crate) fn key_count(id: &InvoiceId) -> usize {
+    id.as_str().split(SEPARATOR).count()
 }
 
 fn escape(value: &str) -> String {

@@ -76,8 +76,8 @@ pub use payers::{Payer, PayerChoice, Payers};
 pub use port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort, ModeConflict};
 pub use profile::{Api, Profile, ProfileError, SHIPPED};
 pub use provider::{
-    BadDetail, BadSecrets, ChargeDetails, MetadataKey, MetadataKeys, ProviderError, ProviderRead,
-    ReadQuery, amount_from_stripe,
+    ATTEMPT_METADATA_KEYS, BadDetail, BadSecrets, ChargeDetails, MetadataKey, MetadataKeys,
+    ProviderError, ProviderRead, ReadQuery, amount_from_stripe,
 };
 pub use recorded::struck_id;
 pub use secret::{KeyMode, SecretError, SecretKey};

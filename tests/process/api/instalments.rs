@@ -43,6 +43,17 @@ impl TestBed {
             .clone())
     }
 
+    /// Replaces the running worker by one with these keys, which then makes all charges. Returns
+    /// its number.
+    async fn switch_to(&mut self, keys: Option<&str>) -> Result<usize> {
+        if let Some(worker) = self.workers.last_mut() {
+            worker.terminate(&[]).await?;
+        }
+        let flags: Vec<_> = keys.into_iter().flat_map(|keys| [KEYS[0], keys]).collect();
+        self.add_worker(&flags).await?;
+        Ok(self.workers.len() - 1)
+    }
+
     /// Worker 0 reads only `invoice_id`, and worker 1 also `part`.
     async fn with_both_workers() -> Result<TestBed> {
         let mut test = TestBed::start(&[]).await?;
@@ -63,8 +74,8 @@ async fn each_instalment_is_charged_once_with_the_jobs_own_metadata() -> Result<
         (0, "invoice_id=b~c part=d", "b%257Ec~d"),
         (0, "invoice_id=b part=c~d", "b~c%257Ed"),
         (0, "invoice_id=whole", "whole"),
-        (1, "order_id=7 year=2026 month=1", "7~2026~1"),
-        (1, "order_id=7 year=2026 month=2", "7~2026~2"),
+        (1, "order_id=7 year=2026 month=1", "7~1~2026"),
+        (1, "order_id=7 year=2026 month=2", "7~2~2026"),
     ] {
         let payment = test.paid_at(worker, metadata).await?;
         assert_eq!(test.paid_at(worker, metadata).await?, payment);
@@ -154,5 +165,72 @@ async fn a_worker_without_the_keys_charges_no_instalment_again() -> Result<()> {
         test.paid_at(1, &metadata).await?;
         assert_eq!(test.books(&id).await?.0, [1000], "{id}");
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_change_of_the_keys_charges_no_instalment_again() -> Result<()> {
+    let mut test = TestBed::without_workers(1, &[]).await?;
+    let metadata = "order_id=7 year=2026 month=1";
+    let worker = test.switch_to(Some("order_id,year,month")).await?;
+    let payment = test.paid_at(worker, metadata).await?;
+    let worker = test.switch_to(Some("order_id,month,year")).await?;
+    assert_eq!(test.paid_at(worker, metadata).await?, payment);
+    for (keys, metadata) in [
+        ("month,year,order_id", metadata),
+        ("order_id,month", metadata),
+        (
+            "order_id,year,month,day",
+            "order_id=7 year=2026 month=1 day=5",
+        ),
+    ] {
+        let worker = test.switch_to(Some(keys)).await?;
+        test.assert_refused(worker, metadata, "under other --invoice-metadata-keys")
+            .await?;
+    }
+    assert_eq!(test.provider.charged().await?, 1);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_worker_without_the_keys_sees_an_instalment_that_no_job_has_paid() -> Result<()> {
+    let mut test = TestBed::without_workers(1, &[]).await?;
+    test.switch_to(Some(KEYS[1])).await?;
+    let by_hand = charge_request(
+        "a~1",
+        json!({"amount_minor": 1000, "payment_method": "pm_card_visa"}),
+    );
+    test.send(by_hand).await?.is(200, json!({}));
+    let with_poor_card = form("invoice_id=b part=1").replace("pm_card_visa", POOR);
+    let declined = Request::new("POST /v1/payment_intents").form(&with_poor_card);
+    test.send(declined).await?.is(402, json!({}));
+
+    // An operator's retry can still collect `b~1`.
+    let worker = test.switch_to(None).await?;
+    for metadata in ["invoice_id=a part=1", "invoice_id=b part=1"] {
+        test.assert_refused(worker, metadata, KEYS[0]).await?;
+    }
+    assert_eq!(test.provider.charged().await?, 1);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_transfer_for_the_whole_invoice_stops_an_instalment_that_no_bank_has_declined()
+-> Result<()> {
+    let mut test = TestBed::without_workers(1, &[]).await?;
+    let worker = test.switch_to(Some(KEYS[1])).await?;
+    // The payment without an instalment stops the first call before its confirmation.
+    let deposit = test.job_at_stripe("invoice_id=a").await?;
+    let deposit = deposit.as_str().context("no id")?;
+    let metadata = "invoice_id=a part=1";
+    test.assert_refused(worker, metadata, deposit).await?;
+    let update = format!("POST /v1/payment_intents/{deposit}");
+    test.provider.call(&update, "metadata[part]=0").await?;
+
+    test.credit("a", "tr-1", "transfer", 1000)
+        .await?
+        .is(200, json!({}));
+    test.assert_refused(worker, metadata, "tr-1").await?;
+    assert_eq!(test.provider.charged().await?, 1);
     Ok(())
 }

@@ -90,7 +90,7 @@ impl Gate {
             Err(refusal) => (ChargeParams::of_any_amount(bill), Some(refusal)),
         };
         let details = ChargeDetails::decode(details).unwrap_or_default();
-        details.without_line_items().add_to(&mut params);
+        self.add_details(bill, Some(&details.without_line_items()), &mut params);
         params.confirm.clear();
         let job = ChargeJob {
             ledger,

@@ -273,7 +273,7 @@ impl Gate {
         }
         for other in others.into_iter().chain(under_other_id) {
             match other.state {
-                PaymentState::Charged(_) if !names_bill(&other) => {
+                _ if !names_bill(&other) && self.is_stopped_by(job.bill, &other) => {
                     return Err(self.unassigned(job, &other));
                 }
                 PaymentState::Ended | PaymentState::Charged(_) => {}
@@ -428,7 +428,7 @@ impl Gate {
 
     /// Returns the finding for a payment under another id that may have paid the bill.
     fn unassigned<L>(&self, job: &ChargeJob<'_, L>, payment: &Payment) -> Finding {
-        let why = self.why_unassigned(payment.id.as_str(), payment.instalment.as_ref());
+        let why = self.why_stopped_by(job.bill, payment);
         self.put_off(job, ObstacleKind::PaymentUnassigned, why)
     }
 

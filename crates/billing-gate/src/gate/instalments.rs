@@ -1,15 +1,15 @@
 //! Keeps an instalment from being charged twice: under its own id, and under that of its whole
 //! invoice. Workers use the whole invoice's id until they get several metadata keys, and for a call
-//! that has only the first key. Changes nothing.
+//! that has only the first key. A worker with other keys gives it a third id. Changes nothing.
 
 use billing_core::{Bill, InvoiceId, ObjectId};
 use billing_proto::{Failure, v1};
 
 use super::Gate;
 use crate::id_list::{is_punctuated, listed_ids};
-use crate::instalment_id::{instalment_id, whole_invoice};
+use crate::instalment_id::{instalment_id, key_count, whole_invoice};
 use crate::port::{LedgerPort, read_or_empty};
-use crate::provider::{ChargeDetails, Payment, PaymentState};
+use crate::provider::{ChargeDetails, ChargeParams, Payment, PaymentState};
 use crate::recorded::{debt, entries, is_known};
 use crate::transactions::BooksError;
 
@@ -123,9 +123,9 @@ impl Gate {
         if ordered.as_ref() == Some(instalment) && !has_payment {
             return Ok(true);
         }
-        // A declined call of the job has stated its debt without knowing of the whole invoice.
-        let is_by_job = own.order.iter().any(|order| order.may_lower_debt);
-        let is_stated = debt(&own).is_some() && !is_by_job;
+        // An earlier call has stated its debt without knowing of the whole invoice.
+        let is_by_call = own.order.iter().any(|order| order.stated_by_request);
+        let is_stated = debt(&own).is_some() && !is_by_call;
         match unassigned.or_else(|| other_claim(&whole)) {
             Some(fact) if !is_stated => Err(InstalmentError::Unassigned(format!(
                 "invoice {invoice} {fact}, which may concern this instalment. If the instalment is owed all the same, state its debt with PUT /v1/invoices/{{id}} under the id {instalment}, and repeat this call"
@@ -154,9 +154,13 @@ impl Gate {
         let of_bill = listed
             .iter()
             .filter(|payment| payment.invoice == id && payment.by_billingd && is_paid(payment));
+        // A gate without the keys learns from any earlier attempt that the bill is an instalment.
+        let of_instalment =
+            (listed.iter()).filter(|payment| payment.instalment.as_ref() == Some(&bill.invoice));
         let instalment = self.as_instalment(&bill.invoice).or_else(|| {
             of_object
                 .chain(of_bill)
+                .chain(of_instalment)
                 .find_map(|payment| payment.instalment.clone())
         });
         let is_same_money = |payment: &Payment| {
@@ -174,9 +178,54 @@ impl Gate {
         (ordinary, same_money)
     }
 
+    /// Whether a payment under another id stops the bill's charge. One that has succeeded does.
+    ///
+    /// So does every attempt at one of the bill's instalments if the gate lacks the keys. Such a
+    /// gate cannot tell which instalment a call is for, and a worker may still collect that one.
+    pub(super) fn is_stopped_by(&self, bill: &Bill, payment: &Payment) -> bool {
+        let is_instalment = payment.whole_invoice().as_deref() == Some(bill.invoice.as_str());
+        matches!(payment.state, PaymentState::Charged(_))
+            || (is_instalment && self.search_settings.instalment_keys.is_empty())
+    }
+
+    /// Adds the details of a charge request to the parameters. The payment of an instalment names
+    /// its whole invoice also without a job's call, so that a worker without the keys finds it.
+    pub(super) fn add_details(
+        &self,
+        bill: &Bill,
+        details: Option<&ChargeDetails>,
+        params: &mut ChargeParams,
+    ) {
+        let instalment = self.as_instalment(&bill.invoice);
+        let whole = instalment.and_then(|id| whole_invoice(id.as_str()));
+        if let Some(whole) = whole.filter(|whole| self.takes_orders() && !whole.is_empty()) {
+            let with_whole = details.cloned().unwrap_or_default().with_invoice_id(whole);
+            with_whole.add_to(params);
+            params.by_application = details.is_some();
+        } else if let Some(details) = details {
+            details.add_to(params);
+        }
+    }
+
+    /// Says why this listed payment under another id stops a charge, and what to do.
+    pub(super) fn why_stopped_by(&self, bill: &Bill, payment: &Payment) -> String {
+        let is_by_other_keys = self.as_instalment(&bill.invoice).is_some()
+            && whole_invoice(&payment.invoice).is_some();
+        if is_by_other_keys {
+            format!(
+                "{} has paid the instalment {} under other --invoice-metadata-keys: if that is this instalment, cancel this invoice. If not, add {} to that payment's metadata at the provider",
+                payment.id,
+                payment.invoice,
+                self.instalment_key_names()
+            )
+        } else {
+            self.why_unassigned(payment.id.as_str(), payment.instalment.as_ref())
+        }
+    }
+
     /// Says why a payment under another id stops a charge, and what to do. `instalment` is the id
     /// that its metadata gives.
-    pub(super) fn why_unassigned(&self, payment: &str, instalment: Option<&InvoiceId>) -> String {
+    fn why_unassigned(&self, payment: &str, instalment: Option<&InvoiceId>) -> String {
         let has_keys = !self.search_settings.instalment_keys.is_empty();
         let keys = self.instalment_key_names();
         match instalment {
@@ -187,7 +236,7 @@ impl Gate {
                 "{payment} has paid this invoice, and names no instalment: add {keys} to its metadata at the provider"
             ),
             Some(_) | None => format!(
-                "this invoice is paid in instalments, and {payment} may have paid this one: give every worker the same --invoice-metadata-keys"
+                "this invoice is paid in instalments, and {payment} may be for this one: give every worker the same --invoice-metadata-keys"
             ),
         }
     }
@@ -256,7 +305,9 @@ fn may_pay_same(payment: &Payment, bill: &str, instalment: Option<&InvoiceId>) -
         text == whole || (is_punctuated(text) && is_listed())
     };
     match (instalment, payment.whole_invoice()) {
-        (Some(_), Some(paid)) if paid == whole => payment.instalment.as_ref() == instalment,
+        // Ids from different numbers of keys cannot be compared: `a~1` may be `a~1~2026`.
+        (Some(own), Some(paid)) if paid == whole => (payment.instalment.iter())
+            .any(|other| other == own || key_count(other) != key_count(own)),
         (_, Some(paid)) => names_whole(&paid),
         (Some(_), None) => payment.named_ids().any(|id| names_whole(&id)),
         (None, None) => false,

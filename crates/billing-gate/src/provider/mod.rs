@@ -20,7 +20,8 @@ pub use interface::{
 pub use method_use::{MethodUse, UseResult};
 pub use params::{ChargeKind, ChargeParams};
 pub use stripe::{
-    BadDetail, BadSecrets, ChargeDetails, MetadataKey, MetadataKeys, amount_from_stripe, test_mode,
+    ATTEMPT_METADATA_KEYS, BadDetail, BadSecrets, ChargeDetails, MetadataKey, MetadataKeys,
+    amount_from_stripe, test_mode,
 };
 
 /// Creates the provider for the profile's API. `name` is the profile's name, for errors. `looks`

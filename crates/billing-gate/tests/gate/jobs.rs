@@ -137,7 +137,7 @@ async fn the_rest_of_a_whole_invoice_is_not_charged_over_a_later_instalment() {
     let mut config = world.config(VISA);
     let mut settings = LookSettings::default();
     config.payers = Payers::Listed(payers.into_iter().collect());
-    settings.instalment_keys = vec!["part".parse().expect("a key")];
+    settings.instalment_keys = ["part".parse().expect("a key")].into();
     let gate = Gate::with_looks(world.env.clone(), config, settings).expect("a gate");
     world.run(&gate, "inv-1").await;
     world.assert_reason("inv-1", &second);

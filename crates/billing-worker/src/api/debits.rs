@@ -3,7 +3,7 @@
 
 use billing_core::{IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId};
 use billing_explain::facts::InvoiceFacts;
-use billing_gate::{Attempt, ReadQuery, bill_of};
+use billing_gate::{ATTEMPT_METADATA_KEYS, Attempt, ReadQuery, bill_of};
 use serde_json::Value;
 
 use super::call::{RunningCall, due_invoice};
@@ -125,6 +125,8 @@ fn has_failed(payment: &Value) -> bool {
 fn failed_payment(payment: &Value) -> Option<(&str, InvoiceId)> {
     let intent = payment.get("payment_intent").unwrap_or(payment);
     let object = intent.as_str().or(intent["id"].as_str())?;
-    let key = IdempotencyKey::parse(payment["metadata"]["idempotency_key"].as_str()?).ok()?;
+    let mut names = ATTEMPT_METADATA_KEYS.into_iter();
+    let key = names.find_map(|name| payment["metadata"][name].as_str())?;
+    let key = IdempotencyKey::parse(key).ok()?;
     has_failed(payment).then_some((object, key.invoice))
 }

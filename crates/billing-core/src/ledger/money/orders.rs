@@ -529,6 +529,7 @@ impl Ledger {
             requested,
             declines: order.declines.iter().map(with_wait).collect(),
             may_lower_debt: self.job_may_lower_debt(invoice),
+            stated_by_request: invoice.extension.stated_by_request.is_some(),
         })
     }
 }

@@ -68,13 +68,6 @@ fn request_id(response: &HttpResponse) -> Option<&str> {
     response.header("request-id").filter(|id| id.len() <= 64)
 }
 
-/// Returns the form `body` with the attempt's idempotency key added to the payment's metadata.
-pub(super) fn with_key(body: &str, key: &IdempotencyKey) -> String {
-    let mut body = Serializer::new(body.to_owned());
-    body.append_pair(&format!("metadata[{KEY_IN_METADATA}]"), &key.to_string());
-    body.finish()
-}
-
 /// Builds a POST of a form with the header `Idempotency-Key: KEY:SUFFIX`. None: the key cannot be a
 /// header's value. The ledger issues no such key.
 pub(super) fn post(

@@ -61,6 +61,13 @@ impl ChargeDetails {
         self.set_allowing(&[INVOICE_ID], INVOICE_ID, invoice.as_str())
     }
 
+    /// Returns the details with `whole` under `invoice_id`, for an instalment that no job's call
+    /// has requested.
+    pub(crate) fn with_invoice_id(mut self, whole: String) -> ChargeDetails {
+        self.0.entry(INVOICE_ID.to_owned()).or_insert(whole);
+        self
+    }
+
     /// Adds a parameter as `set` does. `allowed` has the reserved names that it accepts.
     fn set_allowing(&mut self, allowed: &[&str], name: &str, value: &str) -> Result<(), BadDetail> {
         let bad = |why: &str| BadDetail {

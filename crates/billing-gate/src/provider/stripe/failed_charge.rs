@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use billing_core::IdempotencyKey;
 use serde_json::Value;
 
-use super::api::{KEY_IN_METADATA, id_of};
+use super::api::id_of;
+use super::metadata::attempt_key;
 use crate::provider::interface::{FailedCharge, Refusal};
 use crate::provider::params::ChargeParams;
 
@@ -24,7 +25,7 @@ pub(super) fn with_charge(
     let used = id_of(&latest_charge["payment_method"]);
     let sent = form_urlencoded::parse(params.confirm.as_bytes())
         .find(|(name, _)| name == "payment_method");
-    let key = metadata.get(KEY_IN_METADATA);
+    let key = attempt_key(metadata);
     decline.charge = Some(Box::new(FailedCharge {
         id,
         created,

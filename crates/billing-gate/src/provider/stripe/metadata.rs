@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
 use billing_core::{IdempotencyKey, InvoiceId};
+use form_urlencoded::Serializer;
 
 use super::api::{KEY_IN_METADATA, object_id, search_path};
 use crate::instalment_id::{instalment_id, whole_invoice};
@@ -17,17 +18,62 @@ const CUSTOMER: &str = "customer_id";
 pub(super) const OWN_CUSTOMER: &str = "billingd_customer_id";
 /// The key with the ledger's id of an instalment. `invoice_id` then has the whole invoice.
 pub(super) const OWN_INVOICE: &str = "billingd_invoice_id";
+/// The key with the idempotency key of an instalment's attempt: see [`with_key`].
+const OWN_ATTEMPT: &str = "billingd_idempotency_key";
+/// The ledger id under which a worker of 0.4 sees an instalment's payment.
+const INSTALMENT_LEDGER: &str = "billingd-instalment";
 /// The gate sets these, and finds its payments by them.
-pub(super) const OWN_KEYS: [&str; 5] = [
+pub(super) const OWN_KEYS: [&str; 6] = [
     INVOICE,
     OWN_INVOICE,
     CUSTOMER,
     OWN_CUSTOMER,
     KEY_IN_METADATA,
+    OWN_ATTEMPT,
 ];
 
+/// Returns the form `body` with the attempt's idempotency key added to the payment's metadata.
+///
+/// A worker of 0.4 charges an instalment under the id of its whole invoice. It first cancels that
+/// invoice's unconfirmed PaymentIntents, but only if they have a ledger's key for that id. So an
+/// instalment gets such a key, of a ledger that does not exist, and its own under `OWN_ATTEMPT`.
+/// Of two simultaneous charges, the later one then cancels the earlier one, as with two ledgers.
+pub(super) fn with_key(body: &str, key: &IdempotencyKey) -> String {
+    let name = |key: &str| format!("metadata[{key}]");
+    let own_invoice = name(OWN_INVOICE);
+    let is_instalment =
+        form_urlencoded::parse(body.as_bytes()).any(|(name, _)| name == own_invoice);
+    let mut body = Serializer::new(body.to_owned());
+    match key_of_whole(key).filter(|_| is_instalment) {
+        Some(of_whole) => body
+            .append_pair(&name(KEY_IN_METADATA), &of_whole.to_string())
+            .append_pair(&name(OWN_ATTEMPT), &key.to_string()),
+        None => body.append_pair(&name(KEY_IN_METADATA), &key.to_string()),
+    };
+    body.finish()
+}
+
+/// Returns the key that an instalment's payment shows for its whole invoice.
+fn key_of_whole(key: &IdempotencyKey) -> Option<IdempotencyKey> {
+    Some(IdempotencyKey {
+        ledger: INSTALMENT_LEDGER.parse().ok()?,
+        number: key.number,
+        invoice: whole_invoice(key.invoice.as_str())?.parse().ok()?,
+    })
+}
+
+/// The metadata keys that can hold the idempotency key of a payment's attempt. The first one that a
+/// payment has is the attempt's.
+pub const ATTEMPT_METADATA_KEYS: [&str; 2] = [OWN_ATTEMPT, KEY_IN_METADATA];
+
+/// Returns the text that a payment's metadata gives as the idempotency key of its attempt.
+pub(super) fn attempt_key(metadata: &BTreeMap<String, String>) -> Option<&str> {
+    let mut keys = ATTEMPT_METADATA_KEYS.into_iter();
+    keys.find_map(|key| metadata.get(key)).map(String::as_str)
+}
+
 /// A key of Stripe's metadata that billingd does not set, such as `order_id`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MetadataKey(String);
 
 impl MetadataKey {
@@ -59,8 +105,8 @@ impl FromStr for MetadataKey {
 pub struct MetadataKeys {
     /// The first key, which names the whole invoice. None: it is `invoice_id`.
     pub invoice: Option<MetadataKey>,
-    /// The other keys, which name the instalment.
-    pub instalment: Vec<MetadataKey>,
+    /// The other keys, which name the instalment. Their order in the setting makes no difference.
+    pub instalment: BTreeSet<MetadataKey>,
 }
 
 impl FromStr for MetadataKeys {
@@ -83,7 +129,7 @@ impl FromStr for MetadataKeys {
 #[derive(Default)]
 pub struct InvoiceKeys {
     second: Option<MetadataKey>,
-    instalment: Vec<MetadataKey>,
+    instalment: BTreeSet<MetadataKey>,
 }
 
 /// The invoice, the customer and the attempt that a payment names.
@@ -92,7 +138,7 @@ pub(super) struct PaymentMetadata {
     pub invoice: String,
     /// Another program has put a different id under the second key.
     pub second_invoice: Option<InvoiceId>,
-    /// Differs from `invoice` if a ledger has charged the instalment under its whole invoice's id.
+    /// Differs from `invoice` if a worker without these keys has charged the instalment.
     pub instalment: Option<InvoiceId>,
     /// Set if a billingd cluster has made the payment.
     pub key: Option<IdempotencyKey>,
@@ -101,7 +147,7 @@ pub(super) struct PaymentMetadata {
 
 impl InvoiceKeys {
     /// `second` names an invoice as `invoice_id` does, and `instalment` an instalment of it.
-    pub fn new(second: Option<MetadataKey>, instalment: Vec<MetadataKey>) -> InvoiceKeys {
+    pub fn new(second: Option<MetadataKey>, instalment: BTreeSet<MetadataKey>) -> InvoiceKeys {
         InvoiceKeys { second, instalment }
     }
 
@@ -124,7 +170,7 @@ impl InvoiceKeys {
             .map(|id| InvoiceId::respell(id.trim()))
             .collect();
         // Other programs use the same field, so the key must be a ledger's key of this invoice.
-        let key = get(KEY_IN_METADATA)
+        let key = attempt_key(metadata)
             .and_then(|key| IdempotencyKey::parse(key).ok())
             .filter(|key| ids.first().is_some_and(|id| key.invoice.as_str() == id));
         let instalment = self.instalment(metadata, &ids, key.is_some());
@@ -151,6 +197,9 @@ impl InvoiceKeys {
 
     /// Returns the id of the instalment that a payment names. `ids` are its values under the keys
     /// for an invoice, with that of the second key last. `by_ledger`: the first is a ledger's id.
+    ///
+    /// The job's values count before the id that a worker has made of them, because that worker may
+    /// have had other keys. With the first two swapped, this worker's `7~1` was its `1~7`.
     fn instalment(
         &self,
         metadata: &BTreeMap<String, String>,
@@ -159,11 +208,9 @@ impl InvoiceKeys {
     ) -> Option<InvoiceId> {
         let first = ids.first()?;
         let as_written = whole_invoice(first).and_then(|_| first.parse().ok());
-        if metadata.contains_key(OWN_INVOICE) {
-            return as_written;
-        }
+        let has_whole = metadata.contains_key(OWN_INVOICE);
         if self.instalment.is_empty() {
-            return None;
+            return as_written.filter(|_| has_whole);
         }
         let values: Option<Vec<&str>> = self
             .instalment
@@ -171,7 +218,7 @@ impl InvoiceKeys {
             .map(|key| Some(metadata.get(key.as_str())?.trim()).filter(|value| !value.is_empty()))
             .collect();
         match values {
-            Some(values) if !(by_ledger && as_written.is_some()) => {
+            Some(values) if has_whole || !(by_ledger && as_written.is_some()) => {
                 instalment_id(ids.last()?, &values).ok()
             }
             Some(_) | None => as_written,

@@ -30,11 +30,10 @@ mod transactions;
 use billing_core::{Bill, ObjectId};
 use http::header::HeaderMap;
 
-use self::api::{
-    KEY_IN_METADATA, form, interpret_payments, payments_path, post, search_path, with_key,
-};
+use self::api::{KEY_IN_METADATA, form, interpret_payments, payments_path, post, search_path};
 use self::charges::RawCharge;
 use self::intents::RawIntent;
+use self::metadata::with_key;
 use super::interface::ProviderCall::{Money, Safe};
 use super::interface::{
     CallContext, MoneyCall, Provider, ProviderAnswer, ProviderCall, Refusal, ResponseHints,
@@ -49,7 +48,7 @@ use crate::webhooks::WebhookFormat;
 pub use amount::from_stripe as amount_from_stripe;
 pub use api::hints;
 pub use details::{BadDetail, ChargeDetails};
-pub use metadata::{InvoiceKeys, MetadataKey, MetadataKeys};
+pub use metadata::{ATTEMPT_METADATA_KEYS, InvoiceKeys, MetadataKey, MetadataKeys};
 pub use signature::BadSecrets;
 
 const INTENTS: &str = "/v1/payment_intents";

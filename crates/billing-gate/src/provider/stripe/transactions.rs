@@ -9,10 +9,10 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::amount::from_stripe;
-use super::api::{KEY_IN_METADATA, RawList, error_text, id_of, object_id};
+use super::api::{RawList, error_text, id_of, object_id};
 use super::declines::RawEnvelope;
 use super::events::change_of_related;
-use super::metadata::InvoiceKeys;
+use super::metadata::{InvoiceKeys, attempt_key};
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::id_list::as_one_id;
 use crate::transactions::{
@@ -368,7 +368,7 @@ fn charge(
     let refunded = raw
         .amount_refunded
         .saturating_sub(raw.amount.saturating_sub(amount));
-    let mut metadata = raw.metadata_with(intent);
+    let metadata = raw.metadata_with(intent);
     let names = keys.names(&metadata, id_of(&raw.customer).as_deref());
     let charge = ProviderCharge {
         object: intent.map(|intent| object_id(&intent.id)).transpose()?,
@@ -379,7 +379,7 @@ fn charge(
             .in_metadata
             .as_ref()
             .and_then(|text| text.parse().ok()),
-        idempotency_key: metadata.remove(KEY_IN_METADATA).map(Box::from),
+        idempotency_key: attempt_key(&metadata).map(Box::from),
         amount_minor: minor(amount)?,
         refunded_minor: minor(refunded)?,
         currency,
