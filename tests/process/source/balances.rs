@@ -569,3 +569,44 @@ async fn a_running_worker_changes_nothing_after_a_restore_until_charges_are_allo
     worker.signal(Signal::TERM)?;
     worker.expect_exit(0, &[]).await
 }
+
+#[tokio::test]
+async fn reconcile_takes_no_payment_that_a_worker_has_booked_for_a_deposit() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    open_shop(&shop, &["pm_card_visa"]).await?;
+    shop.write_config(COLUMNS)?;
+    let mut billing = Billing::start(&shop).await?;
+    billing.charge_all(0, &["charged=1 "]).await?;
+    back_up(&billing.cluster).await?;
+
+    // The customer pays a newer row on the shop's page, and a worker closes the row.
+    shop.sql("INSERT INTO invoices (id) VALUES (2)").await?;
+    billing.submit_only(&[]).await?;
+    let form =
+        "amount=8000&currency=eur&payment_method=pm_card_visa&confirm=true&metadata[invoice_id]=2";
+    let paid = billing
+        .provider
+        .call("POST /v1/payment_intents", form)
+        .await?;
+    let payment = paid["id"].as_str().context("an id")?;
+    let fix = "reconcile --since 1d --wait 0s --fix --source billing.toml";
+    billing.run(fix, 0, &[]).await?;
+    billing.charge_all(0, &[]).await?;
+    let booked = shop
+        .sql("SELECT reference FROM invoices WHERE id = 2")
+        .await?;
+    assert_eq!(booked, payment);
+
+    // A restore loses that invoice, and the bank takes the payment back.
+    billing.cluster.kill(1)?;
+    billing.cluster = restore(&billing.cluster, "second").await?;
+    let bank = format!("POST /_config/return/{payment}");
+    billing.provider.call(&bank, "").await?;
+    billing.run(fix, 1, &[payment]).await?;
+    let invoice = billing.balance("2").await?;
+    assert!(invoice.person_reason().is_some(), "{invoice:?}");
+    let entries = invoice.balance.context("a balance")?.entries;
+    let kinds: Vec<_> = entries.iter().map(v1::Entry::kind).collect();
+    assert_eq!(kinds, [EntryKind::Payment, EntryKind::Dispute]);
+    Ok(())
+}
