@@ -5,7 +5,7 @@ use std::path::Path;
 use billing_core::{AmountMinor, Currency, FencingToken};
 
 use crate::columns::ResultColumns;
-use crate::config::{Config, Location};
+use crate::config::{ADD_STATE, Config, Location, NO_STATE};
 use crate::database::Sql;
 use crate::doubts::DoubtFinder;
 use crate::error::Error;
@@ -137,9 +137,13 @@ impl Source {
     }
 
     /// Returns a warning for each of billingd's own tables that is open to public roles of
-    /// PostgreSQL. A worker repeats these at each start.
+    /// PostgreSQL, and one if the file cannot tell void rows. A worker repeats these at each start.
     pub async fn warnings(&self) -> Result<Vec<String>, Error> {
-        self.layout.warnings().await
+        let mut warnings = self.layout.warnings().await?;
+        if !self.config().tells_void_rows() {
+            warnings.push(format!("{NO_STATE}: {ADD_STATE}"));
+        }
+        Ok(warnings)
     }
 
     /// Creates billingd's tables of results and events if they are missing. If they exist, tries to

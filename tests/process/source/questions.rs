@@ -5,6 +5,7 @@ use billing_client::v1::EntryKind;
 
 use super::balances::{COLUMNS, DECLINED, JOURNAL, open_shop};
 use super::shop::{Billing, Shop};
+use crate::common::billingctl;
 
 const VISA: &str = "pm_card_visa";
 const RECONCILE: &str = "reconcile --since 1d --wait 0s --source billing.toml";
@@ -156,4 +157,88 @@ async fn an_archived_or_missing_row_asks_nothing() -> Result<()> {
         billing.charge_all(0, &["charged=1 "]).await?;
     }
     Ok(())
+}
+
+/// Opens a shop with two equal rows, whose file has due dates and no query `state`.
+async fn open_shop_without_state(shop: &Shop) -> Result<()> {
+    open_shop(shop, &[VISA, VISA]).await?;
+    shop.sql("ALTER TABLE invoices ADD COLUMN due date DEFAULT '2020-01-01'")
+        .await?;
+    shop.edit_mapping("card AS payment_method", "due, card AS payment_method")?;
+    shop.edit_mapping("state = ", "# state = ")
+}
+
+#[tokio::test]
+async fn without_state_a_row_that_looks_like_a_paid_one_waits_for_an_answer() -> Result<()> {
+    for (answer, statuses, charges) in [
+        ("--move-to 3", "Cancelled Paid", "1:8000"),
+        ("--refund", "Review+8000 Paid", "1:8000 3:8000"),
+        ("--archived", "Paid Paid", "1:8000 3:8000"),
+    ] {
+        let shop = Shop::sqlite()?;
+        open_shop_without_state(&shop).await?;
+        shop.sql("DELETE FROM invoices WHERE id = 2").await?;
+        let billing = Billing::start(&shop).await?;
+        billing.charge_all(0, &["charged=1 "]).await?;
+        shop.sql(
+            "UPDATE invoices SET status = 'void', cents = 8000;
+            INSERT INTO invoices (id, due) VALUES (3, '2020-01-03')",
+        )
+        .await?;
+        billing
+            .charge_all(1, &["looks like the paid row \"1\""])
+            .await?;
+        assert_eq!(billing.charges().await?, "1:8000");
+        let held = ["billingctl invoice answer 1"];
+        billingctl(&billing.cluster, "doctor", 0, &held).await?;
+
+        billing
+            .operator(&format!("invoice answer 1 {answer}"))
+            .await?;
+        if !answer.starts_with("--move-to") {
+            billing.operator("invoice retry 3").await?;
+        }
+        billing.charge_all(0, &[]).await?;
+        assert_eq!(billing.statuses("1 3").await?, statuses, "{answer}");
+        assert_eq!(billing.charges().await?, charges, "{answer}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn without_state_equal_invoices_of_one_day_or_of_a_series_are_charged() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    open_shop_without_state(&shop).await?;
+    let billing = Billing::start(&shop).await?;
+    let one_by_one = "--source billing.toml --yes --until-empty --concurrency 1";
+    billing.run(one_by_one, 0, &["charged=2 "]).await?;
+    for (id, due) in [(3, "2020-01-08"), (4, "2020-02-01")] {
+        shop.sql(&format!(
+            "INSERT INTO invoices (id, due) VALUES ({id}, '{due}')"
+        ))
+        .await?;
+        billing.charge_all(0, &["charged=1 "]).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn each_program_asks_for_the_query_state_which_frees_a_held_row() -> Result<()> {
+    const WARNING: &str = "has no query `state`";
+    let shop = Shop::sqlite()?;
+    open_shop_without_state(&shop).await?;
+    let billing = Billing::start(&shop).await?;
+    let doctor = format!("doctor --source {}", shop.path("billing.toml").display());
+    shop.check(0, &[WARNING])?;
+    billingctl(&billing.cluster, &doctor, 0, &[WARNING]).await?;
+    billing.charge_all(0, &["charged=2 "]).await?;
+    shop.sql("INSERT INTO invoices (id) VALUES (3)").await?;
+    billing
+        .charge_all(1, &[WARNING, "looks like the paid row"])
+        .await?;
+
+    shop.edit_mapping("# state = ", "state = ")?;
+    billingctl(&billing.cluster, &doctor, 0, &["tells a void row"]).await?;
+    billing.operator("invoice retry 3").await?;
+    billing.charge_all(0, &["charged=1 "]).await
 }

@@ -279,9 +279,6 @@ impl Layout for Queries {
             (!self.config.on_paid.is_empty() && self.config.on_returned.is_empty()).then(|| {
                 "the file has no on_returned: the worker only reports a returned payment".to_owned()
             }),
-            self.config.state.is_none().then(|| {
-                "the file has no state: if a paid invoice is voided and issued again, the new one is charged".to_owned()
-            }),
         ];
         Ok(notes.into_iter().flatten().collect())
     }

@@ -19,7 +19,7 @@ use futures::future::BoxFuture;
 
 use super::plan::{RowQuestion, RowStep};
 use super::rows::RowPlan;
-use super::void_rows::VoidRowFinder;
+use super::void_rows::{VoidRowFinder, lookalike};
 use super::{FAILED_PAUSE, Source};
 use crate::admission::barred;
 use crate::check::ChargeCheck;
@@ -184,6 +184,9 @@ impl RowCheck {
     /// Allows the charge, unless the row may replace a void row of its customer. The ledger then
     /// asks an operator, once that row's own payment has ended. An open attempt is only checked if
     /// it is the customer's, because `pay-now` opens it before the row is read.
+    ///
+    /// The ledger's question says that a row is void. If the file cannot tell that, the worker
+    /// holds the invoice back instead, until an operator answers or adds the query `state`.
     async fn charge_unless_copy(
         &self,
         planned: &RowPlan,
@@ -192,12 +195,17 @@ impl RowCheck {
     ) -> Result<Choice> {
         let source = &self.source;
         let has_attempt = lease.open_attempt().is_some();
-        let void_rows = match planned.ledger.stated() {
-            Some(copy) if !has_attempt || copy.facts.customer_attempt => {
-                self.void_rows.find(source, &copy.facts).await?
-            }
-            _ => Vec::new(),
+        let copy = planned.ledger.stated();
+        let Some(copy) = copy.filter(|copy| !has_attempt || copy.facts.customer_attempt) else {
+            return self.announce_charge(&planned.row, bill, lease).await;
         };
+        let void_rows = self.void_rows.find(source, &copy.facts).await?;
+        if !source.database.config().tells_void_rows() {
+            return match lookalike(source, &void_rows, &copy.bill).await? {
+                Some(closed) => self.hold(lease, &RowQuestion::LooksLike(closed)).await,
+                None => self.announce_charge(&planned.row, bill, lease).await,
+            };
+        }
         for void in &void_rows {
             let mut report = v1::Row::new(bill.clone().into());
             report.void_invoice_id.clone_from(&void.id);

@@ -3,6 +3,9 @@
 //!
 //! A search lists the customer's invoices in the ledger, and reads the rows of those with recent
 //! money. For most customers that is one page and a few rows.
+//!
+//! A `billing.toml` without the query `state` shows only that a row is no longer owed, and a paid
+//! row looks like a void one. The search then finds both, and [`lookalike`] picks among them.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,13 +14,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use billing_client::v1;
+use billing_client::{Failure, Rejection, v1};
+use billing_core::Bill;
 use billing_env::MonoTime;
 use billing_explain::facts::InvoiceFacts;
+use billing_source::RowState;
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 
 use super::Source;
+use super::ledger::is_payment;
 
 /// A payment is recent for this long.
 const RECENT_MS: u64 = 90 * 24 * 60 * 60 * 1_000;
@@ -32,11 +38,14 @@ const PAGE_INVOICES_MAX: usize = 1_000;
 const SHARED_FOR: Duration = Duration::from_secs(60);
 /// With more large customers, the worker forgets their searches.
 const SHARED_MAX: usize = 64;
+/// Equal invoices whose due dates are at least this far apart are a weekly or monthly series.
+const SERIES_APART_MS: u64 = 6 * 24 * 60 * 60 * 1_000;
 
 /// A void row whose invoice has money, or may still get some.
 #[derive(Clone)]
 pub struct VoidRow {
     pub id: String,
+    bill: Option<Bill>,
     /// Its invoice has an open attempt, a lease, or another customer's payment in question.
     pub is_running: bool,
     /// The outcome can take days, as that of a debit or an operator's answer does.
@@ -57,10 +66,11 @@ struct Search {
 }
 
 impl VoidRowFinder {
-    /// Returns the void rows of this invoice's customer about which no operator has decided. Empty
-    /// if `billing.toml` cannot tell void rows, or if the cluster cannot ask about them yet.
+    /// Returns the void rows of this invoice's customer about which no operator has decided, the
+    /// newest payment first. If `billing.toml` cannot tell void rows, these are all closed rows.
+    /// Empty if the cluster cannot ask about them yet.
     pub async fn find(&self, source: &Source, copy: &InvoiceFacts) -> Result<Vec<VoidRow>> {
-        if copy.journal.is_none() || !source.database.config().tells_void_rows() {
+        if copy.journal.is_none() {
             return Ok(Vec::new());
         }
         let customer = copy.customer_id();
@@ -106,6 +116,38 @@ impl VoidRowFinder {
     }
 }
 
+/// Returns the id of a closed row that `copy` may replace, for a file that cannot tell void rows.
+///
+/// That row has the same amount and nearly the same due date, and was paid before the ledger heard
+/// of `copy`. Two rows that were owed at the same time are two debts. A copy with another amount or
+/// a later due date cannot be told from the customer's next invoice.
+pub async fn lookalike(source: &Source, closed: &[VoidRow], copy: &Bill) -> Result<Option<String>> {
+    let is_alike = |bill: &Bill| {
+        (bill.amount, bill.currency) == (copy.amount, copy.currency)
+            && bill.due_at.0.abs_diff(copy.due_at.0) < SERIES_APART_MS
+    };
+    // If any of them was paid before the copy came, the oldest one was.
+    let oldest = (closed.iter()).rfind(|row| !row.is_running && row.bill.iter().any(is_alike));
+    let Some(row) = oldest else {
+        return Ok(None);
+    };
+    let of_row = history(source, &row.id).await?;
+    let of_copy = history(source, copy.invoice.as_str()).await?;
+    let paid = of_row.iter().find(|record| is_payment(record));
+    let is_later = paid
+        .zip(of_copy.first())
+        .is_some_and(|(paid, first)| paid.index < first.index);
+    Ok(is_later.then(|| row.id.clone()))
+}
+
+/// Returns the invoice's audit records. Empty: the audit log no longer reaches back to it.
+async fn history(source: &Source, id: &str) -> Result<Vec<v1::AuditRecord>> {
+    match source.client.get_invoice_history(id, false).await {
+        Err(Failure::Rejected(Rejection::NotFound { .. })) => Ok(Vec::new()),
+        records => Ok(records?),
+    }
+}
+
 /// Lists at most `count` invoices of the customer, also archived ones.
 async fn list(source: &Source, customer: &str, count: usize) -> Result<Vec<InvoiceFacts>> {
     let mut request = v1::ListBalancesRequest::default();
@@ -117,7 +159,7 @@ async fn list(source: &Source, customer: &str, count: usize) -> Result<Vec<Invoi
 }
 
 /// Reads the rows of this source's other invoices that have recent money or may still get some, and
-/// returns the void rows among them.
+/// returns the rows among them that are void, or cannot be told from a void one.
 async fn void_rows_among(
     source: &Source,
     invoices: &[InvoiceFacts],
@@ -143,10 +185,15 @@ async fn void_rows_among(
         return Ok(Vec::new());
     }
     let mut rows = database.rows(&ids).await?;
-    rows.retain(|row| row.is_voided);
+    if database.config().tells_void_rows() {
+        rows.retain(|row| row.is_voided);
+    } else {
+        rows.retain(|row| !row.owed && row.state != RowState::Missing);
+    }
     recent.retain(|(_, facts)| rows.iter().any(|row| row.id == facts.invoice_id()));
     let void_row = |(_, facts): (u64, &InvoiceFacts)| VoidRow {
         id: facts.invoice_id().to_owned(),
+        bill: facts.bill.clone(),
         is_running: is_running(facts),
         is_waiting: facts.api_status() == v1::InvoiceStatus::Waiting || asks_about_payer(facts),
     };

@@ -53,6 +53,11 @@ pub enum RowQuestion {
     /// With the id of the void row.
     #[error("it may replace the row {0:?}, which is paid and void")]
     MayReplace(String),
+    /// With the id of the paid row.
+    #[error(
+        "it looks like the paid row {0:?}, and billing.toml cannot tell whether that was voided"
+    )]
+    LooksLike(String),
     #[error("paid as an invoice of {0}, but the row is void")]
     VoidWithPayment(Debt),
     #[error("its row does not ask for {0}")]
@@ -144,6 +149,10 @@ impl RowQuestion {
                 "if it is owed, run `billingctl invoice answer` with --amount. If not, correct the row, or cancel the invoice"
             }
             Self::MayReplace(void) => &paid_void_row_advice(void),
+            Self::LooksLike(paid) => &format!(
+                "add the query `state` to the file, or run billingctl invoice answer {}: with --archived if both rows are owed, or with --move-to and this invoice if it replaces that row",
+                quoted(paid)
+            ),
             Self::VoidWithPayment(_) => {
                 "`billingctl invoice answer` says what becomes of its money"
             }
