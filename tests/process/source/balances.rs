@@ -590,7 +590,7 @@ async fn reconcile_takes_no_payment_that_a_worker_has_booked_for_a_deposit() -> 
         .await?;
     let payment = paid["id"].as_str().context("an id")?;
     let fix = "reconcile --since 1d --wait 0s --fix --source billing.toml";
-    billing.run(fix, 0, &[]).await?;
+    billing.run(fix, 1, &["recorded a payment"]).await?;
     billing.charge_all(0, &[]).await?;
     let booked = shop
         .sql("SELECT reference FROM invoices WHERE id = 2")
@@ -602,7 +602,7 @@ async fn reconcile_takes_no_payment_that_a_worker_has_booked_for_a_deposit() -> 
     billing.cluster = restore(&billing.cluster, "second").await?;
     let bank = format!("POST /_config/return/{payment}");
     billing.provider.call(&bank, "").await?;
-    billing.run(fix, 1, &[payment]).await?;
+    billing.run(fix, 0, &[payment]).await?;
     let invoice = billing.balance("2").await?;
     assert!(invoice.person_reason().is_some(), "{invoice:?}");
     let entries = invoice.balance.context("a balance")?.entries;

@@ -226,6 +226,7 @@ async fn postgres_gives_new_tables_to_no_public_role_and_warns_of_open_ones() ->
     shop.write_queries(
         r#"amounts = "minor"
         events = "it's $do$ %s"
+        state = "SELECT 'open' AS state WHERE 1 = :id"
         owed = "SELECT 1 AS id, 7 AS customer, 500 AS amount, 'EUR' AS currency""#,
     )?;
     let table = shop.table().await?;

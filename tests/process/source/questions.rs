@@ -190,7 +190,7 @@ async fn without_state_a_row_that_looks_like_a_paid_one_waits_for_an_answer() ->
             .await?;
         assert_eq!(billing.charges().await?, "1:8000");
         let held = ["billingctl invoice answer 1"];
-        billingctl(&billing.cluster, "doctor", 0, &held).await?;
+        billingctl(&billing.cluster, "invoice get 3", 0, &held).await?;
 
         billing
             .operator(&format!("invoice answer 1 {answer}"))
