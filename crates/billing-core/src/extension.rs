@@ -132,6 +132,8 @@ extension! {
         /// Set while the row asks for more than was accepted. It is no fact of the journal, which a
         /// row with daily interest would fill.
         rise: Box<Rise> = 20, since 5;
+        /// How many higher amounts of its row the ledger has asked about.
+        rises_asked: u32 = 21, since 5;
         /// Set if the row is void: the newest invoice that may be its copy.
         copy: InvoiceId = 22, since 5;
         /// Set while the invoice may be the copy of a void row that still has money.

@@ -68,17 +68,24 @@ fn a_fee_that_is_removed_ends_the_question() {
 }
 
 #[test]
-fn a_requeue_accepts_no_rise() {
+fn a_requeue_accepts_the_only_amount_that_was_asked_about() {
+    declined(
+        "
+         1s  db reports inv of 85 raised => corrected
+         2s  op cancels inv              => CANCELLED
+         2s  step of inv                 => none
+         3s  op requeues inv             => PENDING
+         3s  balance of inv              => PENDING, owed 85, due 85
+    ",
+    );
+}
+
+#[test]
+fn a_requeue_accepts_no_amount_that_has_changed() {
     declined("
-         1s  db reports inv of 85 raised     => corrected
-         2s  op requeues inv                 => refused: invoice_id must be that of an invoice without a question about a row: answer that first
-         3s  op cancels inv                  => CANCELLED
-         3s  step of inv                     => none
-         4s  op requeues inv                 => REVIEW
-         4s  balance of inv                  => REVIEW, owed 80, due 80
-         4s  step of inv                     => AcceptRise 85
-         5s  clerk accepts rise of 85 on inv => PENDING
-         5s  balance of inv                  => PENDING, owed 85, due 85
+         1s  db reports inv of 85 raised  => corrected
+         2s  db reports inv of 850 raised => corrected
+         3s  op requeues inv              => refused: invoice_id must be that of an invoice without a question about a row: answer that first
     ");
 }
 

@@ -155,7 +155,7 @@ impl Ledger {
     /// row includes them. If nothing is then due or the row is closed, the balance decides the
     /// status.
     ///
-    /// A requeue names no amount, so it accepts no rise of the row.
+    /// It also accepts a rise of the row that the operator must have seen: see `rise_for_requeue`.
     pub(crate) fn requeue(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -177,6 +177,11 @@ impl Ledger {
             invoice.check_room()?;
             facts.push(FactKind::Requeued);
         }
+        let rise = invoice.rise_for_requeue(&account);
+        if let Some(rise) = &rise {
+            invoice.check_room()?;
+            facts.push(FactKind::RiseAccepted(rise.clone()));
+        }
         let owed = invoice.account_after(facts.iter().map(|kind| self.fact(invoice, kind.clone())));
         let is_unclear = invoice.review_reason(&owed).is_some();
         let is_settled = owed.balance.due == 0 && !is_unclear;
@@ -196,6 +201,9 @@ impl Ledger {
             return Err(invalid("invoice_id", bound));
         }
         self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        if let Some(rise) = rise {
+            self.audit_rise(invoice, rise.open, false);
+        }
         if is_unclear {
             return self.append_facts(invoice, MoneyChangeCause::Other, facts);
         }

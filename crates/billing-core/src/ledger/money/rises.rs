@@ -64,6 +64,8 @@ impl Ledger {
                     open: rise.open.get(),
                 };
                 ledger.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+                let asked = invoice.change().extension.rises_asked.get_or_insert(0);
+                *asked = asked.saturating_add(1);
             }
             invoice.change().extension.rise = Some(rise);
         });
@@ -99,16 +101,17 @@ impl Ledger {
     /// Raises the debt. The invoice goes on as before the question, so a FAILED one stays FAILED,
     /// unless the provider had refused only its amount.
     fn take_rise(&mut self, invoice: &mut InvoiceHandle, rise: Box<Rise>, origin: Origin) {
-        let what = AuditEvent::RiseAccepted {
-            open: rise.open,
-            by_limit: origin == Origin::Ledger,
-        };
-        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        self.audit_rise(invoice, rise.open, origin == Origin::Ledger);
         self.change_money(invoice, MoneyChangeCause::WaitEnded, |ledger, invoice| {
             invoice.change().extension.rise = None;
             ledger.append_from(origin, invoice, FactKind::RiseAccepted(rise));
         });
         self.forget_amount_refusals(invoice, false);
+    }
+
+    pub(super) fn audit_rise(&mut self, invoice: &Invoice, open: AmountMinor, by_limit: bool) {
+        let what = AuditEvent::RiseAccepted { open, by_limit };
+        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
     }
 }
 
@@ -157,5 +160,15 @@ impl Invoice {
             && !journal.iter().any(shows_money)
             && self.unresolved_attempt().is_none()
             && journal.len() < FACTS_MAX / 2
+    }
+
+    /// Returns the rise that a requeue accepts. A requeue names no amount, so the operator must have
+    /// seen this one: it is the only amount that the ledger has ever asked about. The requeue of a
+    /// closed row is a worker's, and accepts nothing.
+    pub(super) fn rise_for_requeue(&self, account: &Account) -> Option<Box<Rise>> {
+        let is_seen = self.extension.rises_asked == Some(1)
+            && !self.has_closed_row()
+            && account.stop_reason().is_none();
+        self.extension.rise.clone().filter(|_| is_seen)
     }
 }

@@ -144,7 +144,7 @@ fn predict(action: Action<'_>, state: &InvoiceFacts) -> ChangeOutcome {
             ChangeOutcome::Unchanged
         }
         (Action::Requeue(_), ..) if state.rise().is_some() => {
-            refused("its row asks for more than before, and a requeue accepts no rise")
+            refused("its row asks for more than before, and a bulk change accepts no rise")
         }
         (Action::MarkPaid(reference), status, ..) if state.has_payment(reference) => {
             if status == Paid || is_settled {
