@@ -18,7 +18,7 @@ mod source;
 mod spool;
 mod summary;
 
-pub use config::{ADD_STATE, ColumnConfig, Config, Location, NO_STATE, Unit};
+pub use config::{ColumnConfig, Config, Location, Unit};
 pub use database::Database;
 pub use draft::{Choices, ConfigDraft, FileVersion, GUESS_MARK, Unread, option};
 pub use error::Error;

@@ -5,7 +5,7 @@ use std::path::Path;
 use billing_core::{AmountMinor, Currency, FencingToken};
 
 use crate::columns::ResultColumns;
-use crate::config::{ADD_STATE, Config, Location, NO_STATE};
+use crate::config::{Config, Location};
 use crate::database::Sql;
 use crate::doubts::DoubtFinder;
 use crate::error::Error;
@@ -14,6 +14,9 @@ use crate::queries::Queries;
 use crate::result::InvoiceResult;
 use crate::row::Row;
 use crate::spool::Spool;
+
+/// The warning for a file of version 2 without the query `state`.
+const NO_STATE: &str = "the file has no query `state`, so a paid invoice that is voided and issued again can be charged twice: add one that returns open, paid or void, such as state = \"SELECT CASE status WHEN 'sent' THEN 'open' ELSE status END AS state FROM invoices WHERE id = :id\"";
 
 /// A database that fits its configuration.
 pub struct Source {
@@ -141,7 +144,7 @@ impl Source {
     pub async fn warnings(&self) -> Result<Vec<String>, Error> {
         let mut warnings = self.layout.warnings().await?;
         if !self.config().tells_void_rows() {
-            warnings.push(format!("{NO_STATE}: {ADD_STATE}"));
+            warnings.push(NO_STATE.to_owned());
         }
         Ok(warnings)
     }

@@ -223,14 +223,12 @@ async fn without_state_equal_invoices_of_one_day_or_of_a_series_are_charged() ->
 }
 
 #[tokio::test]
-async fn each_program_asks_for_the_query_state_which_frees_a_held_row() -> Result<()> {
+async fn check_and_worker_ask_for_the_query_state_which_frees_a_held_row() -> Result<()> {
     const WARNING: &str = "has no query `state`";
     let shop = Shop::sqlite()?;
     open_shop_without_state(&shop).await?;
     let billing = Billing::start(&shop).await?;
-    let doctor = format!("doctor --source {}", shop.path("billing.toml").display());
     shop.check(0, &[WARNING])?;
-    billingctl(&billing.cluster, &doctor, 0, &[WARNING]).await?;
     billing.charge_all(0, &["charged=2 "]).await?;
     shop.sql("INSERT INTO invoices (id) VALUES (3)").await?;
     billing
@@ -238,7 +236,6 @@ async fn each_program_asks_for_the_query_state_which_frees_a_held_row() -> Resul
         .await?;
 
     shop.edit_mapping("# state = ", "state = ")?;
-    billingctl(&billing.cluster, &doctor, 0, &["tells a void row"]).await?;
     billing.operator("invoice retry 3").await?;
     billing.charge_all(0, &["charged=1 "]).await
 }

@@ -18,11 +18,6 @@ use crate::error::{Error, setup_error};
 pub use crate::row::Unit;
 use crate::row::exact_amount;
 
-/// What follows for a file of version 2 without the query `state`.
-pub const NO_STATE: &str = "the file has no query `state`, so a paid invoice that is voided and issued again with another amount or due date is charged twice";
-/// What to do about [`NO_STATE`].
-pub const ADD_STATE: &str = "add one that returns open, paid or void, such as state = \"SELECT CASE status WHEN 'sent' THEN 'open' ELSE status END AS state FROM invoices WHERE id = :id\"";
-
 /// The contents of `billing.toml`.
 #[derive(Clone, Debug)]
 pub enum Config {

@@ -6,7 +6,6 @@ use billing_core::Money;
 use billing_env::{Env, within};
 use billing_explain::collection;
 use billing_proto::v1::{self, InvoiceStatus};
-use billing_source::Config;
 use futures::{
     StreamExt, TryStreamExt,
     future::join_all,
@@ -19,8 +18,7 @@ use crate::{
     cluster::{self, Cluster},
     doctor::{
         Certificate, Check, Expiries, Level, NAMED_MAX, Needs, NeedsRead, ObjectsToClose, Reviews,
-        TestPayments, damage_check, examine, go_live, source_check, summary, table,
-        unmatched_money,
+        TestPayments, damage_check, examine, go_live, summary, table, unmatched_money,
     },
     failure::{Exit, Problem, io_message, one_line},
     output::{InvoiceFacts, node::invoices_in},
@@ -58,7 +56,6 @@ pub async fn run(mut context: Context<'_, '_>, args: &Doctor) -> Result<Exit, Pr
     let expiries = expiries(&context, &survey).await;
     checks.extend(expiries.map(|expiries| expiries.check(context.env.clock.wall_ms())));
     checks.extend(damage_check(&damage(cluster, &survey).await));
-    checks.extend(args.source_file().map(Config::read).map(source_check));
     if args.go_live {
         let more = go_live_checks(cluster, &survey, &args.totals).await;
         checks.extend(more.unwrap_or_else(|problem| {

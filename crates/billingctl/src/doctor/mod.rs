@@ -1,4 +1,4 @@
-//! The checks of `billingctl doctor`. Each one is a pure function of what the command has read.
+//! The checks of `billingctl doctor`. Each one is a pure function of the nodes' answers.
 
 mod balances;
 mod certificates;
@@ -9,7 +9,6 @@ mod ledger;
 mod needs;
 mod nodes;
 mod reviews;
-mod source;
 
 use crate::survey::Survey;
 
@@ -19,7 +18,6 @@ pub use check::{Check, Level, summary, table};
 pub use damage::damage_check;
 pub use needs::{Needs, NeedsRead};
 pub use reviews::Reviews;
-pub use source::source_check;
 
 /// Runs the checks of the nodes, of the ledger, and of the invoices that need a person. At least
 /// one node must have answered the survey.
