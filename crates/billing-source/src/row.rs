@@ -55,7 +55,7 @@ pub struct Row {
     /// still has a payment, another row may have replaced it. [`Row::is_void`] is wider.
     pub is_voided: bool,
     /// The payments that the table lists, and those that a worker has booked in it. Only
-    /// `Source::add_counted` fills this and the next three fields.
+    /// `Source::add_counted` fills this and the next four fields.
     pub counted: Vec<String>,
     /// The payments that a worker has booked, and whose return no worker has handled.
     pub booked: Vec<String>,
@@ -64,6 +64,8 @@ pub struct Row {
     pub returns: BTreeMap<String, bool>,
     /// The amount may be what remains after payments.
     pub is_remainder: bool,
+    /// A worker has booked a payment, but the file's query `payments` returns none for the row.
+    pub is_booking_gone: bool,
     pub(crate) raw: RawCells,
 }
 
@@ -228,6 +230,7 @@ impl Row {
             booked: Vec::new(),
             returns: BTreeMap::new(),
             is_remainder: false,
+            is_booking_gone: false,
             raw: RawCells::default(),
         }
     }

@@ -198,9 +198,9 @@ impl Source {
         }
     }
 
-    /// Fills [`Row::counted`], [`Row::booked`], [`Row::returns`] and [`Row::is_remainder`], which
-    /// cost further queries. Also sets the state to failed if `on_failed` may be what has closed
-    /// the row.
+    /// Fills [`Row::counted`], [`Row::booked`], [`Row::returns`], [`Row::is_remainder`] and
+    /// [`Row::is_booking_gone`], which cost further queries. Also sets the state to failed if
+    /// `on_failed` may be what has closed the row.
     pub async fn add_counted(&self, row: &mut Row) -> Result<(), Error> {
         self.layout.add_counted(row).await
     }

@@ -224,12 +224,6 @@ async fn each_event_runs_once_through_kills_and_a_lost_state_file(shop: Shop) ->
     /// However late the kills come, the four workers leave rows for their successors.
     const FLAGS: &str = "--source billing.toml --yes --concurrency 1 --limit 8";
     open_shop(&shop, ROWS).await?;
-    // Without `state`, an equal row of the same customer that comes in a later run is a question.
-    shop.admin(
-        "UPDATE invoices SET customer_id = concat('ana-', id);
-        INSERT INTO customers SELECT customer_id, 'pm_card_visa' FROM invoices",
-    )
-    .await?;
     shop.admin("UPDATE invoices SET customer_id = 'cy' WHERE id % 10 = 0")
         .await?;
     let (failed, paid): (Vec<_>, Vec<_>) = (1..=ROWS).partition(|id| id % 10 == 0);

@@ -181,8 +181,8 @@ async fn without_state_a_row_that_looks_like_a_paid_one_waits_for_an_answer() ->
         let billing = Billing::start(&shop).await?;
         billing.charge_all(0, &["charged=1 "]).await?;
         shop.sql(
-            "UPDATE invoices SET status = 'void', cents = 8000;
-            INSERT INTO invoices (id, due) VALUES (3, '2020-01-03')",
+            "UPDATE invoices SET status = 'void', cents = 8000; DELETE FROM journal;
+            INSERT INTO invoices (id) VALUES (3)",
         )
         .await?;
         billing
@@ -206,15 +206,26 @@ async fn without_state_a_row_that_looks_like_a_paid_one_waits_for_an_answer() ->
 }
 
 #[tokio::test]
-async fn without_state_equal_invoices_of_one_day_or_of_a_series_are_charged() -> Result<()> {
+async fn without_state_equal_rows_are_charged_while_the_table_lists_their_payments() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop_without_state(&shop).await?;
     let billing = Billing::start(&shop).await?;
-    let one_by_one = "--source billing.toml --yes --until-empty --concurrency 1";
-    billing.run(one_by_one, 0, &["charged=2 "]).await?;
-    for (id, due) in [(3, "2020-01-08"), (4, "2020-02-01")] {
+    let trial = "--source billing.toml --yes --limit 1";
+    billing.run(trial, 0, &["charged=1 "]).await?;
+    billing.charge_all(0, &["charged=1 "]).await?;
+    shop.sql("INSERT INTO invoices (id) VALUES (3)").await?;
+    billing.charge_all(0, &["charged=1 "]).await
+}
+
+#[tokio::test]
+async fn without_state_daily_invoices_are_charged_although_no_payment_is_listed() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    open_shop_without_state(&shop).await?;
+    let billing = Billing::start(&shop).await?;
+    billing.charge_all(0, &["charged=2 "]).await?;
+    for (id, due) in [(3, "2020-01-02"), (4, "2020-01-03")] {
         shop.sql(&format!(
-            "INSERT INTO invoices (id, due) VALUES ({id}, '{due}')"
+            "DELETE FROM journal; INSERT INTO invoices (id, due) VALUES ({id}, '{due}')"
         ))
         .await?;
         billing.charge_all(0, &["charged=1 "]).await?;
@@ -230,7 +241,8 @@ async fn check_and_worker_ask_for_the_query_state_which_frees_a_held_row() -> Re
     let billing = Billing::start(&shop).await?;
     shop.check(0, &[WARNING])?;
     billing.charge_all(0, &["charged=2 "]).await?;
-    shop.sql("INSERT INTO invoices (id) VALUES (3)").await?;
+    shop.sql("DELETE FROM journal; INSERT INTO invoices (id) VALUES (3)")
+        .await?;
     billing
         .charge_all(1, &[WARNING, "looks like the paid row"])
         .await?;

@@ -381,6 +381,7 @@ impl Layout for Queries {
             Some(prefetched) => prefetched,
             None => self.reader().payments(&mut session, &row.id).await?,
         };
+        let lists_none = self.config.payments.is_some() && row.counted.is_empty();
         row.counted.extend(row.reference.clone());
         if row.fence.is_none() {
             return Ok(());
@@ -390,6 +391,7 @@ impl Layout for Queries {
             .filter(|paid| paid.applied)
             .map(|paid| paid.reference.clone())
             .collect();
+        row.is_booking_gone = lists_none && !row.booked.is_empty();
         row.counted.extend(row.booked.clone());
         let was_never_booked = |id: &String| {
             events

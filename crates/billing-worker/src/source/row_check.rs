@@ -201,7 +201,7 @@ impl RowCheck {
         };
         let void_rows = self.void_rows.find(source, &copy.facts).await?;
         if !source.database.config().tells_void_rows() {
-            return match lookalike(source, &void_rows, &copy.bill).await? {
+            return match lookalike(source, &void_rows, copy).await? {
                 Some(closed) => self.hold(lease, &RowQuestion::LooksLike(closed)).await,
                 None => self.announce_charge(&planned.row, bill, lease).await,
             };

@@ -23,7 +23,7 @@ use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 
 use super::Source;
-use super::ledger::is_payment;
+use super::ledger::{StatedInvoice, is_payment};
 
 /// A payment is recent for this long.
 const RECENT_MS: u64 = 90 * 24 * 60 * 60 * 1_000;
@@ -38,8 +38,6 @@ const PAGE_INVOICES_MAX: usize = 1_000;
 const SHARED_FOR: Duration = Duration::from_secs(60);
 /// With more large customers, the worker forgets their searches.
 const SHARED_MAX: usize = 64;
-/// Equal invoices whose due dates are at least this far apart are a weekly or monthly series.
-const SERIES_APART_MS: u64 = 6 * 24 * 60 * 60 * 1_000;
 
 /// A void row whose invoice has money, or may still get some.
 #[derive(Clone)]
@@ -68,9 +66,11 @@ struct Search {
 impl VoidRowFinder {
     /// Returns the void rows of this invoice's customer about which no operator has decided, the
     /// newest payment first. If `billing.toml` cannot tell void rows, these are all closed rows.
-    /// Empty if the cluster cannot ask about them yet.
+    /// Empty if the file has neither `state` nor `payments`, or if the cluster cannot ask yet.
     pub async fn find(&self, source: &Source, copy: &InvoiceFacts) -> Result<Vec<VoidRow>> {
-        if copy.journal.is_none() {
+        let config = source.database.config();
+        let may_show_void = config.tells_void_rows() || config.lists_payments();
+        if copy.journal.is_none() || !may_show_void {
             return Ok(Vec::new());
         }
         let customer = copy.customer_id();
@@ -118,26 +118,43 @@ impl VoidRowFinder {
 
 /// Returns the id of a closed row that `copy` may replace, for a file that cannot tell void rows.
 ///
-/// That row has the same amount and nearly the same due date, and was paid before the ledger heard
-/// of `copy`. Two rows that were owed at the same time are two debts. A copy with another amount or
-/// a later due date cannot be told from the customer's next invoice.
-pub async fn lookalike(source: &Source, closed: &[VoidRow], copy: &Bill) -> Result<Option<String>> {
-    let is_alike = |bill: &Bill| {
-        (bill.amount, bill.currency) == (copy.amount, copy.currency)
-            && bill.due_at.0.abs_diff(copy.due_at.0) < SERIES_APART_MS
-    };
-    // If any of them was paid before the copy came, the oldest one was.
-    let oldest = (closed.iter()).rfind(|row| !row.is_running && row.bill.iter().any(is_alike));
-    let Some(row) = oldest else {
+/// Equal rows alone prove nothing: a run with `--limit`, a long scan and a restore all bring a row
+/// to the ledger after its twin was paid. So the table must also have dropped the closed row's
+/// payment, as an application does when it voids an invoice.
+///
+/// A query `payments` need not list billingd's own payments. So the row must also have the amount
+/// and the stated due date of `copy`, and have been paid before the ledger heard of `copy`.
+pub async fn lookalike(
+    source: &Source,
+    closed: &[VoidRow],
+    copy: &StatedInvoice,
+) -> Result<Option<String>> {
+    let terms = |bill: &Bill| (bill.amount, bill.currency, bill.due_at);
+    let ids: Vec<_> = closed
+        .iter()
+        .filter(|row| !row.is_running && row.bill.as_ref().map(terms) == Some(terms(&copy.bill)))
+        .map(|row| row.id.as_str())
+        .collect();
+    if copy.due_s.is_none() || ids.is_empty() {
+        return Ok(None);
+    }
+    let of_copy = history(source, copy.bill.invoice.as_str()).await?;
+    let Some(heard) = of_copy.first().map(|record| record.index) else {
         return Ok(None);
     };
-    let of_row = history(source, &row.id).await?;
-    let of_copy = history(source, copy.invoice.as_str()).await?;
-    let paid = of_row.iter().find(|record| is_payment(record));
-    let is_later = paid
-        .zip(of_copy.first())
-        .is_some_and(|(paid, first)| paid.index < first.index);
-    Ok(is_later.then(|| row.id.clone()))
+    for mut row in source.database.rows(&ids).await? {
+        source.database.add_counted(&mut row).await?;
+        if row.owed || !row.is_booking_gone {
+            continue;
+        }
+        let of_row = history(source, &row.id).await?;
+        let is_earlier_payment =
+            |record: &v1::AuditRecord| is_payment(record) && record.index < heard;
+        if of_row.iter().any(is_earlier_payment) {
+            return Ok(Some(row.id));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns the invoice's audit records. Empty: the audit log no longer reaches back to it.

@@ -55,7 +55,7 @@ pub enum RowQuestion {
     MayReplace(String),
     /// With the id of the paid row.
     #[error(
-        "it looks like the paid row {0:?}, and billing.toml cannot tell whether that was voided"
+        "it looks like the paid row {0:?}, whose payment the table does not list, and billing.toml cannot tell whether that was voided"
     )]
     LooksLike(String),
     #[error("paid as an invoice of {0}, but the row is void")]
