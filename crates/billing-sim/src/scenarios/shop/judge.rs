@@ -194,6 +194,8 @@ pub struct Ending<'a> {
     pub was_lost: bool,
     /// The id was cancelled before a statement said whose debt it is.
     pub was_cancelled_early: bool,
+    /// The entries that were recorded after a job's lower amount became the newest statement.
+    pub after_lowering: BTreeSet<String>,
     /// `reconcile` names its row.
     pub has_finding: bool,
     /// The objects that a ledger has known, also one that was lost.
@@ -326,11 +328,17 @@ impl Ending<'_> {
             NextStepKind::CheckDispute => debt.way == Way::Row && has_loss,
             NextStepKind::SplitPayment | NextStepKind::TakeShare => debt.sibling.is_some(),
             NextStepKind::StateDebt => {
-                // A job has lowered 80 to 50, and may have subtracted this deposit.
+                // A job has lowered 80 to 50, and may have subtracted this deposit or credit note.
                 let is_lowered = (debt.statements[..debt.accepted].iter())
                     .any(|earlier| earlier.amount > debt.statements[debt.accepted].amount);
                 let may_be_subtracted = debt.way == Way::Api && is_lowered && is_outside;
-                self.was_lost || debt.needs_call || debt.way == Way::Row || may_be_subtracted
+                let is_late_credit =
+                    debt.credit_notes.contains_key(id) && self.after_lowering.contains(id);
+                self.was_lost
+                    || debt.needs_call
+                    || debt.way == Way::Row
+                    || may_be_subtracted
+                    || is_late_credit
             }
             // The ledger does not know the ids that the customer has had at the provider.
             NextStepKind::ConfirmOrStrike if asks_about_payer(&self.balance().entries, id) => {

@@ -645,6 +645,7 @@ impl<'w> Shop<'w> {
                     matches!(record.record.what, AuditEvent::InvoiceCancelled { .. })
                 }),
                 was_lost: self.lost.contains(&debt.id),
+                after_lowering: self.entries_after_lowering(debt),
                 has_finding: named.any(|id| id.as_str() == debt.id),
                 object: replayed.and_then(|invoice| invoice.object.as_ref()),
                 attached: &self.attached,
@@ -652,6 +653,28 @@ impl<'w> Shop<'w> {
             });
         }
         Ok(endings)
+    }
+
+    /// Returns the ids of the entries that were recorded after the debt's newest statement, if that
+    /// is a job's and is lower than the statement before it.
+    fn entries_after_lowering(&self, debt: &Debt) -> BTreeSet<String> {
+        let is_by_job = debt.way == Way::Api && self.application.caller_retries;
+        let mut amount = 0;
+        let mut is_lowered = false;
+        let mut entries = BTreeSet::new();
+        for seen in self.world.records() {
+            if let Some(statement) = statement_in(seen, &debt.id) {
+                is_lowered = is_by_job && statement.amount < amount;
+                amount = statement.amount;
+                entries.clear();
+            } else if let AuditEvent::EntryRecorded { id, .. } = &seen.record.what
+                && is_lowered
+                && seen.is_of(&debt.id)
+            {
+                entries.insert(id.to_string());
+            }
+        }
+        entries
     }
 
     /// Makes the final checks of each debt and of the whole simulation, and records the counts and
