@@ -15,6 +15,9 @@ use crate::result::InvoiceResult;
 use crate::row::Row;
 use crate::spool::Spool;
 
+/// The warning for a file of version 2 without the query `state`.
+const NO_STATE: &str = "the file has no query `state`, so a paid invoice that is voided and issued again can be charged twice: add one that returns open, paid or void, such as state = \"SELECT CASE status WHEN 'sent' THEN 'open' ELSE status END AS state FROM invoices WHERE id = :id\"";
+
 /// A database that fits its configuration.
 pub struct Source {
     config: Config,
@@ -137,9 +140,13 @@ impl Source {
     }
 
     /// Returns a warning for each of billingd's own tables that is open to public roles of
-    /// PostgreSQL. A worker repeats these at each start.
+    /// PostgreSQL, and one if the file cannot tell void rows. A worker repeats these at each start.
     pub async fn warnings(&self) -> Result<Vec<String>, Error> {
-        self.layout.warnings().await
+        let mut warnings = self.layout.warnings().await?;
+        if !self.config().tells_void_rows() {
+            warnings.push(NO_STATE.to_owned());
+        }
+        Ok(warnings)
     }
 
     /// Creates billingd's tables of results and events if they are missing. If they exist, tries to
@@ -191,9 +198,9 @@ impl Source {
         }
     }
 
-    /// Fills [`Row::counted`], [`Row::booked`], [`Row::returns`] and [`Row::is_remainder`], which
-    /// cost further queries. Also sets the state to failed if `on_failed` may be what has closed
-    /// the row.
+    /// Fills [`Row::counted`], [`Row::booked`], [`Row::returns`], [`Row::is_remainder`] and
+    /// [`Row::is_booking_gone`], which cost further queries. Also sets the state to failed if
+    /// `on_failed` may be what has closed the row.
     pub async fn add_counted(&self, row: &mut Row) -> Result<(), Error> {
         self.layout.add_counted(row).await
     }

@@ -279,9 +279,6 @@ impl Layout for Queries {
             (!self.config.on_paid.is_empty() && self.config.on_returned.is_empty()).then(|| {
                 "the file has no on_returned: the worker only reports a returned payment".to_owned()
             }),
-            self.config.state.is_none().then(|| {
-                "the file has no state: if a paid invoice is voided and issued again, the new one is charged".to_owned()
-            }),
         ];
         Ok(notes.into_iter().flatten().collect())
     }
@@ -384,6 +381,7 @@ impl Layout for Queries {
             Some(prefetched) => prefetched,
             None => self.reader().payments(&mut session, &row.id).await?,
         };
+        let lists_none = self.config.payments.is_some() && row.counted.is_empty();
         row.counted.extend(row.reference.clone());
         if row.fence.is_none() {
             return Ok(());
@@ -393,6 +391,7 @@ impl Layout for Queries {
             .filter(|paid| paid.applied)
             .map(|paid| paid.reference.clone())
             .collect();
+        row.is_booking_gone = lists_none && !row.booked.is_empty();
         row.counted.extend(row.booked.clone());
         let was_never_booked = |id: &String| {
             events

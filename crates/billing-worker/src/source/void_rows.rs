@@ -3,6 +3,9 @@
 //!
 //! A search lists the customer's invoices in the ledger, and reads the rows of those with recent
 //! money. For most customers that is one page and a few rows.
+//!
+//! A `billing.toml` without the query `state` shows only that a row is no longer owed, and a paid
+//! row looks like a void one. The search then finds both, and [`lookalike`] picks among them.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,13 +14,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use billing_client::v1;
+use billing_client::{Failure, Rejection, v1};
+use billing_core::Bill;
 use billing_env::MonoTime;
 use billing_explain::facts::InvoiceFacts;
+use billing_source::RowState;
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 
 use super::Source;
+use super::ledger::{StatedInvoice, is_payment};
 
 /// A payment is recent for this long.
 const RECENT_MS: u64 = 90 * 24 * 60 * 60 * 1_000;
@@ -37,6 +43,7 @@ const SHARED_MAX: usize = 64;
 #[derive(Clone)]
 pub struct VoidRow {
     pub id: String,
+    bill: Option<Bill>,
     /// Its invoice has an open attempt, a lease, or another customer's payment in question.
     pub is_running: bool,
     /// The outcome can take days, as that of a debit or an operator's answer does.
@@ -57,10 +64,13 @@ struct Search {
 }
 
 impl VoidRowFinder {
-    /// Returns the void rows of this invoice's customer about which no operator has decided. Empty
-    /// if `billing.toml` cannot tell void rows, or if the cluster cannot ask about them yet.
+    /// Returns the void rows of this invoice's customer about which no operator has decided, the
+    /// newest payment first. If `billing.toml` cannot tell void rows, these are all closed rows.
+    /// Empty if the file has neither `state` nor `payments`, or if the cluster cannot ask yet.
     pub async fn find(&self, source: &Source, copy: &InvoiceFacts) -> Result<Vec<VoidRow>> {
-        if copy.journal.is_none() || !source.database.config().tells_void_rows() {
+        let config = source.database.config();
+        let may_show_void = config.tells_void_rows() || config.lists_payments();
+        if copy.journal.is_none() || !may_show_void {
             return Ok(Vec::new());
         }
         let customer = copy.customer_id();
@@ -106,6 +116,55 @@ impl VoidRowFinder {
     }
 }
 
+/// Returns the id of a closed row that `copy` may replace, for a file that cannot tell void rows.
+///
+/// Equal rows alone prove nothing: a run with `--limit`, a long scan and a restore all bring a row
+/// to the ledger after its twin was paid. So the table must also have dropped the closed row's
+/// payment, as an application does when it voids an invoice.
+///
+/// A query `payments` need not list billingd's own payments. So the row must also have the amount
+/// and the stated due date of `copy`, and have been paid before the ledger heard of `copy`.
+pub async fn lookalike(
+    source: &Source,
+    closed: &[VoidRow],
+    copy: &StatedInvoice,
+) -> Result<Option<String>> {
+    let terms = |bill: &Bill| (bill.amount, bill.currency, bill.due_at);
+    let ids: Vec<_> = closed
+        .iter()
+        .filter(|row| !row.is_running && row.bill.as_ref().map(terms) == Some(terms(&copy.bill)))
+        .map(|row| row.id.as_str())
+        .collect();
+    if copy.due_s.is_none() || ids.is_empty() {
+        return Ok(None);
+    }
+    let of_copy = history(source, copy.bill.invoice.as_str()).await?;
+    let Some(heard) = of_copy.first().map(|record| record.index) else {
+        return Ok(None);
+    };
+    for mut row in source.database.rows(&ids).await? {
+        source.database.add_counted(&mut row).await?;
+        if row.owed || !row.is_booking_gone {
+            continue;
+        }
+        let of_row = history(source, &row.id).await?;
+        let is_earlier_payment =
+            |record: &v1::AuditRecord| is_payment(record) && record.index < heard;
+        if of_row.iter().any(is_earlier_payment) {
+            return Ok(Some(row.id));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the invoice's audit records. Empty: the audit log no longer reaches back to it.
+async fn history(source: &Source, id: &str) -> Result<Vec<v1::AuditRecord>> {
+    match source.client.get_invoice_history(id, false).await {
+        Err(Failure::Rejected(Rejection::NotFound { .. })) => Ok(Vec::new()),
+        records => Ok(records?),
+    }
+}
+
 /// Lists at most `count` invoices of the customer, also archived ones.
 async fn list(source: &Source, customer: &str, count: usize) -> Result<Vec<InvoiceFacts>> {
     let mut request = v1::ListBalancesRequest::default();
@@ -117,7 +176,7 @@ async fn list(source: &Source, customer: &str, count: usize) -> Result<Vec<Invoi
 }
 
 /// Reads the rows of this source's other invoices that have recent money or may still get some, and
-/// returns the void rows among them.
+/// returns the rows among them that are void, or cannot be told from a void one.
 async fn void_rows_among(
     source: &Source,
     invoices: &[InvoiceFacts],
@@ -143,10 +202,15 @@ async fn void_rows_among(
         return Ok(Vec::new());
     }
     let mut rows = database.rows(&ids).await?;
-    rows.retain(|row| row.is_voided);
+    if database.config().tells_void_rows() {
+        rows.retain(|row| row.is_voided);
+    } else {
+        rows.retain(|row| !row.owed && row.state != RowState::Missing);
+    }
     recent.retain(|(_, facts)| rows.iter().any(|row| row.id == facts.invoice_id()));
     let void_row = |(_, facts): (u64, &InvoiceFacts)| VoidRow {
         id: facts.invoice_id().to_owned(),
+        bill: facts.bill.clone(),
         is_running: is_running(facts),
         is_waiting: facts.api_status() == v1::InvoiceStatus::Waiting || asks_about_payer(facts),
     };
