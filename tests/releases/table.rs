@@ -1,26 +1,11 @@
-//! The table of released versions.
+//! Which released version has which feature. The table of the versions is `RELEASES` in
+//! billing-testkit.
 //!
-//! To add one, add its row, and its folder in `tests/released/`. Copy `billingd/` and
+//! To add a version, add its row there, and its folder in `tests/released/`. Copy `billingd/` and
 //! `tests/one_node.py` from `proto/python` to `python/` in that folder. Then run these tests with
 //! its programs and `RECORD_RELEASE=VERSION`, which writes its facts there. Never record one again.
 
-use std::path::{Path, PathBuf};
-
-/// A released version.
-pub struct Release {
-    pub version: &'static str,
-    pub commit: &'static str,
-    /// The number of its rules and formats in `billing-core/src/release.rs`.
-    pub number: u32,
-}
-
-/// Oldest first.
-pub static RELEASES: [Release; 4] = [
-    Release::new("0.1", "ff7b829", 1),
-    Release::new("0.2", "27cb240", 2),
-    Release::new("0.3", "1f04459", 3),
-    Release::new("0.4", "dc7e543", 4),
-];
+pub use billing_testkit::harness::{RELEASES, Release};
 
 /// The first number with the archive and corrections.
 pub const ARCHIVE: u32 = 2;
@@ -30,27 +15,6 @@ pub const FACTS: u32 = 2;
 pub const HTTP_API: u32 = 3;
 /// The first number with the Python client.
 pub const PYTHON_CLIENT: u32 = 4;
-
-impl Release {
-    const fn new(version: &'static str, commit: &'static str, number: u32) -> Release {
-        Release {
-            version,
-            commit,
-            number,
-        }
-    }
-
-    /// The folder with its data and facts.
-    pub fn folder(&self) -> PathBuf {
-        let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
-        released.join(self.commit)
-    }
-
-    /// Whether `name` is its version or its commit.
-    pub fn is_named(&self, name: &str) -> bool {
-        name == self.version || name == self.commit
-    }
-}
 
 /// The releases with this number or a higher one.
 pub fn since(number: u32) -> impl Iterator<Item = &'static Release> {

@@ -1,7 +1,12 @@
 //! The three nodes that are measured: release binaries of this build, durable, in a folder on the
 //! measured disk.
 
-use std::{fs, os::unix::fs::MetadataExt, path::Path, time::Duration};
+use std::{
+    fs,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::{Context, Result, ensure};
 use billing_client::SessionOptions;
@@ -42,6 +47,15 @@ impl BenchCluster {
     /// Three nodes with mutual TLS and roles.
     pub async fn secure(common: &CommonArgs) -> Result<BenchCluster> {
         BenchCluster::with(common, tls::secure).await
+    }
+
+    /// Three nodes that run another program than the `billingd` of this build.
+    pub async fn of_program(common: &CommonArgs, billingd: PathBuf) -> Result<BenchCluster> {
+        BenchCluster::with(common, |options| {
+            options.billingd = Some(billingd);
+            Ok(())
+        })
+        .await
     }
 
     async fn with(

@@ -88,12 +88,13 @@ enum Bench {
 }
 
 /// The measurements of `all`, as their command lines.
-const ALL: [&str; 9] = [
+const ALL: [&str; 10] = [
     "pace --workers 1 --invoices 1200",
     "api --idle-calls 10 --busy-calls 50",
     "burst --calls 750",
     "failover --kind kill,stop --runs 5",
     "peers --callers 1,16,256 --tls",
+    "pairs --ways plain --against 0.3",
     "short-leases --leases 3000000",
     "provider --in-flight 1,64",
     "source --invoices 20000,200000",

@@ -1,10 +1,11 @@
-//! Measures acquire and release pairs on billingd, and on etcd and NATS if asked: the same number
-//! of callers and connections on the same disk. Each round measures every figure once, so that a
-//! busy moment of the machine affects all of them.
+//! Measures acquire and release pairs on billingd, and on earlier releases, etcd and NATS if asked:
+//! the same number of callers and connections on the same disk. Each round measures every figure
+//! once, so that a busy moment of the machine affects all of them.
 
-use std::{fmt, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result};
+use billing_testkit::harness::{RELEASES, Release};
 use serde::Serialize;
 
 use crate::{
@@ -39,6 +40,18 @@ pub struct Args {
     /// Also measure each way on a second cluster with mutual TLS and roles, as a `worker`
     #[arg(long)]
     tls: bool,
+    /// Also measure each way on these releases, such as 0.3. The first run builds their nodes from
+    /// the history, which takes minutes
+    #[arg(long, value_delimiter = ',', value_name = "VERSION,...", value_parser = release)]
+    against: Vec<&'static Release>,
+}
+
+fn release(name: &str) -> Result<&'static Release, String> {
+    let found = RELEASES.iter().find(|release| release.is_named(name));
+    found.ok_or_else(|| {
+        let versions: Vec<_> = RELEASES.iter().map(|release| release.version).collect();
+        format!("the releases are {}", versions.join(", "))
+    })
 }
 
 #[derive(Debug, clap::Args)]
@@ -68,12 +81,25 @@ impl Subject {
     }
 }
 
-impl fmt::Display for Subject {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Subject::Billingd(way) => write!(f, "billingd, {way}"),
-            Subject::Peer(Peer::Etcd) => f.write_str("etcd"),
-            Subject::Peer(Peer::Nats) => f.write_str("NATS"),
+/// How a cluster differs from the default, which is this build without TLS.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+struct Setup {
+    /// With mutual TLS and roles.
+    tls: bool,
+    /// The version of an earlier release.
+    release: Option<&'static str>,
+}
+
+impl Setup {
+    const TLS: Setup = Setup {
+        tls: true,
+        release: None,
+    };
+
+    fn of(release: &Release) -> Setup {
+        Setup {
+            tls: false,
+            release: Some(release.version),
         }
     }
 }
@@ -81,7 +107,7 @@ impl fmt::Display for Subject {
 /// The rounds of one figure.
 struct Cell {
     who: Subject,
-    tls: bool,
+    setup: Setup,
     callers: usize,
     rounds: Vec<Measurement>,
 }
@@ -90,8 +116,8 @@ struct Cell {
 #[derive(Debug, Serialize)]
 struct Figure {
     who: Subject,
-    /// With mutual TLS and roles.
-    tls: bool,
+    #[serde(flatten)]
+    setup: Setup,
     callers: usize,
     per_second: Median,
     /// Of one pair, or of one batch of a hundred.
@@ -104,13 +130,9 @@ struct Figure {
 }
 
 pub async fn run(common: &CommonArgs, args: &Args, peers: &[Peer]) -> Result<Report> {
+    let mut clusters = start_clusters(common, args).await?;
     let folder = cluster::folder(common)?;
     let mut running = Running::start(folder.path(), peers).await?;
-    let mut billingd = BenchCluster::start(common).await?;
-    let mut secure = None;
-    if args.tls {
-        secure = Some(BenchCluster::secure(common).await?);
-    }
     let (invoices, which) = if args.shared {
         (
             Invoices::Shared { wait: WAIT },
@@ -119,20 +141,16 @@ pub async fn run(common: &CommonArgs, args: &Args, peers: &[Peer]) -> Result<Rep
     } else {
         (Invoices::Own, "separate invoices")
     };
-    let mut cells = cells(args, peers);
+    let mut cells = cells(args, clusters.keys().copied(), peers);
     let mut syncs = Vec::new();
     let length = common.length();
     for round in common.each_round() {
-        syncs.push(disk::measure(billingd.folder(), length)?);
+        syncs.push(disk::measure(folder.path(), length)?);
         for cell in &mut cells {
             let size = Size::of(cell.callers, args.connections.into());
             cell.rounds.push(match cell.who {
                 Subject::Billingd(way) => {
-                    let cluster = if cell.tls {
-                        secure.as_mut().context("no cluster has TLS")?
-                    } else {
-                        &mut billingd
-                    };
+                    let cluster = clusters.get_mut(&cell.setup).context("no such cluster")?;
                     ways::measure(cluster, way, invoices, size, length).await?
                 }
                 Subject::Peer(peer) => running.measure(peer, invoices, size, length).await?,
@@ -140,7 +158,7 @@ pub async fn run(common: &CommonArgs, args: &Args, peers: &[Peer]) -> Result<Rep
         }
         eprintln!("round {round} of {} done", common.rounds);
     }
-    for cluster in std::iter::once(billingd).chain(secure) {
+    for cluster in clusters.into_values() {
         cluster.stop().await?;
     }
 
@@ -156,12 +174,39 @@ pub async fn run(common: &CommonArgs, args: &Args, peers: &[Peer]) -> Result<Rep
     let figures: Vec<_> = cells.iter().map(Figure::of).collect();
     let rows: Vec<_> = figures.iter().map(|one| one.row(&figures)).collect();
     report.table(&HEAD, &rows);
+    let ratios = ratios(&cells);
+    if !ratios.is_empty() {
+        report.line("\nthis build, divided by the release in the same round");
+        report.table(
+            &RATIOS_HEAD,
+            &ratios.iter().map(Ratio::row).collect::<Vec<_>>(),
+        );
+        report.fact("ratios", serde_json::to_value(&ratios)?);
+    }
     report.fact("peers", running.versions);
     report.fact("figures", serde_json::to_value(&figures)?);
     Ok(report)
 }
 
-fn cells(args: &Args, peers: &[Peer]) -> Vec<Cell> {
+/// Starts a cluster for each setup that `args` asks for.
+async fn start_clusters(common: &CommonArgs, args: &Args) -> Result<BTreeMap<Setup, BenchCluster>> {
+    // All builds come first: a cluster might change its leader while the compiler takes the cores.
+    let mut programs = BTreeMap::new();
+    for release in &args.against {
+        programs.insert(Setup::of(release), release.optimized_node()?);
+    }
+    let mut clusters = BTreeMap::new();
+    clusters.insert(Setup::default(), BenchCluster::start(common).await?);
+    if args.tls {
+        clusters.insert(Setup::TLS, BenchCluster::secure(common).await?);
+    }
+    for (setup, billingd) in programs {
+        clusters.insert(setup, BenchCluster::of_program(common, billingd).await?);
+    }
+    Ok(clusters)
+}
+
+fn cells(args: &Args, setups: impl Iterator<Item = Setup> + Clone, peers: &[Peer]) -> Vec<Cell> {
     let subjects = args
         .ways
         .iter()
@@ -172,15 +217,15 @@ fn cells(args: &Args, peers: &[Peer]) -> Vec<Cell> {
     let mut cells = Vec::new();
     for &callers in &args.callers {
         for who in subjects.clone() {
-            let cell = |tls| Cell {
+            let cell = |setup| Cell {
                 who,
-                tls,
+                setup,
                 callers: callers.into(),
                 rounds: Vec::new(),
             };
-            cells.push(cell(false));
-            if args.tls && matches!(who, Subject::Billingd(_)) {
-                cells.push(cell(true));
+            match who {
+                Subject::Billingd(_) => cells.extend(setups.clone().map(cell)),
+                Subject::Peer(_) => cells.push(cell(Setup::default())),
             }
         }
     }
@@ -206,34 +251,44 @@ impl Figure {
         let over = |figure: fn(&Measurement) -> f64| median_of(&cell.rounds, figure);
         Figure {
             who: cell.who,
-            tls: cell.tls,
+            setup: cell.setup,
             callers: cell.callers,
             per_second: over(Measurement::per_second),
             latency: Latencies::merged(cell.rounds.iter().map(|one| &one.latencies)).figures(),
-            server_us: over(|one| one.us_each(one.watched_cpu.iter().sum())),
+            server_us: over(server_us),
             client_us: over(|one| one.us_each(one.client_cpu)),
             fairness: over(|one| fairness(&one.each)).least,
+        }
+    }
+
+    fn name(&self) -> String {
+        let tls = if self.setup.tls { ", TLS" } else { "" };
+        match (self.who, self.setup.release) {
+            (Subject::Billingd(way), None) => format!("billingd, {way}{tls}"),
+            (Subject::Billingd(way), Some(version)) => format!("billingd {version}, {way}{tls}"),
+            (Subject::Peer(Peer::Etcd), _) => "etcd".to_owned(),
+            (Subject::Peer(Peer::Nats), _) => "NATS".to_owned(),
         }
     }
 
     /// `all` has the figures without TLS to compare with.
     fn row(&self, all: &[Figure]) -> Vec<String> {
         let times = |who| {
-            let wanted = (who, false, self.callers);
+            let wanted = (who, Setup::default(), self.callers);
             let other = all
                 .iter()
-                .find(|one| (one.who, one.tls, one.callers) == wanted);
+                .find(|one| (one.who, one.setup, one.callers) == wanted);
             other.map_or("-".to_owned(), |other| {
                 format!("{:.2}", self.per_second.middle / other.per_second.middle)
             })
         };
         vec![
-            format!("{}{}", self.who, if self.tls { ", TLS" } else { "" }),
+            self.name(),
             self.callers.to_string(),
             self.per_second.to_string(),
             times(Subject::Peer(Peer::Etcd)),
             times(Subject::Peer(Peer::Nats)),
-            if self.tls {
+            if self.setup.tls {
                 times(self.who)
             } else {
                 "-".to_owned()
@@ -244,5 +299,114 @@ impl Figure {
             number(self.client_us.middle),
             format!("{:.3}", self.fairness),
         ]
+    }
+}
+
+/// This build beside an earlier release, in one way and with one number of callers.
+#[derive(Debug, Serialize)]
+struct Ratio {
+    way: Way,
+    release: &'static str,
+    callers: usize,
+    /// Of pairs a second: above 1, this build is faster.
+    per_second: Median,
+    /// Of the servers' CPU time for a pair: below 1, this build is cheaper.
+    server_us: Median,
+}
+
+const RATIOS_HEAD: [&str; 5] = ["way", "release", "callers", "x pairs/s", "x server us"];
+
+/// Compares each cell of a release with the same cell of this build. Divides the figures of each
+/// round, which were measured one after the other, so that a slow phase of the machine cancels out.
+fn ratios(cells: &[Cell]) -> Vec<Ratio> {
+    let compare = |released: &Cell| {
+        let release = released.setup.release?;
+        let Subject::Billingd(way) = released.who else {
+            return None;
+        };
+        let wanted = (released.who, Setup::default(), released.callers);
+        let current = cells
+            .iter()
+            .find(|cell| (cell.who, cell.setup, cell.callers) == wanted)?;
+        let rounds: Vec<_> = current.rounds.iter().zip(&released.rounds).collect();
+        let ratio = |figure: fn(&Measurement) -> f64| {
+            median_of(&rounds, |(current, released)| {
+                figure(current) / figure(released)
+            })
+        };
+        Some(Ratio {
+            way,
+            release,
+            callers: released.callers,
+            per_second: ratio(Measurement::per_second),
+            server_us: ratio(server_us),
+        })
+    };
+    cells.iter().filter_map(compare).collect()
+}
+
+impl Ratio {
+    fn row(&self) -> Vec<String> {
+        let show = |ratio: &Median| {
+            format!(
+                "{:.2} ({:.2} to {:.2})",
+                ratio.middle, ratio.least, ratio.most
+            )
+        };
+        vec![
+            self.way.to_string(),
+            self.release.to_owned(),
+            self.callers.to_string(),
+            show(&self.per_second),
+            show(&self.server_us),
+        ]
+    }
+}
+
+/// CPU time of a pair on all three servers together.
+fn server_us(measured: &Measurement) -> f64 {
+    measured.us_each(measured.watched_cpu.iter().sum())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A cell whose rounds made these numbers of pairs, each in a second and with a second of CPU.
+    fn cell(setup: Setup, callers: usize, pairs: [u64; 3]) -> Cell {
+        let round = |done| Measurement {
+            latencies: Latencies::default(),
+            done,
+            each: Vec::new(),
+            length: Duration::from_secs(1),
+            watched_cpu: vec![Duration::from_secs(1)],
+            client_cpu: Duration::ZERO,
+        };
+        Cell {
+            who: Subject::Billingd(Way::Plain),
+            setup,
+            callers,
+            rounds: pairs.map(round).into(),
+        }
+    }
+
+    #[test]
+    fn a_release_is_compared_round_by_round_with_the_same_load() -> Result<(), String> {
+        let cells = [
+            cell(Setup::default(), 1, [7, 7, 7]),
+            cell(Setup::TLS, 16, [9, 9, 9]),
+            cell(Setup::default(), 16, [100, 400, 300]),
+            cell(Setup::of(release("0.3")?), 16, [50, 100, 600]),
+        ];
+        let rows: Vec<_> = ratios(&cells).iter().map(Ratio::row).collect();
+        let expected = [
+            "plain calls to any node",
+            "0.3",
+            "16",
+            "2.00 (0.50 to 4.00)",
+            "0.50 (0.25 to 2.00)",
+        ];
+        assert_eq!(rows, [expected]);
+        Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! The programs of a released version, built from the repository's history.
+//! The released versions, and their programs, which are built from the repository's history.
 
 use std::{
     env, fs,
@@ -15,7 +15,61 @@ const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 const PROGRAMS: [&str; 3] = ["billingd", "billing-worker", "billingctl"];
 
-/// The programs of a released version.
+/// A released version.
+#[derive(Debug)]
+pub struct Release {
+    pub version: &'static str,
+    pub commit: &'static str,
+    /// The number of its rules and formats in `billing-core/src/release.rs`.
+    pub number: u32,
+}
+
+/// Oldest first. `tests/releases/table.rs` says how to add one.
+pub static RELEASES: [Release; 4] = [
+    Release::new("0.1", "ff7b829", 1),
+    Release::new("0.2", "27cb240", 2),
+    Release::new("0.3", "1f04459", 3),
+    Release::new("0.4", "dc7e543", 4),
+];
+
+impl Release {
+    const fn new(version: &'static str, commit: &'static str, number: u32) -> Release {
+        Release {
+            version,
+            commit,
+            number,
+        }
+    }
+
+    /// The folder with its data and facts.
+    pub fn folder(&self) -> PathBuf {
+        Path::new(REPOSITORY)
+            .join("tests/released")
+            .join(self.commit)
+    }
+
+    /// Whether `name` is its version or its commit.
+    pub fn is_named(&self, name: &str) -> bool {
+        name == self.version || name == self.commit
+    }
+
+    /// Builds its `billingd` as its own `make build` does, which takes minutes. Later calls find the
+    /// program in `target/released/COMMIT/optimized/`.
+    pub fn optimized_node(&self) -> Result<PathBuf> {
+        let builds = Builds::lock()?;
+        let folder = builds.folder_of(self.commit).join("optimized");
+        let billingd = folder.join("billingd");
+        if !billingd.is_file() {
+            let built = compile_optimized_node(&builds.unpack(self.commit)?)?;
+            fs::create_dir_all(&folder)?;
+            fs::rename(built.join("billingd"), &billingd)?;
+        }
+        builds.remove_work()?;
+        Ok(billingd)
+    }
+}
+
+/// The unoptimized programs of a released version.
 #[derive(Debug)]
 pub struct ReleasedPrograms {
     pub billingd: PathBuf,
@@ -27,43 +81,75 @@ impl ReleasedPrograms {
     /// Builds the programs of these commits in `target/released/`, which takes minutes. Later calls
     /// find them there.
     pub fn build(commits: &[&str]) -> Result<Vec<ReleasedPrograms>> {
-        // Above `target/debug`, which contains the programs of this version.
-        let billingd = binary("billingd")?;
-        let target = billingd.ancestors().nth(2).context("a folder for builds")?;
-        let work = target.join("released/build");
-        // Two tests may ask at once, and would share that folder.
-        let lock = fs::File::create(target.join("released.lock"))?;
-        lock.lock()?;
-        let mut built = Vec::new();
+        let builds = Builds::lock()?;
+        let mut all = Vec::new();
         for commit in commits {
-            let folder = target.join("released").join(commit);
+            let folder = builds.folder_of(commit);
             let programs = PROGRAMS.map(|name| folder.join(name));
             if !programs.iter().all(|program| program.is_file()) {
-                // Cargo checks a cached crate against the files that it was built from. While
-                // another commit's files are still there, it takes that commit's crate for fresh.
-                if work.exists() {
-                    fs::remove_dir_all(&work)?;
-                }
-                let source = work.join(commit);
-                fs::create_dir_all(&source)?;
-                write_source(commit, &source)?;
-                compile(&source, target)?;
+                let built = compile_programs(&builds.unpack(commit)?, &builds.target)?;
                 fs::create_dir_all(&folder)?;
                 for name in PROGRAMS {
-                    fs::rename(work.join("target/debug").join(name), folder.join(name))?;
+                    fs::rename(built.join(name), folder.join(name))?;
                 }
             }
             let [billingd, worker, billingctl] = programs;
-            built.push(ReleasedPrograms {
+            all.push(ReleasedPrograms {
                 billingd,
                 worker,
                 billingctl,
             });
         }
-        if work.exists() {
-            fs::remove_dir_all(&work)?;
+        builds.remove_work()?;
+        Ok(all)
+    }
+}
+
+/// The folder `target/released/`. One process at a time uses it, because all build in one place.
+struct Builds {
+    /// The target folder of this version.
+    target: PathBuf,
+    _lock: fs::File,
+}
+
+impl Builds {
+    fn lock() -> Result<Builds> {
+        // Above `target/debug` or `target/release`, which contains the programs of this version.
+        let billingd = binary("billingd")?;
+        let target = billingd.ancestors().nth(2).context("a folder for builds")?;
+        let lock = fs::File::create(target.join("released.lock"))?;
+        lock.lock()?;
+        Ok(Builds {
+            target: target.to_owned(),
+            _lock: lock,
+        })
+    }
+
+    fn folder_of(&self, commit: &str) -> PathBuf {
+        self.target.join("released").join(commit)
+    }
+
+    /// The folder for the source and the output of the current build.
+    fn work(&self) -> PathBuf {
+        self.target.join("released/build")
+    }
+
+    /// Writes the files of `commit` to a new folder, and returns it.
+    fn unpack(&self, commit: &str) -> Result<PathBuf> {
+        // Cargo checks a cached crate against the files that it was built from. While another
+        // commit's files are still there, it takes that commit's crate for fresh.
+        self.remove_work()?;
+        let source = self.work().join(commit);
+        fs::create_dir_all(&source)?;
+        write_source(commit, &source)?;
+        Ok(source)
+    }
+
+    fn remove_work(&self) -> Result<()> {
+        if self.work().exists() {
+            fs::remove_dir_all(self.work())?;
         }
-        Ok(built)
+        Ok(())
     }
 }
 
@@ -87,20 +173,15 @@ fn write_source(commit: &str, folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Builds into the folder `target` beside `source`. Cargo keeps its intermediate files in
+/// Builds [`PROGRAMS`], and returns their folder. Cargo keeps its intermediate files in
 /// `own_target`, and so finds the dependencies that have not changed since the release.
-fn compile(source: &Path, own_target: &Path) -> Result<()> {
-    let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut build = Command::new(cargo);
+fn compile_programs(source: &Path, own_target: &Path) -> Result<PathBuf> {
+    let mut build = cargo();
     build
         // The whole workspace gives the dependencies the features of `make debug`.
         .args(["build", "--locked", "--workspace"])
         .args(PROGRAMS.iter().flat_map(|name| ["--bin", name]))
-        .args(["--target-dir", "../target"])
-        .current_dir(source)
         .env("CARGO_BUILD_BUILD_DIR", own_target)
-        // Cargo would join the flags of both `.cargo/config.toml`, and compile all dependencies again.
-        .env("RUSTFLAGS", "--cfg tokio_unstable")
         // Cargo caches what a wrapper compiles under other names. So the release's crates do not
         // overwrite ours.
         .env("RUSTC_WORKSPACE_WRAPPER", "env")
@@ -110,6 +191,40 @@ fn compile(source: &Path, own_target: &Path) -> Result<()> {
         .args(["--config", "profile.dev.package.billing-core.opt-level=0"])
         .args(["--config", "profile.dev.package.billing-raft.opt-level=0"])
         .env("CARGO_INCREMENTAL", "0");
+    Ok(compile(build, source)?.join("debug"))
+}
+
+/// Builds `billingd` with the command of the release's `make build`, and returns its folder. The
+/// packages of that command decide the features of the dependencies, also if only one is linked.
+fn compile_optimized_node(source: &Path) -> Result<PathBuf> {
+    let mut make = Command::new("make");
+    make.args(["--dry-run", "--no-print-directory", "build", "CARGO="])
+        .current_dir(source)
+        // The variables on the command line of our own `make` must not reach the release's.
+        .env_remove("MAKEFLAGS");
+    let recipe = make.stderr(Stdio::inherit()).output().context("run make")?;
+    ensure!(
+        recipe.status.success(),
+        "the released version has no `make build`"
+    );
+    let mut build = cargo();
+    build
+        .args(String::from_utf8(recipe.stdout)?.split_whitespace())
+        .args(["--bin", "billingd"]);
+    Ok(compile(build, source)?.join("release"))
+}
+
+fn cargo() -> Command {
+    Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+}
+
+/// Runs a `cargo build` in `source`, and returns its target folder, which is beside `source`.
+fn compile(mut build: Command, source: &Path) -> Result<PathBuf> {
+    build
+        .args(["--target-dir", "../target"])
+        .current_dir(source)
+        // Cargo would join the flags of both `.cargo/config.toml`, and compile all dependencies again.
+        .env("RUSTFLAGS", "--cfg tokio_unstable");
     // The test runner sets these variables. ring's build script watches them, so Cargo would compile
     // ring and all that depends on it again.
     for (name, _) in env::vars_os() {
@@ -121,5 +236,5 @@ fn compile(source: &Path, own_target: &Path) -> Result<()> {
     }
     let built = build.status().context("run cargo")?;
     ensure!(built.success(), "the released version does not compile");
-    Ok(())
+    Ok(source.with_file_name("target"))
 }
