@@ -7,7 +7,8 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use parking_lot::{Mutex, MutexGuard};
-use rustix::fs::{Advice, fadvise};
+use rustix::fs::{Advice, AtFlags, CWD, StatxFlags, fadvise, makedev, statx};
+use rustix::io::Errno;
 
 use crate::StoreError;
 use crate::error::{io, is_lost, missing_is_damage};
@@ -17,14 +18,33 @@ use crate::file_system::durable_files::PAGE_BYTES;
 pub(crate) struct WatchedFile {
     path: PathBuf,
     file: File,
-    /// Device and inode. No other file can get them while this one is open.
-    id: (u64, u64),
+    /// No other file can get it while this one is open.
+    id: FileId,
     /// Locked during each write, so that a check never sees half of one.
     contents: Mutex<Vec<u8>>,
 }
 
-fn id_of(metadata: &Metadata) -> (u64, u64) {
+/// Device and inode.
+type FileId = (u64, u64);
+
+fn id_of(metadata: Metadata) -> FileId {
     (metadata.dev(), metadata.ino())
+}
+
+/// The id of the file at `path`. Unlike [`fs::metadata`], does not ask for the file's times. Once a
+/// program has read those, Linux 6.13 and later give the next write an exact time stamp instead of
+/// that of the clock's last tick. Each write would then change the inode, and on some file systems
+/// each sync would write it to the disk as well.
+fn id_at(path: &Path) -> io::Result<FileId> {
+    match statx(CWD, path, AtFlags::empty(), StatxFlags::INO) {
+        Ok(found) => {
+            let device = makedev(found.stx_dev_major, found.stx_dev_minor);
+            Ok((device, found.stx_ino))
+        }
+        // Linux before 4.11, or a container that forbids the call.
+        Err(Errno::NOSYS) => fs::metadata(path).map(id_of),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Makes the kernel cache the file page by page, as [`PAGE_BYTES`] explains. This is only advice, so
@@ -52,7 +72,7 @@ impl WatchedFile {
             .map_err(io("reading", path))?;
         Ok(WatchedFile {
             path: path.to_owned(),
-            id: id_of(&file.metadata().map_err(io("reading", path))?),
+            id: id_of(file.metadata().map_err(io("reading", path))?),
             file,
             contents: Mutex::new(contents),
         })
@@ -82,15 +102,15 @@ impl WatchedFile {
 
     /// Fails if the next start would not find this file. Writes and syncs of a deleted file succeed.
     pub fn check_in_place(&self) -> Result<(), StoreError> {
-        match self.check_same(fs::metadata(&self.path)) {
+        match self.check_same(id_at(&self.path)) {
             // Changed permissions or a lack of memory do not show that the file is gone.
             Err(StoreError::Io { .. }) => Ok(()),
             checked => checked,
         }
     }
 
-    fn check_same(&self, found: io::Result<Metadata>) -> Result<(), StoreError> {
-        if id_of(&found.map_err(missing_is_damage(&self.path))?) == self.id {
+    fn check_same(&self, found: io::Result<FileId>) -> Result<(), StoreError> {
+        if found.map_err(missing_is_damage(&self.path))? == self.id {
             Ok(())
         } else {
             Err(self.damaged("another file has taken its place"))
@@ -102,7 +122,7 @@ impl WatchedFile {
     /// if it cannot be repaired.
     pub fn check_and_repair(&self) -> Result<bool, StoreError> {
         let file = File::open(&self.path).map_err(missing_is_damage(&self.path))?;
-        self.check_same(file.metadata())?;
+        self.check_same(file.metadata().map(id_of))?;
         // Fills the kernel's cache from the disk before the lock is taken, so that the log's writer
         // does not wait for the disk. The comparison meets a failed read again.
         let length = self.contents().len();
@@ -123,7 +143,7 @@ impl WatchedFile {
             .write(true)
             .open(&self.path)
             .map_err(unrepaired)?;
-        self.check_same(file.metadata())?;
+        self.check_same(file.metadata().map(id_of))?;
         for (offset, page) in wrong {
             file.write_all_at(page, offset).map_err(unrepaired)?;
         }
