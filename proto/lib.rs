@@ -3,6 +3,7 @@
 
 pub mod backup;
 pub mod balance;
+mod codec;
 mod collection;
 pub mod convert;
 pub mod debt;
