@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 use billing_access::Access;
 use billing_proto::status::{CLUSTER_OF, FOLDER_ID, LEADER_ADDRESS, LEADER_ID, queue_full};
 use futures::future::BoxFuture;
-use http::{HeaderValue, Request, Response};
+use http::{HeaderName, HeaderValue, Request, Response};
 use http_body_util::BodyExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -27,6 +27,11 @@ use crate::revocation::until_revoked;
 const UNCOUNTED: &str = "/grpc.health.v1.Health/";
 /// `/metrics` makes this call, and must work on an overloaded node.
 const GET_IDENTITY: &str = "/billing.v1.ClusterService/GetIdentity";
+
+/// Parsed by the compiler, because every response has them.
+const FOLDER_ID_HEADER: HeaderName = HeaderName::from_static(FOLDER_ID);
+const LEADER_ID_HEADER: HeaderName = HeaderName::from_static(LEADER_ID);
+const LEADER_ADDRESS_HEADER: HeaderName = HeaderName::from_static(LEADER_ADDRESS);
 
 /// Returns the leader's id and its `host:port` for clients, if this node knows the leader.
 pub type LeaderHint = Arc<dyn Fn() -> Option<(u64, String)> + Send + Sync>;
@@ -111,18 +116,16 @@ impl Admission {
     }
 
     fn hint(&self, response: &mut Response<Body>) {
-        let folder_id = self.folder_id.clone();
-        response.headers_mut().insert(FOLDER_ID, folder_id);
+        let headers = response.headers_mut();
+        headers.insert(FOLDER_ID_HEADER, self.folder_id.clone());
         let Some((id, address)) = (self.leader)() else {
             return;
         };
-        response
-            .headers_mut()
-            .insert(LEADER_ID, HeaderValue::from(id));
+        headers.insert(LEADER_ID_HEADER, HeaderValue::from(id));
         // `billingd` refuses an address that is no valid header value, so this only fails for a
         // leader with a bad configuration.
         if let Ok(address) = HeaderValue::try_from(address) {
-            response.headers_mut().insert(LEADER_ADDRESS, address);
+            headers.insert(LEADER_ADDRESS_HEADER, address);
         }
     }
 }
@@ -133,7 +136,7 @@ impl<S> Layer<S> for Admission {
     fn layer(&self, inner: S) -> Admitted<S> {
         Admitted {
             inner,
-            admission: self.clone(),
+            admission: Arc::new(self.clone()),
         }
     }
 }
@@ -142,14 +145,15 @@ impl<S> Layer<S> for Admission {
 #[derive(Clone)]
 pub struct Admitted<S> {
     inner: S,
-    admission: Admission,
+    /// Shared, because hyper clones the service for each call.
+    admission: Arc<Admission>,
 }
 
 impl<S> Service<Request<Body>> for Admitted<S>
 where
-    S: Service<Request<Body>, Response = Response<Body>> + Clone + Send + 'static,
-    S::Future: Send,
-    S::Error: Send,
+    S: Service<Request<Body>, Response = Response<Body>>,
+    S::Future: Send + 'static,
+    S::Error: Send + 'static,
 {
     type Response = Response<Body>;
     type Error = S::Error;
@@ -185,18 +189,12 @@ where
                 });
             }
         };
-        // Only the service on which `poll_ready` was called is ready. It handles this call, and the
-        // clone takes its place.
-        let standby = self.inner.clone();
-        let mut inner = std::mem::replace(&mut self.inner, standby);
         let span = admission
             .spans
             .map(|open| open(request.uri(), request.headers()));
+        let response = self.inner.call(request);
         let call = Box::pin(async move {
-            let mut response = inner
-                .call(request)
-                .await?
-                .map(|body| with_permit(body, permit));
+            let mut response = response.await?.map(|body| with_permit(body, permit));
             if let Some(span) = span {
                 // Only a call that failed has its status in the headers.
                 let failure = Status::from_header_map(response.headers());

@@ -9,7 +9,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use billing_core::{Actor, Command, Rejection, Reply};
-use billing_env::{Env, within};
+use billing_env::{BoxFuture, Env};
+use futures::future::{MaybeDone, maybe_done};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::token_check::TokenCheck;
@@ -72,6 +73,13 @@ fn advance(progress: &AtomicU8, to: u8) -> bool {
         .is_ok()
 }
 
+/// A sleep that stays ready once it is over, so that several waits can share it.
+type Timeout = MaybeDone<BoxFuture<'static, ()>>;
+
+fn timeout_after(env: &Env, patience: Duration) -> Timeout {
+    maybe_done(env.clock.sleep(patience))
+}
+
 /// The caller's side of a [`QueuedCommand`].
 pub(crate) struct PendingAnswer {
     progress: Arc<AtomicU8>,
@@ -80,9 +88,17 @@ pub(crate) struct PendingAnswer {
 
 impl PendingAnswer {
     /// Waits for the answer, `patience` at most. Then it fails as [`PendingAnswer::give_up`] says.
-    pub async fn answer(mut self, env: &Env, patience: Duration) -> Answer {
-        let answer = within(&*env.clock, patience, poll_fn(|cx| self.poll_answer(cx))).await;
-        answer.unwrap_or_else(|| Err(self.give_up("no answer in time")))
+    pub async fn answer(self, env: &Env, patience: Duration) -> Answer {
+        self.answer_before(&mut timeout_after(env, patience)).await
+    }
+
+    /// Waits for the answer until `timeout` is over. An answer that is ready then still counts.
+    async fn answer_before(mut self, timeout: &mut Timeout) -> Answer {
+        tokio::select! {
+            biased;
+            answer = poll_fn(|cx| self.poll_answer(cx)) => answer,
+            () = timeout => Err(self.give_up("no answer in time")),
+        }
     }
 
     /// Polls for the answer. For a caller that waits for many answers under one time-out. Must not
@@ -110,12 +126,12 @@ pub(crate) async fn await_answers(
     env: &Env,
     patience: Duration,
 ) -> Vec<Answer> {
-    let since = env.clock.monotonic();
+    // One timer for all answers: most are ready together with the first one.
+    let mut timeout = timeout_after(env, patience);
     let mut answers = Vec::with_capacity(pending.len());
     for pending in pending {
-        let left = patience.saturating_sub(env.clock.monotonic().since(since));
         answers.push(match pending {
-            Ok(pending) => pending.answer(env, left).await,
+            Ok(pending) => pending.answer_before(&mut timeout).await,
             Err(error) => Err(error),
         });
     }
