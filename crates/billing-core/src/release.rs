@@ -54,6 +54,9 @@ pub const DEBTS: u32 = 4;
 /// The first release in which an invoice's money is a journal.
 pub const JOURNAL: u32 = 5;
 
+/// The first release whose nodes compress the audit records in their archive.
+pub const COMPRESSED_ARCHIVE: u32 = 5;
+
 /// The newest release that this program understands.
 pub const RELEASE: u32 = RELEASES.len() as u32;
 

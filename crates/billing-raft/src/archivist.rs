@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use billing_core::limits::AUDIT_CHUNK_RECORDS;
+use billing_core::release::COMPRESSED_ARCHIVE;
 use billing_core::{
     Archived, ArchivedAudit, ArchivedInvoice, AuditRecord, ChainHash, CustomerId, InvoiceId,
     Ledger, SearchKey, Sums,
@@ -22,7 +23,7 @@ use billing_store::{
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::archive_index::{self, IndexLags};
 use super::fail_stop::FailStop;
@@ -39,6 +40,9 @@ const CHUNKS_PER_HISTORY: usize = 32;
 /// Records of a backup that are stored together.
 const COPIED_BYTES: usize = 16 * 1024 * 1024;
 
+/// How long queued records wait for more, unless they fill a page or a caller needs them. Each
+/// write has syncs of its own, which compete with those of the log.
+const GATHER_FOR: Duration = Duration::from_secs(1);
 /// How long a read waits for a repair. Then it fails, and the client asks another node.
 const READ_PATIENCE: Duration = Duration::from_secs(1);
 /// The same for a backup that has begun, which no other node can continue.
@@ -59,6 +63,8 @@ struct Inner {
     queued: watch::Sender<u64>,
     /// How many of them are durable.
     written: watch::Sender<u64>,
+    /// Ends the wait of [`GATHER_FOR`].
+    write_now: Notify,
     /// Held while the sums of the archive are computed, so that only one caller does it.
     summing: Arc<tokio::sync::Mutex<()>>,
     fail_stop: FailStop,
@@ -135,6 +141,7 @@ impl Archivist {
             waiting: Mutex::default(),
             queued: watch::Sender::new(0),
             written: watch::Sender::new(0),
+            write_now: Notify::new(),
             summing: Arc::default(),
             fail_stop,
         }))
@@ -143,6 +150,12 @@ impl Archivist {
     /// Returns this node's archive. Its calls may block: see [`Archivist::blocking`].
     pub fn archive(&self) -> &Archive {
         &self.0.archive
+    }
+
+    /// Lets the archive use the formats of the release that `ledger` uses. Call it after each
+    /// change of the ledger.
+    pub fn follow_release(&self, ledger: &Ledger) {
+        follow_release(&self.0.archive, ledger);
     }
 
     /// Queues the records that one log entry has archived. Call it before the ledger is unlocked,
@@ -158,6 +171,9 @@ impl Archivist {
                 waiting.bytes += row.bytes();
                 waiting.rows.push_back(row);
             }
+        }
+        if waiting.bytes >= PAGE_BYTES {
+            self.0.write_now.notify_one();
         }
         drop(waiting);
         self.wake();
@@ -185,9 +201,14 @@ impl Archivist {
                 }
             };
             self.0.written.send_replace(upto);
-            if !index_lags && queued.changed().await.is_err() {
+            if index_lags {
+                continue;
+            }
+            if queued.changed().await.is_err() {
                 return;
             }
+            // Either outcome leads to the write.
+            let _ = tokio::time::timeout(GATHER_FOR, self.0.write_now.notified()).await;
         }
     }
 
@@ -268,11 +289,20 @@ impl Archivist {
         *self.0.queued.borrow()
     }
 
-    /// Resolves when this many batches are durable.
+    /// Has this many batches written without further delay, and resolves when they are durable.
     pub async fn written(&self, queued: u64) {
         let mut written = self.0.written.subscribe();
+        if *written.borrow() < queued {
+            self.0.write_now.notify_one();
+        }
         // Fails only without a sender, and the sender lives in self.
         let _ = written.wait_for(|written| *written >= queued).await;
+    }
+
+    /// Waits until the queued records are written, but not for long: the disk may be full.
+    pub async fn try_flush(&self) {
+        // The caller reads the records that the archive has by then.
+        let _ = tokio::time::timeout(READ_PATIENCE, self.written(self.queued())).await;
     }
 
     /// Waits until the queued records are written. Then begins a repair if the archive lacks
@@ -503,6 +533,14 @@ impl Archivist {
     }
 }
 
+/// Starts to compress once the upgrade is finished. Until then an operator may go back to a version
+/// that cannot read compressed records.
+fn follow_release(archive: &Archive, ledger: &Ledger) {
+    if ledger.release_in_use() >= COMPRESSED_ARCHIVE {
+        archive.start_compressing();
+    }
+}
+
 /// Resolves when the archive is whole, when no node has what it lacks, or after `patience`.
 async fn until_repaired(archive: &Archive, patience: Duration) {
     let mut health = archive.health();
@@ -521,8 +559,9 @@ pub struct ArchiveCopy<'a> {
 }
 
 impl ArchiveCopy<'_> {
-    /// Begins to fill `archive`.
-    pub fn to(archive: &Archive) -> ArchiveCopy<'_> {
+    /// Begins to fill `archive` from the backup of `ledger`.
+    pub fn to<'a>(archive: &'a Archive, ledger: &Ledger) -> ArchiveCopy<'a> {
+        follow_release(archive, ledger);
         ArchiveCopy {
             archive,
             rows: Vec::new(),
@@ -656,7 +695,7 @@ pub fn store(
 
 #[cfg(test)]
 mod tests {
-    use billing_core::InvoiceStatus;
+    use billing_core::{Actor, Command, Config, FinishUpgrade, InvoiceStatus, Stamp};
     use billing_store::{DeriveIndexFields, Disk, Identity, IndexFields};
 
     use super::*;
@@ -706,6 +745,24 @@ mod tests {
             }
             assert_eq!(found, (1..148).rev().step_by(2).collect::<Vec<_>>());
             archive.append_and_index(&[], nowhere, derive)?;
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn the_archive_is_compressed_only_after_the_upgrade() -> Result<(), StoreError> {
+        let folder = tempfile::tempdir().expect("a folder");
+        let archive = disk_in(folder.path())?.archive;
+        let mut ledger = Ledger::new(Config::default());
+        for (release, compresses) in [(4, false), (5, true)] {
+            let start = Command::StartRelease(FinishUpgrade {
+                release,
+                settled_kept: 1,
+                audit_kept: u32::MAX,
+            });
+            ledger.apply(Stamp::default(), &[(Actor::ledger(), start)]);
+            follow_release(&archive, &ledger);
+            assert_eq!(archive.compresses(), compresses, "release {release}");
         }
         Ok(())
     }

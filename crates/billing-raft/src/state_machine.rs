@@ -202,6 +202,7 @@ impl StateMachine {
                         );
                     }
                     answers = applied.answers;
+                    self.archivist.follow_release(&state.ledger);
                     self.archivist
                         .push(applied.archived, applied.archived_audit);
                     BatchResults {
@@ -297,6 +298,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             .await
             .map_err(ends)?;
         self.known.lock().await.insert(snapshot.id);
+        self.archivist.follow_release(&ledger);
         let complete = self.archivist.require(&ledger).await;
         complete.map_err(|error| ends(error.into()))?;
         let old = {

@@ -80,7 +80,7 @@ impl<R: Read + Seek> Source<R> {
         env.random.fill(&mut drawn);
         let index = self.whole.header.applied_index;
         if self.ledger.release_in_use() > 1 {
-            let copied = copy_archive(&mut self.file, disk);
+            let copied = copy_archive(&mut self.file, &self.ledger, disk);
             copied.map_err(SnapshotError::Store)?;
         }
         let folder = FolderId(drawn);
@@ -90,8 +90,12 @@ impl<R: Read + Seek> Source<R> {
 }
 
 /// Copies the archived records of a backup to a new disk.
-fn copy_archive(from: &mut (impl Read + Seek), disk: &Disk) -> Result<(), StoreError> {
-    let mut copy = ArchiveCopy::to(&disk.archive);
+fn copy_archive(
+    from: &mut (impl Read + Seek),
+    ledger: &Ledger,
+    disk: &Disk,
+) -> Result<(), StoreError> {
+    let mut copy = ArchiveCopy::to(&disk.archive, ledger);
     let copied = backup::verify_with(from, |_| {}, &mut |archived| copy.add(archived));
     match copied {
         Ok((_, ledger)) => copy.finish(&ledger),

@@ -93,7 +93,13 @@ fn checksum(seed: FolderSeed, key: &[u8], covered: &[u8]) -> u32 {
 
 /// Begins a record; `seal` adds its checksum.
 pub(crate) fn begin(kind: u8) -> Vec<u8> {
-    vec![0, 0, 0, 0, RECORD_VERSION, kind]
+    begin_version(RECORD_VERSION, kind)
+}
+
+/// Like [`begin`], for a kind of record that has later versions. [`unseal`] reports those as
+/// [`CheckedRecord::Newer`].
+pub(crate) fn begin_version(version: u8, kind: u8) -> Vec<u8> {
+    vec![0, 0, 0, 0, version, kind]
 }
 
 /// Completes a record from [`begin`] by writing its checksum.

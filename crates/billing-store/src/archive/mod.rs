@@ -2,9 +2,9 @@
 //! written once, never changed, and read seldom. redb stores them in one file, together with an
 //! index that is derived from them.
 //!
-//! This file reads and writes rows. A *row* here is one archived record. The other files deal with
-//! damage: `blocks` and `check` find it, `database` replaces the damaged file, `salvage` finds its
-//! intact rows, and `repair` fills the new one.
+//! This file reads and writes rows. A *row* here is one archived record, and `records` has its
+//! stored form. The other files deal with damage: `blocks` and `check` find it, `database` replaces
+//! the damaged file, `salvage` finds its intact rows, and `repair` fills the new one.
 //!
 //! Every call may block. A call that meets damage begins a repair (`archive/repair.rs`), and fails
 //! with [`StoreError::ArchiveDamaged`] if it needs what the new file does not have yet.
@@ -14,9 +14,11 @@ mod check;
 mod database;
 pub(crate) mod files;
 pub(crate) mod health;
+mod records;
 mod repair;
 mod salvage;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 use std::path::Path;
@@ -40,7 +42,7 @@ use crate::file_system::durable_files::FileLock;
 
 pub use check::ArchiveCheckCursor;
 
-/// Audit records that are kept, about 10 GB. Older ones are removed, 1,024 at a time.
+/// Audit records that are kept. Older ones are removed, 1,024 at a time.
 pub const AUDIT_KEPT_MAX: u64 = 100_000_000;
 /// The free space that a write needs: redb writes new pages for all that it changes.
 const FREE_BYTES_MIN: u64 = 6 * 1024 * 1024;
@@ -136,6 +138,15 @@ impl ArchiveRow {
     }
 }
 
+/// An [`ArchiveRow`] whose value is in its stored form.
+struct SealedRow {
+    table: ArchiveTable,
+    number: u64,
+    name: Vec<u8>,
+    tag: u8,
+    record: Vec<u8>,
+}
+
 /// The numbers up to which the archive is complete.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ArchivePosition {
@@ -207,6 +218,8 @@ pub struct Archive {
     location: Arc<str>,
     /// An unreadable row has stopped the index, and that was logged.
     is_stuck: Arc<AtomicBool>,
+    /// See [`Archive::start_compressing`].
+    compresses: Arc<AtomicBool>,
     /// How long a simulated disk needs before it begins to write.
     #[cfg(feature = "sim")]
     delay: Option<(Arc<dyn billing_env::Clock>, Duration)>,
@@ -249,9 +262,21 @@ impl Archive {
             repair: Arc::default(),
             seed,
             is_stuck: Arc::default(),
+            compresses: Arc::default(),
             #[cfg(feature = "sim")]
             delay: None,
         }
+    }
+
+    /// Compresses the audit rows that are written from now on, until the archive is dropped.
+    /// Versions before 0.5 cannot read those, so call this only once the node may not go back to one.
+    pub fn start_compressing(&self) {
+        self.compresses.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether [`Archive::start_compressing`] was called.
+    pub fn compresses(&self) -> bool {
+        self.compresses.load(Ordering::Relaxed)
     }
 
     /// Waits until the disk has space for a megabyte of records. Await this before
@@ -366,15 +391,32 @@ impl Archive {
         })
     }
 
+    /// Returns the stored form of a row. An invoice is never compressed: its few hundred bytes are
+    /// mostly ids and hashes.
+    fn seal(&self, row: &ArchiveRow) -> SealedRow {
+        let key = row.table.key(row.number);
+        let record = if self.compresses() && row.table != ArchiveTable::Invoices {
+            records::seal_compressed(self.seed, &key, &row.value)
+        } else {
+            records::seal(self.seed, &key, &row.value)
+        };
+        SealedRow {
+            table: row.table,
+            number: row.number,
+            name: row.name.clone(),
+            tag: row.tag,
+            record,
+        }
+    }
+
     /// Verifies the checksum of a stored row, and returns its value.
     fn unseal<'a>(
         &self,
         table: ArchiveTable,
         number: u64,
         record: &'a [u8],
-    ) -> Result<&'a [u8], redb::Error> {
-        let key = table.key(number);
-        let value = codec::open_record(self.seed, &key, KIND_ARCHIVED, record, &self.location);
+    ) -> Result<Cow<'a, [u8]>, redb::Error> {
+        let value = records::open(self.seed, &table.key(number), record, &self.location);
         value.map_err(|error| redb::Error::Io(error.into()))
     }
 
@@ -383,19 +425,8 @@ impl Archive {
         transaction: &WriteTransaction,
         rows: &[ArchiveRow],
     ) -> Result<(), redb::Error> {
-        for table in ArchiveTable::ALL {
-            let mut stored = transaction.open_table(table.rows())?;
-            for row in rows.iter().filter(|row| row.table == table) {
-                let key = table.key(row.number);
-                let record = codec::seal_body(self.seed, &key, KIND_ARCHIVED, &row.value);
-                stored.insert(row.number, record.as_slice())?;
-            }
-        }
-        let named = rows
-            .iter()
-            .filter(|row| row.table == ArchiveTable::Invoices)
-            .map(|row| (name_key(None, &row.name, row.number), row.tag));
-        insert_names(transaction, NAMES, named.collect())
+        let sealed: Vec<_> = rows.iter().map(|row| self.seal(row)).collect();
+        insert_sealed(transaction, &sealed)
     }
 
     /// Removes the audit rows that are too far below `newest`, with their keys. A node that has
@@ -418,7 +449,7 @@ impl Archive {
             filters.remove(number)?;
             let table = ArchiveTable::Audit;
             let derived = match stored.remove(number)? {
-                Some(record) => derive(table, self.unseal(table, number, record.value())?),
+                Some(record) => derive(table, &self.unseal(table, number, record.value())?),
                 None => None,
             };
             for (name, _) in derived.unwrap_or_default().names(number) {
@@ -447,7 +478,7 @@ impl Archive {
         for row in stored.range(last + 1..)?.take(max) {
             let (number, record) = row?;
             let number = number.value();
-            let Some(derived) = derive(table, self.unseal(table, number, record.value())?) else {
+            let Some(derived) = derive(table, &self.unseal(table, number, record.value())?) else {
                 if !self.is_stuck.swap(true, Ordering::Relaxed) {
                     let what = "the archive cannot be indexed: this release cannot read a record";
                     tracing::error!(?table, after = last, "{what}");
@@ -559,7 +590,7 @@ impl Archive {
     }
 
     /// Returns the numbers and values of the rows `first..=last`. Stops after the row with which
-    /// they exceed `bytes_max`. Fails until a repair has restored all rows.
+    /// the values exceed `bytes_max`. Fails until a repair has restored all rows.
     pub fn scan(
         &self,
         table: ArchiveTable,
@@ -575,9 +606,9 @@ impl Archive {
             let mut bytes = 0;
             for found in stored.range(first..=last)? {
                 let (number, record) = found?;
-                bytes += record.value().len();
                 let value = self.unseal(table, number.value(), record.value())?;
-                records.push((number.value(), value.to_vec()));
+                bytes += codec::ENVELOPE_BYTES + value.len();
+                records.push((number.value(), value.into_owned()));
                 if bytes > bytes_max {
                     break;
                 }
@@ -609,8 +640,7 @@ impl Archive {
                     return Ok((found, Some(examined)));
                 }
                 examined = number.value();
-                let value = record.value().get(codec::ENVELOPE_BYTES..);
-                if matches(value.unwrap_or_default()) {
+                if matches(&self.unseal(table, examined, record.value())?) {
                     found.push(number.value());
                 }
             }
@@ -733,6 +763,20 @@ fn name_key(key: Option<&[u8]>, name: &[u8], number: u64) -> Vec<u8> {
         Some(key) => [key, &[0], name, &[0], &number.to_be_bytes()].concat(),
         None => [name, &[0], &number.to_be_bytes()].concat(),
     }
+}
+
+fn insert_sealed(transaction: &WriteTransaction, rows: &[SealedRow]) -> Result<(), redb::Error> {
+    for table in ArchiveTable::ALL {
+        let mut stored = transaction.open_table(table.rows())?;
+        for row in rows.iter().filter(|row| row.table == table) {
+            stored.insert(row.number, row.record.as_slice())?;
+        }
+    }
+    let named = rows
+        .iter()
+        .filter(|row| row.table == ArchiveTable::Invoices)
+        .map(|row| (name_key(None, &row.name, row.number), row.tag));
+    insert_names(transaction, NAMES, named.collect())
 }
 
 fn insert_names(

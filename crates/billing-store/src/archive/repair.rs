@@ -12,8 +12,10 @@ use super::health::{ArchiveHealth, ArchiveStage, RepairObstacle};
 use super::salvage;
 use super::{
     AUDIT, Archive, ArchivePosition, ArchiveRow, ArchiveTable, DeriveIndexFields, FREE_BYTES_MIN,
-    INVOICES, IndexFields, advance, commit, open, position_in, retry_after_damage,
+    INVOICES, IndexFields, SealedRow, advance, commit, insert_sealed, open, position_in,
+    retry_after_damage,
 };
+use crate::codec::ENVELOPE_BYTES;
 use crate::{DiskSpace, StoreError};
 
 /// How much of a damaged file one step reads.
@@ -132,14 +134,11 @@ impl Archive {
             let mut rows = Vec::new();
             for offset in (from..end.min(length)).step_by(BLOCK_BYTES) {
                 for (number, record) in salvage::rows_at(&*file, offset)? {
-                    rows.extend(ArchiveTable::ALL.into_iter().find_map(|table| {
-                        let value = self.unseal(table, number, &record).ok()?;
-                        row_of(table, number, value.to_vec(), derive)
-                    }));
+                    rows.extend(self.salvaged_row(number, record, derive));
                 }
             }
             if !rows.is_empty() {
-                commit(database, |transaction| self.insert(transaction, &rows))?;
+                commit(database, |transaction| insert_sealed(transaction, &rows))?;
             }
             self.repair.lock().salvaged = if end < length {
                 (found, nth, end)
@@ -150,8 +149,30 @@ impl Archive {
         })
     }
 
+    /// Returns the row if the record is an intact one of any table. The record keeps its stored
+    /// form, so a step needs little more memory than it has read.
+    fn salvaged_row(
+        &self,
+        number: u64,
+        record: Vec<u8>,
+        derive: DeriveIndexFields,
+    ) -> Option<SealedRow> {
+        let (table, IndexFields { name, tag, .. }) =
+            ArchiveTable::ALL.into_iter().find_map(|table| {
+                let value = self.unseal(table, number, &record).ok()?;
+                Some((table, name_and_tag(table, &value, derive)?))
+            })?;
+        Some(SealedRow {
+            table,
+            number,
+            name,
+            tag,
+            record,
+        })
+    }
+
     /// Returns those of the rows `numbers` that the archive has, also during a repair. Stops after
-    /// the row with which they exceed `bytes_max`.
+    /// the row with which the values exceed `bytes_max`.
     pub fn get_each(
         &self,
         table: ArchiveTable,
@@ -168,8 +189,9 @@ impl Archive {
                 if bytes > bytes_max {
                     break;
                 } else if let Some(record) = stored.get(number)? {
-                    bytes += record.value().len();
-                    rows.push((number, self.unseal(table, number, record.value())?.to_vec()));
+                    let value = self.unseal(table, number, record.value())?;
+                    bytes += ENVELOPE_BYTES + value.len();
+                    rows.push((number, value.into_owned()));
                 }
             }
             Ok(rows)
@@ -277,6 +299,19 @@ impl Archive {
     }
 }
 
+/// Returns the fields with a row's name and tag, which only invoices have. `None`: an invoice's
+/// value is unreadable.
+fn name_and_tag(
+    table: ArchiveTable,
+    value: &[u8],
+    derive: DeriveIndexFields,
+) -> Option<IndexFields> {
+    match table {
+        ArchiveTable::Invoices => derive(table, value),
+        ArchiveTable::Audit | ArchiveTable::AuditFilters => Some(IndexFields::default()),
+    }
+}
+
 /// Builds the row for a stored value. Returns `None` if an invoice's value is unreadable.
 fn row_of(
     table: ArchiveTable,
@@ -284,10 +319,7 @@ fn row_of(
     value: Vec<u8>,
     derive: DeriveIndexFields,
 ) -> Option<ArchiveRow> {
-    let IndexFields { name, tag, .. } = match table {
-        ArchiveTable::Invoices => derive(table, &value)?,
-        ArchiveTable::Audit | ArchiveTable::AuditFilters => IndexFields::default(),
-    };
+    let IndexFields { name, tag, .. } = name_and_tag(table, &value, derive)?;
     Some(ArchiveRow {
         table,
         number,

@@ -384,3 +384,61 @@ fn a_disk_that_damages_every_new_file_ends_the_node() -> Result<(), StoreError> 
     assert!(matches!(opened, Err(StoreError::Damaged { .. })));
     Ok(())
 }
+
+/// An audit row of 40 KB that has the key `ana`.
+fn chunk(number: u64) -> ArchiveRow {
+    let text = format!("chunk-{number}-").repeat(5_000);
+    ArchiveRow {
+        table: ArchiveTable::Audit,
+        ..row(number, "", &format!("{text} ana"))
+    }
+}
+
+/// A closed archive with the plain audit row 1, and the compressed ones 2 to 4.
+fn partly_compressed() -> Result<tempfile::TempDir, StoreError> {
+    let folder = tempfile::tempdir().expect("a folder");
+    let archive = open_in(folder.path(), 7)?;
+    archive.append_and_index(&[chunk(1)], NOWHERE, derive)?;
+    archive.start_compressing();
+    archive.append_and_index(&[2, 3, 4].map(chunk), NOWHERE, derive)?;
+    Ok(folder)
+}
+
+fn stored_chunk(archive: &Archive, number: u64) -> Result<Vec<u8>, StoreError> {
+    archive.read(ArchiveStage::Salvaging, |transaction| {
+        let record = transaction.open_table(AUDIT)?.get(number)?;
+        Ok(record.expect("it is stored").value().to_vec())
+    })
+}
+
+#[test]
+fn compressed_audit_rows_are_read_like_plain_ones() -> Result<(), StoreError> {
+    let folder = partly_compressed()?;
+    let archive = open_in(folder.path(), 7)?;
+    assert!(stored_chunk(&archive, 1)?.ends_with(&chunk(1).value));
+    assert!(stored_chunk(&archive, 2)?.len() < 1_000);
+    check_all(&archive)?;
+    let table = ArchiveTable::Audit;
+    let all = [1, 2, 3, 4].map(|number| (number, chunk(number).value));
+    assert!(archive.scan(table, 1, 4, usize::MAX)? == all);
+    assert_eq!(archive.audit_with(b"ana", 9, 9)?, [4, 3, 2, 1]);
+    let found = archive.search_back(table, 0..9, 9, |value| value.starts_with(b"chunk-3"))?;
+    assert_eq!(found, (vec![3], None));
+    // A message to another node has the values, so their size ends a page.
+    assert!(archive.scan(table, 2, 4, 50_000)? == all[1..3]);
+    assert!(archive.get_each(table, &[2, 3, 4], 50_000)? == all[1..3]);
+    Ok(())
+}
+
+#[test]
+fn a_repair_keeps_the_intact_compressed_rows_as_they_are() -> Result<(), StoreError> {
+    let folder = partly_compressed()?;
+    let archive = open_in(folder.path(), 7)?;
+    let intact = stored_chunk(&archive, 2)?;
+    flip(folder.path(), &stored_chunk(&archive, 3)?[20..]);
+    assert!(is_refused(check_all(&archive)));
+    salvage(&archive)?;
+    assert_eq!(archive.absent(ArchiveTable::Audit, &[1, 2, 3, 4])?, [3]);
+    assert_eq!(stored_chunk(&archive, 2)?, intact);
+    Ok(())
+}

@@ -136,6 +136,7 @@ pub(in crate::node) async fn serve(
         .copied()
         .filter(|_| wanted.numbers.len() <= NUMBERS_MAX)
         .ok_or_else(|| Status::invalid_argument("no such table, or too many rows"))?;
+    archivist.try_flush().await;
     let read = archivist.blocking(move |archive: &Archive| {
         let is_salvaging = || archive.health().borrow().stage == ArchiveStage::Salvaging;
         let was_salvaging = is_salvaging();

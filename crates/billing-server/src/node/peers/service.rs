@@ -36,6 +36,10 @@ use crate::raft::network::append_request;
 use crate::raft::snapshot::{SnapshotFile, SnapshotHeader};
 use crate::raft::succession::Succession;
 
+/// The gRPC metadata with which a node says that it compresses its archive, so the upgrade is
+/// finished. The receiver of a snapshot stores the records before its own ledger knows that.
+const COMPRESSES_ARCHIVE: &str = "billing-compresses-archive";
+
 pub(crate) struct PeerService {
     pub peers: Arc<Peers>,
     pub archivist: Archivist,
@@ -307,7 +311,13 @@ impl RaftService for PeerService {
                     StoreError::ArchiveDamaged { .. } => Status::data_loss(error.to_string()),
                     error => self.disk_failed(error),
                 })?;
-        payload("archive page", &page).map(Response::new)
+        let mut response = Response::new(payload("archive page", &page)?);
+        if self.archivist.archive().compresses() {
+            response
+                .metadata_mut()
+                .insert(COMPRESSES_ARCHIVE, 1_u16.into());
+        }
+        Ok(response)
     }
 
     async fn read_records(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
@@ -406,7 +416,11 @@ impl PeerService {
         let page = link.client.read_archive(request);
         let page = self.peers.node.within(patience, page).await;
         let late = || Status::deadline_exceeded(format!("node {node} does not send its archive"));
-        body("archive page", page.ok_or_else(late)??.get_ref())
+        let page = page.ok_or_else(late)??;
+        if page.metadata().contains_key(COMPRESSES_ARCHIVE) {
+            self.archivist.archive().start_compressing();
+        }
+        body("archive page", page.get_ref())
     }
 
     /// Writes a snapshot to this node's store. Keeps it only if length and checksum match the

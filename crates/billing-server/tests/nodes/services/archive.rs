@@ -15,6 +15,7 @@ use super::calls::{
     acquire, add_learner, assert_refused, batch, begin, charged, get_invoice, history, invoice,
     pages, settle, submit,
 };
+use super::report::fill_audit_log;
 use crate::harness::{Cluster, assert_matches};
 
 const INVOICES: [&str; 5] = ["inv-1", "inv-2", "inv-3", "inv-4", "inv-5"];
@@ -152,6 +153,30 @@ async fn archived_audit_records_are_read_and_verified() -> Result<()> {
         same.map(|same| same.hash.to_vec()),
         Some(history[0].hash.clone())
     );
+    cluster.stop_all().await
+}
+
+#[tokio::test]
+async fn audit_records_are_compressed_also_on_a_node_that_joins() -> Result<()> {
+    let mut cluster = Cluster::tuned(1, |config| {
+        config.audit_kept = 2 * 1_024;
+        config.log_kept = 0;
+    })
+    .await?;
+    fill_audit_log(&cluster).await?;
+    cluster.purge_log(1).await?;
+    cluster.launch_empty(2).await?;
+    cluster.operators(1).add_learner(add_learner(2)).await?;
+    cluster.same_state().await?;
+    let records = cluster.audit_log(1, 0, 0).await?;
+    assert!(cluster.audit_log(2, 0, 0).await? == records);
+    // A plain record has the length of an id before it, and a key of the index an `a`.
+    for at in 1..=2 {
+        let file = std::fs::read(cluster.folder(at).join("archive"))?;
+        let has = |text: &[u8]| file.windows(text.len()).any(|bytes| bytes == text);
+        assert!(!has(b"\x0cfiller-0-700"), "node {at}");
+        assert!(at == 2 || has(b"afiller-0-700"), "it is not archived");
+    }
     cluster.stop_all().await
 }
 
