@@ -27,6 +27,9 @@ pub(crate) const HIGH_SYNC_INTERVAL: Duration = Duration::from_millis(100);
 /// The `high` file is written, without a sync, this often. After a kill -9, a damaged disk can lose
 /// only younger entries without notice.
 const HIGH_WRITE_INTERVAL: Duration = Duration::from_millis(10);
+/// The first commit after a pause of this length carries the committed hint. If no other commit
+/// follows, that saves the hint's own write and sync: a third of all that an idle node writes.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// A large append is committed in parts of about this size, so that each part fits into the
 /// journal.
 const COMMIT_BYTES_MAX: usize = 512 * 1024;
@@ -76,6 +79,8 @@ pub(crate) struct LogWriter<M> {
     /// The next commit contains more than the committed hint.
     must_sync: bool,
     must_sync_high: bool,
+    /// The last synced commit was the first after a pause, so it has the committed hint.
+    last_commit_has_hint: bool,
     waiting: Vec<WaitingCaller>,
     /// Truncations executed so far.
     truncations: u64,
@@ -106,6 +111,11 @@ impl HighFile {
 
     fn is_sync_due(&self, now: Duration) -> bool {
         self.needs_sync && now >= self.sync_due_at()
+    }
+
+    /// Whether the log has not changed for [`PAUSE_MIN`].
+    fn is_paused(&self, now: Duration) -> bool {
+        !self.needs_sync && now >= self.synced_at + PAUSE_MIN
     }
 
     fn unsynced_slot(&self) -> usize {
@@ -149,6 +159,7 @@ impl<M: LogMedium> LogWriter<M> {
             has_journal_packs: false,
             must_sync: false,
             must_sync_high: false,
+            last_commit_has_hint: false,
             waiting: Vec::new(),
             truncations: 0,
             high: HighFile {
@@ -497,12 +508,15 @@ impl<M: LogMedium> LogWriter<M> {
     async fn commit(&mut self, acknowledge: Acknowledge) -> Result<(), StoreError> {
         self.finish_open_pack();
         self.uncommitted_bytes = 0;
-        let high_sync_is_due = self.high.is_sync_due(self.medium.now());
-        if high_sync_is_due || self.must_sync_high {
+        let now = self.medium.now();
+        let high_sync_is_due = self.high.is_sync_due(now);
+        let ends_pause = self.must_sync && self.high.is_paused(now);
+        if high_sync_is_due || self.must_sync_high || ends_pause {
             self.add_committed_hint();
         }
         self.write()?;
         if std::mem::take(&mut self.must_sync) {
+            self.last_commit_has_hint = ends_pause;
             let began = self.medium.now();
             self.medium.sync().await?;
             let took = self.medium.now().saturating_sub(began);
@@ -527,18 +541,22 @@ impl<M: LogMedium> LogWriter<M> {
     }
 
     /// Adds the newest committed position to the next commit. It changes with every entry and may
-    /// be lost, so it is written only together with a sync of the `high` file.
+    /// be lost, so it is written only after a pause, or with a sync of the `high` file.
     fn add_committed_hint(&mut self) {
         if let Some(committed) = self.shared.take_committed_hint() {
             self.put(KEY_COMMITTED, codec::KIND_COMMITTED, &committed);
         }
     }
 
-    /// Calls [`LogWriter::flush`] if a sync of the `high` file is due. Otherwise writes that file
-    /// without a sync, if it is outdated.
+    /// Syncs the `high` file if that is due, after the committed hint unless the last commit has
+    /// it. Otherwise writes that file without a sync, if it is outdated.
     pub(crate) async fn update_high(&mut self) -> Result<(), StoreError> {
         if self.high.is_sync_due(self.medium.now()) {
-            return self.flush().await;
+            return if self.last_commit_has_hint {
+                self.sync_high().await
+            } else {
+                self.flush().await
+            };
         }
         if self.high.needs_write {
             self.write_high()?;

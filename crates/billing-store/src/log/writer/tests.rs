@@ -282,3 +282,22 @@ async fn the_high_file_is_written_every_10_ms_and_synced_every_100_ms() -> Resul
     );
     Ok(())
 }
+
+#[tokio::test]
+async fn an_append_after_a_pause_needs_no_write_for_the_committed_hint() -> Result<(), StoreError> {
+    let mut scene = Scene::new();
+    let mut steps_of = async |pause: Duration, index: u64| {
+        scene.later(pause);
+        let mut steps = scene.execute(entry(index)).await?;
+        scene.writer.shared.view_unchecked().committed_hint = Some(Bytes::from_static(b"hint"));
+        scene.later(HIGH_SYNC_INTERVAL);
+        scene.writer.update_high().await?;
+        steps.extend(scene.done());
+        assert_eq!(steps.last(), Some(&"sync high"));
+        Ok::<_, StoreError>(steps.len())
+    };
+    let after_pause = steps_of(PAUSE_MIN, 1).await?;
+    let without_pause = steps_of(PAUSE_MIN / 2, 2).await?;
+    assert_eq!(without_pause, after_pause + 1);
+    Ok(())
+}
