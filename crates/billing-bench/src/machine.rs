@@ -66,6 +66,11 @@ pub fn bytes(path: &str, name: &str) -> Result<u64> {
     Ok(kilobytes * 1024)
 }
 
+/// Returns how many bytes process `pid` has made the kernel write to disks, in whole pages.
+pub fn bytes_written(pid: u32) -> Result<u64> {
+    Ok(field(&format!("/proc/{pid}/io"), "write_bytes:")?.parse()?)
+}
+
 pub fn read(path: &str) -> Result<String> {
     fs::read_to_string(path).with_context(|| format!("cannot read {path}"))
 }

@@ -11,6 +11,7 @@ mod crowd;
 mod direct;
 mod disk;
 mod failover;
+mod idle;
 mod invoices;
 mod join;
 mod large;
@@ -81,6 +82,8 @@ enum Bench {
     Large(large::Args),
     /// Millions of leases that have ended: where memory and disk level off
     ShortLeases(short_leases::Args),
+    /// A worker without work: the log entries, and the bytes that each node writes in a day
+    Idle(idle::Args),
     /// Very many sessions, waiters and expiring leases: order, losses, memory
     Crowd(crowd::Args),
     /// A node that joins a cluster of many invoices by snapshot, while acquires go on
@@ -88,13 +91,14 @@ enum Bench {
 }
 
 /// The measurements of `all`, as their command lines.
-const ALL: [&str; 9] = [
+const ALL: [&str; 10] = [
     "pace --workers 1 --invoices 1200",
     "api --idle-calls 10 --busy-calls 50",
     "burst --calls 750",
     "failover --kind kill,stop --runs 5",
     "peers --callers 1,16,256 --tls",
     "short-leases --leases 3000000",
+    "idle --window 30",
     "provider --in-flight 1,64",
     "source --invoices 20000,200000",
     "large --paid 500000 --open 100000",
@@ -177,6 +181,7 @@ async fn measure(common: &CommonArgs, bench: &Bench) -> Result<Report> {
         Bench::Failover(args) => failover::run(common, args).await,
         Bench::Large(args) => large::run(common, args).await,
         Bench::ShortLeases(args) => short_leases::run(common, args).await,
+        Bench::Idle(args) => idle::run(common, args).await,
         Bench::Crowd(args) => crowd::run(common, args).await,
         Bench::Join(args) => join::run(common, args).await,
     }
