@@ -3,7 +3,8 @@
 
 use billing_core::{
     AttemptOutcome, Collection, CollectionFilter, CollectionView, InvoiceId, MethodId, OutOfBounds,
-    PersonReason, ReportUnpaid, RetryWithNewMethod, SettleCharge, UnpaidCause, UnpaidStep,
+    PeekWork, PersonReason, ReportUnpaid, RetryWithNewMethod, SessionId, SettleCharge, SourceId,
+    UnpaidCause, UnpaidStep,
 };
 
 use crate::convert::{WireEnum, in_field, timestamp, value_or_none};
@@ -61,6 +62,20 @@ impl From<&CollectionView> for v1::Collection {
             tried_methods: methods.map(ToString::to_string).collect(),
             declined_at: tried.map(|tried| timestamp(tried.declined_at)),
         }
+    }
+}
+
+impl TryFrom<&v1::PeekWorkRequest> for PeekWork {
+    type Error = OutOfBounds;
+    fn try_from(request: &v1::PeekWorkRequest) -> Result<Self, OutOfBounds> {
+        let account = request.account.as_ref();
+        Ok(PeekWork {
+            session: SessionId::from_slice(&request.session_id)?,
+            account: account
+                .ok_or(OutOfBounds::new("account", "set"))?
+                .try_into()?,
+            source: value_or_none(&request.source, SourceId::new)?,
+        })
     }
 }
 

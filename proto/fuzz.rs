@@ -85,6 +85,7 @@ pub fn requests(bytes: &[u8]) {
     converted::<v1::ForgetProviderObjectRequest, ForgetObject>(bytes);
     converted::<v1::RecordEntryRequest, RecordEntry>(bytes);
     converted::<v1::ClaimWorkRequest, ClaimWork>(bytes);
+    converted::<v1::PeekWorkRequest, billing_core::PeekWork>(bytes);
     command(bytes, |asked: &v1::RequestChargeRequest| {
         billing_core::RequestCharge::try_from(asked.clone())
     });

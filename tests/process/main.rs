@@ -22,6 +22,7 @@ mod full_disks;
 mod full_memory;
 mod go_live;
 mod hold;
+mod idle;
 mod kills;
 mod manual;
 mod membership;

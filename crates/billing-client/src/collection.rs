@@ -1,6 +1,6 @@
 //! Reads how debts get paid or why they need a person, and reports why an invoice stays unpaid.
 
-use billing_core::OutOfBounds;
+use billing_core::{OutOfBounds, SessionId};
 use billing_proto::v1::report_unpaid_request::Step;
 use billing_proto::{Failure, v1};
 
@@ -14,6 +14,7 @@ crate::unary::unary! {
     CollectionService {
         GetCollectionReport(GetCollectionReportRequest) -> GetCollectionReportResponse,
         ListCollection(ListCollectionRequest) -> ListBalancesResponse,
+        PeekWork(PeekWorkRequest) -> PeekWorkResponse,
         ReportUnpaid(ReportUnpaidRequest) -> ReportUnpaidResponse,
         RetryWithNewMethod(RetryWithNewMethodRequest) -> RetryWithNewMethodResponse,
         ReportRepeat(ReportRepeatRequest) -> ReportRepeatResponse,
@@ -41,6 +42,22 @@ impl Client {
     ) -> Result<v1::ListBalancesResponse, Failure> {
         let reply = self.call_upgraded(Repeat::Freely, request).await;
         Ok(reply.map_err(Failure::of_read)?.value)
+    }
+
+    /// Asks whether [`Session::claim_work`](crate::Session::claim_work) with these arguments would
+    /// have any effect. Unlike a claim, this makes no node write to its disk. Returns None until the
+    /// cluster is upgraded.
+    pub async fn peek_work(
+        &self,
+        session: SessionId,
+        account: &v1::ProviderAccount,
+        source: Option<&str>,
+    ) -> Result<Option<v1::PeekWorkResponse>, Failure> {
+        let mut request = v1::PeekWorkRequest::default();
+        request.session_id = session.as_bytes().to_vec();
+        request.account = Some(account.clone());
+        request.source = source.unwrap_or_default().to_owned();
+        if_known(self.read(request).await)
     }
 
     /// Settles an attempt without a payment, or postpones an invoice, and returns its new status.

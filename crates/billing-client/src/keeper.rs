@@ -23,6 +23,7 @@ use crate::{
     client::Client,
     deadline::{Deadline, Loss},
     leases::{by_seq, by_token},
+    rest::{self, Rest},
     seqs::Seqs,
 };
 
@@ -67,6 +68,7 @@ pub(crate) struct SessionState {
     pub ttl: Duration,
     pub deadline: Deadline,
     pub seqs: Seqs,
+    pub rest: Rest,
     /// The cluster has confirmed that the session is closed.
     pub closed: AtomicBool,
 }
@@ -110,14 +112,12 @@ impl SessionState {
 
 async fn keep_alive(state: Arc<SessionState>, opened_at: BootTime) {
     let env = &state.client.inner.env;
-    let interval = state.ttl / KEEP_ALIVES_PER_TTL;
     let mut last_at = opened_at;
     loop {
-        let since = env.clock.boottime().since(last_at);
         tokio::select! {
             biased;
             _ = state.deadline.lost() => return,
-            () = env.clock.sleep(interval.saturating_sub(since)) => {}
+            () = until_keep_alive_is_due(&state, last_at) => {}
         }
         let limits = TimeLimits {
             call: state.deadline.remaining(),
@@ -154,6 +154,17 @@ async fn keep_alive(state: Arc<SessionState>, opened_at: BootTime) {
                 }
             }
         }
+    }
+}
+
+/// Waits until the keep-alive after that of `last_at` is due. A rest postpones it.
+async fn until_keep_alive_is_due(state: &SessionState, last_at: BootTime) {
+    let clock = &*state.client.inner.env.clock;
+    let left_of = |interval: Duration| interval.saturating_sub(clock.boottime().since(last_at));
+    clock.sleep(left_of(state.ttl / KEEP_ALIVES_PER_TTL)).await;
+    let rest_max = left_of(rest::keep_alive_interval(state.ttl));
+    if !rest_max.is_zero() {
+        within(clock, rest_max, state.rest.until_ended()).await;
     }
 }
 

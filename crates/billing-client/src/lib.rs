@@ -81,6 +81,7 @@ mod pages;
 mod pipe;
 mod pipelined;
 mod reports;
+mod rest;
 mod rows;
 mod same_cluster;
 mod seqs;

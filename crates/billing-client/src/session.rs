@@ -22,6 +22,7 @@ use crate::{
     guard::{AcquireOptions, LeaseGuard, Owner, REISSUES_MAX},
     keeper::{GiveBack, SessionHandle, SessionState},
     leases::{millis, one_for_each},
+    rest::Rest,
     seqs::{Issued, Seqs},
     unary::missing,
 };
@@ -119,6 +120,7 @@ impl Client {
             ttl: options.ttl,
             deadline: Deadline::new(clock, margin, reply.sent_at, ttl),
             seqs: Seqs::new(),
+            rest: Rest::default(),
             closed: AtomicBool::new(false),
         };
         Ok(Session {
@@ -290,6 +292,13 @@ impl Session {
         self.claim_for(max, Some(work)).await
     }
 
+    /// Says that the session holds no lease. Until its next acquire or claim, it sends a keep-alive
+    /// only after half of its TTL instead of a third, if that leaves 5 s for retries. The nodes
+    /// then write less.
+    pub fn rest(&self) {
+        self.state().rest.begin();
+    }
+
     async fn claim_for(
         &self,
         max: u32,
@@ -424,6 +433,7 @@ impl Session {
         if let Some(loss) = state.deadline.loss() {
             return Err(loss.failure("session"));
         }
+        state.rest.end();
         tokio::select! {
             biased;
             issued = state.seqs.issue(count) => Ok(issued),

@@ -56,7 +56,7 @@ pub use ledger::audit::{
 };
 pub use ledger::{
     Archived, BadSnapshot, Broken, Config, Group, InvoiceFilter, InvoiceMovements, Ledger, Listing,
-    MovementFilter, Period, SearchKey, SumKind, Sums, Total, Workload,
+    MovementFilter, PeekWork, Period, SearchKey, SumKind, Sums, Total, Workload,
 };
 pub use money::Money;
 pub use order::OrderView;

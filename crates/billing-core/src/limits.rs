@@ -168,8 +168,10 @@ pub const DOUBT_BACKOFF_MS_MAX: u64 = 3_600_000;
 // Time and tokens.
 
 pub const TICK_MS_MIN: u64 = 100;
-/// How often the leader ticks while the only deadlines are not TTLs.
+/// How often the leader ticks for a near deadline that is not a TTL.
 pub const TICK_MS_IDLE: u64 = 1_000;
+/// How often it ticks for a distant one.
+pub const TICK_MS_DISTANT: u64 = 10_000;
 /// After a bootstrap or restore, tokens continue at the unix time in milliseconds, shifted left by
 /// this. The ledger grants fewer than 2^20 tokens per millisecond, so the new tokens are above all
 /// tokens of the lost log. Two restores of one backup get different tokens.

@@ -31,6 +31,7 @@ fn roles_for(method: &str) -> Option<&'static [Role]> {
         | "ListMovements"
         | "GetCollectionReport"
         | "ListCollection"
+        | "PeekWork"
         | "GetDamage"
         | "ReadAuditLog"
         | "ServerReflectionInfo" => &[Reader],

@@ -4,6 +4,7 @@
 //! application's request to charge an invoice now.
 
 mod chosen;
+mod peek;
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -21,6 +22,7 @@ use futures::future::BoxFuture;
 use tokio::task::{JoinError, JoinSet};
 use tracing::Instrument;
 
+use self::peek::{Peeked, Peeker};
 use crate::admission::{self, Barred};
 use crate::charger::{Charger, Handled, end_lease};
 use crate::closer::Closer;
@@ -28,7 +30,7 @@ use crate::new_methods::NewMethodWatch;
 use crate::stop::StopSignal;
 use crate::tally::{RunPhase, Tally};
 
-/// The longest pause between two claims while no invoice is due.
+/// The longest pause between two looks for work while no invoice is due.
 const IDLE_MAX: Duration = Duration::from_secs(1);
 /// The pause after a claim that returned fewer invoices than requested.
 const IDLE_MIN: Duration = Duration::from_millis(50);
@@ -96,6 +98,7 @@ pub struct Run {
     /// The only invoice that the run may charge. `None`: any.
     only_invoice: Option<InvoiceId>,
     closer: Closer,
+    peeker: Peeker,
     /// `None`: the run restarts no declined invoice.
     new_methods: Option<NewMethodWatch>,
     /// Charges of earlier calls of `run` that count towards `limit`.
@@ -112,11 +115,19 @@ struct RunWork {
     wait_logged_after: Option<u64>,
     /// After the last claim, no remaining invoice seemed to become due in time.
     seemed_unfinished: bool,
+    /// The last claim has found no invoice, so the run asks with a read before it claims again.
+    found_nothing: bool,
     charges: JoinSet<FinishedCharge>,
     /// Invoices whose charge has not begun.
     claimed: VecDeque<(ClaimedInvoice, Option<v1::Order>)>,
     /// Leases on invoices that this worker may not charge, the oldest first.
     set_aside: VecDeque<(MonoTime, LeaseGuard)>,
+}
+
+impl RunWork {
+    fn holds_no_lease(&self) -> bool {
+        self.charges.is_empty() && self.claimed.is_empty() && self.set_aside.is_empty()
+    }
 }
 
 /// The invoices of one claim, each with its order.
@@ -181,6 +192,7 @@ impl Run {
         let ttl = options.session_ttl;
         Run {
             closer: Closer::new(charger.client.clone(), charger.gate.clone(), holder, ttl),
+            peeker: Peeker::default(),
             new_methods: None,
             attempted: AtomicU64::new(0),
             charger,
@@ -245,6 +257,7 @@ impl Run {
             attempted_at: clock.monotonic(),
             wait_logged_after: None,
             seemed_unfinished: false,
+            found_nothing: false,
             charges: JoinSet::new(),
             claimed: VecDeque::new(),
             set_aside: VecDeque::new(),
@@ -416,7 +429,10 @@ impl Run {
                 let max = u32::try_from(wanted)
                     .unwrap_or(u32::MAX)
                     .min(billing_core::limits::CLAIM_MAX.into());
-                claim = Some(Box::pin(self.claim(session, max)));
+                if work.found_nothing && work.holds_no_lease() {
+                    session.rest();
+                }
+                claim = Some(Box::pin(self.claim(session, max, work.found_nothing)));
             }
             // The gate wants more charges as it sends requests, and does not announce that.
             let held_back =
@@ -457,7 +473,23 @@ impl Run {
 
     /// Leases up to `max` due invoices, and reads their orders: the charge requests of
     /// applications. The answer to a claim lacks those. No order changes under a lease.
-    async fn claim(&self, session: &Session, max: u32) -> Result<ClaimedBatch, Failure> {
+    ///
+    /// With `peeks_first`, claims only if a read says that this has an effect.
+    async fn claim(
+        &self,
+        session: &Session,
+        max: u32,
+        peeks_first: bool,
+    ) -> Result<ClaimedBatch, Failure> {
+        if peeks_first
+            && let Peeked::Nothing { next_due_in } =
+                self.peeker.peek(&self.charger, session).await?
+        {
+            return Ok(ClaimedBatch {
+                invoices: Vec::new(),
+                next_due_in,
+            });
+        }
         let account = self.charger.gate.provider_account();
         let source = self.charger.source_name();
         let claimed = session.claim_work(max, &account, source).await?;
@@ -552,6 +584,7 @@ impl Run {
             }
         };
         let count = claimed.invoices.len();
+        work.found_nothing = count == 0;
         work.claimed.extend(claimed.invoices);
         // Invoices with an order come first, because an application may be waiting for them.
         let claimed_now = work.claimed.make_contiguous();

@@ -56,6 +56,7 @@ use record::snapshot::FORMAT_OLDEST;
 use record::state::{EndedSession, IndexEntries, Invoice, Request, Session};
 
 pub use crate::debt::ROW_CLOSED;
+pub use lease::claims::PeekWork;
 pub use query::listing::{Group, Listing, SearchKey, SumKind, Sums, Total};
 pub use query::period::{InvoiceMovements, MovementFilter, Period};
 pub use query::reads::InvoiceFilter;

@@ -97,12 +97,46 @@ fn a_wall_clock_that_jumps_a_year_ends_no_lease() {
 fn the_leader_ticks_as_often_as_the_shortest_ttl_needs() {
     check(
         "
-         0s  ana opens a session for 300s     => session for 300000 ms
+         0s  ana acquires inv-7 for 300s      => token 1
          0s  ticks                            => every 30000 ms
          5s  ben opens a session for 1s       => session for 1000 ms
          5s  ticks                            => every 100 ms
          6s  tick                             => done
          6s  ticks                            => every 30000 ms
+    ",
+    );
+}
+
+#[test]
+fn a_session_without_leases_needs_a_tick_only_at_its_deadline() {
+    check(
+        "
+         0s  ana opens a session for 10s      => session for 10000 ms
+         0s  ticks                            => every 10000 ms
+         4s  ana acquires inv-7               => token 1
+         4s  ticks                            => every 1000 ms
+         6s  ana releases inv-7 with token 1  => released
+         6s  ticks                            => every 4000 ms
+        10s  tick                             => done
+        10s  ticks                            => none
+    ",
+    );
+}
+
+#[test]
+fn the_leader_ticks_more_often_as_the_end_of_a_back_off_comes_nearer() {
+    check(
+        "
+         0s  op submits inv-7                 => submitted
+         0s  ana acquires inv-7 for 10s       => token 1
+         0s  ana postpones inv-7 with token 1 until 300s => PENDING
+         0s  ticks                            => every 10000 ms
+       250s  tick                             => done
+       250s  ticks                            => every 5000 ms
+       298s  tick                             => done
+       298s  ticks                            => every 1000 ms
+       300s  tick                             => done
+       300s  ticks                            => none
     ",
     );
 }

@@ -1,7 +1,7 @@
 //! CollectionService. `commands.rs` translates the calls that are one command of the ledger.
 
 use billing_core::release::JOURNAL;
-use billing_core::{CollectionFilter, Ledger};
+use billing_core::{CollectionFilter, Ledger, PeekWork, SessionId};
 use billing_proto::v1;
 use billing_proto::v1::collection_service_server::CollectionService;
 use tokio::sync::Mutex;
@@ -9,6 +9,7 @@ use tonic::{Request, Response, Status};
 
 use super::backend::{Backend, Read};
 use super::balance::page_of_balances;
+use super::caller::Caller;
 use super::commands::command_calls;
 use super::failures::out_of_bounds;
 use super::page::PageRequest;
@@ -52,6 +53,26 @@ impl CollectionService for Collections {
         };
         let read = self.read(wanted.stale_ok, list).await?;
         Ok(Response::new(page_of_balances(read)))
+    }
+
+    async fn peek_work(
+        &self,
+        request: Request<v1::PeekWorkRequest>,
+    ) -> Result<Response<v1::PeekWorkResponse>, Status> {
+        let mut peek = PeekWork::try_from(request.get_ref()).map_err(out_of_bounds)?;
+        let caller = Caller::new(request.extensions());
+        peek.session = SessionId::new(caller.session(*peek.session.as_bytes()));
+        let look = |ledger: &Ledger| {
+            // The ledger's time is that of the last log entry.
+            let lag_ms = self.0.node.lag_ms_max(ledger).unwrap_or(u64::MAX);
+            let claim_in_ms = ledger.claim_needed_in_ms(&peek)?;
+            Some(claim_in_ms.saturating_sub(lag_ms))
+        };
+        let claim_in_ms = self.read(false, look).await?.value;
+        let mut response = v1::PeekWorkResponse::default();
+        response.should_claim = claim_in_ms == Some(0);
+        response.next_due_in_ms = claim_in_ms.unwrap_or(0);
+        Ok(Response::new(response))
     }
 }
 

@@ -2,8 +2,8 @@
 //! Claims do not depend on this record.
 
 use crate::collection::{PersonReason, WorkerGroup};
-use crate::command::ClaimWork;
-use crate::ids::{ProviderId, SessionId};
+use crate::command::{ClaimWork, ProviderAccount};
+use crate::ids::{ProviderId, SessionId, SourceId};
 use crate::ledger::Ledger;
 use crate::ledger::lease::claims::ServedLanes;
 use crate::ledger::record::state::{Invoice, Lane};
@@ -67,6 +67,27 @@ impl Ledger {
             groups: groups.collect(),
             ledger: self,
         }
+    }
+
+    /// Whether [`Ledger::note_worker`] would add this session.
+    pub(in crate::ledger) fn would_note_worker(
+        &self,
+        session: SessionId,
+        account: Option<&ProviderAccount>,
+        source: Option<&SourceId>,
+    ) -> bool {
+        let open_sessions = |group: &WorkerGroup| {
+            let is_open = |id: &&SessionId| self.sessions.contains(*id);
+            group.sessions.iter().filter(is_open).count()
+        };
+        let mut groups =
+            (self.extension.workers.iter().flatten()).filter(|group| open_sessions(group) > 0);
+        let has_room = groups.clone().count() < WORKER_GROUPS_MAX;
+        let own = groups
+            .find(|group| group.account.as_ref() == account && group.source.as_ref() == source);
+        own.map_or(has_room, |group| {
+            open_sessions(group) < WORKER_SESSIONS_MAX && !group.sessions.contains(&session)
+        })
     }
 
     /// Notes that a worker has claimed under this open session, and forgets the ended sessions. A

@@ -6,12 +6,21 @@
 //! `wall_earliest` is the earliest wall time that may be right, given that clocks jump or disagree.
 
 use crate::command::{ClaimInvoices, ClaimWork, ProviderAccount};
-use crate::ids::{FencingToken, InvoiceId, SourceId};
+use crate::ids::{FencingToken, InvoiceId, SessionId, SourceId};
 use crate::ledger::Ledger;
 use crate::ledger::record::state::{Answer, Lane, RequestBody};
 use crate::rejection::Rejection;
 use crate::reply::{Claimed, ClaimedInvoice, Reply};
 use crate::rule;
+
+/// A worker's question whether it should send a [`ClaimWork`] with these fields. It is a read, and
+/// never in the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PeekWork {
+    pub session: SessionId,
+    pub account: ProviderAccount,
+    pub source: Option<SourceId>,
+}
 
 /// The lanes whose invoices one worker can charge. A [`Lane`] is the queue of the invoices that need
 /// the same table, provider account and worker version.
@@ -91,6 +100,23 @@ impl Ledger {
             self.keep_answer(claim.session, claim.seq, body, Answer::Claimed { leases });
         }
         Ok(Reply::Claimed(reply))
+    }
+
+    /// Returns how long after the ledger's time a claim of this worker may first have an effect, or
+    /// None if the ledger expects no invoice for it. Returns 0 if the claim would be refused, so
+    /// that the worker learns why, and if the ledger has yet to count the worker.
+    #[must_use]
+    pub fn claim_needed_in_ms(&self, peek: &PeekWork) -> Option<u64> {
+        let account = Some(&peek.account);
+        let source = peek.source.as_ref();
+        let is_refused = self.session(peek.session).is_none()
+            || self.check_grants_allowed().is_err()
+            || self.check_charges_allowed().is_err();
+        if is_refused || self.would_note_worker(peek.session, account, source) {
+            return Some(0);
+        }
+        let served = self.lanes_served_by(account, source);
+        self.next_due_in_ms(&|lane| served.contains(lane))
     }
 
     /// Returns the lanes whose invoices a worker with this account and table can charge.

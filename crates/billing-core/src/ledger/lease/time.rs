@@ -8,7 +8,7 @@ use crate::ledger::Ledger;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Lease, Session};
-use crate::limits::{IMPLICIT_REMEMBERED_MS, TICK_MS_IDLE, TICK_MS_MIN};
+use crate::limits::{IMPLICIT_REMEMBERED_MS, TICK_MS_DISTANT, TICK_MS_IDLE, TICK_MS_MIN};
 use crate::rejection::Rejection;
 use crate::reply::InvoiceStatus;
 use crate::rule;
@@ -128,28 +128,46 @@ impl Ledger {
         }
     }
 
-    /// Returns the interval at which the leader must propose ticks, in milliseconds, or None if no
-    /// deadline is pending.
+    /// Returns how many milliseconds after the last log entry the leader must propose a tick, or
+    /// None if no deadline is pending. A change of the leader loses the time since that entry, so
+    /// this also limits how late a deadline can be.
     ///
-    /// The interval is a tenth of the shortest TTL, and at least 100 ms. Deadlines that are not
-    /// TTLs need one tick a second. So do invoices in doubt, and the wait for the first lease after
-    /// a bootstrap or restore.
+    /// Each deadline of an invoice needs a tick after a tenth of the time that is left, within 1 and
+    /// 10 s. Waiters, invoices in doubt, and the wait for the first lease after a bootstrap or
+    /// restore need one tick a second.
     #[must_use]
     pub fn tick_needed(&self) -> Option<u64> {
-        let deadlines =
-            !self.index.invoice_deadlines.is_empty() || !self.index.waiter_deadlines.is_empty();
-        if let Some((shortest, _)) = self.index.ttls.first_key_value() {
-            let every = (shortest.get() / 10).max(TICK_MS_MIN);
-            return Some(if deadlines {
-                every.min(TICK_MS_IDLE)
-            } else {
-                every
-            });
-        }
-        let pending = deadlines
+        let now = self.scalars.now;
+        let for_invoices = self
+            .index
+            .invoice_deadlines
+            .first()
+            .map(|((at, _), ())| (now.ms_until(*at) / 10).clamp(TICK_MS_IDLE, TICK_MS_DISTANT));
+        let is_awaited = !self.index.waiter_deadlines.is_empty()
             || self.index.count(InvoiceStatus::InDoubt) > 0
-            || self.scalars.grants_from > self.scalars.now;
-        pending.then_some(TICK_MS_IDLE)
+            || self.scalars.grants_from > now;
+        let for_waits = is_awaited.then_some(TICK_MS_IDLE);
+        [self.tick_needed_for_ttls(), for_invoices, for_waits]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    /// While any lease is held or awaited, returns a tenth of the shortest TTL. Otherwise no client
+    /// waits for the end of a session, and one tick at its deadline is enough. At least 100 ms.
+    fn tick_needed_for_ttls(&self) -> Option<u64> {
+        let index = &self.index;
+        let has_leases = index.count(InvoiceStatus::Processing) > 0
+            || index.count(InvoiceStatus::Charging) > 0
+            || !index.waiter_deadlines.is_empty();
+        let after_ms = if has_leases {
+            let (shortest, _) = index.ttls.first_key_value()?;
+            shortest.get() / 10
+        } else {
+            let ((deadline, _), ()) = index.session_deadlines.first()?;
+            self.scalars.now.ms_until(*deadline)
+        };
+        Some(after_ms.max(TICK_MS_MIN))
     }
 
     /// Returns the rejection that names the invoice's holder, or `LeaseEnded` if it has none.
