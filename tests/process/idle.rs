@@ -110,11 +110,16 @@ async fn a_peek_says_when_a_claim_has_an_effect_and_writes_no_entry() -> Result<
     let client = cluster.client.clone();
     // No keep-alive moves the ledger's time during this test.
     let options = SessionOptions::new("ana", Duration::from_secs(300));
-    let session = client.open_session(options).await?;
+    let session = client.open_session(options.clone()).await?;
     assert!(peek(&client, &session).await?.should_claim, "a new worker");
     session.claim_work(1, &account(), None).await?;
     let peeked = peek(&client, &session).await?;
     assert_eq!((peeked.should_claim, peeked.next_due_in_ms), (false, 0));
+
+    let ended = client.open_session(options).await?;
+    ended.claim_work(1, &account(), None).await?;
+    ended.close().await?;
+    assert!(peek(&client, &ended).await?.should_claim, "no session");
 
     cluster.submit([due_in("later", HOUR)]).await?;
     let peeked = peek(&client, &session).await?;
@@ -129,13 +134,5 @@ async fn a_peek_says_when_a_claim_has_an_effect_and_writes_no_entry() -> Result<
     })
     .await?;
     assert_eq!(last_entry(&mut cluster).await?.index, before.index);
-
-    session.close().await?;
-    let other = client.peek_work(session.id(), &account(), Some("other"));
-    let other = other.await?.context("the cluster is not upgraded")?;
-    assert!(
-        other.should_claim,
-        "the claim tells that the session has ended"
-    );
     Ok(())
 }
