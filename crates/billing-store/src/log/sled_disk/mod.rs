@@ -17,7 +17,7 @@ use bytes::Bytes;
 
 use self::segments::SEGMENT_BYTES;
 use crate::StoreError;
-use crate::codec::{FolderSeed, PACK_BYTES_MAX};
+use crate::codec::{FolderSeed, KEY_COMMITTED, PACK_BYTES_MAX};
 use crate::error::io;
 use crate::file_system::durable_files::{FileLock, sync_folder, write_durably};
 use crate::file_system::figures::FolderSize;
@@ -151,6 +151,9 @@ pub(crate) struct SledMedium {
     unsynced_sled_bytes: usize,
     journal: Journal,
     last_write: LastWrite,
+    /// The newest committed hint, until the next checkpoint gives it to sled. Only a start reads
+    /// it, and each change in sled brings the next rewrite of a leaf and the next sync nearer.
+    hint_for_sled: RecordBatch,
     high: Arc<WatchedFile>,
     started: Instant,
 }
@@ -219,6 +222,13 @@ impl SledMedium {
         Ok(())
     }
 
+    /// Like [`SledMedium::sync_sled`], after sled has got the committed hint.
+    fn sync_sled_with_hint(&mut self) -> Result<(), StoreError> {
+        let hint = std::mem::take(&mut self.hint_for_sled);
+        self.put_in_sled(hint)?;
+        self.sync_sled()
+    }
+
     /// Makes the last batch durable.
     fn sync_last_write(&mut self) -> Result<(), StoreError> {
         match std::mem::replace(&mut self.last_write, LastWrite::Finished) {
@@ -242,7 +252,10 @@ impl SledMedium {
     fn finish_last_write(&mut self) -> Result<(), StoreError> {
         self.sync_last_write()?;
         match std::mem::replace(&mut self.last_write, LastWrite::Finished) {
-            LastWrite::JournalSynced(batch) => self.put_in_sled(batch),
+            LastWrite::JournalSynced(mut batch) => {
+                self.hint_for_sled.extend(batch.remove_entry(KEY_COMMITTED));
+                self.put_in_sled(batch)
+            }
             _ => Ok(()),
         }
     }
@@ -253,7 +266,7 @@ impl SledMedium {
             matches!(self.last_write, LastWrite::Finished),
             "sled must have everything before the journal is emptied"
         );
-        self.sync_sled()?;
+        self.sync_sled_with_hint()?;
         self.journal.begin_epoch()
     }
 
@@ -443,6 +456,7 @@ fn open_medium(
         unsynced_sled_bytes: 0,
         journal,
         last_write: LastWrite::Finished,
+        hint_for_sled: RecordBatch::new(),
         high,
         started: Instant::now(),
     };
@@ -606,7 +620,7 @@ mod tests {
         let read = |file: &str| fs::read(node.join(file)).expect("reads");
         let db_before = read("log/db");
         let journal_before = read(JOURNAL_FILE);
-        medium.sync_sled().expect("syncs");
+        medium.sync_sled_with_hint().expect("syncs");
         let db_after = read("log/db");
         assert_ne!(db_before, db_after, "sled wrote nothing before");
         medium.journal.begin_epoch().expect("begins");
