@@ -113,7 +113,7 @@ fn a_session_without_leases_needs_a_tick_only_at_its_deadline() {
         "
          0s  ana opens a session for 10s      => session for 10000 ms
          0s  ticks                            => every 10000 ms
-         4s  ana acquires inv-7               => token 1
+         4s  ana acquires inv-7 as 1          => token 1
          4s  ticks                            => every 1000 ms
          6s  ana releases inv-7 with token 1  => released
          6s  ticks                            => every 4000 ms

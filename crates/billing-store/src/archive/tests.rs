@@ -387,10 +387,10 @@ fn a_disk_that_damages_every_new_file_ends_the_node() -> Result<(), StoreError> 
 
 /// An audit row of 40 KB that has the key `ana`.
 fn chunk(number: u64) -> ArchiveRow {
-    let text = format!("chunk-{number}-").repeat(5_000);
+    let text = format!(" chunk-{number}").repeat(5_000);
     ArchiveRow {
         table: ArchiveTable::Audit,
-        ..row(number, "", &format!("{text} ana"))
+        ..row(number, "", &format!(" ana{text}"))
     }
 }
 
@@ -422,7 +422,7 @@ fn compressed_audit_rows_are_read_like_plain_ones() -> Result<(), StoreError> {
     let all = [1, 2, 3, 4].map(|number| (number, chunk(number).value));
     assert!(archive.scan(table, 1, 4, usize::MAX)? == all);
     assert_eq!(archive.audit_with(b"ana", 9, 9)?, [4, 3, 2, 1]);
-    let found = archive.search_back(table, 0..9, 9, |value| value.starts_with(b"chunk-3"))?;
+    let found = archive.search_back(table, 0..9, 9, |value| value.ends_with(b"chunk-3"))?;
     assert_eq!(found, (vec![3], None));
     // A message to another node has the values, so their size ends a page.
     assert!(archive.scan(table, 2, 4, 50_000)? == all[1..3]);
