@@ -11,6 +11,7 @@ mod crowd;
 mod direct;
 mod disk;
 mod failover;
+mod idle;
 mod invoices;
 mod join;
 mod large;
@@ -82,6 +83,8 @@ enum Bench {
     Large(large::Args),
     /// Millions of leases that have ended: where memory and disk level off
     ShortLeases(short_leases::Args),
+    /// A worker without work: the log entries, and the bytes that each node writes in a day
+    Idle(idle::Args),
     /// Very many sessions, waiters and expiring leases: order, losses, memory
     Crowd(crowd::Args),
     /// A node that joins a cluster of many invoices by snapshot, while acquires go on
@@ -97,6 +100,7 @@ const ALL: [&str; 10] = [
     "peers --callers 1,16,256 --tls",
     "pairs --ways plain --against 0.3",
     "short-leases --leases 3000000",
+    "idle --window 30",
     "provider --in-flight 1,64",
     "source --invoices 20000,200000",
     "large --paid 500000 --open 100000",
@@ -179,6 +183,7 @@ async fn measure(common: &CommonArgs, bench: &Bench) -> Result<Report> {
         Bench::Failover(args) => failover::run(common, args).await,
         Bench::Large(args) => large::run(common, args).await,
         Bench::ShortLeases(args) => short_leases::run(common, args).await,
+        Bench::Idle(args) => idle::run(common, args).await,
         Bench::Crowd(args) => crowd::run(common, args).await,
         Bench::Join(args) => join::run(common, args).await,
     }
