@@ -154,7 +154,7 @@ fn main() {
         Command::FinishUpgrade(FinishUpgrade {
             release: limits::RELEASE,
             settled_kept: limits::SETTLED_KEPT_MAX,
-            audit_kept: u32::MAX,
+            audit_kept: limits::AUDIT_RECORDS_KEPT,
         }),
         Command::OpenSession(OpenSession {
             session: WORKER,

@@ -139,6 +139,10 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
         }
         let last_leaf = last_branch && nth + 1 == leaves.len();
         let entries = Arc::make_mut(&mut leaves[nth].entries);
+        if entries.len() == entries.capacity() {
+            // A copied leaf has no spare capacity, and `insert` would double it.
+            entries.reserve_exact(LEAF_MAX + 1 - entries.len());
+        }
         entries.insert(slot, (key, value));
         if entries.len() <= LEAF_MAX {
             self.set_hint((at, nth, slot));

@@ -141,8 +141,10 @@ pub const SETTLED_KEPT_MAX: u32 = 50_000;
 pub const ARCHIVED_ATTEMPTS_MAX: usize = 16;
 /// An invoice with more facts stays in memory. Each id that a row lists counts as one.
 pub const ARCHIVED_FACTS_MAX: usize = 48;
-/// Audit records in memory. Older ones are on disk.
+/// Audit records in memory until release 5. Older ones are on disk.
 pub const AUDIT_RECORDS_MAX: usize = 1_000_000;
+/// The same since release 5, about 6 MB. The leader proposes it when it starts that release.
+pub const AUDIT_RECORDS_KEPT: u32 = 50_000;
 pub const AUDIT_CHUNK_RECORDS: usize = 1_024;
 /// Rows per read. A higher limit is reduced to this one.
 pub const PAGE_MAX: usize = 1_000;

@@ -50,10 +50,11 @@ use legacy::Addition;
 use record::archive::Archive;
 use record::audit::{AuditEvent, RecordFields};
 use record::audit_log::AuditLog;
+use record::ended::EndedSessions;
 use record::hashes::StaleDigests;
 use record::index::Index;
 use record::snapshot::FORMAT_OLDEST;
-use record::state::{EndedSession, IndexEntries, Invoice, Request, Session};
+use record::state::{IndexEntries, Invoice, Request, Session};
 
 pub use crate::debt::ROW_CLOSED;
 pub use query::listing::{Group, Listing, SearchKey, SumKind, Sums, Total};
@@ -117,7 +118,7 @@ pub struct Ledger {
     /// The open sessions.
     sessions: Table<Arc<Session>>,
     /// The ended sessions whose ids are still refused.
-    ended: Table<EndedSession>,
+    ended: EndedSessions,
     /// The invoices in memory, and the ids that are only leased.
     invoices: Table<Arc<Invoice>>,
     /// The paused providers, each with the operator's reason.
@@ -243,7 +244,7 @@ impl Ledger {
             config,
             scalars: Scalars::default(),
             sessions: Table::default(),
-            ended: Table::default(),
+            ended: EndedSessions::default(),
             invoices: Table::default(),
             paused: BTreeMap::new(),
             charges_paused: None,
@@ -263,8 +264,8 @@ impl Ledger {
     ///
     /// Advances the time, runs the keep-alives, and ends the sessions, leases and waits that have
     /// expired. Then runs the other commands in order, and passes each freed lease to its first
-    /// waiter. Last, moves the oldest PAID and CANCELLED invoices out of memory. A keep-alive keeps
-    /// its place in the batch if its session is opened or closed before it.
+    /// waiter. Last, moves the oldest PAID and CANCELLED invoices and audit records out of memory.
+    /// A keep-alive keeps its place in the batch if its session is opened or closed before it.
     ///
     /// Returns one result per command, the answers to waiting requests, the unexpected charges, the
     /// attempts that should not have begun, and the records that the node must store on disk. A
@@ -334,6 +335,7 @@ impl Ledger {
             .map(|result| result.expect("one of the two loops sets each result"))
             .collect();
         self.archive_settled();
+        self.archive_excess_audit(time_before);
         self.finish(time_before);
         Applied {
             results,
@@ -533,7 +535,7 @@ impl Ledger {
             token,
             key: key.as_ref(),
         };
-        let dropped = self.audit.push(&facts, self.config.audit_records_max);
+        let dropped = self.audit.push(&facts, self.audit_bound());
         if self.has(Addition::Archive) {
             self.context.archived_audit.extend(dropped);
         }

@@ -7,6 +7,7 @@
     reason = "a test: it reads released data, and runs xz"
 )]
 
+mod audit_bound;
 mod conversion;
 mod logs;
 mod replica;

@@ -168,13 +168,13 @@ impl Ledger {
         body: &RequestBody,
     ) -> Option<Result<Reply, Rejection>> {
         if let Some(ended) = self.ended.get(&id) {
-            return Some(Err(match &ended.how {
+            return Some(Err(match ended.how {
                 EndedKind::Opened => Rejection::SessionEnded { session: id },
                 EndedKind::Leased { token } => Rejection::LeaseEnded {
                     invoice: invoice.clone(),
-                    token: *token,
+                    token,
                 },
-                EndedKind::Refused(refused) => (**refused).clone(),
+                EndedKind::Refused(refused) => *refused,
                 EndedKind::Absent(_) => return self.check_session_bound().err().map(Err),
             }));
         }

@@ -223,7 +223,6 @@ impl Ledger {
     pub(super) fn remember_ended(&mut self, id: SessionId, how: EndedKind) {
         let at = self.scalars.now;
         let ended = EndedSession { id, at, how };
-        self.index.add_ended(&ended);
         let fresh = digest(Tag::Ended, &ended, &mut self.context.scratch);
         self.digests = self.digests.wrapping_add(fresh);
         self.ended.insert(ended);

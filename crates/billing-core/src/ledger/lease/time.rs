@@ -101,26 +101,20 @@ impl Ledger {
     /// after their end. Also forgets the oldest ids of each kind of session if there are too many.
     fn prune_ended_sessions(&mut self) {
         let now = self.scalars.now;
-        while let Some(((at, session), ())) = self.index.ended_implicit.first() {
-            let key = (*at, *session);
-            let over = at.plus(IMPLICIT_REMEMBERED_MS) <= now;
-            if !over && self.index.ended_implicit.len() <= self.config.sessions_ended_max {
-                break;
-            }
-            self.index.ended_implicit.remove(&key);
-            self.forget_ended_session(key.1);
+        let max = self.config.sessions_ended_max;
+        while let Some(oldest) = self.ended.implicit.oldest()
+            && (oldest.at.plus(IMPLICIT_REMEMBERED_MS) <= now || self.ended.implicit.len() > max)
+        {
+            self.forget_ended_session(oldest.id);
         }
-        while self.index.ended_opened.len() > self.config.sessions_ended_max {
-            let Some(((at, session), ())) = self.index.ended_opened.first() else {
-                break;
-            };
-            let key = (*at, *session);
-            self.index.ended_opened.remove(&key);
-            self.forget_ended_session(key.1);
+        while self.ended.opened.len() > max
+            && let Some(oldest) = self.ended.opened.oldest()
+        {
+            self.forget_ended_session(oldest.id);
         }
     }
 
-    /// Removes an ended session from the table and the state hash. The caller updates the index.
+    /// Removes an ended session from its queue and from the state hash.
     pub(super) fn forget_ended_session(&mut self, session: SessionId) {
         if let Some(ended) = self.ended.remove(&session) {
             let old = digest(Tag::Ended, &ended, &mut self.context.scratch);

@@ -163,7 +163,6 @@ impl Ledger {
         let EndedKind::Absent(place) = ended.how else {
             return None;
         };
-        self.index.ended_implicit.remove(&(ended.at, id));
         self.forget_ended_session(id);
         Some(place)
     }

@@ -41,6 +41,8 @@ pub(super) enum Addition {
     CustomerAttempts,
     /// The card networks' limits count recent declines, and no schedule ends a caller's retries.
     DeclineWindows,
+    /// After an upgrade has lowered their bound, audit records leave the memory a few at a time.
+    GradualAuditArchiving,
     /// A cancellation stores which payments the merchant keeps.
     KeptPayments,
     /// The decline of a withdrawn or pending attempt sets the retry schedule.
@@ -106,6 +108,7 @@ impl Ledger {
             Addition::Collection => JOURNAL,
             Addition::ClosingObjects | Addition::CustomerAttempts => BALANCES,
             Addition::DeclineWindows | Addition::LowerRequests => JOURNAL,
+            Addition::GradualAuditArchiving => JOURNAL,
             Addition::KeptPayments | Addition::LateDeclines | Addition::StoredOwners => DEBTS,
         };
         self.release >= since

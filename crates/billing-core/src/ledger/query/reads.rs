@@ -17,7 +17,7 @@ use crate::order::OrderView;
 use crate::recent::merge_sorted;
 use crate::rejection::Rejection;
 use crate::reply::{
-    Bill, InvoiceStatus, InvoiceView, LeaseEvent, LeaseEvents, LeaseView, ObjectToClose, ScanPage,
+    Bill, InvoiceStatus, InvoiceView, LeaseEvents, LeaseView, ObjectToClose, ScanPage,
 };
 use crate::rule;
 
@@ -413,8 +413,8 @@ impl Ledger {
     /// on. If `from` is above the newest record, there are none and `next_index` is `from`.
     ///
     /// # Errors
-    /// [`Rejection::IndexPurged`] if the record at `from` is no longer kept, since events would be
-    /// missing.
+    /// [`Rejection::IndexPurged`] if the record at `from` is no longer in memory, since events
+    /// would be missing.
     pub fn lease_events(&self, from: u64, max: usize) -> Result<LeaseEvents, Rejection> {
         let oldest_index = self.audit.first_index();
         if from < oldest_index {
@@ -427,17 +427,7 @@ impl Ledger {
         let mut events = Vec::new();
         for record in self.audit.from(from).take(max) {
             next_index = record.index + 1;
-            if let (Some((kind, holder)), Some(invoice)) = (record.what.lease(), &record.invoice) {
-                events.push(LeaseEvent {
-                    index: record.index,
-                    kind,
-                    invoice: invoice.clone(),
-                    token: record.token,
-                    holder: holder.clone(),
-                    at: record.at,
-                    what: record.what.word(),
-                });
-            }
+            events.extend(record.lease_event());
         }
         Ok(LeaseEvents {
             events,

@@ -1,5 +1,6 @@
-//! Moves old PAID and CANCELLED invoices out of memory. Each node keeps their records on disk. The
-//! ledger keeps only a short key for each, so that it never takes a paid invoice for a new one.
+//! Moves old PAID and CANCELLED invoices and old audit records out of memory. Each node keeps them
+//! on disk. The ledger keeps only a short key for each invoice, so that it never takes a paid
+//! invoice for a new one.
 //!
 //! The ledger reads no disk. It answers a command on an archived invoice with
 //! [`Reply::RecordNeeded`], and the leader repeats the command together with the record, as
@@ -17,12 +18,18 @@ use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::query::listing::{Listing, Sums};
 use crate::ledger::query::reads::InvoiceFilter;
+use crate::limits::AUDIT_CHUNK_RECORDS;
 use crate::rejection::Rejection;
 use crate::reply::{ArchivedInvoice, InvoiceStatus, InvoiceView, Reply};
 use crate::rule;
 
 /// How many invoices one log entry archives. More would delay it, so the next log entry continues.
 const ARCHIVED_PER_ENTRY_MAX: usize = 256;
+
+/// The pace at which audit records above a lowered bound leave the memory: one chunk in this time.
+/// A million records take about a minute. All at once would fill each node's queue for its archive,
+/// and the node would apply no log entry until they were written.
+const EXCESS_AUDIT_CHUNK_EVERY_MS: u64 = 50;
 
 /// A key has the first 88 bits of the id's hash and then the record's number. Among 100 million
 /// invoices, two have the same 88 bits with a probability of 1 in 10^10.
@@ -310,6 +317,36 @@ impl Ledger {
             };
             self.archive.insert(&id, number, invoice.status());
         }
+    }
+
+    /// Returns how many audit records may be in memory after the next one is appended. While the
+    /// log is above its configured bound, it only must not grow by a further chunk.
+    pub(crate) fn audit_bound(&self) -> usize {
+        let configured = self.config.audit_records_max;
+        if self.audit.len() > configured && self.has(Addition::GradualAuditArchiving) {
+            self.audit.len().next_multiple_of(AUDIT_CHUNK_RECORDS)
+        } else {
+            configured
+        }
+    }
+
+    /// Moves one chunk of audit records out of memory if the log is above its configured bound, at
+    /// the pace of [`EXCESS_AUDIT_CHUNK_EVERY_MS`]. `time_before` is the previous log entry's time.
+    pub(crate) fn archive_excess_audit(&mut self, time_before: ClusterTime) {
+        let period = |time: ClusterTime| time.0 / EXCESS_AUDIT_CHUNK_EVERY_MS;
+        if period(self.scalars.now) > period(time_before)
+            && self.has(Addition::GradualAuditArchiving)
+        {
+            let dropped = self.audit.drop_oldest(self.config.audit_records_max);
+            self.context.archived_audit.extend(dropped);
+        }
+    }
+
+    /// Returns how many records must stay in memory for now: the leased ids, and the invoices that
+    /// are unfinished or cannot be archived.
+    #[must_use]
+    pub fn unarchivable_count(&self) -> u64 {
+        (self.invoices.len() - self.index.settled.len()) as u64
     }
 
     /// Returns the number of the newest archived record, or 0 if there is none.

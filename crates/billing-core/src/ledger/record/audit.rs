@@ -12,7 +12,7 @@ use crate::ids::{
     RetryInMs, SessionId, SourceId, WallTime,
 };
 use crate::journal_view::ActionKind;
-use crate::reply::{LeaseEventKind, ReviewReason};
+use crate::reply::{LeaseEvent, LeaseEventKind, ReviewReason};
 use crate::row_question::VoidRowAnswer;
 
 pub type ChainHash = [u8; 32];
@@ -64,6 +64,21 @@ pub enum NotCanonical {
 }
 
 impl AuditRecord {
+    /// Returns the grant or the end of a lease that this record notes, if any.
+    #[must_use]
+    pub fn lease_event(&self) -> Option<LeaseEvent> {
+        let (kind, holder) = self.what.lease()?;
+        Some(LeaseEvent {
+            index: self.index,
+            kind,
+            invoice: self.invoice.clone()?,
+            token: self.token,
+            holder: holder.clone(),
+            at: self.at,
+            what: self.what.word(),
+        })
+    }
+
     /// Returns the bytes that are hashed together with the previous record's hash: the index and
     /// the other fields, packed with postcard.
     #[must_use]

@@ -1,5 +1,5 @@
-//! Keeps the newest audit records in memory, with the hash before the oldest one. Up to a million
-//! records are kept, so they are stored packed: about 100 bytes each instead of 300.
+//! Keeps the newest audit records in memory, with the hash before the oldest one. They are stored
+//! packed: about 120 bytes each instead of 300.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -163,13 +163,18 @@ impl AuditLog {
             self.kept += 1;
         }
         let mut dropped = Vec::new();
-        while self.kept > records_max && self.chunks.len() > 1 {
-            dropped.extend(self.drop_oldest());
+        while let Some(chunk) = self.drop_oldest(records_max) {
+            dropped.push(chunk);
         }
         dropped
     }
 
-    fn drop_oldest(&mut self) -> Option<ArchivedAudit> {
+    /// Drops and returns the oldest chunk if more than `records_max` records are kept. The newest
+    /// chunk always stays.
+    pub fn drop_oldest(&mut self, records_max: usize) -> Option<ArchivedAudit> {
+        if self.kept <= records_max || self.chunks.len() <= 1 {
+            return None;
+        }
         let first = self.first_index();
         let chunk = self.chunks.pop_front()?;
         let archived = ArchivedAudit {

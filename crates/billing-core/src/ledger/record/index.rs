@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::state::{Attempt, DueKey, EndedKind, EndedSession, IndexEntries, Invoice, Lane};
+use super::state::{Attempt, DueKey, IndexEntries, Invoice, Lane};
 use crate::cow::CowMap;
 use crate::ids::{
     AccountId, ClusterTime, FencingToken, InvoiceId, ProviderId, Seq, SessionId, SourceId, TtlMs,
@@ -45,10 +45,6 @@ pub(crate) struct Index {
     pub invoice_deadlines: CowMap<(ClusterTime, InvoiceId), ()>,
     pub session_deadlines: CowMap<(ClusterTime, SessionId), ()>,
     pub waiter_deadlines: CowMap<(ClusterTime, u64), (SessionId, Seq)>,
-    /// The ended sessions that clients had opened, by the time of their end.
-    pub ended_opened: CowMap<(ClusterTime, SessionId), ()>,
-    /// Likewise, the sessions that the ledger had opened for a single lease.
-    pub ended_implicit: CowMap<(ClusterTime, SessionId), ()>,
     /// How many sessions and leases have each TTL.
     pub ttls: BTreeMap<TtlMs, usize>,
     /// The search keys and sums. Not changed by `update`, because records do not keep a copy of
@@ -122,17 +118,6 @@ impl Index {
         let doubt = |entries: IndexEntries| Some((entries.lane, (entries.in_doubt?, id.clone())));
         self.in_doubt.update(id, doubt(old), doubt(new));
         move_in_time(&mut self.invoice_deadlines, id, old.deadline, new.deadline);
-    }
-
-    /// Indexes an ended session by the time of its end, so that the oldest is forgotten first.
-    pub fn add_ended(&mut self, ended: &EndedSession) {
-        let index = match ended.how {
-            EndedKind::Opened => &mut self.ended_opened,
-            EndedKind::Leased { .. } | EndedKind::Refused(_) | EndedKind::Absent(_) => {
-                &mut self.ended_implicit
-            }
-        };
-        index.insert((ended.at, ended.id), ());
     }
 
     /// Counts one more session or lease with this TTL. The shortest TTL sets the tick interval.

@@ -10,7 +10,7 @@ use crate::digest::{Tag, digest};
 use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, InvoiceId, Priority};
 use crate::ledger::Ledger;
 use crate::ledger::query::listing::Listing;
-use crate::limits::AUDIT_CHUNK_RECORDS;
+use crate::limits::{AUDIT_CHUNK_RECORDS, AUDIT_RECORDS_MAX};
 use crate::reply::AttemptState;
 
 /// An invariant that does not hold, and the record that breaks it.
@@ -105,8 +105,12 @@ impl Ledger {
                 "session {} is both open and ended",
                 ended.id
             );
-            wanted.add_ended(ended);
         }
+        must!(
+            self.ended.opened.is_consistent() && self.ended.implicit.is_consistent(),
+            "I2",
+            "the order or the index of ended sessions differs from the records"
+        );
         self.check_deadlines()?;
         self.index.check_equal(&wanted)?;
         self.check_hash()
@@ -347,15 +351,16 @@ impl Ledger {
             }
         }
         for ended in self.ended.values() {
-            sum = sum.wrapping_add(digest(Tag::Ended, ended, &mut scratch));
+            sum = sum.wrapping_add(digest(Tag::Ended, &ended, &mut scratch));
         }
         must!(
             self.hash_over(sum) == self.state_hash(),
             "I7",
             "the state hash does not match the contents"
         );
+        let audit_max = self.config.audit_records_max.max(AUDIT_RECORDS_MAX);
         must!(
-            self.audit.len() <= self.config.audit_records_max + AUDIT_CHUNK_RECORDS,
+            self.audit.len() <= self.audit_bound().min(audit_max) + AUDIT_CHUNK_RECORDS,
             "I7",
             "the audit log is longer than its bound"
         );
@@ -507,8 +512,6 @@ impl Index {
         same!(invoice_deadlines, "I4", "of invoice deadlines");
         same!(session_deadlines, "I4", "of session deadlines");
         same!(waiter_deadlines, "I4", "of waiters");
-        same!(ended_opened, "I2", "of ended sessions");
-        same!(ended_implicit, "I2", "of ended implicit sessions");
         must!(
             self.ttls == wanted.ttls,
             "I4",

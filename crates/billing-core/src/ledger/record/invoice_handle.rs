@@ -161,6 +161,7 @@ impl Ledger {
         let wanted = taken.index_entries(self.scalars.now);
         if taken.changed.is_some() || wanted != taken.indexed {
             let invoice = Arc::make_mut(&mut taken.invoice);
+            invoice.shrink_to_fit();
             let listed = std::mem::replace(&mut invoice.indexed, wanted);
             self.index.update(&invoice.id, listed, wanted);
             if let Some(before) = &taken.changed {

@@ -2,6 +2,7 @@
 //!
 //! - `state.rs` defines the records: sessions, invoices, leases and attempts.
 //! - `invoice_handle.rs` is how a rule changes an invoice. `index.rs` has the indexes.
+//! - `ended.rs` remembers the sessions that have ended.
 //! - `hashes.rs` computes the state hash, by which replicas are compared.
 //! - `snapshot.rs` writes and reads snapshots. `archive.rs` moves old invoices out of memory.
 //! - `audit.rs` defines the audit records, and `audit_log.rs` keeps them. `audit_words.rs` puts them
@@ -12,6 +13,7 @@ pub(super) mod archive;
 pub mod audit;
 pub(super) mod audit_log;
 mod audit_words;
+pub(super) mod ended;
 pub(super) mod hashes;
 pub(super) mod index;
 pub(super) mod invariants;

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::archive::{Archive, Totals};
 use super::audit::ChainHash;
 use super::audit_log::AuditLog;
+use super::ended::EndedSessions;
 use super::index::LaneQueues;
 use super::invariants::Broken;
 use super::state::{
@@ -150,6 +151,16 @@ impl<W: Write> PartWriter<'_, W> {
     fn push<T: Serialize>(&mut self, kind: PartKind, record: &T) -> io::Result<()> {
         self.body = postcard::to_extend(record, std::mem::take(&mut self.body))
             .map_err(io::Error::other)?;
+        self.close_if_full(kind)
+    }
+
+    /// Like `push`, for whole records that are packed already.
+    fn push_packed(&mut self, kind: PartKind, records: &[u8]) -> io::Result<()> {
+        self.body.extend_from_slice(records);
+        self.close_if_full(kind)
+    }
+
+    fn close_if_full(&mut self, kind: PartKind) -> io::Result<()> {
         if self.body.len() >= PAGE_BYTES {
             self.close(kind)
         } else {
@@ -258,7 +269,10 @@ impl Ledger {
         let extension = self.extension.min_release().map(|_| &self.extension);
         parts.add(PartKind::LedgerExtension, extension)?;
         parts.add(PartKind::ChargesPaused, &self.charges_paused)?;
-        parts.add(PartKind::Ended, self.ended.values())?;
+        for packed in self.ended.packed() {
+            parts.push_packed(PartKind::Ended, &packed)?;
+        }
+        parts.close(PartKind::Ended)?;
         // In the order of their ids, so that the reader can append to its index.
         let invoices = || self.ids_after(None).filter_map(|id| self.invoice(id));
         debug_assert_eq!(invoices().count(), self.invoices.len());
@@ -368,7 +382,7 @@ fn read_parts(
             }
             PartKind::Ended => {
                 while !body.is_empty() {
-                    loader.ended(read_record(&mut body)?)?;
+                    loader.ended(read_record(&mut body)?);
                 }
             }
             PartKind::Invoices => {
@@ -458,6 +472,7 @@ fn check_format(found: u16) -> Result<(), BadSnapshot> {
 /// take most of the time.
 struct SnapshotLoader {
     ledger: Ledger,
+    ended: Vec<EndedSession>,
     waiters: BTreeMap<u64, (InvoiceId, Waiter)>,
     leases: Vec<(SessionId, FencingToken, InvoiceId)>,
     invoices: Vec<InvoiceId>,
@@ -501,6 +516,7 @@ impl SnapshotLoader {
         ledger.audit = AuditLog::starting_at(head.audit_first, head.audit_anchor);
         Ok(Self {
             ledger,
+            ended: Vec::new(),
             waiters: BTreeMap::new(),
             leases: Vec::new(),
             invoices: Vec::new(),
@@ -537,13 +553,10 @@ impl SnapshotLoader {
         Ok(())
     }
 
-    fn ended(&mut self, ended: EndedSession) -> Result<(), BadSnapshot> {
-        let id = ended.id;
-        self.ledger.index.add_ended(&ended);
-        if self.ledger.ended.insert(ended).is_some() {
-            return Err(damaged(format!("session {id} ended twice")));
-        }
-        Ok(())
+    fn ended(&mut self, ended: EndedSession) {
+        let digest = digest(Tag::Ended, &ended, &mut self.scratch);
+        self.ledger.digests = self.ledger.digests.wrapping_add(digest);
+        self.ended.push(ended);
     }
 
     fn invoice(&mut self, mut invoice: Invoice) -> Result<(), BadSnapshot> {
@@ -669,6 +682,8 @@ impl SnapshotLoader {
     fn finish(mut self, state_hash: &[u8]) -> Result<Ledger, BadSnapshot> {
         self.index_invoices()?;
         let mut ledger = self.ledger;
+        ledger.ended = EndedSessions::load(self.ended)
+            .map_err(|id| damaged(format!("session {id} ended twice")))?;
         for (ticket, (id, waiter)) in self.waiters {
             let key = (waiter.deadline, ticket);
             ledger
@@ -698,12 +713,6 @@ impl SnapshotLoader {
             ledger.rehash_if_many();
         }
         ledger.rehash_stale();
-        let mut scratch = Vec::new();
-        ledger.digests = ledger
-            .ended
-            .values()
-            .map(|ended| digest(Tag::Ended, ended, &mut scratch))
-            .fold(ledger.digests, u128::wrapping_add);
         ledger.context = ApplyContext::new();
         ledger.check_after_load()?;
         if ledger.state_hash().as_slice() != state_hash {

@@ -69,16 +69,6 @@ impl Keyed for Session {
     }
 }
 
-impl Keyed for EndedSession {
-    type Key = SessionId;
-    fn key(&self) -> &SessionId {
-        &self.id
-    }
-    fn hash(key: &SessionId) -> u64 {
-        hash_bytes(key.as_bytes())
-    }
-}
-
 impl Keyed for InvoiceId {
     type Key = Self;
     fn key(&self) -> &Self {
@@ -589,6 +579,16 @@ impl Invoice {
             digest: 0,
             stale: false,
             touched: 0,
+        }
+    }
+
+    /// Frees the spare capacity of the record's lists. A vector's first push makes room for four
+    /// items, and most invoices have one attempt and one payment.
+    pub fn shrink_to_fit(&mut self) {
+        self.attempts.shrink_to_fit();
+        self.charges.shrink_to_fit();
+        if let Some(journal) = &mut self.extension.journal {
+            journal.shrink_to_fit();
         }
     }
 
