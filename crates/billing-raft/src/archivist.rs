@@ -372,7 +372,11 @@ impl Archivist {
         &self,
         from: u64,
     ) -> Result<Option<(ChainHash, Vec<AuditRecord>)>, StoreError> {
-        self.written(self.queued()).await;
+        // A watch that waited for a write before each chunk would never catch up.
+        let position = self.position().await;
+        if !position.is_ok_and(|position| position.audit >= from.max(1)) {
+            self.written(self.queued()).await;
+        }
         self.reading(move |archive| {
             let below = from.saturating_add(1);
             let (holds, _) = archive.search_back(ArchiveTable::Audit, 0..below, 1, |_| true)?;

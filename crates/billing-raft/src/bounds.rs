@@ -39,9 +39,11 @@ pub const LOG_GROWTH_MIN_TIGHT: u64 = 4 * 1024 * 1024;
 /// A snapshot of up to this size is written after `snapshot_every` entries. A larger one waits
 /// until the replay of the log costs as much as loading it.
 pub const SNAPSHOT_BYTES_CHEAP: u64 = 16 * 1024 * 1024;
-/// Bytes of log entries that a node keeps although its snapshot has them, for followers that lag a
-/// little. None while the disk is tight.
-pub const LOG_KEPT_BYTES: u64 = 64 * 1024 * 1024;
+/// Bytes of the newest log entries that a node keeps although its snapshot has them, for followers
+/// that lag a little. None while the disk is tight. The log takes as much memory as it has bytes.
+pub const LOG_KEPT_BYTES_MIN: u64 = 2 * 1024 * 1024;
+/// A leader keeps up to this many if another member still lacks them.
+pub const LOG_KEPT_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Copies of the ledger that are being sent as backups. Changes meanwhile are in memory twice.
 /// More: Overloaded.
 pub const COPIES_MAX: usize = 2;
@@ -67,7 +69,7 @@ pub const WALL_OFF_MAX_MS: u64 = 30_000;
 
 const _: () = assert!(NODE_CONNECTIONS_MAX >= 2 * 4 * MEMBERS_MAX);
 const _: () = assert!(BATCH_BYTES_MAX < 64 * 1024);
-// A watch ends before the records that it needs next are dropped.
+// A watch ends before its next records are dropped by release 1, which has no archive.
 const _: () = assert!(WATCH_LAG_MAX < billing_core::limits::AUDIT_RECORDS_MAX as u64);
 const _: () = assert!(SESSION_COMMANDS_FIRST_MAX < BATCH_COMMANDS_MAX);
 const _: () = assert!(SESSION_BYTES_FIRST_MAX < BATCH_BYTES_MAX);

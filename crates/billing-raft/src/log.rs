@@ -18,6 +18,7 @@ use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 use parking_lot::Mutex;
 
+use super::bounds::ENTRIES_IN_FLIGHT_MAX;
 use super::codec::{self, CodecError};
 use super::fail_stop::FailStop;
 use super::folders::Folders;
@@ -29,8 +30,8 @@ pub const APPEND_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes of entries read at a time for the state machine.
 const APPLY_BYTES_MAX: usize = 1024 * 1024;
 /// Decoded entries kept in memory, so that replication and apply need not read and decode new
-/// entries. Older ones are read from disk.
-const RECENT_ENTRIES_MAX: usize = 256;
+/// entries. Older ones are read from disk. A decoded entry takes up to 250 KB.
+const RECENT_ENTRIES_MAX: usize = 4 * ENTRIES_IN_FLIGHT_MAX;
 /// Entries purged in one step. The log's writer acknowledges nothing during a step, so a step must
 /// be short even with entries of the largest size.
 const PURGED_AT_ONCE: u64 = 128;

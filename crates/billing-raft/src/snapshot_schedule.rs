@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use billing_core::Ledger;
-use billing_core::limits::AUDIT_RECORDS_MAX;
 use billing_store::{SnapshotId, SnapshotStore, SnapshotSum, StoreError};
 
 use super::bounds::SNAPSHOT_BYTES_CHEAP;
@@ -55,7 +54,7 @@ impl SnapshotSchedule {
     pub fn expected_bytes(&self, ledger: &Ledger) -> u64 {
         let last = self.latest_bytes();
         let invoices: u64 = ledger.counts().iter().map(|(_, count)| count).sum();
-        let records = ledger.audit_last_index().min(AUDIT_RECORDS_MAX as u64);
+        let records = ledger.audit_last_index() + 1 - ledger.audit_first_index();
         let archived = ledger.archived_count();
         let counted = (invoices - archived) * INVOICE_BYTES
             + archived * ARCHIVE_KEY_BYTES

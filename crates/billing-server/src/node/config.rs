@@ -60,7 +60,7 @@ impl NodeConfig {
             snapshot_every: 50_000,
             log_kept: 10_000,
             settled_kept: billing_core::limits::SETTLED_KEPT_MAX,
-            audit_kept: u32::MAX,
+            audit_kept: billing_core::limits::AUDIT_RECORDS_KEPT,
             memory_max: None,
             scrub_every: Some(Duration::from_secs(10 * 60)),
             lost_snapshot_patience: Duration::from_secs(30),

@@ -8,7 +8,9 @@
 
 use std::time::Duration;
 
-use billing_core::{InvoiceId, LeaseEvent, LeaseEventKind, LeaseEvents, OutOfBounds, Rejection};
+use billing_core::{
+    AuditRecord, InvoiceId, LeaseEvent, LeaseEventKind, LeaseEvents, OutOfBounds, Rejection,
+};
 use billing_env::MonoTime;
 use billing_proto::convert::value_or_none;
 use billing_proto::{status, v1};
@@ -17,6 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
+use super::archived::disk_failed;
 use super::backend::Backend;
 use super::failures::out_of_bounds;
 
@@ -156,7 +159,8 @@ impl Watch {
         }
     }
 
-    /// Reads the next records. Fails with IndexPurged when the client has fallen too far behind.
+    /// Reads the next records, from memory or else from the archive. Fails with IndexPurged when
+    /// the client has fallen too far behind.
     async fn read(&mut self) -> Result<LeaseEvents, Status> {
         let next = self.next;
         let lag_max = self.backend.watchers.lag_max;
@@ -166,10 +170,36 @@ impl Watch {
             .read(true, move |ledger| {
                 let newest = ledger.audit_last_index();
                 check_lag(next, newest, lag_max)?;
-                ledger.lease_events(next, RECORDS_PER_READ)
+                Ok(ledger.lease_events(next, RECORDS_PER_READ))
             })
             .await?;
-        page.value.map_err(|refused| status::refused(&refused))
+        match page.value.map_err(|refused| status::refused(&refused))? {
+            Ok(events) => Ok(events),
+            Err(not_in_memory) => {
+                let archived = self.read_archived().await?;
+                archived.ok_or_else(|| status::refused(&not_in_memory))
+            }
+        }
+    }
+
+    /// Reads the next records up to the end of their archived chunk. `None`: the archive lacks the
+    /// next record, so events would be missing.
+    async fn read_archived(&self) -> Result<Option<LeaseEvents>, Status> {
+        let chunk = self.backend.node.archivist().audit(self.next).await;
+        let Some((_, records)) = chunk.map_err(disk_failed)? else {
+            return Ok(None);
+        };
+        if records.first().map(|first| first.index) != Some(self.next) {
+            return Ok(None);
+        }
+        Ok(Some(LeaseEvents {
+            events: records
+                .iter()
+                .filter_map(AuditRecord::lease_event)
+                .collect(),
+            next_index: self.next + records.len() as u64,
+            oldest_index: self.next,
+        }))
     }
 
     /// Turns a page of records into messages for the client.

@@ -199,6 +199,8 @@ impl NodeMachine {
             snapshot_every: self.settings.snapshot_every,
             log_kept: self.settings.log_kept,
             settled_kept: SETTLED_KEPT,
+            // The checks read the audit records from each node's memory.
+            audit_kept: u32::MAX,
             ..NodeConfig::new(self.id, self.members.clone())
         };
         let host = self.clone();

@@ -14,8 +14,8 @@ use crate::{Entry, Purged, StoreError};
 
 /// Records read at a time, so that a long log does not fill the memory.
 const SCAN_RECORDS: usize = 64;
-/// Recent entries stay in memory, so that replication seldom reads the disk.
-pub(crate) const TAIL_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Recent entries stay in memory, so that replication seldom has to ask sled.
+pub(crate) const TAIL_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// What a start has read from a verified log.
 pub(crate) struct LoadedLog {

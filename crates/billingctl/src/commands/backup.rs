@@ -9,10 +9,11 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use billing_core::{Ledger, LedgerId, WallTime};
+use billing_core::limits::AUDIT_CHUNK_RECORDS;
+use billing_core::{Archived, LedgerId, WallTime};
 use billing_env::{Clock, within};
 use billing_proto::backup::{
-    BackupError, Checker, Whole, check_clock, verify as verify_file, write as write_part,
+    BackupError, Checker, Whole, check_clock, verify_with, write as write_part,
 };
 use billing_proto::restore::RestoreId;
 use billing_proto::{Failure, v1};
@@ -26,7 +27,7 @@ use crate::{
     failure::{Exit, Problem},
     output::{
         Printer,
-        backup::{self, Restored, Snapshot},
+        backup::{self, Contents, Restored, Snapshot},
     },
     progress::Progress,
     text::bytes,
@@ -114,7 +115,7 @@ async fn into_folder(
         });
     }
     let out = folder.new_file();
-    let (whole, (_, ledger)) = into_file(&mut context, &out, false, verified).await?;
+    let (whole, (_, contents)) = into_file(&mut context, &out, false, verified).await?;
     if let Some(keep) = keep {
         let failed = |error| {
             let what = format!("wrote {}, but cannot delete: {error}", out.display());
@@ -126,7 +127,7 @@ async fn into_folder(
         }
     }
     let name = out.display().to_string();
-    context.print(backup::backup(name, &whole, Some(&ledger)))
+    context.print(backup::backup(name, &whole, Some(&contents)))
 }
 
 async fn into_stdout(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
@@ -284,13 +285,13 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 
 /// Checks a backup file as a restore would, and prints its contents. Calls no node.
 pub fn verify(mut context: Context<'_, '_>, path: &Path) -> Result<Exit, Problem> {
-    let (whole, ledger) = verified(&mut context, path)?;
+    let (whole, contents) = verified(&mut context, path)?;
     let name = path.display().to_string();
-    context.print(backup::backup(name, &whole, Some(&ledger)))
+    context.print(backup::backup(name, &whole, Some(&contents)))
 }
 
 /// Reads the whole file, and makes the checks of a restore on this machine.
-fn verified(context: &mut Context<'_, '_>, path: &Path) -> Result<(Whole, Ledger), Problem> {
+fn verified(context: &mut Context<'_, '_>, path: &Path) -> Result<(Whole, Contents), Problem> {
     let name = path.display().to_string();
     let wrong = |error: &dyn std::fmt::Display, next: &str| {
         Problem::failed(format!("{name}: {error}"), next.to_owned())
@@ -299,7 +300,15 @@ fn verified(context: &mut Context<'_, '_>, path: &Path) -> Result<(Whole, Ledger
     let mut file = billing_env::open_regular_file(path).map_err(|error| wrong(&error, ""))?;
     let length = file.metadata().map_err(|error| wrong(&error, ""))?.len();
     let mut progress = context.progress(Some(length.saturating_mul(2)));
-    let outcome = verify_file(&mut file, |done| progress.update(done, &bytes(done / 2)));
+    let mut archived_audit_records = 0;
+    let mut count = |archived| {
+        if let Archived::Audit(_) = archived {
+            archived_audit_records += AUDIT_CHUNK_RECORDS as u64;
+        }
+        Ok(())
+    };
+    let show = |done| progress.update(done, &bytes(done / 2));
+    let outcome = verify_with(&mut file, show, &mut count);
     progress.finish();
     let (whole, ledger) = outcome.map_err(|error| match &error {
         BackupError::Newer { .. } => wrong(&error, "this one was not changed"),
@@ -307,7 +316,11 @@ fn verified(context: &mut Context<'_, '_>, path: &Path) -> Result<(Whole, Ledger
     })?;
     check_clock(&whole, &ledger, WallTime(context.env.clock.wall_ms()))
         .map_err(|error| wrong(&error, "until then a restore refuses this backup"))?;
-    Ok((whole, ledger))
+    let contents = Contents {
+        ledger,
+        archived_audit_records,
+    };
+    Ok((whole, contents))
 }
 
 /// Verifies the backup, and runs `billingd restore` for each `--node` with one restore id. Stops at

@@ -31,9 +31,16 @@ impl Row for Snapshot {
     }
 }
 
-/// Returns the card for a complete backup: its header, size and hashes. With `ledger`, it also
-/// counts the contents.
-pub fn backup(file: String, whole: &Whole, ledger: Option<&Ledger>) -> Card {
+/// The contents of a verified backup.
+pub struct Contents {
+    pub ledger: Ledger,
+    /// The audit records that are older than those in `ledger`.
+    pub archived_audit_records: u64,
+}
+
+/// Returns the card for a complete backup: its header, size and hashes. With `contents`, it also
+/// counts them.
+pub fn backup(file: String, whole: &Whole, contents: Option<&Contents>) -> Card {
     let header = whole.header.clone();
     let wall_time = header.wall_time.as_ref().map(time);
     let blake3 = hex(&whole.blake3);
@@ -60,13 +67,14 @@ pub fn backup(file: String, whole: &Whole, ledger: Option<&Ledger>) -> Card {
             state_hash,
         },
     };
-    match ledger {
-        Some(ledger) => with_contents(card, ledger),
+    match contents {
+        Some(contents) => with_contents(card, contents),
         None => card,
     }
 }
 
-fn with_contents(mut card: Card, ledger: &Ledger) -> Card {
+fn with_contents(mut card: Card, contents: &Contents) -> Card {
+    let ledger = &contents.ledger;
     let mut invoices: Vec<(String, u64)> = ledger
         .counts()
         .iter()
@@ -76,7 +84,8 @@ fn with_contents(mut card: Card, ledger: &Ledger) -> Card {
     invoices.sort();
     let leases = ledger.leases_count();
     let sessions = ledger.sessions_count();
-    let audit_records = (ledger.audit_last_index() + 1).saturating_sub(ledger.audit_first_index());
+    let in_memory = (ledger.audit_last_index() + 1).saturating_sub(ledger.audit_first_index());
+    let audit_records = contents.archived_audit_records + in_memory;
     let charge_alarms = ledger.charge_alarms();
     card.lines.extend([
         ("invoices", counts(&invoices)),

@@ -1,17 +1,21 @@
-//! Keeps the log small on the disk, and its replay short. openraft counts entries, and its settings
-//! say how often it takes a snapshot and how many entries it keeps. This counts bytes and work: a
-//! few thousand entries can fill a disk, or delay a start by a minute.
+//! Keeps the log small on the disk and in memory, and its replay short. openraft counts entries, and
+//! its settings say how often it takes a snapshot and how many entries it keeps. This counts bytes
+//! and work: a few thousand entries can fill a disk, or delay a start by a minute.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use billing_store::{DiskSpace, LogDisk, SnapshotStore};
+use openraft::async_runtime::WatchReceiver as _;
 
 use crate::node::raft_node::RaftNode;
-use crate::raft::bounds::{LOG_GROWTH_MIN, LOG_GROWTH_MIN_TIGHT, LOG_KEPT_BYTES};
+use crate::raft::bounds::{
+    LOG_GROWTH_MIN, LOG_GROWTH_MIN_TIGHT, LOG_KEPT_BYTES_MAX, LOG_KEPT_BYTES_MIN,
+};
 use crate::raft::snapshot_schedule::SnapshotSchedule;
 
-const CHECK_EVERY: Duration = Duration::from_secs(2);
+/// A start must also replay the entries that come between two checks.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// A disk is tight with less free space than this many times the log's reserve, plus space for the
 /// next two snapshots. A later snapshot might not fit any more.
 const RESERVES_WHEN_TIGHT: u64 = 3;
@@ -55,10 +59,27 @@ impl LogGrowth {
 
     /// The last entry that the log need not keep, if that would free some space.
     fn purgeable(&self, is_tight: bool, snapshot: u64) -> Option<u64> {
-        let kept = if is_tight { 0 } else { LOG_KEPT_BYTES };
+        let kept = if is_tight {
+            0
+        } else {
+            bytes_kept(self.bytes_unreplicated())
+        };
         let upto = self.log.index_before_newest(kept)?.min(snapshot);
         let frees = self.log.bytes_after(0) - self.log.bytes_after(upto);
         (frees >= LOG_GROWTH_MIN_TIGHT).then_some(upto)
+    }
+
+    /// How many bytes of the log the slowest member lacks. Zero unless this node leads.
+    fn bytes_unreplicated(&self) -> u64 {
+        let receiver = self.node.raft.metrics();
+        let slowest = receiver
+            .borrow_watched()
+            .replication
+            .iter()
+            .flatten()
+            .map(|(_, matched)| matched.map_or(0, |matched| matched.index))
+            .min();
+        slowest.map_or(0, |matched| self.log.bytes_after(matched))
     }
 
     fn snapshot_fits(&self) -> bool {
@@ -75,6 +96,11 @@ impl LogGrowth {
 
 fn is_tight(space: DiskSpace, snapshot_bytes: u64) -> bool {
     space.free < RESERVES_WHEN_TIGHT * space.log_reserve() + 2 * snapshot_bytes
+}
+
+/// How many bytes of the newest entries stay in the log, if the slowest member lacks `unreplicated`.
+fn bytes_kept(unreplicated: u64) -> u64 {
+    LOG_KEPT_BYTES_MAX.min(unreplicated + LOG_KEPT_BYTES_MIN)
 }
 
 /// How many bytes of log may follow a snapshot of `snapshot_bytes`.
@@ -96,6 +122,13 @@ mod tests {
         assert_eq!(growth_max(false, 1_000), LOG_GROWTH_MIN);
         assert_eq!(growth_max(false, 1 << 30), 1 << 30);
         assert_eq!(growth_max(true, 1_000), LOG_GROWTH_MIN_TIGHT);
+    }
+
+    #[test]
+    fn the_log_is_long_only_while_a_member_needs_it() {
+        assert_eq!(bytes_kept(0), LOG_KEPT_BYTES_MIN);
+        assert!(bytes_kept(30 << 20) > 30 << 20);
+        assert_eq!(bytes_kept(1 << 30), LOG_KEPT_BYTES_MAX);
     }
 
     #[test]

@@ -190,6 +190,26 @@ async fn a_watch_of_one_invoice_reports_progress_without_events() -> Result<()> 
 }
 
 #[tokio::test]
+async fn a_watch_gets_the_same_events_from_the_archive_as_from_memory() -> Result<()> {
+    let cluster = Cluster::tuned(1, |config| config.audit_kept = 2 * 1_024).await?;
+    let mut live = watch(&cluster, 1, "", 0).await?;
+    let from = progress(&mut live).await?;
+    let mut heard = Vec::new();
+    for _ in 0..10 {
+        pairs(&cluster, 250).await?;
+        heard.extend(events(&mut live, 500).await?);
+    }
+    let mut late = watch(&cluster, 1, "", from).await?;
+    assert_eq!(events(&mut late, heard.len()).await?, heard);
+    // From the middle of an archived chunk, and for one id.
+    let mut of_one = watch(&cluster, 1, "many-7", heard[1_500].index).await?;
+    let mut wanted = heard.split_off(1_500);
+    wanted.retain(|event| event.invoice_id == "many-7");
+    assert_eq!(events(&mut of_one, 14).await?, wanted);
+    cluster.stop_all().await
+}
+
+#[tokio::test]
 async fn a_watch_from_an_index_that_does_not_exist_is_refused() -> Result<()> {
     let cluster = Cluster::with_limits(1, |limits| limits.watch_lag_max = 10).await?;
     pairs(&cluster, 20).await?;

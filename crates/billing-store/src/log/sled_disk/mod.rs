@@ -45,6 +45,8 @@ const CHANGES_PER_LEAF_WRITE: usize = 10;
 /// leaf. sled writes up to five times as much, plus two pages of 1 MiB when it cleans up. All of
 /// that must be less than a segment: see `sync_sled`.
 const UNSYNCED_SLED_BYTES_MAX: usize = SEGMENT_BYTES / 16;
+/// sled splits its cache into 256 shards, and each keeps its last leaf. A leaf has up to 1 MiB, so
+/// the whole log stays in memory. Only a short log makes that small.
 const CACHE_BYTES: u64 = 64 * 1024 * 1024;
 
 const LOG_FOLDER: &str = "log";
