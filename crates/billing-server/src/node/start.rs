@@ -252,7 +252,7 @@ pub(super) async fn start(
     ];
     let mut tasks = vec![
         archiving,
-        spawn(memory_limit.watch(node.env.clock.clone())),
+        spawn(memory_limit.watch(node.clone())),
         spawn(linearizable::run(peers.clone(), pending_reads)),
         spawn(ticks::run(commands.clone())),
         spawn(announcements::run(commands.clone())),

@@ -32,6 +32,7 @@ mod services {
     mod journal;
     mod lease;
     mod membership;
+    mod memory_limit;
     mod movements;
     mod pipeline;
     mod report;
