@@ -20,6 +20,8 @@ use crate::{
 const RUNS: u64 = 10;
 /// Invoices that are submitted before the workers charge them.
 const DUE_MAX: usize = 100_000;
+/// As many paid invoices as a node keeps in memory.
+const PAID_IN_MEMORY: u64 = 50_000;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -46,6 +48,8 @@ struct ChargeRun {
 }
 
 pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
+    let paid_in_memory = args.paid.min(PAID_IN_MEMORY);
+    let paid_invoice_bytes = memory_per_paid_invoice(common, paid_in_memory).await?;
     let mut cluster = BenchCluster::with_nodes(common, args.nodes.into()).await?;
     charge_run(&mut cluster, 0, invoices::EARLY).await?;
     let small = look_ups::measure(&cluster.nodes.client, invoices::EARLY).await?;
@@ -78,6 +82,11 @@ pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
         &["paid", "invoices/s", "us of a node", "/ first run", "MB"],
         &runs.iter().map(row).collect::<Vec<_>>(),
     );
+    report.line(format!(
+        "the first {} paid invoices add {} bytes each to a node's memory",
+        number(paid_in_memory as f64),
+        number(paid_invoice_bytes as f64)
+    ));
     let head = [invoices::EARLY, args.paid + args.open];
     let [among_few, among_many] = head.map(|count| format!("ms among {}", number(count as f64)));
     let rows = small.iter().zip(&large).map(|(small, large)| {
@@ -111,10 +120,21 @@ pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     report.fact("look_ups_large", serde_json::to_value(large)?);
     report.fact("first_report_seconds", first_report);
     report.fact("runs", serde_json::to_value(runs)?);
+    report.fact("paid_invoice_bytes", paid_invoice_bytes);
     report.fact("resident_bytes", resident);
     report.fact("resident_peak_bytes", peak);
     report.fact("disk_bytes", disk);
     Ok(report)
+}
+
+/// Charges `paid` invoices on a new node, and returns by how many bytes its resident memory has
+/// grown for each. That includes their audit records, the log and the caches.
+async fn memory_per_paid_invoice(common: &CommonArgs, paid: u64) -> Result<u64> {
+    let mut cluster = BenchCluster::with_nodes(common, 1).await?;
+    let empty = largest(&mut cluster, cpu::resident)?;
+    let filled = charge_run(&mut cluster, 0, paid).await?.resident_bytes;
+    cluster.stop().await?;
+    Ok(filled.saturating_sub(empty) / paid)
 }
 
 /// Submits and charges the invoices with the numbers `from..to`.

@@ -28,7 +28,13 @@ pub async fn measure(cluster: &mut BenchCluster, report: &mut Report) -> Result<
     let snapshot = ["cluster", "snapshot", &endpoint];
     cluster.nodes.billingctl(&snapshot).await?.expect(0, &[])?;
     let from_snapshot = restart(cluster, node).await?;
-    from_snapshot.add_to(report, "restart_from_snapshot", "after a snapshot")
+    from_snapshot.add_to(report, "restart_from_snapshot", "after a snapshot")?;
+    let ratio = with_replay.seconds / from_snapshot.seconds;
+    report.line(format!(
+        "the first start took {ratio:.1} times as long as the second"
+    ));
+    report.fact("restart_ratio", ratio);
+    Ok(())
 }
 
 async fn restart(cluster: &mut BenchCluster, node: usize) -> Result<Restart> {
@@ -51,7 +57,7 @@ async fn restart(cluster: &mut BenchCluster, node: usize) -> Result<Restart> {
 impl Restart {
     fn add_to(&self, report: &mut Report, fact: &str, when: &str) -> Result<()> {
         report.line(format!(
-            "killed {when}, a node has caught up after {:.1} s and {:.1} s of CPU time, with {} MB of memory",
+            "killed {when}, a node has caught up after {:.2} s and {:.2} s of CPU time, with {} MB of memory",
             self.seconds,
             self.cpu_seconds,
             megabytes(self.resident_bytes)
