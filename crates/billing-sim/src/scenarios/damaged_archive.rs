@@ -2,6 +2,8 @@
 //! crashes during its repair, and sometimes one is replaced. No node exits, each repairs its
 //! archive, and all have the same records in the end.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
 use billing_server::node::Damage;
 use billing_store::ArchiveTable;
@@ -10,6 +12,9 @@ use super::steps::{finish_run, nothing_is_under_way, pick, rejoin, submit, submi
 use crate::machines::node::NodeSettings;
 use crate::random::SeededRandom;
 use crate::world::{World, WorldSettings};
+
+/// Longer than a node gathers records before it writes them to its archive.
+const WRITTEN_WITHIN: Duration = Duration::from_secs(3);
 
 /// The settings of the simulated world for this scenario.
 pub fn settings(random: &SeededRandom) -> WorldSettings {
@@ -74,19 +79,15 @@ pub fn run(world: &mut World) -> Result<()> {
         })?,
     }
     finish_run(world)?;
-    let mut archives = Vec::new();
-    for id in world.node_ids() {
+    let members = world.node_ids();
+    for &id in &members {
         let damage = damage(world, id).context("a node has ended")?;
         ensure!(!damage.repairing, "node {id} is not repaired: {damage:?}");
-        archives.push(stored(world, id));
     }
-    ensure!(
-        archives
-            .iter()
-            .all(|archive| !archive.is_empty() && *archive == archives[0]),
-        "the archives differ"
-    );
-    Ok(())
+    world.wait_until_within(WRITTEN_WITHIN, "the archives are equal", |world| {
+        let first = stored(world, members[0]);
+        !first.is_empty() && members.iter().all(|id| stored(world, *id) == first)
+    })
 }
 
 fn damage(world: &World, id: u64) -> Option<Damage> {
