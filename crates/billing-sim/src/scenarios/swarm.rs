@@ -49,10 +49,17 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
         },
         locks: 2,
         by_hand: if by_hand { 12 } else { 0 },
-        worker_ttl: Duration::from_millis(1_500 + random.below(4_000)),
+        worker_ttl: worker_ttl(random),
         late_completion: random.below(4) == 0,
         ..WorldSettings::default()
     }
+}
+
+/// A short TTL lets more leases expire. One seed in five has a worker's default instead, with which
+/// an idle worker sends fewer keep-alives.
+fn worker_ttl(random: &SeededRandom) -> Duration {
+    let short_ms = 1_500 + random.below(4_000);
+    Duration::from_millis(if short_ms < 4_700 { short_ms } else { 10_000 })
 }
 
 /// Runs the scenario described at the top of this file. Fails if a check or a property fails.
