@@ -172,3 +172,28 @@ fn wrong_pages<'a>(file: &File, contents: &'a [u8]) -> io::Result<Vec<(u64, &'a 
     }
     Ok(wrong)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_in_place_until_it_is_replaced_or_deleted() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("journal");
+        fs::write(&path, b"records").expect("writes");
+        let file = WatchedFile::open_writable(&path).expect("opens");
+        file.check_in_place().expect("in place");
+        let refusal = || file.check_in_place().expect_err("not in place").to_string();
+
+        let copy = folder.path().join("copy");
+        fs::copy(&path, &copy).expect("copies");
+        fs::rename(&copy, &path).expect("renames");
+        let replaced = refusal();
+        assert!(replaced.contains("has taken its place"), "{replaced}");
+
+        fs::remove_file(&path).expect("removes");
+        let deleted = refusal();
+        assert!(deleted.contains("the file is missing"), "{deleted}");
+    }
+}
