@@ -203,6 +203,10 @@ impl StateMachine {
                             "the self-check of a new attempt failed: this is a bug in billingd; pause all charges and report it"
                         );
                     }
+                    if is_own {
+                        state.expired_leases +=
+                            expiries::count(&state.ledger, &applied.archived_audit, audit_before);
+                    }
                     answers = applied.answers;
                     self.archivist.follow_release(&state.ledger);
                     self.archivist
@@ -213,9 +217,6 @@ impl StateMachine {
                     }
                 }
             };
-            if is_own {
-                state.expired_leases += expiries::count(&state.ledger, audit_before);
-            }
             let audit_records = state.ledger.audit_last_index() - audit_before;
             self.schedule
                 .add_applied(replay::cost(outcome.results.len(), audit_records));
