@@ -12,15 +12,18 @@ pub fn used() -> Option<u64> {
     kilobytes(&status, "VmRSS:")
 }
 
-/// The limit for a node without a setting, in bytes: a share of the machine's memory or of the
-/// container's, whichever is smaller.
+/// The limit for a node without a setting, in bytes: a share of [`total`].
 pub fn default_max() -> Option<u64> {
+    Some(total()? / 100 * SHARE_PERCENT)
+}
+
+/// The machine's memory or the container's, whichever is smaller, in bytes.
+pub fn total() -> Option<u64> {
     let machine = fs::read_to_string("/proc/meminfo")
         .ok()
         .and_then(|text| kilobytes(&text, "MemTotal:"));
     let container = container_max();
-    let may_use = machine.into_iter().chain(container).min()?;
-    Some(may_use / 100 * SHARE_PERCENT)
+    machine.into_iter().chain(container).min()
 }
 
 /// The limit of this process's control group (version 2) or of one above it.

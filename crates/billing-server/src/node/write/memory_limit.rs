@@ -2,13 +2,14 @@
 //! node, so otherwise all nodes of a cluster would end at the same time.
 //!
 //! Ended leases, audit records, the log and the newest settled invoices take memory too, but each
-//! has a bound of its own, and no payment would free it. So they alone never keep an invoice out.
+//! has a bound of its own, and no payment would free it. So they alone keep an invoice out only
+//! when the kernel is about to kill the process.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use billing_core::Command;
+use parking_lot::Mutex;
 
 use super::proposals::{QueuedCommand, refuse};
 use crate::memory;
@@ -20,23 +21,49 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// What an open invoice with short ids takes in memory, and the key of an archived one.
 const OPEN_INVOICE_BYTES: u64 = 1_000;
 const ARCHIVED_INVOICE_BYTES: u64 = 16;
-/// Invoices may always take this share of the limit. The default limit leaves twice as much of the
-/// machine's memory free.
+/// Invoices may take this share of the limit although the process is above the limit.
 const INVOICE_SHARE_PERCENT: u64 = 10;
+/// Invoices have no such share once the process uses this much of the machine's or container's
+/// memory. An invoice with long details takes several times [`OPEN_INVOICE_BYTES`], and a settled
+/// one is not counted.
+const CRITICAL_PERCENT: u64 = 90;
 
-/// The limit, and whether the leader's memory is above it. Clones share both.
+/// How much memory the process uses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Usage {
+    #[default]
+    WithinLimit,
+    AboveLimit,
+    /// Above the limit, and above [`CRITICAL_PERCENT`].
+    Critical,
+}
+
+impl Usage {
+    /// `total` is the machine's or container's memory, if the kernel reports it.
+    fn of(used: u64, max: u64, total: Option<u64>) -> Usage {
+        if used <= max {
+            Usage::WithinLimit
+        } else if total.is_some_and(|total| used > total / 100 * CRITICAL_PERCENT) {
+            Usage::Critical
+        } else {
+            Usage::AboveLimit
+        }
+    }
+}
+
+/// The limit, and the usage at the last check. Clones share both.
 #[derive(Clone)]
 pub(crate) struct MemoryLimit {
     /// `None`: no limit, as in a simulation.
     max: Option<u64>,
-    is_exceeded: Arc<AtomicBool>,
+    usage: Arc<Mutex<Usage>>,
 }
 
 impl MemoryLimit {
     pub fn new(max: Option<u64>) -> MemoryLimit {
         MemoryLimit {
             max,
-            is_exceeded: Arc::default(),
+            usage: Arc::default(),
         }
     }
 
@@ -47,9 +74,10 @@ impl MemoryLimit {
         let Some(max) = self.max else {
             return;
         };
+        let total = memory::total();
         let mut was_full = false;
         while let Some(used) = memory::used() {
-            self.is_exceeded.store(used > max, Ordering::Relaxed);
+            *self.usage.lock() = Usage::of(used, max, total);
             let is_full = self.is_full(&node, max);
             if is_full != was_full {
                 if is_full {
@@ -67,10 +95,11 @@ impl MemoryLimit {
         }
     }
 
-    /// Whether the process is above the limit `max`, and invoices take their share of it.
+    /// Whether the usage is critical, or is above the limit `max` while invoices take their share.
     fn is_full(&self, node: &RaftNode, max: u64) -> bool {
-        if !self.is_exceeded.load(Ordering::Relaxed) {
-            return false;
+        let usage = *self.usage.lock();
+        if usage != Usage::AboveLimit {
+            return usage == Usage::Critical;
         }
         let ledger = &node.replica.state().ledger;
         let invoice_bytes = ledger.unarchivable_count() * OPEN_INVOICE_BYTES
@@ -106,5 +135,20 @@ impl MemoryLimit {
         };
         refuse(refused, &error);
         passed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn usage_is_critical_only_above_the_limit_and_near_the_end_of_the_memory() {
+        let total = Some(1_000);
+        assert_eq!(Usage::of(800, 800, total), Usage::WithinLimit);
+        assert_eq!(Usage::of(900, 800, total), Usage::AboveLimit);
+        assert_eq!(Usage::of(901, 800, total), Usage::Critical);
+        assert_eq!(Usage::of(901, 950, total), Usage::WithinLimit);
+        assert_eq!(Usage::of(901, 800, None), Usage::AboveLimit);
     }
 }
