@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::process::exit;
+use std::time::Duration;
 
 use billing_core::LedgerId;
 use billing_env::{Env, Listener};
@@ -29,6 +30,11 @@ use crate::recorded_address::recorded_address;
 use crate::server::{ClientLimits, Serving};
 use crate::systemd;
 use crate::telemetry;
+
+/// An idle thread of the runtime's blocking pool exits after this time. mimalloc keeps pages for
+/// each thread, and the pool's threads take turns. With tokio's ten seconds, each of them kept as
+/// much memory as redb's whole cache.
+const BLOCKING_THREAD_IDLE_MAX: Duration = Duration::from_millis(2);
 
 /// Sets up logging, traces and the async runtime, and runs the node until a signal ends it; with
 /// `join`, as a new node of a running cluster. Returns an error if the node cannot start or join,
@@ -56,6 +62,7 @@ pub fn run(config: Config, join: Option<JoinArgs>) -> Result<(), Fatal> {
     };
     let runtime = builder
         .enable_all()
+        .thread_keep_alive(BLOCKING_THREAD_IDLE_MAX)
         .build()
         .map_err(|error| Fatal::Bug(format!("the runtime cannot start: {error}")))?;
     // A node that joins without a token presents the operator token of the member that it calls.
