@@ -30,8 +30,9 @@ use super::pieces::Offload;
 
 pub use super::archive_index::derive;
 
-/// Records that wait to be written. At the limit, no further log entry is applied.
-const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Records that wait to be written. At the limit, no further log entry is applied. A snapshot waits
+/// for these records, so a longer queue also means a longer log and a longer replay.
+const WAITING_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Records that are sent to another node in one message, or read for a backup at a time.
 const PAGE_BYTES: usize = 1024 * 1024;
 /// Chunks of audit records that one search for an invoice reads.
