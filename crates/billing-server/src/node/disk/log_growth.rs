@@ -1,6 +1,6 @@
-//! Keeps the log small on the disk and in memory, and its replay short. openraft counts entries, and
-//! its settings say how often it takes a snapshot and how many entries it keeps. This counts bytes
-//! and work: a few thousand entries can fill a disk, or delay a start by a minute.
+//! Keeps the log small on the disk and in memory, and its replay short. openraft counts entries,
+//! and its settings say how often it takes a snapshot and how many entries it keeps. This counts
+//! bytes and work: a few thousand entries can fill a disk, or delay a start by a minute.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,7 +98,7 @@ fn is_tight(space: DiskSpace, snapshot_bytes: u64) -> bool {
     space.free < RESERVES_WHEN_TIGHT * space.log_reserve() + 2 * snapshot_bytes
 }
 
-/// How many bytes of the newest entries stay in the log, if the slowest member lacks `unreplicated`.
+/// How many bytes of the newest entries the log keeps if the slowest member lacks `unreplicated`.
 fn bytes_kept(unreplicated: u64) -> u64 {
     LOG_KEPT_BYTES_MAX.min(unreplicated + LOG_KEPT_BYTES_MIN)
 }
