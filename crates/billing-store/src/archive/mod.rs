@@ -52,6 +52,9 @@ const INDEX_FREE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Older rows of each table that one write adds to the index, beside its own.
 const INDEXED_PER_WRITE: [(ArchiveTable, usize); 2] =
     [(ArchiveTable::Invoices, 2_048), (ArchiveTable::Audit, 8)];
+/// A write of more audit rows leaves their indexing to later writes. Each lease id may change
+/// another page of the index, so a flood of new ids would otherwise hold up the ledger.
+const AUDIT_ROWS_INDEXED_AT_ONCE_MAX: usize = 8;
 /// The most audit rows that one write removes. That is more than one write usually adds.
 const AUDIT_REMOVED_PER_WRITE: usize = 32;
 const FREE_SPACE_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -333,9 +336,9 @@ impl Archive {
     /// [`AUDIT_KEPT_MAX`] records. Returns true if the index still lags; the caller should then
     /// call again, with or without rows.
     ///
-    /// The index stays behind while the disk is nearly full, and stops before an unreadable row.
-    /// While a repair has not restored all rows, this only stores `rows`, and remembers `position`
-    /// for [`Archive::finish_fetching`].
+    /// The index stays behind while the disk is nearly full or audit rows arrive in bulk, and stops
+    /// before an unreadable row. While a repair has not restored all rows, this only stores `rows`,
+    /// and remembers `position` for [`Archive::finish_fetching`].
     pub fn append_and_index(
         &self,
         rows: &[ArchiveRow],
@@ -358,7 +361,12 @@ impl Archive {
                 self.remove_old_audit(transaction, position.audit, derive)?;
                 let mut lags = false;
                 for (table, more) in INDEXED_PER_WRITE.into_iter().filter(|_| may_index) {
-                    let max = more + rows.iter().filter(|row| row.table == table).count();
+                    let added = rows.iter().filter(|row| row.table == table).count();
+                    if table == ArchiveTable::Audit && added > AUDIT_ROWS_INDEXED_AT_ONCE_MAX {
+                        lags = true;
+                        continue;
+                    }
+                    let max = more + added;
                     lags |= self.index(transaction, table, max, derive)? == max;
                 }
                 Ok(lags)

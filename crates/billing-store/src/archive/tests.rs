@@ -215,6 +215,22 @@ fn old_audit_rows_are_removed_with_their_keys() -> Result<(), StoreError> {
     Ok(())
 }
 
+#[test]
+fn audit_rows_that_arrive_in_bulk_are_indexed_by_later_writes() -> Result<(), StoreError> {
+    let folder = tempfile::tempdir().expect("a folder");
+    let archive = open_in(folder.path(), 7)?;
+    let chunk = |number| ArchiveRow {
+        table: ArchiveTable::Audit,
+        ..row(number, "", " ana")
+    };
+    let rows: Vec<_> = (1..=20).map(chunk).collect();
+    assert!(archive.append_and_index(&rows, NOWHERE, derive)?, "it lags");
+    assert_eq!(archive.indexed()?.audit, 0);
+    while archive.append_and_index(&[], NOWHERE, derive)? {}
+    assert_eq!(archive.audit_with(b"ana", u64::MAX, 99)?.len(), 20);
+    Ok(())
+}
+
 const ROWS: u64 = 300;
 const ALL_ROWS: ArchivePosition = ArchivePosition {
     invoices: ROWS,
