@@ -1,10 +1,15 @@
 //! Shows where a node's memory and disk level off under many short leases. Each lease has a new id.
 //! The ledger remembers each ended session for a while, and each request without a session.
 
-use std::{ops::Range, time::Duration};
+use std::{
+    ops::Range,
+    path::Path,
+    time::{Duration, Instant},
+};
 
 use anyhow::Result;
 use billing_client::{AcquireOptions, Client, SessionOptions};
+use billing_testkit::harness::wait_until;
 use futures::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 
@@ -20,6 +25,9 @@ use crate::{
 const RUNS: u64 = 10;
 const CALLERS: usize = 256;
 const SESSION_TTL: Duration = Duration::from_secs(30);
+/// A node that has not written to its archive for this long has nothing left to index.
+const ARCHIVE_QUIET: Duration = Duration::from_secs(3);
+const INDEX_PATIENCE: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -112,8 +120,33 @@ async fn measure(common: &CommonArgs, leases: u64, sessions: Sessions) -> Result
     );
     report.fact("samples", serde_json::to_value(samples)?);
     restart::measure(&mut cluster, &mut report).await?;
+    measure_index(&cluster.nodes.data(1), &mut report).await?;
     cluster.stop().await?;
     Ok(report)
+}
+
+/// Waits until the archive's index has caught up with the load, and reports the archive's size then.
+async fn measure_index(data: &Path, report: &mut Report) -> Result<()> {
+    let begun = Instant::now();
+    let archive = data.join("archive");
+    wait_until("the index is complete", INDEX_PATIENCE, async || {
+        let written = archive.metadata()?.modified()?;
+        Ok(written.elapsed().is_ok_and(|since| since >= ARCHIVE_QUIET))
+    })
+    .await?;
+    let seconds = begun.elapsed().saturating_sub(ARCHIVE_QUIET).as_secs();
+    let bytes = archive_bytes(data)?;
+    report.line(format!(
+        "the index is complete {seconds} s later, and the archive has {} MB",
+        megabytes(bytes)
+    ));
+    report.fact("index_seconds", seconds);
+    report.fact("indexed_archive_bytes", bytes);
+    Ok(())
+}
+
+fn archive_bytes(data: &Path) -> Result<u64> {
+    Ok(bytes_on_disk(&data.join("archive"))? + bytes_on_disk(&data.join("archive.sums"))?)
 }
 
 async fn acquire_and_release(
@@ -156,10 +189,6 @@ fn sample(cluster: &mut BenchCluster, leases: u64) -> Result<Sample> {
     let data = cluster.nodes.data(1);
     let log_bytes = bytes_on_disk(&data.join("log"))?;
     let snapshots_bytes = bytes_on_disk(&data.join("snapshots"))?;
-    let mut archive_bytes = 0;
-    for name in ["archive", "archive.sums"] {
-        archive_bytes += bytes_on_disk(&data.join(name))?;
-    }
     let pid = cluster.nodes.node(1)?.pid();
     Ok(Sample {
         leases,
@@ -167,6 +196,6 @@ fn sample(cluster: &mut BenchCluster, leases: u64) -> Result<Sample> {
         resident_peak_bytes: cpu::resident_peak(pid)?,
         log_bytes,
         snapshots_bytes,
-        archive_bytes,
+        archive_bytes: archive_bytes(&data)?,
     })
 }
