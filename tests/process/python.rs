@@ -184,14 +184,7 @@ async fn keeps_its_lease_through_a_cut(file: &str) -> Result<()> {
         return Ok(());
     }
     let lan = lan?;
-    let cut_off = |_: &mut Cluster, leader| {
-        (1..=3)
-            .filter(|other| *other != leader)
-            .try_for_each(|other| {
-                lan.block_packets_from(leader, other)?;
-                lan.block_packets_from(other, leader)
-            })
-    };
+    let cut_off = |_: &mut Cluster, leader| lan.cut_off(leader);
     keeps_its_lease(file, Some(&lan), cut_off).await
 }
 

@@ -221,14 +221,7 @@ async fn they_outlast_a_leader_that_is_cut_off_from_the_other_nodes() -> Result<
     options.flags = flags.map(String::from).to_vec();
     let nodes = [0, 1, 2].map(|nth| format!("{}:8101", options.hosts[nth].host));
     let mut cluster = Cluster::start(options).await?;
-    let cut_off = |_: &mut Cluster, leader| {
-        (1..=3)
-            .filter(|other| *other != leader)
-            .try_for_each(|other| {
-                lan.block_packets_from(leader, other)?;
-                lan.block_packets_from(other, leader)
-            })
-    };
+    let cut_off = |_: &mut Cluster, leader| lan.cut_off(leader);
     keep_their_leases(&mut cluster, nodes, cut_off).await
 }
 

@@ -2,7 +2,7 @@
 
 use axum::extract::{FromRequest, Request};
 use axum::response::{IntoResponse, Response};
-use futures::StreamExt;
+use billing_observe::{BodyError, read_body};
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use serde::Serialize;
@@ -40,26 +40,12 @@ impl<T: DeserializeOwned, S: Sync> FromRequest<S> for JsonBody<T> {
 }
 
 async fn read(request: Request) -> Result<Vec<u8>, Problem> {
-    let is_json = request
-        .headers()
-        .get(CONTENT_TYPE)
-        .and_then(|value| value.to_str().ok()?.split(';').next())
-        .is_some_and(|named| named.trim().eq_ignore_ascii_case(MEDIA_TYPE));
-    if !is_json {
-        let why = format!("send the body with `Content-Type: {MEDIA_TYPE}`");
-        return Err(Problem::new(Code::UnsupportedMediaType, why));
-    }
-    let mut chunks = request.into_body().into_data_stream();
-    let mut body = Vec::new();
-    while let Some(chunk) = chunks.next().await {
-        let chunk = chunk.map_err(|error| Problem::invalid(error.to_string()))?;
-        if body.len() + chunk.len() > BODY_BYTES_MAX {
-            let why = format!("a body has at most {BODY_BYTES_MAX} bytes");
-            return Err(Problem::new(Code::TooLarge, why));
-        }
-        body.extend_from_slice(&chunk);
-    }
-    Ok(body)
+    let body = read_body(request, MEDIA_TYPE, BODY_BYTES_MAX).await;
+    body.map_err(|error| match error {
+        BodyError::OtherMediaType(why) => Problem::new(Code::UnsupportedMediaType, why),
+        BodyError::TooLarge(why) => Problem::new(Code::TooLarge, why),
+        BodyError::Unreadable(why) => Problem::invalid(why),
+    })
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {

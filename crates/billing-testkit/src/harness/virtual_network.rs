@@ -124,6 +124,15 @@ impl VirtualNetwork {
         )
     }
 
+    /// Drops all packets between machine `number` and the other machines. We still reach it.
+    pub fn cut_off(&self, number: usize) -> Result<()> {
+        for other in (1..=self.hosts().len()).filter(|other| *other != number) {
+            self.block_packets_from(number, other)?;
+            self.block_packets_from(other, number)?;
+        }
+        Ok(())
+    }
+
     /// Ends all blocks of machine `number`.
     pub fn allow_all_packets(&self, number: usize) -> Result<()> {
         self.inside(number, "nft delete table inet blocked")
