@@ -272,7 +272,7 @@ impl Archive {
     }
 
     /// Compresses the audit rows that are written from now on, until the archive is dropped.
-    /// Versions before 0.5 cannot read those, so call this only once the node may not go back to one.
+    /// Versions before 0.5 cannot read them, so call this only once the upgrade is finished.
     pub fn start_compressing(&self) {
         self.compresses.store(true, Ordering::Relaxed);
     }
@@ -359,10 +359,13 @@ impl Archive {
                 }
                 advance(transaction, position)?;
                 self.remove_old_audit(transaction, position.audit, derive)?;
+                // A repair ends only when the index has caught up.
+                let may_defer = self.stage() == ArchiveStage::Whole;
                 let mut lags = false;
                 for (table, more) in INDEXED_PER_WRITE.into_iter().filter(|_| may_index) {
                     let added = rows.iter().filter(|row| row.table == table).count();
-                    if table == ArchiveTable::Audit && added > AUDIT_ROWS_INDEXED_AT_ONCE_MAX {
+                    let is_bulk = added > AUDIT_ROWS_INDEXED_AT_ONCE_MAX;
+                    if table == ArchiveTable::Audit && is_bulk && may_defer {
                         lags = true;
                         continue;
                     }

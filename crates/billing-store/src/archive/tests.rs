@@ -215,15 +215,19 @@ fn old_audit_rows_are_removed_with_their_keys() -> Result<(), StoreError> {
     Ok(())
 }
 
-#[test]
-fn audit_rows_that_arrive_in_bulk_are_indexed_by_later_writes() -> Result<(), StoreError> {
-    let folder = tempfile::tempdir().expect("a folder");
-    let archive = open_in(folder.path(), 7)?;
+fn audit_rows(count: u64) -> Vec<ArchiveRow> {
     let chunk = |number| ArchiveRow {
         table: ArchiveTable::Audit,
         ..row(number, "", " ana")
     };
-    let rows: Vec<_> = (1..=20).map(chunk).collect();
+    (1..=count).map(chunk).collect()
+}
+
+#[test]
+fn audit_rows_that_arrive_in_bulk_are_indexed_by_later_writes() -> Result<(), StoreError> {
+    let folder = tempfile::tempdir().expect("a folder");
+    let archive = open_in(folder.path(), 7)?;
+    let rows = audit_rows(20);
     assert!(archive.append_and_index(&rows, NOWHERE, derive)?, "it lags");
     assert_eq!(archive.indexed()?.audit, 0);
     while archive.append_and_index(&[], NOWHERE, derive)? {}
@@ -307,6 +311,21 @@ fn a_list_fails_at_a_damaged_index_which_needs_no_other_node() -> Result<(), Sto
     flip(folder.path(), b"ana\0inv-00200");
     assert!(is_refused(numbers(&archive, "ana")));
     assert_eq!(repair(&archive)?, [0; 0]);
+    Ok(())
+}
+
+#[test]
+fn a_repair_ends_although_audit_rows_arrive_in_bulk() -> Result<(), StoreError> {
+    let folder = filled()?;
+    let archive = open_in(folder.path(), 7)?;
+    flip(folder.path(), b"ana\0inv-00200");
+    assert!(is_refused(numbers(&archive, "ana")));
+    assert!(salvage(&archive)?.is_empty());
+    let found = archive.health().borrow().found;
+    archive.finish_fetching(found, ALL_ROWS, false)?;
+    archive.append_and_index(&audit_rows(20), NOWHERE, derive)?;
+    archive.finish_indexing()?;
+    assert_eq!(archive.indexed()?.audit, 20);
     Ok(())
 }
 
