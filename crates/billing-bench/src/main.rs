@@ -60,8 +60,8 @@ struct Args {
 
 #[derive(Debug, Parser)]
 enum Bench {
-    /// Every figure of docs/performance.md, in a quarter of an hour. Needs etcd, NATS, PostgreSQL and
-    /// the history of the repository
+    /// Every figure of docs/performance.md, in a quarter of an hour. Needs etcd, NATS, PostgreSQL
+    /// and the history of the repository
     All,
     /// Acquire and release pairs: by plain calls, over the Pipeline, and a hundred at once
     Pairs(pairs::Args),

@@ -125,7 +125,8 @@ async fn measure(common: &CommonArgs, leases: u64, sessions: Sessions) -> Result
     Ok(report)
 }
 
-/// Waits until the archive's index has caught up with the load, and reports the archive's size then.
+/// Waits until the archive's index has caught up, and reports the archive's size then. Until then
+/// the samples lack most of the index.
 async fn measure_index(data: &Path, report: &mut Report) -> Result<()> {
     let begun = Instant::now();
     let archive = data.join("archive");

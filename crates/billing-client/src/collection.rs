@@ -45,8 +45,8 @@ impl Client {
     }
 
     /// Asks whether [`Session::claim_work`](crate::Session::claim_work) with these arguments would
-    /// have any effect. Unlike a claim, this makes no node write to its disk. Returns None until the
-    /// cluster is upgraded.
+    /// have any effect. Unlike a claim, this makes no node write to its disk. Returns None until
+    /// the cluster is upgraded.
     pub async fn peek_work(
         &self,
         session: SessionId,

@@ -117,8 +117,8 @@ pub struct Settings {
     pub connections_max: u32,
 
     /// Megabytes of memory above which the leader refuses new invoices with RESOURCE_EXHAUSTED.
-    /// It still takes up to 100 open invoices for each megabyte. Without this, 80 % of the
-    /// machine's or container's memory
+    /// Until it uses 90 % of the machine's or container's memory, it still takes up to 100 open
+    /// invoices for each megabyte. Without this, 80 % of that memory
     #[arg(long, value_name = "MEGABYTES", env = "BILLINGD_MEMORY_MAX",
           value_parser = value_parser!(u64).range(64..=16_000_000))]
     pub memory_max: Option<u64>,

@@ -53,8 +53,8 @@ impl Release {
         name == self.version || name == self.commit
     }
 
-    /// Builds its `billingd` as its own `make build` does, which takes minutes. Later calls find the
-    /// program in `target/released/COMMIT/optimized/`.
+    /// Builds its `billingd` as its own `make build` does, which takes minutes. Later calls find
+    /// the program in `target/released/COMMIT/optimized/`.
     pub fn optimized_node(&self) -> Result<PathBuf> {
         let builds = Builds::lock()?;
         let folder = builds.folder_of(self.commit).join("optimized");
@@ -223,7 +223,7 @@ fn compile(mut build: Command, source: &Path) -> Result<PathBuf> {
     build
         .args(["--target-dir", "../target"])
         .current_dir(source)
-        // Cargo would join the flags of both `.cargo/config.toml`, and compile all dependencies again.
+        // Cargo would join the flags of both `.cargo/config.toml`, and rebuild all dependencies.
         .env("RUSTFLAGS", "--cfg tokio_unstable");
     // The test runner sets these variables. ring's build script watches them, so Cargo would compile
     // ring and all that depends on it again.
