@@ -9,7 +9,7 @@ use tonic_prost::{ProstDecoder, ProstEncoder};
 /// The first size of each of a call's two buffers. The messages of a lease fit, and a buffer grows
 /// for a larger one. tonic's default of 8 KiB takes the allocator's slow path in every call.
 const BUFFER_BYTES: usize = 512;
-/// A stream sends its waiting messages together, until they have this size. This is tonic's default.
+/// A stream sends its waiting messages together, up to this size. That is tonic's default.
 const SENT_TOGETHER_BYTES: usize = 32 * 1024;
 
 /// Encodes messages of type `E`, and decodes those of type `D`.

@@ -1,12 +1,14 @@
-//! Reads from the audit log how a lease has ended. The cluster refuses a token in the same way after
-//! a forced release, after the holder's own payment and after an earlier copy of the release.
+//! Reads from the audit log how a lease has ended. The cluster refuses a token in the same way
+//! after a forced release, after the holder's own payment and after an earlier copy of the release.
 
+use billing_core::limits::PAGE_MAX;
 use billing_core::{FencingToken, Rejection};
 
 use crate::{Failure, v1};
 
-/// The records of a lease that has just ended are usually on the first page.
-const RECORDS_PER_PAGE: u32 = 100;
+/// The newest two records are usually the lease's grant and its end. A node that has a whole page
+/// in memory need not read its archive. Each further page is twice as long.
+const FIRST_PAGE_SIZE: u32 = 2;
 /// The audit log's words for the outcomes of `SettleCharge`.
 const OUTCOMES: [&str; 7] = [
     "charged",
@@ -41,7 +43,7 @@ where
 {
     let mut request = v1::GetInvoiceHistoryRequest {
         invoice_id: invoice_id.to_owned(),
-        page_size: RECORDS_PER_PAGE,
+        page_size: FIRST_PAGE_SIZE,
         ..Default::default()
     };
     let mut records = Vec::new();
@@ -62,6 +64,7 @@ where
             return Ok(ending(&records, token));
         }
         request.page_token = page.next_page_token;
+        request.page_size = (2 * request.page_size).min(PAGE_MAX as u32);
     }
 }
 

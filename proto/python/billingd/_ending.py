@@ -11,7 +11,9 @@ from typing import Any
 from ._errors import Error, Refused
 from ._nodes import Nodes
 
-_PAGE_SIZE = 100
+# The newest two records are usually the lease's grant and its end, which a node has in memory.
+_FIRST_PAGE_SIZE = 2
+_PAGE_SIZE_MAX = 1000
 # The words of the audit records with which a holder reports on its charge attempt.
 _OUTCOMES = {
     "charged",
@@ -34,13 +36,14 @@ def read_ending(nodes: Nodes, invoice_id: str, token: int, until: float) -> Endi
     """How the lease with this token has ended. `None`: the cluster has not told by `until`."""
     records: list[Any] = []
     page_token = ""
+    page_size = _FIRST_PAGE_SIZE
     while True:
         try:
             page = nodes.call(
                 "GetInvoiceHistory",
                 until,
                 invoice_id=invoice_id,
-                page_size=_PAGE_SIZE,
+                page_size=page_size,
                 page_token=page_token,
             )
         except Refused as refusal:
@@ -50,6 +53,7 @@ def read_ending(nodes: Nodes, invoice_id: str, token: int, until: float) -> Endi
             return None
         records += [row for row in page.records if row.token == token or row.what == "charged"]
         page_token = page.next_page_token
+        page_size = min(2 * page_size, _PAGE_SIZE_MAX)
         has_grant = any(row.what == "acquired" and row.token <= token for row in page.records)
         if has_grant or not page_token:
             return _ending(records, token)

@@ -126,8 +126,8 @@ impl Ledger {
     /// None if no deadline is pending. A change of the leader loses the time since that entry, so
     /// this also limits how late a deadline can be.
     ///
-    /// Each deadline of an invoice needs a tick after a tenth of the time that is left, within 1 and
-    /// 10 s. Waiters, invoices in doubt, and the wait for the first lease after a bootstrap or
+    /// Each deadline of an invoice needs a tick after a tenth of the time that is left, within 1
+    /// and 10 s. Waiters, invoices in doubt, and the wait for the first lease after a bootstrap or
     /// restore need one tick a second.
     #[must_use]
     pub fn tick_needed(&self) -> Option<u64> {

@@ -27,8 +27,8 @@ use crate::rule;
 const ARCHIVED_PER_ENTRY_MAX: usize = 256;
 
 /// The pace at which audit records above a lowered bound leave the memory: one chunk in this time.
-/// A million records take about a minute. All at once would fill each node's queue for its archive,
-/// and the node would apply no log entry until they were written.
+/// A million records take a minute on a busy cluster, and a thousand log entries on a quiet one.
+/// All at once would fill each node's queue for its archive, and hold up the log.
 const EXCESS_AUDIT_CHUNK_EVERY_MS: u64 = 50;
 
 /// A key has the first 88 bits of the id's hash and then the record's number. Among 100 million

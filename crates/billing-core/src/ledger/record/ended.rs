@@ -332,9 +332,9 @@ mod tests {
     #[test]
     fn two_ids_with_the_same_hash_bits_are_distinguished() {
         let mut seen = BTreeMap::new();
-        let (one, other) = (0..)
-            .find_map(|number| Some((seen.insert(index_key(&id(number), 0), number)?, number)))
-            .unwrap();
+        let with_earlier = |number| Some((seen.insert(index_key(&id(number), 0), number)?, number));
+        let mut collisions = (0..).filter_map(with_earlier);
+        let (one, other) = collisions.next().unwrap();
         let mut sessions = EndedSessions::default();
         sessions.insert(ended(one, 1));
         sessions.insert(ended(other + 1, 2));
