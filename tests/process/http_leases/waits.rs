@@ -78,6 +78,8 @@ async fn stalled_connections(node: &str, count: usize) -> Result<Vec<TcpStream>>
 async fn check_limit(flags: &[&str], count: u32, max: u32) -> Result<()> {
     let (_folder, cluster) = start(1, flags).await?;
     let node = &cluster.http_address(1);
+    let is_ready = async || Ok(get(node, "/readyz").await.is_ok());
+    wait_until("the node is ready", TIMEOUT, is_ready).await?;
     let lease = call(node, "acquire", &acquire("job", "ana")).await?;
     let waiters: Vec<_> = (0..max)
         .map(|_| spawn_acquire(node, &waiting("ben")))

@@ -181,7 +181,8 @@ async fn without_state_a_row_that_looks_like_a_paid_one_waits_for_an_answer() ->
         let billing = Billing::start(&shop).await?;
         billing.charge_all(0, &["charged=1 "]).await?;
         shop.sql(
-            "UPDATE invoices SET status = 'void', cents = 8000; DELETE FROM journal;
+            "UPDATE invoices SET status = 'void', cents = 8000;
+            DELETE FROM journal;
             INSERT INTO invoices (id) VALUES (3)",
         )
         .await?;
@@ -225,7 +226,7 @@ async fn without_state_daily_invoices_are_charged_although_no_payment_is_listed(
     billing.charge_all(0, &["charged=2 "]).await?;
     for (id, due) in [(3, "2020-01-02"), (4, "2020-01-03")] {
         shop.sql(&format!(
-            "DELETE FROM journal; INSERT INTO invoices (id, due) VALUES ({id}, '{due}')"
+            "DELETE FROM journal;\nINSERT INTO invoices (id, due) VALUES ({id}, '{due}')"
         ))
         .await?;
         billing.charge_all(0, &["charged=1 "]).await?;
@@ -241,7 +242,7 @@ async fn check_and_worker_ask_for_the_query_state_which_frees_a_held_row() -> Re
     let billing = Billing::start(&shop).await?;
     shop.check(0, &[WARNING])?;
     billing.charge_all(0, &["charged=2 "]).await?;
-    shop.sql("DELETE FROM journal; INSERT INTO invoices (id) VALUES (3)")
+    shop.sql("DELETE FROM journal;\nINSERT INTO invoices (id) VALUES (3)")
         .await?;
     billing
         .charge_all(1, &[WARNING, "looks like the paid row"])
