@@ -16,7 +16,9 @@ use billing_testkit::{
     require, require_command,
 };
 
-use crate::common::{python_with, python_with_client, run_in, start_cluster};
+use crate::common::{
+    back_up, one_node, python_with, python_with_client, restore, run_in, start_cluster,
+};
 
 /// The path of a file in `proto/python/tests`.
 pub fn python_test(file: &str) -> PathBuf {
@@ -111,6 +113,25 @@ async fn an_endpoint_of_another_cluster_grants_no_lease() -> Result<()> {
     let (_other_folder, other) = start_cluster(1, &[]).await?;
     python.arg(other.endpoint(1));
     passes(python, &mut cluster).await
+}
+
+#[tokio::test]
+async fn a_standby_outlasts_a_cluster_that_is_down_and_then_grants_nothing() -> Result<()> {
+    let Some(mut python) = python_running("standby.py") else {
+        return Ok(());
+    };
+    let folder = tempfile::tempdir()?;
+    let mut options = one_node(folder.path());
+    options.bootstrap_flags = vec!["--ttl-max=10s".to_owned()];
+    let mut cluster = Cluster::start(options).await?;
+    back_up(&cluster).await?;
+    cluster.kill(1)?;
+    python.env("BILLINGCTL_ENDPOINTS", cluster.endpoint(1));
+    let output = Output::File(folder.path().join("python.log"));
+    let mut standby = Process::start("python", python, &output)?;
+    standby.wait_for_words("may stand until its TTL").await?;
+    let _restored = restore(&cluster, "restored").await?;
+    standby.expect_exit(0, &["has the lease"]).await
 }
 
 #[tokio::test]

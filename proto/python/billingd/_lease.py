@@ -37,6 +37,9 @@ _CANCELLED_WAIT_S = 1
 _WAIT_S_MAX = 300
 # The request was withdrawn when a connection broke, or its lease ended before we heard of it.
 _REASONS_TO_ASK_AGAIN = ("LEASE_ENDED", "LEASE_EXPIRED", "STALE_TOKEN")
+# The cluster may serve the same request later, so a wait goes on after a pause.
+_REASONS_TO_PAUSE = ("NOT_BOOTSTRAPPED", "GRANTS_NOT_YET", "OVERLOADED")
+_PAUSE_S = 0.5
 _EXPIRED = "not renewed in time"
 
 
@@ -268,8 +271,14 @@ class Lease:
                     raise
             except Refused as refused:
                 overdue = now() > wait_until + self._request.timeout
-                if overdue or refused.reason not in _REASONS_TO_ASK_AGAIN:
+                if refused.reason in _REASONS_TO_PAUSE and now() < wait_until:
+                    self._stop.wait(min(_PAUSE_S, wait_until - now()))
+                elif overdue or refused.reason not in _REASONS_TO_ASK_AGAIN:
                     raise
+            except Unavailable:
+                if now() >= wait_until:
+                    raise
+                self._release()
 
     def _ask(self, wait: float) -> None:
         request = self._request
