@@ -21,11 +21,12 @@ const THIRD_NODE: usize = 2;
 const OLD_NODE: usize = 3;
 
 /// Asks the leader once to hand over to node `id`, and returns whether that node leads afterwards.
-/// The leader refuses while the node is far behind.
+/// The leader refuses while the node is far behind, and a new leader until the node has answered.
 async fn try_hand_over(cluster: &Cluster, id: usize) -> Result<bool> {
+    let passes = |why: String| why.contains("try again") || why.contains("not heard from lately");
     match cluster.client.transfer_leader(Some(id as u64)).await {
         Ok(leader) => Ok(leader == id as u64),
-        Err(refused) if refused.to_string().contains("try again") => Ok(false),
+        Err(refused) if passes(refused.to_string()) => Ok(false),
         Err(failure) => Err(failure.into()),
     }
 }
