@@ -17,6 +17,7 @@ mod signs;
 mod source;
 mod spool;
 mod summary;
+mod trial;
 
 pub use config::{ColumnConfig, Config, Location, Unit};
 pub use database::Database;
@@ -28,3 +29,4 @@ pub use row::{Debt, Row, RowState};
 pub use source::{Batches, Source};
 pub use spool::BATCH_ROWS;
 pub use summary::{Charge, Named, Summary, Survey};
+pub use trial::{Difference, DifferenceKind, RowRole, Trial, TrialTable};

@@ -10,3 +10,4 @@ mod queries;
 mod questions;
 mod recipes;
 pub mod shop;
+mod trial;

@@ -36,6 +36,11 @@ impl Location {
         })
     }
 
+    /// Whether the URL has a password. Fails if it is neither a database's URL nor a path.
+    pub fn has_password(url: &str) -> Result<bool, Error> {
+        Ok(Address::parse(url)?.has_password())
+    }
+
     /// Returns the database's URL. One from the environment may contain a password. Fails if the
     /// variable is not set, or if a URL in the file itself has a password.
     pub fn url(&self) -> Result<String, Error> {

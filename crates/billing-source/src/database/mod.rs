@@ -307,6 +307,13 @@ impl Session<'_> {
         result.and_then(|value| ended.map(|()| value))
     }
 
+    /// Ends the transaction, and undoes its changes.
+    pub async fn roll_back(&mut self) -> Result<(), Error> {
+        self.script("ROLLBACK").await?;
+        self.in_transaction = false;
+        Ok(())
+    }
+
     /// Runs statements that have no parameters and no result.
     pub async fn script(&mut self, sql: &str) -> Result<(), Error> {
         let mut connection = self.take()?;

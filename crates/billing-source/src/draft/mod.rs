@@ -9,19 +9,19 @@
 
 mod amount;
 mod columns_file;
-mod constraints;
+pub(crate) mod constraints;
 mod data_questions;
 mod deductions;
 mod evidence;
 mod fields;
-mod inspector;
+pub(crate) mod inspector;
 mod known_columns;
 mod lookups;
 mod payment_statements;
-mod profile;
+pub(crate) mod profile;
 mod queries_file;
 mod question;
-mod references;
+pub(crate) mod references;
 mod status;
 mod unread;
 mod unread_columns;

@@ -4,6 +4,7 @@
 mod checks;
 mod own_tables;
 mod read;
+mod rollback;
 mod statements;
 mod template;
 mod write;

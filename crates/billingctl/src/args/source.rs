@@ -27,6 +27,11 @@ pub enum Source {
         /// Repeat it for each currency.
         #[arg(long, value_name = "SUM", value_parser = crate::expected::sum)]
         expect: Vec<Money>,
+        /// Instead, run on_paid for one due row in a copy of the database, compare the result with
+        /// rows that your application has paid, and roll back. Exits with 1 if they differ. COPY is
+        /// an SQLite file, a URL without a password, or `env:NAME` for a variable with the URL.
+        #[arg(long, value_name = "COPY", conflicts_with_all = ["rows", "expect"])]
+        try_on_copy: Option<String>,
     },
     /// Say that the open amount of a row already counts a payment, which ends that REVIEW.
     ///

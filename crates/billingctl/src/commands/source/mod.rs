@@ -3,6 +3,7 @@
 
 mod check;
 mod init;
+mod trial;
 
 pub use self::check::PayerCheck;
 use super::context::Context;
@@ -22,9 +23,14 @@ impl From<billing_source::Error> for Problem {
 pub async fn run(mut context: Context<'_, '_>, verb: Source) -> Result<Exit, Problem> {
     match verb {
         Source::Init(args) => init::run(&mut context, &args).await,
-        Source::Check { file, rows, expect } => {
-            check::run(&mut context, &file, rows, &expect).await
-        }
+        Source::Check {
+            file,
+            try_on_copy: Some(copy),
+            ..
+        } => trial::run(&mut context, &file, &copy).await,
+        Source::Check {
+            file, rows, expect, ..
+        } => check::run(&mut context, &file, rows, &expect).await,
         Source::Counted {
             invoice_id,
             reference,
