@@ -249,8 +249,7 @@ async fn a_trial_compares_with_no_row_that_billingd_has_booked() -> Result<()> {
         &["UPDATE invoices SET status = 'paid' WHERE id = :id"],
     )?;
     Billing::start(&shop).await?.charge_all(0, &[]).await?;
-    shop.sql("VACUUM INTO (SELECT file || '.copy' FROM pragma_database_list LIMIT 1)")
-        .await?;
+    std::fs::copy(&shop.url, shop.path("shop.db.copy"))?;
     try_on(&shop, "shop.db.copy", &[])?.expect(2, &["no due row"])?;
 
     let copy = Database::open(&format!("{}.copy", shop.url))?;
