@@ -236,11 +236,9 @@ impl<'a> Comparison<'a> {
                 is_equal(sum(rows, at), 0.0) && rows.iter().any(|row| has_value(&row[at]))
             };
             let is_negative = most(&paid, |rows| sum(rows, at) < 0.0);
-            let expected = if is_negative {
-                -self.payment
-            } else {
-                self.payment
-            };
+            let sign = if is_negative { -1.0 } else { 1.0 };
+            let expected = sign * self.payment;
+            let is_right = is_equal(added, expected) || self.clears_balance(sign * added);
             let (kind, predicate) = if carriers > 1 && added.abs() > 1.5 * self.payment && is_single
             {
                 let predicate = format!(
@@ -254,7 +252,7 @@ impl<'a> Comparison<'a> {
                     rounded(added)
                 );
                 (DifferenceKind::Amount, predicate)
-            } else if payment_column == Some(at) && !is_equal(added, expected) {
+            } else if payment_column == Some(at) && !is_right {
                 let predicate = format!(
                     "adds up to {} in the new rows, but the application would book {expected}",
                     rounded(added)
@@ -267,6 +265,22 @@ impl<'a> Comparison<'a> {
             differences.push(Difference::at(kind, &table.name, name, &predicate));
         }
         differences
+    }
+
+    /// Whether `on_paid` has lowered a column of the invoice from `booked` to 0. That is the payment
+    /// in the application's own unit, which `owed` may have converted.
+    fn clears_balance(&self, booked: f64) -> bool {
+        let Some(sample) = self.sample else {
+            return false;
+        };
+        let Some((before, after)) = sample.due.first().zip(sample.after.as_ref()) else {
+            return false;
+        };
+        amount_columns(sample.table).any(|(at, _)| {
+            booked > 0.0
+                && is_equal(amount(&before.cells[at]), booked)
+                && !has_value(&after.cells[at])
+        })
     }
 
     /// Finds the columns that the application fills, and that the new rows leave empty or give an

@@ -23,6 +23,7 @@ use crate::database::{Cells, Database, Session};
 use crate::draft::constraints::mentions;
 use crate::draft::inspector::{TableInspector, position};
 use crate::draft::profile::number;
+use crate::draft::references::Reference;
 use crate::error::{Error, setup_error};
 use crate::layout::{Layout, Written};
 use crate::queries::Queries;
@@ -243,13 +244,8 @@ impl TrialRunner<'_> {
             after: None,
             references,
         };
-        let config = self.config;
-        sample.drop_coincidences(|reference| {
-            let mut statements = config.on_paid.iter().chain(&config.payments);
-            statements.any(|sql| {
-                mentions(sql, &reference.table.name) && mentions(sql, &reference.column.name)
-            })
-        });
+        let payments = self.config.payments.as_deref().unwrap_or_default();
+        sample.drop_coincidences(|reference| is_searched_by(payments, reference));
         // An invoice that was credited in full shows less than one with a payment.
         sample.paid.sort_by_key(|invoice| {
             let tables = invoice.related.iter().filter(|rows| !rows.is_empty());
@@ -372,6 +368,16 @@ impl TrialRunner<'_> {
         }
         differences
     }
+}
+
+/// Whether the query `payments` finds an invoice's rows by this column.
+fn is_searched_by(payments: &str, reference: &Reference<'_>) -> bool {
+    let sql = payments
+        .to_lowercase()
+        .replace(|c: char| c.is_whitespace() || "\"`".contains(c), "");
+    let column = reference.column.name.to_lowercase();
+    mentions(payments, &reference.table.name)
+        && (sql.contains(&format!("{column}=:id")) || sql.contains(&format!("{column}=(select")))
 }
 
 /// The ledger's result for an invoice that billingd has charged in full.

@@ -41,11 +41,6 @@ impl<'a> InvoiceTable<'a> {
         origin: Option<Origin>,
         id: &str,
     ) -> Result<Option<InvoiceTable<'a>>, Error> {
-        let mut candidates = Vec::new();
-        if let Some(lock) = &config.lock {
-            let named = tables.iter().filter(|table| mentions(lock, &table.name));
-            candidates.extend(named.filter_map(|table| InvoiceTable::of_lock(table, lock)));
-        }
         let key_name = origin.as_ref().map_or("id", |origin| &origin.column);
         let is_origin = |table: &&TableSchema| {
             origin.as_ref().is_some_and(|origin| {
@@ -53,6 +48,12 @@ impl<'a> InvoiceTable<'a> {
                 origin.table == table.name && schemas.is_none_or(|(a, b)| a == b)
             })
         };
+        let mut candidates = Vec::new();
+        if let Some(lock) = &config.lock {
+            let named = tables.iter().filter(|table| mentions(lock, &table.name));
+            candidates.extend(named.filter_map(|table| InvoiceTable::of_lock(table, lock)));
+            candidates.sort_by_key(|candidate| !is_origin(&candidate.table));
+        }
         let updated = config.on_paid.iter().filter_map(|sql| {
             let (head, _) = split_once_in_any_case(&one_line(sql), " set ")?;
             tables.iter().find(|table| mentions(&head, &table.name))
