@@ -1,60 +1,287 @@
-//! A question of `source init`, and the option that answers it.
+//! A question of `source init` with its answers. Both the dialogue and the printed form are made
+//! from this type, and each answer stands for options of the command.
+//!
+//! Every question needs a true answer for every database, "no" included, and the options of each
+//! answer must end the question.
 
-/// Begins the value of an option that init has only guessed. Init does not apply such an option, so
-/// a command that is pasted unread decides nothing.
-pub const GUESS_MARK: char = '?';
+use std::fmt;
+
+/// The questions that come first. See [`Round`].
+pub const QUESTIONS_MAX: usize = 8;
 
 /// How much a question matters. The first rank comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum QuestionRank {
-    /// The draft lacks a part, such as the unit or the due date.
+    /// The draft lacks a part, such as the payer, the unit or the due date.
     MissingPart,
     /// A column or table behaves like money that was paid.
     Payments,
-    /// Some open rows have a known sign, or a mark that paid rows rarely have.
+    /// A column or table may mean payer, seller, deletion or another way of paying.
+    Exclusion,
+    /// A payment cannot be booked in full. The charges do not depend on the answer.
+    Booking,
+    /// Some open rows have a mark that paid rows rarely have.
     Unusual,
-    /// Some open rows have a further amount.
+    /// Open rows have a further amount.
     Amount,
-    /// A flag, date or list varies among the open rows, as it does among the paid rows.
+    /// A flag or a short list varies among the open rows, as it does among the paid rows.
     Differs,
-    /// The same for a key, a free text, or a table that does not look like payments.
+    /// Neither name nor data suggest an effect. It always stands in the list.
     Minor,
-    /// No open row is affected today.
-    NoEffectToday,
 }
 
-/// A question for the operator, with the option that answers it.
+/// An option of `source init`: `--deduct credit` has the flag `deduct` and the value `credit`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Setting {
+    pub flag: String,
+    pub value: String,
+}
+
+impl Setting {
+    pub fn new(flag: &str, value: impl Into<String>) -> Setting {
+        Setting {
+            flag: flag.to_owned(),
+            value: value.into(),
+        }
+    }
+
+    /// Returns the option as one argument, such as `--deduct=credit`.
+    pub fn argument(&self) -> String {
+        format!("--{}={}", self.flag, self.value)
+    }
+
+    /// The reverse of [`Setting::argument`].
+    pub fn parse(argument: &str) -> Option<Setting> {
+        let (flag, value) = argument.strip_prefix("--")?.split_once('=')?;
+        Some(Setting::new(flag, value))
+    }
+}
+
+/// Prints the option for a shell, with the quotes that its value needs.
+impl fmt::Display for Setting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Setting { flag, value } = self;
+        let is_plain = |c: char| c.is_alphanumeric() || "_.,=-+/".contains(c);
+        // A terminal must not get these, so the shell has to read them as escapes.
+        let is_hidden = |c: char| !"'\"\\".contains(c) && c.escape_debug().len() > 1;
+        let space = if value.starts_with('-') { '=' } else { ' ' };
+        write!(f, "--{flag}{space}")?;
+        if !value.is_empty() && value.chars().all(is_plain) {
+            f.write_str(value)
+        } else if value.contains(is_hidden) {
+            let bytes = value.as_bytes().escape_ascii().to_string();
+            write!(f, "$'{}'", bytes.replace('!', r"\x21"))
+        } else if value.contains(['"', '$', '`', '\\', '!']) {
+            write!(f, "'{}'", value.replace('\'', r"'\''"))
+        } else {
+            write!(f, "\"{value}\"")
+        }
+    }
+}
+
+/// A value that the operator can pick to complete an answer.
+#[derive(Clone, Debug)]
+pub struct Offer {
+    /// The text for the option.
+    pub value: String,
+    /// The value as the operator reads it, with its counts and sums.
+    pub label: String,
+}
+
+impl Offer {
+    /// Offers the name of a column or table.
+    pub fn name(name: &str) -> Offer {
+        Offer {
+            value: name.to_owned(),
+            label: format!("{name:?}"),
+        }
+    }
+}
+
+/// The end of an answer's last option, which the operator supplies.
+#[derive(Clone, Debug)]
+pub struct Gap {
+    /// Stands for the value in the printed form, such as `NAME`.
+    pub placeholder: &'static str,
+    /// Empty: the operator types the value.
+    pub offers: Vec<Offer>,
+    /// The operator may pick several offers. Commas join them.
+    pub is_list: bool,
+}
+
+/// One answer to a [`Question`].
+#[derive(Clone, Debug)]
+pub struct Answer {
+    pub label: String,
+    /// The options that it adds to the command.
+    pub settings: Vec<Setting>,
+    /// The earlier options that it takes back.
+    pub withdrawn: Vec<Setting>,
+    pub gap: Option<Gap>,
+}
+
+impl Answer {
+    /// An answer that stands for `--flag value`.
+    pub fn new(label: impl Into<String>, flag: &str, value: impl Into<String>) -> Answer {
+        Answer::edit(label).and(flag, value)
+    }
+
+    /// An answer that no option can give: the operator edits the draft or the database.
+    pub fn edit(label: impl Into<String>) -> Answer {
+        Answer {
+            label: label.into(),
+            settings: Vec::new(),
+            withdrawn: Vec::new(),
+            gap: None,
+        }
+    }
+
+    /// An answer that takes back earlier options.
+    pub fn withdraw(label: impl Into<String>, withdrawn: Vec<Setting>) -> Answer {
+        Answer {
+            withdrawn,
+            ..Answer::edit(label)
+        }
+    }
+
+    /// An answer that stands for `--columns field=name`.
+    pub fn column(label: impl Into<String>, field: &str, name: &str) -> Answer {
+        Answer::new(label, "columns", format!("{field}={name}"))
+    }
+
+    /// Adds a further option.
+    #[must_use]
+    pub fn and(mut self, flag: &str, value: impl Into<String>) -> Answer {
+        self.settings.push(Setting::new(flag, value));
+        self
+    }
+
+    /// Lets the operator type the end of the last option.
+    #[must_use]
+    pub fn typed(self, placeholder: &'static str) -> Answer {
+        self.with_gap(placeholder, Vec::new(), false)
+    }
+
+    /// Lets the operator pick the end of the last option. Returns `None` without an offer.
+    pub fn one_of(self, placeholder: &'static str, offers: Vec<Offer>) -> Option<Answer> {
+        (!offers.is_empty()).then(|| self.with_gap(placeholder, offers, false))
+    }
+
+    /// Lets the operator pick several values. Returns `None` without an offer.
+    pub fn some_of(self, offers: Vec<Offer>) -> Option<Answer> {
+        (!offers.is_empty()).then(|| self.with_gap("VALUE,...", offers, true))
+    }
+
+    fn with_gap(mut self, placeholder: &'static str, offers: Vec<Offer>, is_list: bool) -> Answer {
+        self.gap = Some(Gap {
+            placeholder,
+            offers,
+            is_list,
+        });
+        self
+    }
+
+    /// Whether the command stays as it is. See [`Answer::edit`].
+    pub fn is_edit(&self) -> bool {
+        self.settings.is_empty() && self.withdrawn.is_empty()
+    }
+
+    /// Returns the options, with `value` in the gap.
+    pub fn completed(&self, value: &str) -> Vec<Setting> {
+        let mut settings = self.settings.clone();
+        if let Some(last) = settings.last_mut() {
+            last.value += value;
+        }
+        settings
+    }
+}
+
+/// Prints the label and the options, as `charge that much less: --deduct credit`.
+impl fmt::Display for Answer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.label)?;
+        if !self.is_edit() {
+            f.write_str(":")?;
+        }
+        for setting in self.completed(self.gap.as_ref().map_or("", |gap| gap.placeholder)) {
+            write!(f, " {setting}")?;
+        }
+        if !self.withdrawn.is_empty() {
+            f.write_str(" without")?;
+        }
+        (self.withdrawn.iter()).try_for_each(|setting| write!(f, " {setting}"))
+    }
+}
+
+/// A question for the operator. Its texts quote every name and value of the database.
+#[derive(Clone, Debug)]
 pub struct Question {
     pub rank: QuestionRank,
     /// The money at stake, which orders the questions of one rank.
     pub weight: f64,
-    /// What the data shows. `source check` prints only this.
+    /// The column or table that the file does not read, as `--ignore` takes it.
+    pub subject: Option<String>,
+    /// The question itself, with its question mark.
+    pub topic: String,
+    /// What the data shows: values, counts and sums. `source check` prints only this.
     pub finding: String,
-    /// What the operator can do about it.
-    pub advice: String,
-    /// Words of a shell command. Empty if the answer is an edit.
-    pub answer: String,
+    pub answers: Vec<Answer>,
 }
 
 impl Question {
-    /// Returns a question about a part that the draft lacks.
-    pub fn missing_part(answer: String, advice: String) -> Question {
+    /// Returns a question without answers. `finding` may be empty, and has no final full stop.
+    pub fn new(
+        rank: QuestionRank,
+        topic: impl Into<String>,
+        finding: impl Into<String>,
+    ) -> Question {
         Question {
-            rank: QuestionRank::MissingPart,
+            rank,
             weight: 0.0,
-            finding: String::new(),
-            advice,
-            answer,
+            subject: None,
+            topic: topic.into(),
+            finding: finding.into(),
+            answers: Vec::new(),
         }
     }
 
-    /// Returns the question as the operator reads it: the finding, then the advice.
-    pub fn text(&self) -> String {
+    /// Returns a question about a part that the draft lacks.
+    pub fn missing_part(topic: impl Into<String>, finding: impl Into<String>) -> Question {
+        Question::new(QuestionRank::MissingPart, topic, finding)
+    }
+
+    /// Adds an answer, unless it is `None`.
+    #[must_use]
+    pub fn answer(mut self, answer: impl Into<Option<Answer>>) -> Question {
+        self.answers.extend(answer.into());
+        self
+    }
+
+    /// Adds the answer that the column or table `subject` does not change what is owed.
+    #[must_use]
+    pub fn or_ignore(mut self, label: &str, subject: &str) -> Question {
+        self.subject = Some(subject.to_owned());
+        self.answer(Answer::new(label, "ignore", subject))
+    }
+
+    /// Returns the finding and the question in one line.
+    pub fn headline(&self) -> String {
         if self.finding.is_empty() {
-            self.advice.clone()
+            self.topic.clone()
         } else {
-            format!("{}. {}", self.finding, self.advice)
+            format!("{}. {}", self.finding, self.topic)
         }
+    }
+
+    /// Returns the question with its answers in one line, for the file and for JSON.
+    pub fn text(&self) -> String {
+        let answers: Vec<_> = self.answers.iter().map(Answer::to_string).collect();
+        format!("{} {}", self.headline(), answers.join("; "))
+    }
+
+    /// Whether it may stand in the list that one answer dismisses.
+    pub fn may_be_listed(&self) -> bool {
+        self.rank >= QuestionRank::Unusual && self.subject.is_some()
     }
 }
 
@@ -63,26 +290,39 @@ pub fn sort(questions: &mut [Question]) {
     questions.sort_by(|a, b| a.rank.cmp(&b.rank).then(b.weight.total_cmp(&a.weight)));
 }
 
-/// Formats `--name value` for a shell, with the quotes that the value needs.
-pub fn option(name: &str, value: &str) -> String {
-    let is_plain = |c: char| c.is_alphanumeric() || "_.,=-/".contains(c);
-    let space = if value.starts_with('-') { '=' } else { ' ' };
-    if !value.is_empty() && value.chars().all(is_plain) {
-        format!("--{name}{space}{value}")
-    } else if value.contains(['"', '$', '`', '\\', '!']) {
-        format!("--{name}{space}'{}'", value.replace('\'', r"'\''"))
-    } else {
-        format!("--{name}{space}\"{value}\"")
+/// Divides the open questions into a few to ask now, and a list that one answer dismisses.
+#[derive(Debug, Default)]
+pub struct Round {
+    /// At most [`QUESTIONS_MAX`].
+    pub first: Vec<Question>,
+    /// These found no place, and must not be dismissed with the list.
+    pub later: Vec<Question>,
+    pub listed: Vec<Question>,
+}
+
+impl Round {
+    /// Divides sorted `questions`. One that may be listed comes first only while fewer than
+    /// `places` do.
+    pub fn new(questions: &[Question], places: usize) -> Round {
+        let mut round = Round::default();
+        for question in questions.iter().cloned() {
+            let has_place = question.rank != QuestionRank::Minor && round.first.len() < places;
+            if question.may_be_listed() && !has_place {
+                round.listed.push(question);
+            } else if round.first.len() < QUESTIONS_MAX {
+                round.first.push(question);
+            } else {
+                round.later.push(question);
+            }
+        }
+        round
     }
-}
 
-/// Formats an option whose value has the [`GUESS_MARK`], so the operator must accept or complete
-/// it.
-pub fn guess(name: &str, value: &str) -> String {
-    option(name, &format!("{GUESS_MARK}{value}"))
-}
-
-/// Like [`guess`], for `--columns FIELD=NAME`.
-pub fn guess_column(field: &str, name: &str) -> String {
-    option("columns", &format!("{field}={GUESS_MARK}{name}"))
+    /// Returns the answer to the whole list. It names each entry, so that it does not dismiss a
+    /// column that is added later.
+    pub fn dismissal(&self) -> Answer {
+        let subjects = self.listed.iter().flat_map(|entry| entry.subject.as_deref());
+        let names = subjects.collect::<Vec<_>>().join(",");
+        Answer::new("none of these changes what is owed", "ignore", names)
+    }
 }
