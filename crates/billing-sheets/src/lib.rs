@@ -3,11 +3,13 @@
 //! dates of a command line.
 
 mod amounts;
+mod anomalies;
 mod columns;
 mod dates;
 mod header;
 mod lines;
 mod options;
+mod payers;
 mod records;
 mod table;
 mod text;
@@ -17,11 +19,13 @@ mod workbook;
 mod workbook_cells;
 
 pub use amounts::{DecimalMark, decimal_amount, typed_amount};
+pub use anomalies::{Anomalies, DuplicateGroup, InvoiceTerms};
 pub use columns::{CUSTOMER_ID, Column, INVOICE_ID, Mapping};
 pub use dates::{DateOrder, date, split_time};
 pub use header::Header;
 pub use lines::open_file;
 pub use options::{Encoding, Options, Unreadable};
+pub use payers::{ListedPayer, read_payers};
 pub use table::{Broken, Entry, Row, Skipped, Table};
 pub use text::{
     customer_id, customer_name, folded, is_formula_error, is_one_of, is_rounded, is_total, quoted,

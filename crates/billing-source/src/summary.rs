@@ -5,8 +5,10 @@ use std::fmt;
 use std::path::Path;
 
 use billing_core::{CustomerId, money::grouped};
-use billing_sheets::{Totals, customer_name};
+use billing_sheets::{Anomalies, InvoiceTerms, Totals, customer_name};
+use jiff::civil::Date;
 
+use crate::database::{Database, Sql};
 use crate::doubts::DoubtFinder;
 use crate::error::Error;
 use crate::row::{Debt, Row, RowState};
@@ -16,6 +18,8 @@ use crate::source::{Batches, Source};
 const CUSTOMERS_MAX: usize = 10_000;
 /// Further rows and customers of one kind are counted, and not named.
 const NAMED_MAX: usize = 20;
+/// The rows that are shown with their payers.
+const EXAMPLES_MAX: usize = 3;
 
 /// A row that a worker would charge.
 #[derive(Clone, Debug)]
@@ -43,6 +47,54 @@ impl Named {
     }
 }
 
+/// A due row that is shown with its payer.
+#[derive(Debug)]
+pub(crate) struct Example {
+    pub row: Row,
+    pub debt: Debt,
+    pub due: Option<Date>,
+}
+
+/// The first due rows, of different customers where possible.
+#[derive(Debug, Default)]
+pub(crate) struct Examples(Vec<Example>);
+
+impl Examples {
+    pub fn iter(&self) -> impl Iterator<Item = &Example> {
+        self.0.iter()
+    }
+
+    /// Whether no later row can improve the choice.
+    pub fn is_complete(&self) -> bool {
+        self.0.len() == EXAMPLES_MAX && self.last_repeat().is_none()
+    }
+
+    fn offer(&mut self, row: &Row, debt: &Debt, due: Option<Date>) {
+        if self.0.len() == EXAMPLES_MAX {
+            match self.last_repeat() {
+                Some(repeat) if !has_customer(&self.0, debt) => self.0.remove(repeat),
+                Some(_) | None => return,
+            };
+        }
+        self.0.push(Example {
+            row: row.clone(),
+            debt: debt.clone(),
+            due,
+        });
+    }
+
+    /// Returns the position of the last row whose customer has an earlier one.
+    fn last_repeat(&self) -> Option<usize> {
+        (0..self.0.len()).rfind(|at| has_customer(&self.0[..*at], &self.0[*at].debt))
+    }
+}
+
+fn has_customer(examples: &[Example], debt: &Debt) -> bool {
+    examples
+        .iter()
+        .any(|example| example.debt.customer == debt.customer)
+}
+
 /// The due rows. Prints as `1,204 due, 81,220.50 EUR; 3 customers without a payment method`.
 #[derive(Debug, Default)]
 pub struct Summary {
@@ -58,10 +110,14 @@ pub struct Summary {
     pub held: Named,
     /// Rows that billingd has paid or given up, and that are still owed.
     pub finished: Named,
+    /// Among the rows that a worker would charge.
+    pub anomalies: Anomalies,
+    pub(crate) examples: Examples,
 }
 
 /// Reads all due rows, one batch at a time, and adds them up.
 pub struct Survey<'a> {
+    database: &'a Database,
     batches: Batches<'a>,
     doubt_finder: Option<DoubtFinder<'a>>,
     pub summary: Summary,
@@ -71,6 +127,7 @@ impl<'a> Survey<'a> {
     /// Runs the query for the due rows. `folder` is for a temporary file.
     pub async fn begin(source: &'a Source, folder: &Path) -> Result<Survey<'a>, Error> {
         Ok(Survey {
+            database: source.layout().database(),
             batches: source.due_rows(folder).await?,
             doubt_finder: source.doubt_finder(),
             summary: Summary::default(),
@@ -90,6 +147,7 @@ impl<'a> Survey<'a> {
             Some(doubt_finder) => doubt_finder.doubts(&rows).await?,
             None => BTreeMap::new(),
         };
+        let days = due_days(self.database, &rows).await?;
         let summary = &mut self.summary;
         let mut charges = Vec::new();
         for row in &rows {
@@ -106,7 +164,9 @@ impl<'a> Survey<'a> {
                         debt: debt.clone(),
                         doubt: doubts.remove(id),
                     };
-                    summary.add(&charge, can_pay(row, debt));
+                    let due = row.due_s.and_then(|seconds| days.get(&seconds).copied());
+                    summary.add(&charge, due, can_pay(row, debt));
+                    summary.examples.offer(row, debt, due);
                     charges.push(charge);
                 }
             }
@@ -115,8 +175,37 @@ impl<'a> Survey<'a> {
     }
 }
 
+/// Returns the day of each due time of these rows, by its unix seconds. The database converts them,
+/// because it alone knows the rules of its zone.
+async fn due_days(database: &Database, rows: &[Row]) -> Result<BTreeMap<i64, Date>, Error> {
+    let times: BTreeSet<_> = rows.iter().filter_map(|row| row.due_s).collect();
+    if times.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let dialect = database.dialect();
+    let mut sql = Sql::default();
+    let cells: Vec<_> = times
+        .iter()
+        .map(|seconds| dialect.day(&sql.bind(dialect, Some(&seconds.to_string()))))
+        .collect();
+    sql.text = format!("SELECT {}", cells.join(", "));
+    let days = database.session().await?.rows(&sql).await?;
+    Ok(times
+        .into_iter()
+        .zip(days.into_iter().flatten())
+        .filter_map(|(seconds, day)| Some((seconds, day?.parse().ok()?)))
+        .collect())
+}
+
 impl Summary {
-    fn add(&mut self, Charge { id, debt, doubt }: &Charge, can_pay: bool) {
+    fn add(&mut self, Charge { id, debt, doubt }: &Charge, due: Option<Date>, can_pay: bool) {
+        let terms = InvoiceTerms {
+            customer_id: debt.customer.to_string(),
+            amount_minor: debt.amount.get(),
+            currency: debt.currency,
+            due,
+        };
+        self.anomalies.add(id, terms);
         self.totals.add(id, debt.amount.get(), debt.currency);
         self.charges.add(id, debt);
         if let Some(doubt) = doubt {
@@ -128,6 +217,7 @@ impl Summary {
     }
 
     /// Indented lines: each currency with its largest amount, the first rows, the first problems.
+    /// Then the oldest due date and the possible duplicates.
     pub fn details(&self) -> Vec<String> {
         let mut lines: Vec<_> = self
             .totals
@@ -149,6 +239,7 @@ impl Summary {
         let customers = self.without_payment_method.iter().take(NAMED_MAX);
         let names = customers.map(|id| customer_name(id.as_str()));
         lines.extend(names.map(|name| format!("  customer {name} has no payment method")));
+        lines.extend(self.anomalies.lines());
         lines
     }
 }

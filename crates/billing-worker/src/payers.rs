@@ -1,34 +1,19 @@
 //! Reads the payers file, a CSV file that says how each customer pays, and reads it again when it
 //! changes.
 
-use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, anyhow};
-use billing_core::CustomerId;
 use billing_gate::{Payer, Payers};
-use billing_sheets::{
-    Broken, CUSTOMER_ID, Column, Entry, Options, Row, Table, Unreadable, customer_id, customer_name,
-};
+use billing_sheets::{Options, read_payers};
 
 use crate::admission::barred;
 use crate::charger::Charger;
 
 /// How often the file is checked for changes.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-
-const COLUMNS: [Column; 4] = [
-    CUSTOMER_ID,
-    Column::expected("provider_customer")
-        .id()
-        .aliases("providercustomerid stripecustomer* stripeid stripekunde*"),
-    Column::expected("payment_method")
-        .id()
-        .aliases("paymentmethodid cardid zahlungsmethode zahlungsmittel"),
-    Column::optional("mandate"),
-];
 
 /// A table with the columns `customer_id`, `provider_customer` and `payment_method`. One of the
 /// last two may be empty: a test card belongs to no customer of the provider, and without a payment
@@ -115,48 +100,20 @@ impl PayersFile {
 
 /// `shown` names the file in errors.
 fn parse(from: impl Read, shown: &str, options: &Options) -> Result<Payers> {
-    let malformed = |what: Unreadable| anyhow!("payers file {shown}: {what}");
-    let in_line = |line: u64, what: String| anyhow!("payers file {shown}, line {line}: {what}");
-    let mut listed = BTreeMap::new();
-    for entry in Table::open(from, COLUMNS, options).map_err(malformed)? {
-        let row = match entry.map_err(|error| malformed(error.into()))? {
-            Entry::Row(row) => row,
-            Entry::Skipped(_) => continue,
-            Entry::Broken(Broken { line, reason }) => return Err(in_line(line, reason)),
+    let listed = read_payers(from, shown, options).map_err(anyhow::Error::msg)?;
+    let payers = listed.into_iter().map(|(customer, line)| {
+        let payer = Payer {
+            provider_customer: line.provider_customer,
+            payment_method: line.payment_method,
         };
-        let line = row.line;
-        let (customer, payer) = payer(row).map_err(|what| in_line(line, what))?;
-        if listed.insert(customer.clone(), payer).is_some() {
-            return Err(in_line(
-                line,
-                format!(
-                    "customer {} is listed twice",
-                    customer_name(customer.as_str())
-                ),
-            ));
-        }
-    }
-    Ok(Payers::Listed(listed))
-}
-
-fn payer(row: Row<4>) -> Result<(CustomerId, Payer), String> {
-    let [customer, provider_customer, payment_method, mandate] = row.cells;
-    // A line that was cut off must not select the customer's default payment method.
-    if row.is_short {
-        return Err("has fewer fields than the header".into());
-    }
-    if payment_method.is_empty() && provider_customer.is_empty() {
-        return Err("both provider_customer and payment_method are empty: name one of them".into());
-    }
-    let payer = Payer {
-        provider_customer: Some(provider_customer).filter(|id| !id.is_empty()),
-        payment_method,
-    };
-    Ok((customer_id(&customer)?, payer.with_mandate(&mandate)))
+        (customer, payer.with_mandate(&line.mandate))
+    });
+    Ok(Payers::Listed(payers.collect()))
 }
 
 #[cfg(test)]
 mod tests {
+    use billing_core::CustomerId;
     use billing_testkit::fuzz::{CountingAllocator, Decoder, Memory};
 
     use super::*;

@@ -32,6 +32,8 @@ pub struct QueryConfig {
     pub state: Option<String>,
     pub payments: Option<String>,
     pub lock: Option<String>,
+    /// Returns `name` for `:customer`. Only shown: it is part of no fingerprint or mapping.
+    pub payer_name: Option<String>,
     #[serde(default, deserialize_with = "statements")]
     pub on_paid: Vec<String>,
     #[serde(default, deserialize_with = "statements")]

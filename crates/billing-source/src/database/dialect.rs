@@ -91,6 +91,15 @@ impl Dialect {
         }
     }
 
+    /// Converts unix seconds in text to their day in the database's zone, as `2026-12-31`.
+    pub fn day(self, seconds: &str) -> String {
+        let time = self.time(seconds);
+        match self {
+            Dialect::Postgres => format!("to_char({time}, 'YYYY-MM-DD')"),
+            Dialect::MySql | Dialect::Sqlite => self.text(&format!("date({time})")),
+        }
+    }
+
     /// Converts text to a whole number of 64 bits.
     pub fn integer(self, text: &str) -> String {
         match self {

@@ -3,6 +3,7 @@
 
 mod checks;
 mod own_tables;
+mod payer_names;
 mod read;
 mod statements;
 mod template;
@@ -16,6 +17,7 @@ use billing_core::FencingToken;
 
 use self::own_tables::Event;
 pub(crate) use self::own_tables::OwnTables;
+pub(crate) use self::payer_names::PayerNames;
 use self::read::{Reader, add_result};
 use self::statements::{EventKind, Statements};
 use self::write::{ResultTransaction, standing_payments};

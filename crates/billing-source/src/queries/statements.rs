@@ -16,7 +16,7 @@ const OWED_COLUMNS: [&str; 7] = [
     "payment_method",
 ];
 const STATE_COLUMNS: [&str; 2] = ["state", "reference"];
-const QUERY_VERBS: &[&str] = &["select", "with"];
+pub const QUERY_VERBS: &[&str] = &["select", "with"];
 /// No statement with one of these verbs ends the transaction.
 const EVENT_VERBS: &[&str] = &[
     "update", "insert", "delete", "replace", "merge", "select", "with",
@@ -232,7 +232,8 @@ impl Statements {
     }
 }
 
-fn parse(
+/// Parses the statement under the key `name`. Refuses any other verb or parameter than these.
+pub fn parse(
     name: &str,
     text: &str,
     dialect: Dialect,
@@ -270,7 +271,7 @@ fn by_id(name: &str, text: &str, dialect: Dialect) -> Result<Template, Error> {
 
 /// Returns the query's result columns, and refuses the columns that are not `known`: a query that
 /// returns `due_date` for `due` would charge too early.
-async fn result_columns(
+pub async fn result_columns(
     name: &str,
     query: &Template,
     known: &[&str],
@@ -301,7 +302,8 @@ fn find<'a>(columns: &'a [ResultColumn], name: &str) -> Option<&'a ResultColumn>
         .find(|column| column.name.eq_ignore_ascii_case(name))
 }
 
-fn required<'a>(
+/// Returns the result column with this name. `query` names the query in the error.
+pub fn required<'a>(
     query: &str,
     columns: &'a [ResultColumn],
     name: &str,

@@ -10,7 +10,7 @@ use billing_client::{Client, Failure, Rejection};
 use billing_core::{Currency, InvoiceId, Money};
 use billing_explain::refusal::Currencies;
 use billing_proto::v1::{self, submit_invoices_response::RefusedInvoice};
-use billing_sheets::{Skipped, Total, Totals};
+use billing_sheets::{Anomalies, DuplicateGroup, InvoiceTerms, Skipped, Total, Totals};
 use futures::{StreamExt, TryStreamExt};
 
 use super::{
@@ -57,6 +57,8 @@ struct Report {
     skipped: u64,
     /// Of the submitted and the unchanged invoices.
     totals: Totals,
+    /// Of the good lines, in a dry run.
+    anomalies: Anomalies,
     skipped_lines: Vec<Skipped>,
     refused_lines: Vec<RefusedLine>,
     broken_lines: Vec<Broken>,
@@ -96,6 +98,7 @@ impl Report {
             broken,
             skipped,
             totals,
+            anomalies,
             skipped_lines,
             refused_lines,
             broken_lines,
@@ -121,7 +124,7 @@ impl Report {
         lines.extend(totals.iter().map(|total| ("total", total.to_string())));
         let taken = if dry_run {
             // Released programs may require the field `submitted`.
-            object! { dry_run, good: submitted, submitted: 0_u64 }
+            object! { dry_run, good: submitted, submitted: 0_u64 }.merge(anomalies_json(&anomalies))
         } else {
             object! { submitted }
         };
@@ -160,6 +163,27 @@ pub fn total_json(total: &Total) -> Json {
         amount_minor: u64::try_from(total.sum.minor).ok(),
         largest_amount_minor: u64::try_from(total.largest.minor).ok(),
         largest_invoice_id: total.largest_invoice_id.as_str(),
+    }
+}
+
+/// The fields for the oldest due date and the possible duplicates.
+pub fn anomalies_json(anomalies: &Anomalies) -> Json {
+    let group_json = |group: &DuplicateGroup| {
+        object! {
+            customer_id: group.terms.customer_id.as_str(),
+            amount_minor: group.terms.amount_minor,
+            currency: group.terms.currency.as_str(),
+            due_date: group.terms.due.map(|due| due.to_string()),
+            invoices: group.count,
+            invoice_ids: group.invoice_ids.clone(),
+        }
+    };
+    let oldest = anomalies.oldest_due.as_ref();
+    object! {
+        oldest_due_date: oldest.map(|(due, _)| due.to_string()),
+        oldest_invoice_id: oldest.map(|(_, invoice_id)| invoice_id.as_str()),
+        possible_duplicates: anomalies.repeats.count(),
+        duplicate_groups: Json::List(anomalies.groups.iter().map(group_json).collect()),
     }
 }
 
@@ -229,6 +253,19 @@ fn add_to(totals: &mut Totals, invoice: &v1::Invoice) {
     }
 }
 
+/// Returns the invoice's terms, with its due date in `zone`. `None`: its currency is unknown.
+fn terms(invoice: &v1::Invoice, zone: &jiff::tz::TimeZone) -> Option<InvoiceTerms> {
+    let due = invoice
+        .due_at
+        .and_then(|at| jiff::Timestamp::from_second(at.seconds).ok());
+    Some(InvoiceTerms {
+        customer_id: invoice.customer_id.clone(),
+        amount_minor: invoice.amount_minor.unsigned_abs(),
+        currency: Currency::new(&invoice.currency).ok()?,
+        due: due.map(|due| zone.to_datetime(due).date()),
+    })
+}
+
 /// Runs `invoice submit FILE`: reads the whole file, submits it in batches, and prints a report. If
 /// the file seems to need more flags, asks for a confirmation first. Submits nothing in a dry run,
 /// if the total is not `--expect-total`, or if `--company-currency` is needed.
@@ -286,7 +323,13 @@ pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Pr
     submission.has_open_amounts = has_open_amounts;
     for outcome in invoices {
         match outcome {
-            Ok(LineOutcome::Invoice(line)) => submission.add(line).await?,
+            Ok(LineOutcome::Invoice(line)) => {
+                if dry_run && let Some(terms) = terms(&line.invoice, now.time_zone()) {
+                    let anomalies = &mut submission.report.anomalies;
+                    anomalies.add(&line.invoice.invoice_id, terms);
+                }
+                submission.add(line).await?;
+            }
             Ok(LineOutcome::Broken(broken)) => submission.broken(broken),
             Ok(LineOutcome::Skipped(skipped)) => submission.skipped(skipped, format),
             Ok(LineOutcome::Settled(skipped, invoice_id)) => {
@@ -309,6 +352,9 @@ pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Pr
     if report.submitted + report.unchanged + report.not_taken() == 0 {
         let text = format!("{} has a header and no invoices\n", clean(&name));
         reporter.progress.say(&text);
+    }
+    for line in report.anomalies.lines() {
+        reporter.progress.say(&format!("{}\n", clean(&line)));
     }
     reporter.progress.finish();
     let verdict = report.verdict();

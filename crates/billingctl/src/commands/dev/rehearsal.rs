@@ -5,14 +5,10 @@ use std::{cell::RefCell, collections::BTreeSet, path::Path, time::Duration};
 
 use billing_client::Client;
 use billing_proto::v1::{self, InvoiceStatus};
-use billing_source::{Charge, Config, Debt, Row, Source, Survey};
+use billing_source::{Charge, Config, Debt, PayerCheck, Row, Source, Survey};
 
 use super::probes::leader_status;
-use crate::{
-    commands::{context::Context, source::PayerCheck},
-    failure::Problem,
-    text::counted,
-};
+use crate::{commands::context::Context, failure::Problem, text::counted};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 

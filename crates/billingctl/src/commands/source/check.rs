@@ -1,15 +1,19 @@
 //! `billingctl source check`: shows what a worker would charge. Changes nothing.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use billing_core::{CustomerId, Money};
-use billing_sheets::{CUSTOMER_ID, Column, Entry, Options, customer_id, open_file};
-use billing_source::{Charge, Config, Debt, Error, Named, Row, Source, Summary, Survey, Unread};
+use billing_source::{
+    Charge, Config, Debt, Error, Named, PayerCheck, Row, Sample, SampleRow, Source, Summary,
+    Survey, Unread,
+};
 
 use super::print;
 use crate::{
-    commands::{context::Context, submit::total_json},
+    commands::{
+        context::Context,
+        submit::{anomalies_json, total_json},
+    },
     expected::differences,
     failure::{Exit, Problem},
     output::{self, Json, json::object},
@@ -41,17 +45,20 @@ pub async fn run(
         }
     }
     let summary = &survey.summary;
+    let sample = Sample::of(&source, summary, &payers).await;
     let headline = format!("{}; nothing charged", survey.summary);
     if let Some(listing) = listing {
         listing.end(false, "no row is due")?;
-        context.say(&headline);
+        for line in [vec![headline], summary.anomalies.lines(), sample.lines()].concat() {
+            context.say(&line);
+        }
     } else {
-        let lines = [vec![headline], summary.details()].concat();
+        let lines = [vec![headline], summary.details(), sample.lines()].concat();
         print(
             context,
             &lines,
             source.name(),
-            summary_json(summary, &unread),
+            summary_json(summary, &unread).merge(sample_json(sample)),
         )?;
     }
     for note in notes(&source).await? {
@@ -177,6 +184,22 @@ fn summary_json(summary: &Summary, unread: &Unread) -> Json {
         due_later: unread.due_later.iter().map(total_json).collect::<Vec<_>>(),
         candidates: unread.candidates.clone(),
     }
+    .merge(anomalies_json(&summary.anomalies))
+}
+
+fn sample_json(sample: Sample) -> Json {
+    let row_json = |row: SampleRow| {
+        object! {
+            invoice_id: row.id,
+            amount_minor: row.debt.amount.get(),
+            currency: row.debt.currency.as_str(),
+            due_date: row.due.map(|due| due.to_string()),
+            customer_id: row.debt.customer.as_str(),
+            payer_name: row.payer_name,
+            provider_customer: row.provider_customer,
+        }
+    };
+    object! { sample: Json::list(sample.rows, row_json), sample_notes: sample.notes }
 }
 
 impl output::Row for Charge {
@@ -224,60 +247,4 @@ impl output::Row for Charge {
             doubt: self.doubt,
         }
     }
-}
-
-/// Tells whether a worker would find a payment method for a row.
-pub struct PayerCheck {
-    /// The customers in the payers file, if there is one.
-    listed: Option<BTreeSet<CustomerId>>,
-    /// Without such a file: all customers have a default method, or pay with the test card.
-    all_can_pay: bool,
-}
-
-impl PayerCheck {
-    /// Reads the payers file, if the source names one.
-    pub fn new(source: &Source) -> Result<PayerCheck, Problem> {
-        let config = source.config();
-        Ok(PayerCheck {
-            listed: config.payers_file().map(listed_customers).transpose()?,
-            all_can_pay: config.payers().is_some() || !source.has_payer_columns(),
-        })
-    }
-
-    /// Whether the row names a payer, or the payers file lists the customer. Without such a file,
-    /// it is also true if the provider's default method or the test card is used.
-    pub fn can_pay(&self, row: &Row, debt: &Debt) -> bool {
-        row.names_payer()
-            || match &self.listed {
-                Some(listed) => listed.contains(&debt.customer),
-                None => self.all_can_pay,
-            }
-    }
-}
-
-/// The customers in a payers file.
-fn listed_customers(path: &Path) -> Result<BTreeSet<CustomerId>, Problem> {
-    const NEXT: &str = "a payers file in billing.toml needs the headings customer_id,provider_customer,payment_method";
-    let read = || -> Result<_, Box<dyn std::error::Error>> {
-        let columns = [
-            CUSTOMER_ID,
-            Column::expected("provider_customer"),
-            Column::expected("payment_method"),
-        ];
-        let mut customers = BTreeSet::new();
-        for entry in billing_sheets::Table::open(open_file(path)?, columns, &Options::default())? {
-            match entry? {
-                Entry::Row(row) if row.cells[1..].iter().any(|cell| !cell.is_empty()) => {
-                    customers.insert(customer_id(&row.cells[0])?);
-                }
-                Entry::Row(_) | Entry::Skipped(_) => {}
-                Entry::Broken(broken) => {
-                    return Err(format!("line {}: {}", broken.line, broken.reason).into());
-                }
-            }
-        }
-        Ok(customers)
-    };
-    read()
-        .map_err(|error| Problem::failed(format!("payers file {}: {error}", path.display()), NEXT))
 }

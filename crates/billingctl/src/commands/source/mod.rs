@@ -4,7 +4,6 @@
 mod check;
 mod init;
 
-pub use self::check::PayerCheck;
 use super::context::Context;
 use crate::{
     args::{Format, Source},
