@@ -131,7 +131,8 @@ fn is_judged(sign: ColumnSign) -> bool {
         )
 }
 
-fn is_set(value: &str) -> bool {
+/// Whether the value of a flag or a time means "yes".
+pub fn is_set(value: &str) -> bool {
     // MySQL prints a bit as a byte, and has a date of zeros.
     let value = value.trim_matches([' ', '\0']).to_lowercase();
     !UNSET.contains(&&*value) && !value.starts_with("0000-00-00")

@@ -1,5 +1,7 @@
 //! What each version of `billing.toml` implements.
 
+use std::collections::BTreeMap;
+
 use async_trait::async_trait;
 use billing_core::FencingToken;
 
@@ -7,7 +9,7 @@ use crate::database::{Cells, Database, Origin, Sql};
 use crate::doubts::DoubtColumns;
 use crate::error::Error;
 use crate::result::InvoiceResult;
-use crate::row::{InvoiceColumns, Row};
+use crate::row::{Debt, InvoiceColumns, Row};
 
 const SOURCE_NAME_CHARS_MAX: usize = 128;
 
@@ -25,8 +27,56 @@ pub enum Written {
     Refused(String),
 }
 
-pub(crate) const POLICIES_REFUSE: &str =
-    "row-level security does not let the worker's role write its result";
+/// What would keep a worker from charging or booking any row.
+#[derive(Debug, Default)]
+pub struct Preflight {
+    /// These stop a worker with any role.
+    pub(crate) obstacles: Vec<String>,
+    /// These stop a worker with this role or connection.
+    pub(crate) denials: Vec<String>,
+    /// The role may run a statement that writes, so it is meant for a worker.
+    pub(crate) role_writes: bool,
+    unchecked: Vec<String>,
+}
+
+impl Preflight {
+    pub(crate) fn deny(&mut self, why: String) {
+        if !self.denials.contains(&why) {
+            self.denials.push(why);
+        }
+    }
+
+    pub(crate) fn leave_unchecked(&mut self, subject: &str) {
+        if self.unchecked.iter().all(|known| known != subject) {
+            self.unchecked.push(subject.to_owned());
+        }
+    }
+
+    /// Whether a worker can run the file. A role that only reads passes, because the worker has
+    /// another one.
+    pub fn passes(&self) -> bool {
+        self.obstacles.is_empty() && (self.denials.is_empty() || !self.role_writes)
+    }
+
+    /// Returns the findings as lines for the operator. Of a role that only reads, one denial says
+    /// enough.
+    pub fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for why in &self.obstacles {
+            lines.push(format!("a worker cannot run this file: {why}"));
+        }
+        let shown = if self.role_writes { usize::MAX } else { 1 };
+        for why in self.denials.iter().take(shown) {
+            lines.push(format!(
+                "a worker with this access would charge nothing: {why}"
+            ));
+        }
+        if !self.unchecked.is_empty() {
+            lines.push(format!("not checked: {}", self.unchecked.join("; ")));
+        }
+        lines
+    }
+}
 
 /// Reads invoices and writes results as one version of `billing.toml` describes. `Source` documents
 /// the methods that it has under the same name.
@@ -80,7 +130,34 @@ pub(crate) trait Layout: Send + Sync {
 
     /// Returns why writing a result would miss this owed row or change other rows, or `None` if it
     /// would not.
-    async fn write_obstacle(&self, id: &str) -> Result<Option<&'static str>, Error>;
+    async fn write_obstacle(&self, _id: &str) -> Result<Option<&'static str>, Error> {
+        Ok(None)
+    }
+
+    /// Whether row-level security forbids the update of this row. May lock it for a moment.
+    async fn policies_refuse(&self, id: &str) -> Result<bool, Error>;
+
+    /// Like `check_statements`, but goes on where the role or connection may not write.
+    async fn preflight(&self, is_read_only: bool) -> Result<Preflight, Error>;
+
+    /// Fails with [`Error::Refused`] if reads show that a payment of this owed row could not be
+    /// booked. Sets [`Row::status`].
+    async fn check_booking(&self, _row: &mut Row, _debt: &Debt) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Returns one of these ids that several rows of the invoices' table have.
+    async fn shared_id(&self, _ids: &[&str]) -> Result<Option<String>, Error> {
+        Ok(None)
+    }
+
+    async fn void_signs(
+        &self,
+        _closed: &[&str],
+        _owed_id: &str,
+    ) -> Result<BTreeMap<String, String>, Error> {
+        Ok(BTreeMap::new())
+    }
 
     async fn counted_payments(&self, id: &str) -> Result<Option<Vec<String>>, Error>;
 

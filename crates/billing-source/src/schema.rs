@@ -104,6 +104,38 @@ impl TableSchema {
             .collect())
     }
 
+    /// Returns the table with these names, which are in lower case. `None`: it is a view, or lies in
+    /// another database of MySQL or SQLite.
+    pub async fn find(
+        database: &Database,
+        schema: Option<&str>,
+        name: &str,
+    ) -> Result<Option<TableSchema>, Error> {
+        let default_schema = match database.dialect() {
+            Dialect::Postgres => String::new(),
+            Dialect::MySql => database.values("SELECT database()", &[]).await?.concat(),
+            Dialect::Sqlite => "main".to_owned(),
+        };
+        let is_named = |table: &TableSchema| {
+            let own_schema = table.schema.as_ref().unwrap_or(&default_schema);
+            table.name.to_lowercase() == name
+                && schema.map_or(table.on_search_path, |schema| {
+                    own_schema.to_lowercase() == schema
+                })
+        };
+        // The list of all tables is slower, and most names are in lower case.
+        for filter in [name, ""] {
+            if let Some(table) = TableSchema::list(database, filter)
+                .await?
+                .into_iter()
+                .find(is_named)
+            {
+                return Ok(Some(table));
+            }
+        }
+        Ok(None)
+    }
+
     /// Returns all tables. In SQLite it also reads the values: a text column that has only decimal
     /// numbers counts as a number.
     pub async fn list_by_values(database: &Database) -> Result<Vec<TableSchema>, Error> {

@@ -1,5 +1,6 @@
 //! The user's database as a source of invoices, whichever version of `billing.toml` describes it.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use billing_core::{AmountMinor, Currency, FencingToken};
@@ -9,14 +10,15 @@ use crate::config::{Config, Location};
 use crate::database::Sql;
 use crate::doubts::DoubtFinder;
 use crate::error::Error;
-use crate::layout::{Layout, Written, json, source_name};
+use crate::layout::{Layout, Preflight, Written, json, source_name};
 use crate::queries::Queries;
 use crate::result::InvoiceResult;
 use crate::row::Row;
 use crate::spool::Spool;
 
 /// The warning for a file of version 2 without the query `state`.
-const NO_STATE: &str = "the file has no query `state`, so a paid invoice that is voided and issued again can be charged twice: add one that returns open, paid or void, such as state = \"SELECT CASE status WHEN 'sent' THEN 'open' ELSE status END AS state FROM invoices WHERE id = :id\"";
+const NO_STATE: &str = "the file has no query `state`, so billingd sees a void invoice only by its status, its marks and the conditions of `owed`. A paid one that is voided in another way and issued again is charged twice: add one that returns open, paid or void, such as state = \"SELECT CASE status WHEN 'sent' THEN 'open' ELSE status END AS state FROM invoices WHERE id = :id\"";
+const POLICIES_REFUSE: &str = "row-level security does not let the worker's role write its result";
 
 /// A database that fits its configuration.
 pub struct Source {
@@ -173,6 +175,15 @@ impl Source {
     /// the database accepts no writes.
     pub async fn row_to_charge(&self, id: &str) -> Result<Option<Row>, Error> {
         self.check_server().await?;
+        let mut row = self.row_by_id(id).await?;
+        if let Some(row) = &mut row {
+            self.obey_policies(row).await?;
+        }
+        Ok(row)
+    }
+
+    /// The part of [`Source::row_to_charge`] that needs only read access.
+    pub(crate) async fn row_by_id(&self, id: &str) -> Result<Option<Row>, Error> {
         let mut row = self.rows(&[id]).await?.pop();
         if let Some(row) = row.as_mut().filter(|row| row.owed)
             && let Some(why) = self.layout.write_obstacle(id).await?
@@ -180,6 +191,46 @@ impl Source {
             row.hold = Some(why.to_owned());
         }
         Ok(row)
+    }
+
+    /// Holds an owed row whose update row-level security forbids.
+    pub(crate) async fn obey_policies(&self, row: &mut Row) -> Result<(), Error> {
+        if row.owed && row.hold.is_none() && self.layout.policies_refuse(&row.id).await? {
+            row.hold = Some(POLICIES_REFUSE.to_owned());
+        }
+        Ok(())
+    }
+
+    /// Finds what [`Source::check_writable`] and [`Source::create_tables`] would refuse, and what
+    /// would refuse every booking. Needs only read access. Fails for an invalid statement.
+    pub async fn preflight(&self) -> Result<Preflight, Error> {
+        match self.check_server().await {
+            Ok(()) => self.layout.preflight(false).await,
+            Err(error @ Error::ReadOnly(_)) => {
+                let mut found = self.layout.preflight(true).await?;
+                found.role_writes = false;
+                found.denials.insert(0, error.to_string());
+                Ok(found)
+            }
+            Err(error @ Error::Replica) => {
+                let mut found = Preflight::default();
+                found.obstacles.push(error.to_string());
+                found.leave_unchecked("the statements that write");
+                Ok(found)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns, by id, what shows that the application may have voided each of these `closed` rows.
+    /// `owed_id` is a row that is owed, for comparison. Empty unless the file is of version 2 and
+    /// lacks the query `state`.
+    pub async fn void_signs(
+        &self,
+        closed: &[&str],
+        owed_id: &str,
+    ) -> Result<BTreeMap<String, String>, Error> {
+        self.layout.void_signs(closed, owed_id).await
     }
 
     /// The references of the payments that the row's amount takes into account, as far as the file

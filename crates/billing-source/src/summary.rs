@@ -3,14 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
+use std::sync::Arc;
 
 use billing_core::{CustomerId, money::grouped};
+use billing_env::Clock;
 use billing_sheets::{Anomalies, InvoiceTerms, Totals, customer_name};
 use jiff::civil::Date;
 
 use crate::database::{Database, Sql};
 use crate::doubts::DoubtFinder;
 use crate::error::Error;
+use crate::probe::RowProbe;
 use crate::row::{Debt, Row, RowState};
 use crate::source::{Batches, Source};
 
@@ -103,6 +106,8 @@ pub struct Summary {
     pub charges: Named,
     /// Rows among them that may not be owed.
     pub doubtful: Named,
+    /// Rows among them whose payment could not be booked. Only [`Survey::try_rows`] finds them.
+    pub unbookable: Named,
     pub without_payment_method: BTreeSet<CustomerId>,
     /// Rows that are no valid invoices.
     pub bad: Named,
@@ -117,7 +122,8 @@ pub struct Summary {
 
 /// Reads all due rows, one batch at a time, and adds them up.
 pub struct Survey<'a> {
-    database: &'a Database,
+    source: &'a Source,
+    probe: Option<RowProbe<'a>>,
     batches: Batches<'a>,
     doubt_finder: Option<DoubtFinder<'a>>,
     pub summary: Summary,
@@ -127,11 +133,23 @@ impl<'a> Survey<'a> {
     /// Runs the query for the due rows. `folder` is for a temporary file.
     pub async fn begin(source: &'a Source, folder: &Path) -> Result<Survey<'a>, Error> {
         Ok(Survey {
-            database: source.layout().database(),
+            source,
+            probe: None,
             batches: source.due_rows(folder).await?,
             doubt_finder: source.doubt_finder(),
             summary: Summary::default(),
         })
+    }
+
+    /// Also makes the reads for each further row that a worker makes before its charge and in its
+    /// booking. `clock` limits the time for that.
+    pub fn try_rows(&mut self, clock: Arc<dyn Clock>) {
+        self.probe = Some(RowProbe::new(self.source, clock));
+    }
+
+    /// Returns what [`Survey::try_rows`] has left out, and its warnings.
+    pub fn notes(&self) -> Vec<String> {
+        self.probe.iter().flat_map(RowProbe::notes).collect()
     }
 
     /// Adds the next batch to the summary, and returns its rows that a worker would charge. Returns
@@ -140,14 +158,18 @@ impl<'a> Survey<'a> {
         &mut self,
         can_pay: impl Fn(&Row, &Debt) -> bool,
     ) -> Result<Option<Vec<Charge>>, Error> {
-        let Some(rows) = self.batches.next().await? else {
+        let Some(mut rows) = self.batches.next().await? else {
             return Ok(None);
+        };
+        let unbookable = match &mut self.probe {
+            Some(probe) => probe.try_rows(&mut rows).await?,
+            None => BTreeMap::new(),
         };
         let mut doubts = match &mut self.doubt_finder {
             Some(doubt_finder) => doubt_finder.doubts(&rows).await?,
             None => BTreeMap::new(),
         };
-        let days = due_days(self.database, &rows).await?;
+        let days = due_days(self.source.layout().database(), &rows).await?;
         let summary = &mut self.summary;
         let mut charges = Vec::new();
         for row in &rows {
@@ -167,6 +189,9 @@ impl<'a> Survey<'a> {
                     let due = row.due_s.and_then(|seconds| days.get(&seconds).copied());
                     summary.add(&charge, due, can_pay(row, debt));
                     summary.examples.offer(row, debt, due);
+                    if let Some(why) = unbookable.get(id) {
+                        summary.unbookable.add(id, why);
+                    }
                     charges.push(charge);
                 }
             }
@@ -228,6 +253,7 @@ impl Summary {
             (&self.charges, "due"),
             (&self.doubtful, "doubtful"),
             (&self.held, "held"),
+            (&self.unbookable, "unbookable"),
             (&self.finished, "finished"),
             (&self.bad, "bad"),
         ] {
@@ -269,6 +295,7 @@ impl fmt::Display for Summary {
         for (rows, kind) in [
             (&self.bad, "bad"),
             (&self.held, "held"),
+            (&self.unbookable, "unbookable"),
             (&self.doubtful, "doubtful"),
             (&self.finished, "finished"),
         ] {

@@ -3,6 +3,7 @@
 
 pub mod balances;
 mod charging;
+mod check;
 mod faults;
 mod init;
 mod mapping;
@@ -10,3 +11,4 @@ mod queries;
 mod questions;
 mod recipes;
 pub mod shop;
+mod void_signs;

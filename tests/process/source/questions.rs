@@ -181,8 +181,7 @@ async fn without_state_a_row_that_looks_like_a_paid_one_waits_for_an_answer() ->
         let billing = Billing::start(&shop).await?;
         billing.charge_all(0, &["charged=1 "]).await?;
         shop.sql(
-            "UPDATE invoices SET status = 'void', cents = 8000;
-            DELETE FROM journal;
+            "DELETE FROM journal;
             INSERT INTO invoices (id) VALUES (3)",
         )
         .await?;

@@ -18,7 +18,7 @@ pub(crate) use crate::database::IdType;
 use crate::database::{Cells, Database, Dialect, Origin, Sql};
 use crate::doubts::DoubtColumns;
 use crate::error::{Error, setup_error};
-use crate::layout::{Layout, POLICIES_REFUSE, Written, json};
+use crate::layout::{Layout, Preflight, Written, json};
 use crate::result::InvoiceResult;
 use crate::row::{InvoiceColumns, Row, RowState, filled, take};
 use crate::schema::TableSchema;
@@ -102,6 +102,14 @@ impl ResultColumns {
             )),
             Some(_) | None => Ok(()),
         }
+    }
+
+    async fn validate_update(&self) -> Result<(), Error> {
+        let update = Sql {
+            text: self.statements.update.clone(),
+            parameters: vec![Some("[]".to_owned())],
+        };
+        self.database.session().await?.validate(&update).await
     }
 
     fn read_row(&self, cells: Cells) -> Row {
@@ -252,19 +260,30 @@ impl Layout for ResultColumns {
 
     async fn check_statements(&self) -> Result<(), Error> {
         self.check_policy('w', "UPDATE").await?;
-        let update = Sql {
-            text: self.statements.update.clone(),
-            parameters: vec![Some("[]".to_owned())],
-        };
-        self.database.session().await?.validate(&update).await
+        self.validate_update().await
     }
 
-    async fn write_obstacle(&self, id: &str) -> Result<Option<&'static str>, Error> {
+    /// A missing privilege is an error unless the connection is read-only: scripts rely on that to
+    /// check the privileges for the result columns.
+    async fn preflight(&self, is_read_only: bool) -> Result<Preflight, Error> {
+        let mut found = Preflight::default();
+        if is_read_only {
+            found.leave_unchecked("the privileges for the result columns");
+            match self.validate_update().await {
+                Err(Error::Denied(_)) => {}
+                valid => valid?,
+            }
+        } else {
+            self.check_statements().await?;
+        }
+        Ok(found)
+    }
+
+    async fn policies_refuse(&self, id: &str) -> Result<bool, Error> {
         let Some(sql) = &self.statements.policies_refuse else {
-            return Ok(None);
+            return Ok(false);
         };
-        let refused = self.database.query(sql, &[id]).await?;
-        Ok(refused.first().map(|_| POLICIES_REFUSE))
+        Ok(!self.database.query(sql, &[id]).await?.is_empty())
     }
 
     async fn counted_payments(&self, _: &str) -> Result<Option<Vec<String>>, Error> {

@@ -9,7 +9,7 @@
 
 mod amount;
 mod columns_file;
-mod constraints;
+pub(crate) mod constraints;
 mod data_questions;
 mod deductions;
 mod evidence;

@@ -100,7 +100,7 @@ fn any_event() -> Event {
 /// be charged again.
 pub async fn validate(
     database: &Database,
-    statements: &NamedStatements,
+    statements: &[(String, Sql)],
     accepted_row_security: bool,
 ) -> Result<(), Error> {
     let mut session = database.session().await?;

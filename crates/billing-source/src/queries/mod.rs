@@ -2,11 +2,14 @@
 //! tables, and the user's statements book them in the application.
 
 mod checks;
+mod clauses;
 mod own_tables;
 mod payer_names;
+mod preflight;
 mod read;
 mod statements;
 mod template;
+mod void_signs;
 mod write;
 
 use std::collections::BTreeMap;
@@ -20,14 +23,15 @@ pub(crate) use self::own_tables::OwnTables;
 pub(crate) use self::payer_names::PayerNames;
 use self::read::{Reader, add_result};
 use self::statements::{EventKind, Statements};
+use self::void_signs::VoidSigns;
 use self::write::{ResultTransaction, standing_payments};
 use crate::config::{QueryConfig, archived_states};
 use crate::database::{Address, Cells, Database, Dialect, Origin, Session, Sql};
 use crate::doubts::DoubtColumns;
 use crate::error::{Error, setup_error};
-use crate::layout::{Layout, POLICIES_REFUSE, Written, json, source_name};
+use crate::layout::{Layout, Preflight, Written, json, source_name};
 use crate::result::InvoiceResult;
-use crate::row::{InvoiceColumns, Row, RowState};
+use crate::row::{Debt, InvoiceColumns, Row, RowState};
 use crate::schema::TableSchema;
 use crate::signs::ColumnSign;
 
@@ -40,6 +44,8 @@ pub(crate) struct Queries {
     /// False: billingd's tables do not exist yet, or the role may not read them.
     has_tables: AtomicBool,
     doubts: Option<DoubtColumns>,
+    /// `None`: the file has the query `state`.
+    void_signs: Option<VoidSigns>,
 }
 
 impl Queries {
@@ -55,10 +61,17 @@ impl Queries {
         let dialect = database.dialect();
         let statements = Statements::new(config, &mut database.session().await?).await?;
         checks::validate(&database, &checks::reads(&statements), config.row_security).await?;
+        let tables = OwnTables::new(dialect, config.results.as_deref(), config.events.as_deref());
+        let archived = archived_states(config.archived.as_deref());
+        let void_signs = match config.state {
+            Some(_) => None,
+            None => Some(VoidSigns::new(&database, &statements, &tables, archived).await?),
+        };
         let queries = Queries {
             config: config.clone(),
             doubts: doubt_columns(&database, &statements).await?,
-            tables: OwnTables::new(dialect, config.results.as_deref(), config.events.as_deref()),
+            void_signs,
+            tables,
             has_tables: AtomicBool::new(false),
             database,
             statements,
@@ -103,6 +116,15 @@ impl Queries {
             }
         }
         self.can_read_tables().await.map(drop)
+    }
+
+    /// Returns the statements that a worker needs beside the user's queries.
+    fn writes(&self) -> checks::NamedStatements {
+        let mut writes = checks::writes(&self.statements, self.config.amounts);
+        if self.has_tables() {
+            writes.extend(checks::own_writes(&self.tables));
+        }
+        writes
     }
 
     fn reader(&self) -> Reader<'_> {
@@ -325,12 +347,38 @@ impl Layout for Queries {
         let database = &self.database;
         let statements = &self.statements;
         checks::refuse_tables_without_transactions(database, statements, &self.tables).await?;
-        let mut all = checks::reads(statements);
-        all.extend(checks::writes(statements, self.config.amounts));
-        if self.has_tables() {
-            all.extend(checks::own_writes(&self.tables));
-        }
+        let all = [checks::reads(statements), self.writes()].concat();
         checks::validate(database, &all, self.config.row_security).await
+    }
+
+    async fn preflight(&self, _is_read_only: bool) -> Result<Preflight, Error> {
+        self.find_obstacles().await
+    }
+
+    async fn check_booking(&self, row: &mut Row, debt: &Debt) -> Result<(), Error> {
+        self.try_booking(row, debt).await
+    }
+
+    async fn shared_id(&self, ids: &[&str]) -> Result<Option<String>, Error> {
+        let Some(sql) = self.statements.find_shared_id(ids) else {
+            return Ok(None);
+        };
+        let rows = self.database.session().await?.rows(&sql).await?;
+        Ok(rows.into_iter().flatten().flatten().next())
+    }
+
+    async fn void_signs(
+        &self,
+        closed: &[&str],
+        owed_id: &str,
+    ) -> Result<BTreeMap<String, String>, Error> {
+        let Some(signs) = self.void_signs.as_ref().filter(|_| !closed.is_empty()) else {
+            return Ok(BTreeMap::new());
+        };
+        let mut session = self.database.session().await?;
+        signs
+            .find(&mut session, &self.statements, closed, owed_id)
+            .await
     }
 
     async fn write_obstacle(&self, id: &str) -> Result<Option<&'static str>, Error> {
@@ -343,26 +391,40 @@ impl Layout for Queries {
             return Ok(None);
         };
         let mut session = self.database.session().await?;
-        if session.count(&find_row.bind_id(Some(id))).await? == 0 {
+        let found = session.count(&find_row.bind_id(Some(id))).await;
+        let found = found.map_err(|error| error.of("lock"))?;
+        if found == 0 {
             return Ok(Some(
                 "`owed` returns it, but a search for :id does not find it, so the statements would miss it",
             ));
         }
-        if let Some(changed) = statements.find_changed_rows(id)
-            && session.count(&changed).await? > 1
-        {
+        let Some(changed) = statements.find_changed_rows(id) else {
+            return Ok(None);
+        };
+        if session.count(&changed).await? <= 1 {
+            return Ok(None);
+        }
+        if found > 1 || !statements.change_only_locked_rows() {
             return Ok(Some(
-                "its table has several rows with this id, so the statements could change another one: let `owed` return a unique column as id",
+                "its table has several rows with this id, so the statements could change another one: let `owed` return a unique column as id, or let `lock` select only the invoice, and repeat its conditions in each UPDATE and DELETE of that table",
             ));
         }
+        if let Some(state) = &statements.state
+            && session.count(&state.bind_id(Some(id))).await? > 1
+        {
+            return Ok(Some(
+                "its table has several rows with this id, and `state` returns more than one: repeat the conditions of `lock` there",
+            ));
+        }
+        Ok(None)
+    }
+
+    async fn policies_refuse(&self, id: &str) -> Result<bool, Error> {
         let applies = self.config.row_security && self.database.dialect() == Dialect::Postgres;
         // A locking read obeys the policies for UPDATE.
-        match statements
-            .lock(Some(id), "FOR KEY SHARE")
-            .filter(|_| applies)
-        {
-            Some(lock) => Ok((session.count(&lock).await? == 0).then_some(POLICIES_REFUSE)),
-            None => Ok(None),
+        match self.statements.lock(Some(id), "FOR KEY SHARE") {
+            Some(lock) if applies => Ok(self.database.session().await?.count(&lock).await? == 0),
+            Some(_) | None => Ok(false),
         }
     }
 

@@ -241,6 +241,12 @@ impl OwnTables {
             .collect())
     }
 
+    /// Returns a query that only a table of results accepts.
+    pub fn select_results(&self) -> Sql {
+        let results = &self.results;
+        Sql::plain(format!("SELECT invoice_id, fence, status FROM {results}"))
+    }
+
     /// Reads the events that workers have handled for one invoice.
     pub async fn events(&self, session: &mut Session<'_>, id: &str) -> Result<Vec<Event>, Error> {
         let rows = session.rows(&self.select_events(id)).await?;

@@ -1,5 +1,6 @@
 //! Parses the user's statements, and builds the queries around `owed`.
 
+use super::clauses::Clauses;
 use super::template::Template;
 use crate::config::QueryConfig;
 use crate::database::{Dialect, IdType, Origin, ResultColumn, Session, Sql};
@@ -169,6 +170,48 @@ impl Statements {
                 .filter(|_| is_changed)?
                 .bind_id(Some(id)),
         )
+    }
+
+    /// Whether the statements change only rows that `lock` selects, in the table from which `owed`
+    /// takes its ids. For example, `lock` and each UPDATE say `type = 10 AND number = :id`.
+    pub fn change_only_locked_rows(&self) -> bool {
+        let Some(lock) = self.find_row.as_ref().and_then(Clauses::of) else {
+            return false;
+        };
+        self.on_event
+            .iter()
+            .flatten()
+            .filter(|statement| self.changes_origin(statement))
+            .all(|statement| Clauses::of(statement).is_some_and(|own| own.is_within(&lock)))
+    }
+
+    /// Returns a query that finds the invoice's row in a single table, with its parts: `lock`, or
+    /// else the search in the table from which `owed` takes its ids.
+    pub fn plain_find_row(&self) -> Option<(&Template, Clauses)> {
+        let queries = self.find_row.iter().chain(&self.find_in_origin);
+        queries
+            .filter_map(|query| Some((query, Clauses::of(query)?)))
+            .find(|(_, clauses)| clauses.table.is_some())
+    }
+
+    /// Returns the query for one of these ids that several rows of its table have. `None`: that
+    /// table is unknown.
+    pub fn find_shared_id(&self, ids: &[&str]) -> Option<Sql> {
+        let origin = self.find_in_origin.as_ref().and(self.origin.as_ref())?;
+        let table = self.dialect.table(origin.schema.as_deref(), &origin.table);
+        let id = format!("t.{}", self.dialect.quoted(&origin.column));
+        let mut sql = Sql::default();
+        let list = sql.bind_ids(self.dialect, self.id_type, ids.iter().copied())?;
+        sql.text = format!(
+            "SELECT {} FROM {table} AS t WHERE {id} IN {list} GROUP BY {id} HAVING count(*) > 1 LIMIT 1",
+            self.id_text(&id)
+        );
+        Some(sql)
+    }
+
+    /// Returns the SQL that converts an invoice's id to the text that the ledger has.
+    pub fn id_text(&self, id: &str) -> String {
+        self.id_type.text(self.dialect, id)
     }
 
     /// Whether the file has any statement in `on_paid`, `on_failed` or `on_returned`.

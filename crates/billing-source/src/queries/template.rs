@@ -96,6 +96,29 @@ impl Template {
         self
     }
 
+    /// Parses another statement with the same kinds of parameters. `None`: `text` is malformed.
+    pub fn with_text(&self, text: &str) -> Option<Template> {
+        let mut template = Template::parse(text, self.dialect).ok()?;
+        template.binary.clone_from(&self.binary);
+        Some(template)
+    }
+
+    /// Returns its words, symbols and spaces in order, with the parameters by name.
+    pub fn tokens(&self) -> Vec<String> {
+        let mut text = String::new();
+        for (before, name) in &self.pieces {
+            text.extend([before, ":", name]);
+        }
+        text.push_str(&self.tail);
+        let mut tokens = Vec::new();
+        let mut rest = text.as_str();
+        while let Some((_, length)) = next_token(rest, self.dialect) {
+            tokens.push(rest[..length].to_owned());
+            rest = &rest[length..];
+        }
+        tokens
+    }
+
     /// The names of its parameters.
     pub fn parameters(&self) -> impl Iterator<Item = &str> {
         self.pieces.iter().map(|(_, name)| name.as_str())

@@ -19,7 +19,7 @@ use futures::future::BoxFuture;
 
 use super::plan::{RowQuestion, RowStep};
 use super::rows::RowPlan;
-use super::void_rows::{VoidRowFinder, lookalike};
+use super::void_rows::{VoidRowFinder, question_about};
 use super::{FAILED_PAUSE, Source};
 use crate::admission::barred;
 use crate::check::ChargeCheck;
@@ -199,14 +199,15 @@ impl RowCheck {
         let Some(copy) = copy.filter(|copy| !has_attempt || copy.facts.customer_attempt) else {
             return self.announce_charge(&planned.row, bill, lease).await;
         };
-        let void_rows = self.void_rows.find(source, &copy.facts).await?;
-        if !source.database.config().tells_void_rows() {
-            return match lookalike(source, &void_rows, copy).await? {
-                Some(closed) => self.hold(lease, &RowQuestion::LooksLike(closed)).await,
-                None => self.announce_charge(&planned.row, bill, lease).await,
-            };
+        let mut void_rows = self.void_rows.find(source, &copy.facts).await?;
+        let tells_void_rows = source.database.config().tells_void_rows();
+        if !tells_void_rows {
+            if let Some(question) = question_about(source, &void_rows, copy).await? {
+                return self.hold(lease, &question).await;
+            }
+            void_rows.retain(|void| void.sign.is_some());
         }
-        for void in &void_rows {
+        for void in void_rows.iter().filter(|_| tells_void_rows) {
             let mut report = v1::Row::new(bill.clone().into());
             report.void_invoice_id.clone_from(&void.id);
             let name = source.database.source_name();

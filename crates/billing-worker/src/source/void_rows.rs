@@ -5,7 +5,8 @@
 //! money. For most customers that is one page and a few rows.
 //!
 //! A `billing.toml` without the query `state` shows only that a row is no longer owed, and a paid
-//! row looks like a void one. The search then finds both, and [`lookalike`] picks among them.
+//! row looks like a void one. The search then finds both. [`VoidRow::sign`] and [`lookalike`] pick
+//! among them.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +25,7 @@ use parking_lot::Mutex;
 
 use super::Source;
 use super::ledger::{StatedInvoice, is_payment};
+use super::plan::RowQuestion;
 
 /// A payment is recent for this long.
 const RECENT_MS: u64 = 90 * 24 * 60 * 60 * 1_000;
@@ -48,6 +50,8 @@ pub struct VoidRow {
     pub is_running: bool,
     /// The outcome can take days, as that of a debit or an operator's answer does.
     pub is_waiting: bool,
+    /// Without the query `state`: what shows that the application may have voided the row.
+    pub sign: Option<String>,
 }
 
 /// The last search of each large customer.
@@ -66,11 +70,9 @@ struct Search {
 impl VoidRowFinder {
     /// Returns the void rows of this invoice's customer about which no operator has decided, the
     /// newest payment first. If `billing.toml` cannot tell void rows, these are all closed rows.
-    /// Empty if the file has neither `state` nor `payments`, or if the cluster cannot ask yet.
+    /// Empty if the cluster cannot ask yet.
     pub async fn find(&self, source: &Source, copy: &InvoiceFacts) -> Result<Vec<VoidRow>> {
-        let config = source.database.config();
-        let may_show_void = config.tells_void_rows() || config.lists_payments();
-        if copy.journal.is_none() || !may_show_void {
+        if copy.journal.is_none() {
             return Ok(Vec::new());
         }
         let customer = copy.customer_id();
@@ -116,7 +118,24 @@ impl VoidRowFinder {
     }
 }
 
-/// Returns the id of a closed row that `copy` may replace, for a file that cannot tell void rows.
+/// Returns the question about a closed row that `copy` may replace, for a file that cannot tell
+/// void rows. A row whose payment is still running raises none yet.
+pub async fn question_about(
+    source: &Source,
+    closed: &[VoidRow],
+    copy: &StatedInvoice,
+) -> Result<Option<RowQuestion>> {
+    for row in closed.iter().filter(|row| !row.is_running) {
+        if let Some(sign) = &row.sign {
+            return Ok(Some(RowQuestion::MayBeVoid(row.id.clone(), sign.clone())));
+        }
+    }
+    Ok(lookalike(source, closed, copy)
+        .await?
+        .map(RowQuestion::LooksLike))
+}
+
+/// Returns the id of a closed row that `copy` may replace, although it has no sign of being void.
 ///
 /// Equal rows alone prove nothing: a run with `--limit`, a long scan and a restore all bring a row
 /// to the ledger after its twin was paid. So the table must also have dropped the closed row's
@@ -124,7 +143,7 @@ impl VoidRowFinder {
 ///
 /// A query `payments` need not list billingd's own payments. So the row must also have the amount
 /// and the stated due date of `copy`, and have been paid before the ledger heard of `copy`.
-pub async fn lookalike(
+async fn lookalike(
     source: &Source,
     closed: &[VoidRow],
     copy: &StatedInvoice,
@@ -208,11 +227,14 @@ async fn void_rows_among(
         rows.retain(|row| !row.owed && row.state != RowState::Missing);
     }
     recent.retain(|(_, facts)| rows.iter().any(|row| row.id == facts.invoice_id()));
+    let closed: Vec<_> = recent.iter().map(|(_, facts)| facts.invoice_id()).collect();
+    let signs = database.void_signs(&closed, copy.invoice_id()).await?;
     let void_row = |(_, facts): (u64, &InvoiceFacts)| VoidRow {
         id: facts.invoice_id().to_owned(),
         bill: facts.bill.clone(),
         is_running: is_running(facts),
         is_waiting: facts.api_status() == v1::InvoiceStatus::Waiting || asks_about_payer(facts),
+        sign: signs.get(facts.invoice_id()).cloned(),
     };
     Ok(recent.into_iter().map(void_row).collect())
 }

@@ -58,6 +58,9 @@ pub enum RowQuestion {
         "it looks like the paid row {0:?}, whose payment the table does not list, and billing.toml cannot tell whether that was voided"
     )]
     LooksLike(String),
+    /// With the id of the paid row, and the sign that it is void.
+    #[error("it may replace the paid row {0:?}, which may be void: {1}")]
+    MayBeVoid(String, String),
     #[error("paid as an invoice of {0}, but the row is void")]
     VoidWithPayment(Debt),
     #[error("its row does not ask for {0}")]
@@ -149,8 +152,8 @@ impl RowQuestion {
                 "if it is owed, run `billingctl invoice answer` with --amount. If not, correct the row, or cancel the invoice"
             }
             Self::MayReplace(void) => &paid_void_row_advice(void),
-            Self::LooksLike(paid) => &format!(
-                "add the query `state` to the file, or run billingctl invoice answer {}: with --archived if both rows are owed, or with --move-to and this invoice if it replaces that row",
+            Self::LooksLike(paid) | Self::MayBeVoid(paid, _) => &format!(
+                "add the query `state` to the file, or run billingctl invoice answer {}: with --archived if both rows are owed, with --move-to and this invoice if it replaces that row, or with --refund",
                 quoted(paid)
             ),
             Self::VoidWithPayment(_) => {

@@ -21,8 +21,8 @@ use crate::{
 };
 
 /// Prints a summary of the rows that are due, or with `rows` each of them, and compares their sum
-/// with `expected`. Exits with 1 if a row is invalid or held back, the sums differ, the file still
-/// has a question of `source init`, or the database is a replica.
+/// with `expected`. Exits with 1 if a worker could not run the file, would refuse a row or could
+/// not book its payment, if the sums differ, or if the file still has a question of `source init`.
 pub async fn run(
     context: &mut Context<'_, '_>,
     file: &Path,
@@ -35,6 +35,7 @@ pub async fn run(
     let can_pay = |row: &Row, debt: &Debt| payers.can_pay(row, debt);
     let unread = Unread::find(&source, &std::env::temp_dir()).await?;
     let mut survey = Survey::begin(&source, &std::env::temp_dir()).await?;
+    survey.try_rows(context.env.clock.clone());
     let mut printer = context.printer();
     let mut listing = rows.then(|| printer.listing("rows"));
     while let Some(charges) = survey.next(can_pay).await? {
@@ -64,11 +65,15 @@ pub async fn run(
     for note in notes(&source).await? {
         context.say(&note);
     }
-    let is_writable = check_writes(context, &source).await?;
+    let preflight = source.preflight().await?;
+    for line in [survey.notes(), preflight.lines()].concat() {
+        context.say(&line);
+    }
+    let can_run = preflight.passes() && summary.unbookable.count == 0;
     let agrees = compare(context, expected, summary, &unread);
     let needs_user =
         !agrees || summary.bad.count + summary.held.count > 0 || !config.questions().is_empty();
-    Ok(if is_writable && !needs_user {
+    Ok(if can_run && !needs_user {
         Exit::Done
     } else {
         Exit::Refused
@@ -140,24 +145,6 @@ async fn notes(source: &Source) -> Result<Vec<String>, Error> {
     Ok(notes)
 }
 
-/// Returns false for a replica. Read access is enough for all else, because the worker may have
-/// another role.
-async fn check_writes(context: &mut Context<'_, '_>, source: &Source) -> Result<bool, Error> {
-    let Err(error) = source.check_writable().await else {
-        return Ok(true);
-    };
-    let is_fine = match (&error, source.config()) {
-        (Error::Replica, _) => false,
-        (Error::ReadOnly(_), _) | (Error::Denied(_), Config::Queries(_)) => true,
-        // Scripts rely on this failure to check the privileges for result columns.
-        _ => return Err(error),
-    };
-    context.say(&format!(
-        "a worker with this access would charge nothing: {error}"
-    ));
-    Ok(is_fine)
-}
-
 fn summary_json(summary: &Summary, unread: &Unread) -> Json {
     let totals = summary.totals.iter().map(total_json);
     let customers = summary
@@ -180,6 +167,8 @@ fn summary_json(summary: &Summary, unread: &Unread) -> Json {
         held: reasons(&summary.held),
         doubtful_rows: summary.doubtful.count,
         doubtful: reasons(&summary.doubtful),
+        unbookable_rows: summary.unbookable.count,
+        unbookable: reasons(&summary.unbookable),
         finished_rows: summary.finished.count,
         due_later: unread.due_later.iter().map(total_json).collect::<Vec<_>>(),
         candidates: unread.candidates.clone(),
