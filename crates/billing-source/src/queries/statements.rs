@@ -1,5 +1,6 @@
 //! Parses the user's statements, and builds the queries around `owed`.
 
+use super::clauses::Clauses;
 use super::template::Template;
 use crate::config::QueryConfig;
 use crate::database::{Dialect, IdType, Origin, ResultColumn, Session, Sql};
@@ -16,7 +17,7 @@ const OWED_COLUMNS: [&str; 7] = [
     "payment_method",
 ];
 const STATE_COLUMNS: [&str; 2] = ["state", "reference"];
-const QUERY_VERBS: &[&str] = &["select", "with"];
+pub const QUERY_VERBS: &[&str] = &["select", "with"];
 /// No statement with one of these verbs ends the transaction.
 const EVENT_VERBS: &[&str] = &[
     "update", "insert", "delete", "replace", "merge", "select", "with",
@@ -171,6 +172,48 @@ impl Statements {
         )
     }
 
+    /// Whether the statements change only rows that `lock` selects, in the table from which `owed`
+    /// takes its ids. For example, `lock` and each UPDATE say `type = 10 AND number = :id`.
+    pub fn change_only_locked_rows(&self) -> bool {
+        let Some(lock) = self.find_row.as_ref().and_then(Clauses::of) else {
+            return false;
+        };
+        self.on_event
+            .iter()
+            .flatten()
+            .filter(|statement| self.changes_origin(statement))
+            .all(|statement| Clauses::of(statement).is_some_and(|own| own.is_within(&lock)))
+    }
+
+    /// Returns a query that finds the invoice's row in a single table, with its parts: `lock`, or
+    /// else the search in the table from which `owed` takes its ids.
+    pub fn plain_find_row(&self) -> Option<(&Template, Clauses)> {
+        let queries = self.find_row.iter().chain(&self.find_in_origin);
+        queries
+            .filter_map(|query| Some((query, Clauses::of(query)?)))
+            .find(|(_, clauses)| clauses.table.is_some())
+    }
+
+    /// Returns the query for one of these ids that several rows of its table have. `None`: that
+    /// table is unknown.
+    pub fn find_shared_id(&self, ids: &[&str]) -> Option<Sql> {
+        let origin = self.find_in_origin.as_ref().and(self.origin.as_ref())?;
+        let table = self.dialect.table(origin.schema.as_deref(), &origin.table);
+        let id = format!("t.{}", self.dialect.quoted(&origin.column));
+        let mut sql = Sql::default();
+        let list = sql.bind_ids(self.dialect, self.id_type, ids.iter().copied())?;
+        sql.text = format!(
+            "SELECT {} FROM {table} AS t WHERE {id} IN {list} GROUP BY {id} HAVING count(*) > 1 LIMIT 1",
+            self.id_text(&id)
+        );
+        Some(sql)
+    }
+
+    /// Returns the SQL that converts an invoice's id to the text that the ledger has.
+    pub fn id_text(&self, id: &str) -> String {
+        self.id_type.text(self.dialect, id)
+    }
+
     /// Whether the file has any statement in `on_paid`, `on_failed` or `on_returned`.
     pub fn has_statements(&self) -> bool {
         self.on_event.iter().any(|list| !list.is_empty())
@@ -232,7 +275,8 @@ impl Statements {
     }
 }
 
-fn parse(
+/// Parses the statement under the key `name`. Refuses any other verb or parameter than these.
+pub fn parse(
     name: &str,
     text: &str,
     dialect: Dialect,
@@ -270,7 +314,7 @@ fn by_id(name: &str, text: &str, dialect: Dialect) -> Result<Template, Error> {
 
 /// Returns the query's result columns, and refuses the columns that are not `known`: a query that
 /// returns `due_date` for `due` would charge too early.
-async fn result_columns(
+pub async fn result_columns(
     name: &str,
     query: &Template,
     known: &[&str],
@@ -301,7 +345,8 @@ fn find<'a>(columns: &'a [ResultColumn], name: &str) -> Option<&'a ResultColumn>
         .find(|column| column.name.eq_ignore_ascii_case(name))
 }
 
-fn required<'a>(
+/// Returns the result column with this name. `query` names the query in the error.
+pub fn required<'a>(
     query: &str,
     columns: &'a [ResultColumn],
     name: &str,
